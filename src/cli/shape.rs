@@ -124,6 +124,22 @@ pub struct Voters {
     pub voters: Vec<String>,
 }
 
+impl Voters {
+    /// The voters by the names that these boards have, and whether they can decide.
+    pub fn spoken(&self, nodes: &[Node]) -> String {
+        let name = |id: &String| {
+            let node = nodes.iter().find(|node| node.hash == *id);
+            node.map_or_else(|| short(id), Node::called)
+        };
+        let names: Vec<String> = self.voters.iter().map(name).collect();
+        let few = match self.deciding {
+            true => "",
+            false => ": too few of them are there",
+        };
+        format!("decided by {}{few}", names.join(", "))
+    }
+}
+
 /// A cluster as one of its boards sees it.
 #[derive(Clone, Debug, Deserialize)]
 pub struct Cluster {

@@ -118,16 +118,10 @@ fn store(node: &NodeState, stats: &NodeStats, paint: Paint) -> Option<String> {
 /// Who decides on strong keys, if anybody uses them.
 fn strong(state: &ClusterState, paint: Paint) -> Option<String> {
     let strong = state.cluster.strong.as_ref()?;
-    let name = |id: &String| {
-        let node = state.cluster.nodes.iter().find(|node| node.hash == *id);
-        let name = node.and_then(|node| node.name.as_deref()).map(shown);
-        name.unwrap_or_else(|| short(id))
-    };
-    let names: Vec<String> = strong.voters.iter().map(name).collect();
-    let words = format!("decided by {}", names.join(", "));
+    let words = shown(&strong.spoken(&state.cluster.nodes));
     Some(match strong.deciding {
         true => words,
-        false => paint.bad(&format!("{words}: too few of them are there")),
+        false => paint.bad(&words),
     })
 }
 

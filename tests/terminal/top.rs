@@ -3,7 +3,7 @@
 use nix::sys::signal::Signal;
 use serde_json::Value;
 
-use crate::board::{ring, roundel};
+use crate::board::{ring, roundel, until};
 use crate::namespace::alone;
 use crate::pty::Pty;
 
@@ -53,6 +53,33 @@ fn the_ring_is_shown_live_and_the_terminal_is_given_back() {
         assert!(status.success(), "{status}");
         assert!(shown.contains(COLOUR), "{shown:?}");
         assert_given_back(&shown);
+    });
+}
+
+#[test]
+fn voters_are_named_and_so_is_what_to_do_when_too_few_are_there() {
+    alone(|| {
+        let mut boards = ring();
+        let (code, _, said) = roundel(&["put", "strong/door", "1"]);
+        assert_eq!(code, 0, "{said}");
+        let mut top = Pty::start(&["top"], (260, 36), &[]);
+        until("all three vote", || {
+            let screen = top.screen();
+            let mut lines = screen.lines();
+            let line = lines.find(|line| line.starts_with("strong keys: decided by"));
+            let is_named = |name| line.is_some_and(|line| line.contains(name));
+            let are_named = ["attic", "cellar", "roof"].into_iter().all(is_named);
+            are_named.then_some(()).ok_or(screen)
+        });
+        boards[1].kill();
+        boards[2].kill();
+        top.displays(&[
+            "too few of them are there",
+            "Strong keys and locks stand still",
+            "roundel nodes --forget ID",
+        ]);
+        top.types("q");
+        assert!(top.ends().0.success());
     });
 }
 

@@ -12,11 +12,23 @@ pub fn between(before: &Poll, after: &Poll) -> Vec<Said> {
     let mut changes = Vec::new();
     ring(before, after, &mut changes);
     boards(before, after, &mut changes);
+    changes.extend(voters(after).filter(|is| voters(before).as_ref() != Some(is)));
     // Problems of another board are another's, and no change.
     if before.node.hash == after.node.hash {
         health(before, after, &mut changes);
     }
     changes
+}
+
+/// Who decides on strong keys, once somebody has asked for one.
+pub fn voters(poll: &Poll) -> Option<Said> {
+    let strong = poll.cluster.strong.as_ref()?;
+    let tone = match strong.deciding {
+        true => Tone::Good,
+        false => Tone::Bad,
+    };
+    let words = shown(&strong.spoken(&poll.cluster.nodes));
+    Some(Said::new(tone, format!("strong keys: {words}")))
 }
 
 fn ring(before: &Poll, after: &Poll, changes: &mut Vec<Said>) {

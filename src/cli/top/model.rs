@@ -329,6 +329,7 @@ fn health(poll: &Poll) -> Vec<Said> {
     if stats.problems.is_empty() {
         lines.push(Said::new(Tone::Good, "wrong: nothing"));
     }
+    lines.extend(change::voters(poll));
     lines.extend(
         poll.cluster
             .caveat()

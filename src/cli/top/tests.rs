@@ -75,6 +75,30 @@ fn assert_says(screen: &str, texts: &[&str]) {
 }
 
 #[test]
+fn voters_are_named_once_there_are_any_and_each_change_is_told_once() {
+    let voting = |digits: &[&str], deciding: bool| {
+        let ids: Vec<_> = digits.iter().map(|digit| digit.repeat(64)).collect();
+        let mut poll = poll(&three(), &json!({}));
+        let strong = json!({"deciding": deciding, "voters": ids});
+        poll.cluster.strong = serde_json::from_value(strong).unwrap();
+        poll
+    };
+    let mut model = Model::new("10.0.0.1:38400");
+    model.answered(second(0), poll(&three(), &json!({})));
+    assert!(!seen(&model, 0, (110, 36)).contains("strong keys"));
+    model.answered(second(1), voting(&["1", "5"], true));
+    model.answered(second(2), voting(&["1", "5"], true));
+    model.answered(second(3), voting(&["1", "7"], false));
+    let view = model.view(second(3));
+    let few = "strong keys: decided by attic, 77777777: too few of them are there";
+    let line = view.health.last().unwrap();
+    assert_eq!((line.tone, line.text.as_str()), (Tone::Bad, few));
+    let told: Vec<_> = view.log.iter().map(|(_, said)| &said.text).collect();
+    let both = "strong keys: decided by attic, cellar";
+    assert_eq!(told, [few, both, "began to watch"]);
+}
+
+#[test]
 fn another_board_that_is_asked_is_told_and_its_problems_are_no_change() {
     let mut model = Model::new("10.0.0.1:38400");
     model.answered(second(0), poll(&three(), &json!({})));

@@ -95,7 +95,7 @@ pub struct Row {
 pub struct View {
     /// Which cluster, seen from where, and whether the board still answers.
     pub title: Vec<Said>,
-    /// Presence, unplugging, problems, a line each.
+    /// Presence, unplugging, problems, voters, a line each.
     pub health: Vec<Said>,
     /// Figures, short texts for one line.
     pub figures: Vec<String>,
