@@ -5,12 +5,18 @@ use std::time::Duration;
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use serde_json::Value;
+use tokio::task::JoinSet;
+use tokio::time::sleep;
 
 use super::args::ClientArgs;
-use super::failure::Failure;
+use super::failure::{Failure, Kind};
 use super::rpc::{Client, RpcError};
 use super::shape::ClusterState;
 use super::target;
+
+/// A board that has not answered an urgent call after this is not the only one that is asked.
+const PATIENCE: Duration = Duration::from_millis(300);
 
 /// See the module.
 pub struct Fleet {
@@ -71,7 +77,47 @@ impl Fleet {
         self.client.call_as(method, params).await
     }
 
-    fn go_on(&mut self) {
+    /// Calls a method that is urgent and may be done twice. While no board has answered, more and
+    /// more are asked: one that lost its power refuses nothing. Whoever answers is asked first
+    /// the next time.
+    ///
+    /// # Errors
+    /// That something is not there, from any board; else the first [`Failure`], once all failed.
+    pub async fn call_any(&mut self, method: &'static str, params: &Value) -> Result<(), Failure> {
+        let spare = self.client.another();
+        let own = std::mem::replace(&mut self.client, spare);
+        let here = own.address();
+        let others = self.addresses.iter().filter(|it| **it != here);
+        let others = others.filter_map(|it| target::client(&self.args, *it).ok());
+        let mut clients = std::iter::once(own).chain(others);
+        let (mut asked, mut failed) = (JoinSet::new(), None);
+        loop {
+            if let Some(client) = clients.next() {
+                let mut client = client.with_answer_time_max(self.answer_time_max);
+                let params = params.clone();
+                asked.spawn(async move { (client.call(method, &params).await, client) });
+            }
+            let ended = tokio::select! {
+                ended = asked.join_next() => ended,
+                () = sleep(PATIENCE) => continue,
+            };
+            let Some(ended) = ended else {
+                return Err(failed.expect("a board was asked"));
+            };
+            let (answer, client) = ended.expect("a call does not panic");
+            match answer.map_err(Failure::from) {
+                Ok(_) => {
+                    self.client = client;
+                    return Ok(());
+                }
+                Err(failure) if failure.kind() == Kind::NotFound => return Err(failure),
+                Err(failure) => failed = failed.or(Some(failure)),
+            }
+        }
+    }
+
+    /// Has the next board asked from now on.
+    pub fn go_on(&mut self) {
         let here = self.client.address();
         let place = self.addresses.iter().position(|it| *it == here);
         let next = place.map_or(0, |place| (place + 1) % self.addresses.len());

@@ -2,6 +2,8 @@
 //! watch that outlives its board.
 
 use std::fs;
+use std::net::SocketAddr;
+use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -60,7 +62,7 @@ struct Count {
 }
 
 /// Adds one to a number again and again, whichever board there is, and never the same step twice.
-fn count(to: &[std::net::SocketAddr], stop: &AtomicBool) -> Count {
+fn count(to: &[SocketAddr], stop: &AtomicBool) -> Count {
     let mut count = Count::default();
     let mut since = Instant::now();
     for turn in 0.. {
@@ -87,8 +89,39 @@ fn count(to: &[std::net::SocketAddr], stop: &AtomicBool) -> Count {
     count
 }
 
+/// Works under a lock again and again, and writes the lease into a file when it begins and ends.
+fn take_turns(to: &[SocketAddr], file: &Path, stop: &AtomicBool) {
+    let work = r#"echo $ROUNDEL_LEASE 0 >> "$0"; sleep 0.3; echo $ROUNDEL_LEASE 1 >> "$0""#;
+    let turns = to.iter().cycle();
+    for at in turns.take_while(|_| !stop.load(Ordering::Relaxed)) {
+        let mut lock = Command::new(ROUNDEL);
+        lock.args(["lock", "turn", "--ttl", "5s", "--wait", "10s", "--node"]);
+        lock.args([&at.to_string(), "--", "sh", "-c", work])
+            .arg(file);
+        // A turn that begins at a dead board fails.
+        lock.output().expect("it is the program");
+    }
+}
+
+/// No holder wrote a line after a later one had begun, and no lease was given twice.
+fn assert_one_at_a_time(file: &Path, least: usize) {
+    let text = fs::read_to_string(file).expect("somebody had the lock");
+    let numbers = |line: &str| {
+        line.split(' ')
+            .map(|it| it.parse().expect("a number"))
+            .collect()
+    };
+    let lines: Vec<Vec<u64>> = text.lines().map(numbers).collect();
+    for pair in lines.windows(2) {
+        assert!(pair[0] < pair[1], "two holders: {pair:?}");
+    }
+    let holders = lines.iter().filter(|line| line[1] == 0).count();
+    println!("{holders} holders of a lock, one after the other");
+    assert!(holders >= least, "the lock went round: {holders}");
+}
+
 #[test]
-fn a_counter_loses_no_step_while_boards_are_killed() {
+fn no_step_is_lost_and_no_lock_held_twice_while_boards_are_killed() {
     let lab = Lab::new("strong-count", 3);
     let mut nodes = ring_of(&lab, 3);
     nodes[0]
@@ -104,6 +137,12 @@ fn a_counter_loses_no_step_while_boards_are_killed() {
             thread::spawn(move || agent.run(move || count(&to, &stop)))
         })
         .collect();
+    let turns = lab.directory().join("turns");
+    let holders = [0, 1].map(|board| {
+        let (to, turns, stop) = (to.clone(), turns.clone(), stop.clone());
+        let agent = lab.board(board).visitor();
+        thread::spawn(move || agent.run(move || take_turns(&to, &turns, &stop)))
+    });
     let cycles = if wait::is_long() { CYCLES_LONG } else { CYCLES };
     for cycle in 0..cycles {
         thread::sleep(Duration::from_millis(700));
@@ -118,6 +157,10 @@ fn a_counter_loses_no_step_while_boards_are_killed() {
         .into_iter()
         .map(|it| it.join().expect("it counts"))
         .collect();
+    for holder in holders {
+        holder.join().expect("it takes turns");
+    }
+    assert_one_at_a_time(&turns, cycles / 2);
     let got = nodes[1]
         .call("get", json!({"key": "strong/count"}))
         .expect("it is there");
