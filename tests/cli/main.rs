@@ -7,6 +7,7 @@ mod bench;
 mod fake;
 mod key;
 mod shell;
+mod strong;
 
 use std::io::{Read, Write};
 use std::net::TcpListener;
