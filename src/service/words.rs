@@ -106,7 +106,7 @@ pub(super) fn trouble(trouble: &Trouble) -> String {
     }
 }
 
-fn voters_absent(names: &[String], voters: usize, needed: usize) -> String {
+pub(super) fn voters_absent(names: &[String], voters: usize, needed: usize) -> String {
     let casting = match voters {
         2 => ", the one with the casting vote",
         _ => "",

@@ -307,7 +307,7 @@ async fn a_bad_put_is_refused_by_the_name_of_its_parameter() {
             "put",
             json!({"key": "k", "value": 1, "expect": "x"}),
             -32602,
-            "for strong keys alone",
+            "for strong keys alone; name this one 'strong/k'",
         ),
         ("put", json!({"key": "k", "valeu": 1}), -32602, "'value'"),
         (

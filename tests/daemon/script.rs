@@ -1,6 +1,5 @@
 //! Scripts on a real board: what they answer, and each way in which one can go wrong.
 
-use std::net::SocketAddr;
 use std::os::unix::fs::PermissionsExt;
 use std::time::{Duration, Instant};
 
@@ -12,54 +11,9 @@ use roundel::security::token::Token;
 use serde_json::{Value, json};
 
 use crate::client;
+use crate::keyed::{ask, code, job, keyed, keyed_with, reason, rpc};
 use crate::namespace::{self, alone};
 use crate::process::{DEADLINE, Daemon, until};
-
-/// Runs a test against a board whose ring has a key.
-fn keyed(test: impl FnOnce(&Daemon) + Send + 'static) {
-    keyed_with(|| {}, test);
-}
-
-/// As [`keyed`], with something done in its namespace before the board starts.
-fn keyed_with(first: impl FnOnce() + Send, test: impl FnOnce(&Daemon) + Send) {
-    alone(move || {
-        first();
-        let directory = tempfile::tempdir().expect("a directory");
-        let key = directory.path().join("cluster.key");
-        let text = ClusterKey::new(3, [0x5a; 32]).to_text();
-        std::fs::write(&key, text).expect("it is ours");
-        let key = key.to_str().expect("the path is text");
-        let data = directory.path().join("data");
-        test(&Daemon::start(&data, &["--key-file", key]));
-    });
-}
-
-fn rpc(at: SocketAddr, request: &Value) -> Value {
-    client::post(at, request.to_string().as_bytes()).json()
-}
-
-fn ask(board: &Daemon, method: &str, params: Value) -> Result<Value, Value> {
-    let request = json!({"jsonrpc": "2.0", "id": 1, "method": method, "params": params});
-    let answer = rpc(board.at, &request);
-    match answer.get("error") {
-        Some(error) => Err(error.clone()),
-        None => Ok(answer["result"].clone()),
-    }
-}
-
-fn job(board: &Daemon, code: &str) -> Result<Value, Value> {
-    ask(board, "post_job", json!({"code": code, "timeout": 300}))
-}
-
-fn code(error: &Value) -> i64 {
-    error["code"].as_i64().expect("an error has a code")
-}
-
-fn reason(error: &Value) -> &str {
-    error["data"]["reason"]
-        .as_str()
-        .expect("an error has a reason")
-}
 
 #[test]
 fn rounds_tour_runs_as_it_is_written() {

@@ -78,6 +78,11 @@ fn voters_are_named_and_so_is_what_to_do_when_too_few_are_there() {
             "Strong keys and locks stand still",
             "roundel nodes --forget ID",
         ]);
+        let (_, state, _) = roundel(&["call", "get_strong_state"]);
+        assert!(
+            state.contains(r#""reason":"Strong keys and locks stand still"#),
+            "{state}"
+        );
         top.types("q");
         assert!(top.ends().0.success());
     });

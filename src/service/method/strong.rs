@@ -5,9 +5,10 @@ use std::time::Duration;
 
 use base64::Engine;
 use bytes::Bytes;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::value::RawValue;
 
+use crate::words::voters_absent;
 use crate::{Facts, Failure};
 use roundel_base::call::{Call, Reply, StrongCall, StrongReply};
 use roundel_base::id::Id;
@@ -148,7 +149,7 @@ pub(super) const METHODS: &[Method] = &[
         scope: Scope::Read,
         takes: Takes::Params(&[]),
         result: "{state, epoch, revision, leader, voters, absent, needed, election, items, bytes, \
-                 leases}",
+                 leases, reason}",
         doc: "Shows which boards decide on strong keys, and how much there is.",
         run: Run::Board {
             call: |_| Ok(Call::Strong(StrongCall::State)),
@@ -197,7 +198,7 @@ fn check_strong(key: &Key, name: &str) -> Result<(), Failure> {
     match is_strong(key) {
         true => Ok(()),
         false => Err(Failure::params(format!(
-            "parameter '{name}' is for strong keys alone; name this one '{PREFIX}…'"
+            "parameter '{name}' is for strong keys alone; name this one '{PREFIX}{key}'"
         ))),
     }
 }
@@ -247,6 +248,7 @@ pub(super) fn remove(args: &Args<'_>, key: &Key) -> Result<Option<Call>, Failure
 
 #[derive(Deserialize)]
 #[serde(untagged, deny_unknown_fields)]
+#[serde(expecting = "a condition has 'key' and the 'version' of an answer (or null), or 'lease'")]
 enum ConditionText {
     Version { key: Key, version: Option<Version> },
     Held { lease: u64 },
@@ -265,7 +267,7 @@ enum StepText<'a> {
 #[serde(deny_unknown_fields)]
 struct PutText<'a> {
     key: Key,
-    #[serde(borrow)]
+    #[serde(borrow, default, deserialize_with = "present")]
     value: Option<&'a RawValue>,
     value_base64: Option<String>,
     ttl_s: Option<u32>,
@@ -276,6 +278,11 @@ struct PutText<'a> {
 #[serde(deny_unknown_fields)]
 struct KeyText {
     key: Key,
+}
+
+/// Reads a member whose null is a value.
+fn present<'a, D: Deserializer<'a>>(from: D) -> Result<Option<&'a RawValue>, D::Error> {
+    Deserialize::deserialize(from).map(Some)
 }
 
 fn list<'a, T: Deserialize<'a>>(args: &Args<'a>, name: &str) -> Result<Vec<T>, Failure> {
@@ -548,6 +555,8 @@ struct StateRow<'a> {
     items: u64,
     bytes: u64,
     leases: u64,
+    /// Why nothing is decided, and what to do.
+    reason: Option<String>,
 }
 
 fn state(_: &Facts, _: &Args<'_>, reply: Reply) -> Outcome {
@@ -555,6 +564,7 @@ fn state(_: &Facts, _: &Args<'_>, reply: Reply) -> Outcome {
         return Err(misplaced());
     };
     let voters = &view.voters;
+    let absent: Vec<String> = voters.absent.iter().map(Id::short).collect();
     json(&StateRow {
         state: match (voters.voters.is_empty(), voters.can_decide) {
             (true, _) => "unused",
@@ -571,5 +581,7 @@ fn state(_: &Facts, _: &Args<'_>, reply: Reply) -> Outcome {
         items: view.items,
         bytes: view.bytes,
         leases: view.leases,
+        reason: (!voters.can_decide && !absent.is_empty())
+            .then(|| voters_absent(&absent, voters.voters.len(), voters.needed)),
     })
 }

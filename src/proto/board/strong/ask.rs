@@ -515,10 +515,13 @@ fn unmet_error(condition: Condition, version: Option<Revision>) -> CallError {
         },
         Condition::Version(key, wanted) => {
             let reason = match (wanted, version) {
-                (None, _) => format!("{key} is there already; nothing was written"),
-                (Some(_), None) => format!("{key} is not there any longer; nothing was written"),
-                (Some(_), Some(_)) => format!(
-                    "{key} was changed since, so nothing was written; read it, and try again"
+                (_, None) => format!("{key} is not there any longer; nothing was written"),
+                (None, Some(now)) => {
+                    format!("{key} is there already, as version {now}; nothing was written")
+                }
+                (Some(_), Some(now)) => format!(
+                    "{key} was changed since, to version {now}, so nothing was written; read it, \
+                     and try again"
                 ),
             };
             CallError::Unmet {

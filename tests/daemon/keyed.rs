@@ -1,0 +1,56 @@
+//! A board whose ring has a key, and calls to it.
+
+use std::net::SocketAddr;
+
+use roundel::security::key::ClusterKey;
+use serde_json::{Value, json};
+
+use crate::client;
+use crate::namespace::alone;
+use crate::process::Daemon;
+
+/// Runs a test against a board whose ring has a key.
+pub fn keyed(test: impl FnOnce(&Daemon) + Send + 'static) {
+    keyed_with(|| {}, test);
+}
+
+/// As [`keyed`], with something done in its namespace before the board starts.
+pub fn keyed_with(first: impl FnOnce() + Send, test: impl FnOnce(&Daemon) + Send) {
+    alone(move || {
+        first();
+        let directory = tempfile::tempdir().expect("a directory");
+        let key = directory.path().join("cluster.key");
+        let text = ClusterKey::new(3, [0x5a; 32]).to_text();
+        std::fs::write(&key, text).expect("it is ours");
+        let key = key.to_str().expect("the path is text");
+        let data = directory.path().join("data");
+        test(&Daemon::start(&data, &["--key-file", key]));
+    });
+}
+
+pub fn rpc(at: SocketAddr, request: &Value) -> Value {
+    client::post(at, request.to_string().as_bytes()).json()
+}
+
+pub fn ask(board: &Daemon, method: &str, params: Value) -> Result<Value, Value> {
+    let request = json!({"jsonrpc": "2.0", "id": 1, "method": method, "params": params});
+    let answer = rpc(board.at, &request);
+    match answer.get("error") {
+        Some(error) => Err(error.clone()),
+        None => Ok(answer["result"].clone()),
+    }
+}
+
+pub fn job(board: &Daemon, code: &str) -> Result<Value, Value> {
+    ask(board, "post_job", json!({"code": code, "timeout": 300}))
+}
+
+pub fn code(error: &Value) -> i64 {
+    error["code"].as_i64().expect("an error has a code")
+}
+
+pub fn reason(error: &Value) -> &str {
+    error["data"]["reason"]
+        .as_str()
+        .expect("an error has a reason")
+}
