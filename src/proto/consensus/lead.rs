@@ -326,6 +326,7 @@ impl Group {
             let has = |voter: &Voter| copies(voter) >= *place;
             // An older entry can still be lost to a later ballot than its own.
             let is_own = self.log.ballot(*place) == Some(self.promised);
+            let is_own = is_own || !holds(Rule::OwnBallotCounted);
             *place > self.decided && is_own && voters.is_quorum(has) && voters.is_safe(has)
         });
         let Some(decided) = decided else {

@@ -11,6 +11,8 @@ pub(super) enum Rule {
     NoneAhead,
     /// A leader's copy counts once it is on its card.
     OwnCopyKept,
+    /// Copies of an entry are counted only by the leader that made it.
+    OwnBallotCounted,
     /// A leader that is asked for a value asks whether it still leads.
     ReadsConfirmed,
 }

@@ -61,6 +61,7 @@ fn every_broken_rule_is_noticed() {
         Rule::BothMajorities,
         Rule::NoneAhead,
         Rule::OwnCopyKept,
+        Rule::OwnBallotCounted,
         Rule::ReadsConfirmed,
     ] {
         BROKEN.set(Some(rule));

@@ -305,6 +305,9 @@ impl World {
             // The state of a snapshot comes with the next writes.
             return;
         }
+        if group.decided() > self.decided.len() as u64 {
+            self.check_better_logs(group);
+        }
         while applied < group.decided() {
             let entry = group.log().entry(applied + 1).expect("it is not applied");
             keys = apply(keys, entry);
@@ -338,6 +341,18 @@ impl World {
                 has || entry.ballot >= ballot,
                 "a leader lacks {place}, which was decided"
             );
+        }
+    }
+
+    /// A log that would beat the last decided entry in an election has that entry.
+    fn check_better_logs(&self, group: &Group) {
+        let decided = group
+            .log()
+            .end_at(group.decided())
+            .expect("it is in the log");
+        for log in self.nodes.iter().map(|node| &node.disk.entries) {
+            let has = log.ballot(decided.place) == Some(decided.ballot);
+            assert!(has || log.end() < decided, "a better log lacks {decided:?}");
         }
     }
 
