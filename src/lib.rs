@@ -46,7 +46,8 @@
 //! - An **input** never fails. The board counts, answers or drops a wrong one.
 //! - **Outputs** wait in queues. After any input the driver drains `poll_store`, `poll_load`,
 //!   `poll_link`, `poll_transmit` (each through `seal` as it goes), `poll_keyring`, `poll_reply`,
-//!   `poll_relayed`, `poll_event`, `poll_program` and `poll_due`, then sleeps until `poll_timeout`.
+//!   `poll_relayed`, `poll_event`, `poll_program`, `poll_due` and `poll_incident`, then sleeps
+//!   until `poll_timeout`.
 //! - **Persist before send.** A [`Transmit`](proto::board::Transmit) says in `after` which store it
 //!   must follow; the driver holds it until that store has returned and drops it if that failed.
 //!   Everything else flows at once, so a slow card never delays the answer to a probe and so never
@@ -122,6 +123,7 @@
 //!                                                                   them, when, and after whom
 //!   relay         the message log spreads             consensus/    voters keep one log: the order
 //!                                                                   of strong keys
+//! script/    mod (jobs, the traits of engine and host)  frame (between a board and its workers)
 //! service/   rpc (one document)  method/ (the table)  destination (other boards)  chord (ring
 //!            messages)  device/ (UPnP's table of actions)  control (SOAP)  subscribe (GENA)
 //!            caller (who asks)  guard (checks of heads)  visitor (their results)  route  path
@@ -129,20 +131,21 @@
 //!            failure (errors → codes)  journal (events)  exchange (request, response)  address
 //!            update (of the image)  web/ (the page: document, feed, assets/)  message (ZeroMQ)
 //!            zre  relay (peers and message log)  words (troubles, for people)
+//!            program/ (scripts: define, run, record)  asker  dry
 //! runtime/   driver/  stream  udp  door (first byte → protocol)  reception/ (who is connected)
 //!            http/  router (ZeroMQ's clients)  dealer (its servers)  zmtp  post (replies)  zre
 //!            relay/ (message log)  tls  certificate  owner (its file)  discovery/  gena (events)
 //!            mdns  store/ (flash)  interface (netlink)  opening (first bytes)  alarm  datadir
 //!            memorydir  identity  keyring  counters  client  probe (doctor)  allocator
 //!            privilege (given up)  program (its pages)  update (its file)
-//!            worker/ (processes for scripts; inside/ is what runs in them)
+//!            worker/ (processes for scripts; inside/ is what runs in them)  device/
 //! node/      process  mod (serve, stop)  start  part (off by default)  bind  access  subject
 //!            signal  event  errand  facts  failure  registry  members (their addresses)
 //!            usage (/proc)  key_file
 //! cli/       run  demo/  put  get  remove  list  status  ring  nodes  call  search  join  leave
 //!            top/ (poll → model → view → draw)  shell/ (scan → parse → session; prompt)
-//!            doctor/  export  import/  key/  update  zre  relay  completions  man, and
-//!            what they share
+//!            doctor/  export  import/  key/  lock/  watch  script/  update  zre  relay
+//!            completions  man, and what they share
 //!            bench/ (load: closed or open loop; workload, over a lean exchange)
 //! tests/     a folder for each target; docs/contributing.md has their table
 //! board/     what each board's image is made of     image/     scripts that make it, and packages

@@ -430,8 +430,6 @@ pub const SCRIPT_TIME_MAX: Duration = Duration::from_secs(60);
 pub const SCRIPTS_WAITING_MAX: usize = 64;
 /// Runs that the record keeps.
 pub const SCRIPT_RUNS_KEPT_MAX: usize = 256;
-/// Bytes of the lines that one run prints.
-pub const SCRIPT_LINES_BYTES_MAX: usize = 64 * 1_024;
 /// Bytes of all lines that the record keeps.
 pub const SCRIPT_LOG_BYTES_MAX: usize = 256 * 1_024;
 /// Bytes of Round's registry.

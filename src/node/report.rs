@@ -29,6 +29,7 @@ impl Node {
                 let service = self.service.clone();
                 tokio::spawn(async move { service.run_due(occasion).await });
             }
+            Report::Incident(incident) => self.service.note_incident(&incident),
             Report::Httpu { from, datagram } => self.httpu(from, datagram),
         }
         None

@@ -39,7 +39,7 @@ use roundel_base::endpoint::{IpAddr, SocketAddr};
 use roundel_base::hint::Hint;
 use roundel_base::limit;
 use roundel_base::program::Program;
-use roundel_base::program::occasion::Occasion;
+use roundel_base::program::occasion::{Incident, Occasion};
 use roundel_base::store::StoreId;
 use roundel_base::time::{Now, Time, WallTime};
 use roundel_proto::board::{Board, LinkCommand, LinkEvent, LinkId, Route, Transmit};
@@ -72,6 +72,8 @@ pub enum Report {
     Store(Result<(), super::store::OpenError>),
     /// A timer or a trigger is to run here; [`Call::Ran`] says how that ended.
     Due(Occasion),
+    /// One was skipped or interrupted.
+    Incident(Incident),
     /// A JSON-RPC request for this board's service; answer with [`Handle::relayed`].
     Relayed {
         /// To be returned with the answer.
@@ -531,6 +533,9 @@ impl Driver {
         let is_news = program.is_some();
         if let Some(program) = program {
             self.program.send_replace(program);
+        }
+        while let Some(incident) = self.board.poll_incident() {
+            let _ = self.reports.send(Report::Incident(incident));
         }
         let due: Vec<Occasion> = std::iter::from_fn(|| self.board.poll_due()).collect();
         let is_due = !due.is_empty();

@@ -123,6 +123,11 @@ pub trait Host: Send + Sync {
     fn print(&self, line: String);
 }
 
+/// The bytes that a printed line counts for. An empty one takes memory and time, too.
+pub fn line_bytes(line: &str) -> usize {
+    line.len().max(32)
+}
+
 /// Runs jobs.
 pub trait Engine: Send + Sync {
     /// Runs a job to its end.

@@ -17,6 +17,7 @@ mod owner;
 mod peer;
 mod privilege;
 mod process;
+mod program;
 mod request;
 mod script;
 mod start;

@@ -185,3 +185,47 @@ fn boards_judge_as_their_owners_scripts_say_and_warn_them() {
         assert!(warned.iter().any(|key| key.starts_with(&own)), "{warned:?}");
     }
 }
+
+/// Waits until a board's record has a run of the timer `clock` with this outcome.
+fn wait_for_outcome(node: &Node, outcome: &str) {
+    let look = || {
+        let log = node.call("get_script_log", json!({"name": "clock"}));
+        let log = log.map_err(|error| format!("{error:?}"))?;
+        let mut runs = log["runs"].as_array().into_iter().flatten();
+        runs.any(|run| run["outcome"] == outcome)
+            .then_some(())
+            .ok_or(log.to_string())
+    };
+    wait::until(outcome, TAKEN_OVER_MAX, look);
+}
+
+#[test]
+fn a_run_that_is_cut_off_is_on_record_and_so_are_runs_on_both_sides() {
+    let lab = Lab::new("script-split", 3);
+    let nodes = ring_of(&lab);
+    let code = "function slow() { const end = Date.now() + 4000; while (Date.now() < end); }";
+    set(
+        &nodes[0],
+        "set_method",
+        json!({"name": "slow", "code": code, "timeout": 9_000}),
+    );
+    let timer = json!({"name": "clock", "duration": 6_000, "loop": true, "method": "slow"});
+    set(&nodes[0], "set_timer", timer);
+    let program = nodes[0]
+        .call("get_program", json!({}))
+        .expect("it is there");
+    let first = &program["timers"][0]["duty"]["board"];
+    let runner = nodes.iter().position(|node| *first == node.id.as_str());
+    let runner = runner.expect("one of them runs it");
+    wait_for_outcome(&nodes[runner], "runs");
+    lab.set_cable(runner, false);
+    let other = &nodes[(runner + 1) % 3];
+    wait_for_outcome(other, "interrupted");
+    let program = other.call("get_program", json!({})).expect("it is there");
+    let next = &program["timers"][0]["duty"]["board"];
+    let heir = nodes.iter().find(|node| *next == node.id.as_str());
+    let heir = heir.expect("another takes over");
+    wait_for_outcome(heir, "done");
+    lab.set_cable(runner, true);
+    wait_for_outcome(heir, "split");
+}

@@ -76,6 +76,32 @@ pub enum Ended {
     Refused,
 }
 
+/// An occasion that did not run once and to its end.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Incident {
+    /// The timer or trigger.
+    pub name: String,
+    /// What happened.
+    pub mishap: Mishap,
+}
+
+/// See [`Incident`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Mishap {
+    /// The run before it was still under way.
+    Overlap,
+    /// As many occasions wait as may.
+    Full,
+    /// Too many runs have led to it.
+    Circle,
+    /// It needs most of the boards, and they are not there.
+    Minority,
+    /// This board had begun it, and is gone.
+    Interrupted(Id),
+    /// It ran while this board was behind a split.
+    Split(Id),
+}
+
 /// How a timer or a trigger stands, as one board knows it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DutyView {

@@ -4,7 +4,7 @@
 //! in `program.json`, in the form that `set_program` takes.
 
 use std::io::Write;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use serde_json::{Map, Value, json};
 
@@ -12,7 +12,7 @@ use super::program::{Program, lists};
 use super::{json_of, read};
 use crate::args::ClientArgs;
 use crate::failure::Failure;
-use crate::out::{Out, shown};
+use crate::out::{Out, note, shown};
 use crate::target;
 
 const PROGRAM: &str = "program.json";
@@ -38,7 +38,8 @@ pub(super) async fn pull(
         std::fs::write(&path, code).map_err(|error| unwritable(&path, &error))?;
         count += 1;
     }
-    for method in rest["methods"].as_array_mut().into_iter().flatten() {
+    let methods = rest.get_mut("methods").and_then(Value::as_array_mut);
+    for method in methods.into_iter().flatten() {
         if let Some(method) = method.as_object_mut() {
             method.remove("code");
         }
@@ -47,6 +48,14 @@ pub(super) async fn pull(
     let mut text = serde_json::to_string_pretty(&rest).unwrap_or_default();
     text.push('\n');
     std::fs::write(&path, text).map_err(|error| unwritable(&path, &error))?;
+    for (name, file) in files(directory)? {
+        if !program.rows().any(|row| row.name == name) {
+            let file = shown(&file.display().to_string());
+            note(&format!(
+                "{file} is no method of the ring; a push would define it"
+            ));
+        }
+    }
     let others = program.rows().count() - count;
     let place = directory.display();
     match args.json {
@@ -93,6 +102,21 @@ pub(super) async fn push(
     Ok(())
 }
 
+/// The files of methods, with their names. Editors and macOS leave hidden files beside them.
+fn files(directory: &Path) -> Result<Vec<(String, PathBuf)>, Failure> {
+    let entries = std::fs::read_dir(directory).map_err(|error| {
+        Failure::failed(format!("{} cannot be read: {error}", directory.display()))
+    })?;
+    let mut files: Vec<_> = entries.flatten().map(|entry| entry.path()).collect();
+    files.sort();
+    let named = |file: PathBuf| {
+        let name = file.file_stem()?.to_str()?.to_owned();
+        let is_code = file.extension()?.eq_ignore_ascii_case("js");
+        (is_code && !name.starts_with('.')).then_some((name, file))
+    };
+    Ok(files.into_iter().filter_map(named).collect())
+}
+
 /// The lists of a directory, with the code of each method.
 fn gather(directory: &Path) -> Result<Map<String, Value>, Failure> {
     let path = directory.join(PROGRAM);
@@ -113,16 +137,7 @@ fn gather(directory: &Path) -> Result<Map<String, Value>, Failure> {
         let what = format!("'methods' in {} is no list", path.display());
         return Err(Failure::usage(what, "see `roundel script pull`"));
     };
-    let entries = std::fs::read_dir(directory).map_err(|error| {
-        Failure::failed(format!("{} cannot be read: {error}", directory.display()))
-    })?;
-    let mut files: Vec<_> = entries.flatten().map(|entry| entry.path()).collect();
-    files.sort();
-    for file in files {
-        let stem = file.file_stem().and_then(|stem| stem.to_str());
-        let Some(name) = stem.filter(|_| file.extension().is_some_and(|it| it == "js")) else {
-            continue;
-        };
+    for (name, file) in files(directory)? {
         let code = read(&file)?;
         match methods.iter_mut().find(|method| method["name"] == name) {
             Some(method) => method["code"] = code.into(),
@@ -130,7 +145,8 @@ fn gather(directory: &Path) -> Result<Map<String, Value>, Failure> {
         }
     }
     if let Some(method) = methods.iter().find(|method| method["code"].is_null()) {
-        let what = format!("method {} has no file {0}.js", method["name"]);
+        let name = shown(method["name"].as_str().unwrap_or_default());
+        let what = format!("method {name} has no file {name}.js");
         return Err(Failure::usage(
             what,
             "write the file, or take it out of program.json",
@@ -149,7 +165,8 @@ mod tests {
         let write = |name: &str, text: &str| {
             std::fs::write(directory.path().join(name), text).unwrap();
         };
-        write("sum.js", "\u{feff}function sum(p) { return p[0] + p[1] }");
+        write("._sum.js", "of macOS");
+        write("sum.JS", "\u{feff}function sum(p) { return p[0] + p[1] }");
         write("notes.txt", "not ours");
         write(
             PROGRAM,

@@ -36,7 +36,7 @@ pub struct Args {
 
 #[derive(Debug, Subcommand)]
 enum What {
-    /// List all that is defined, with its last run on the board that is asked.
+    /// List all that is defined, with its last run and the board of that.
     List {
         #[command(flatten)]
         client: ClientArgs,
@@ -358,7 +358,8 @@ async fn list(args: &ClientArgs, out: &mut Out) -> Result<(), Failure> {
     if args.json {
         return Ok(writeln!(out, "{}", program.text())?);
     }
-    let head = ["NAME", "KIND", "RUNS", "LAST RUN HERE"]
+    let records = log::Records::fetch(&mut client, &json!({"last": true})).await?;
+    let head = ["NAME", "KIND", "RUNS", "LAST RUN"]
         .map(str::to_owned)
         .to_vec();
     let rows = program.rows().map(|row: Row<'_>| {
@@ -366,7 +367,7 @@ async fn list(args: &ClientArgs, out: &mut Out) -> Result<(), Failure> {
             shown(row.name),
             row.kind.word().to_owned(),
             shown(&row.when()),
-            shown(&row.last()),
+            shown(&row.last(&records)),
         ]
     });
     let rows: Vec<_> = std::iter::once(head).chain(rows).collect();
@@ -377,7 +378,7 @@ async fn list(args: &ClientArgs, out: &mut Out) -> Result<(), Failure> {
         )?,
         _ => write!(out, "{}", table(&rows, out.paint))?,
     }
-    for word in program.remarks() {
+    for word in program.remarks().into_iter().chain(records.missing) {
         writeln!(out, "{word}")?;
     }
     Ok(())
@@ -388,16 +389,14 @@ async fn pause(args: &Pause, paused: bool, out: &mut Out) -> Result<(), Failure>
     let program = Program::fetch(&mut client).await?;
     let is_meant = |row: &Row<'_>| match &args.name {
         Some(name) => row.name == name,
-        None => true,
+        None => row.kind.runs(),
     };
     let rows: Vec<_> = program.rows().filter(is_meant).collect();
     if let (Some(name), true) = (&args.name, rows.is_empty()) {
         return Err(unknown(name));
     }
-    // What is sent to a device is not shown, and so cannot be set again.
-    let rows = rows.iter().filter(|row| row.kind.can_pause());
     let result = client
-        .call("set_program", &program::lists(rows, Some(paused)))
+        .call("set_program", &program::lists(rows.iter(), Some(paused)))
         .await?;
     let done = if paused { "paused" } else { "resumed" };
     let changed: Value = serde_json::from_str(result.get()).unwrap_or_default();

@@ -2,6 +2,7 @@
 
 use serde_json::{Map, Value, json};
 
+use super::log::Records;
 use crate::failure::Failure;
 use crate::out::spoken_time;
 use crate::rpc::Client;
@@ -47,7 +48,7 @@ impl Kind {
         self.word == "method"
     }
 
-    pub(super) fn can_pause(self) -> bool {
+    pub(super) fn runs(self) -> bool {
         self.word != "device"
     }
 }
@@ -139,18 +140,12 @@ impl Row<'_> {
     }
 
     /// How its last run went.
-    pub(super) fn last(&self) -> String {
-        let (last, duty) = (&self.all["last"], &self.all["duty"]);
-        if duty["lacks_clock"] == true {
+    pub(super) fn last(&self, records: &Records) -> String {
+        if self.all["duty"]["lacks_clock"] == true {
             return "waits for the board's clock to be set".into();
         }
-        let Some(outcome) = last["outcome"].as_str() else {
-            return "–".into();
-        };
-        match last["reason"].as_str() {
-            Some(reason) => format!("{outcome}: {reason}"),
-            None => outcome.to_owned(),
-        }
+        let last = records.last(self.name).filter(|_| self.kind.runs());
+        last.unwrap_or_else(|| "–".into())
     }
 }
 

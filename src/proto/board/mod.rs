@@ -33,7 +33,7 @@
 //!
 //! Polling order: after any `handle_*`, drain `poll_store`, `poll_load`, `poll_link`,
 //! `poll_transmit`, `poll_keyring`, `poll_reply`, `poll_relayed`, `poll_event`,
-//! `poll_program`, `poll_due`, then sleep until `poll_timeout`.
+//! `poll_program`, `poll_due`, `poll_incident`, then sleep until `poll_timeout`.
 
 mod bucket;
 mod call;
@@ -88,7 +88,7 @@ use roundel_base::hint::{Hint, HintKind};
 use roundel_base::id::Id;
 use roundel_base::owner::Credential;
 use roundel_base::program::Program;
-use roundel_base::program::occasion::Occasion;
+use roundel_base::program::occasion::{Incident, Occasion};
 use roundel_base::rng::{Rng, RngExt};
 use roundel_base::store::{
     Batch, Load, LoadId, META_DAMAGE, META_DUTY, META_OTHERS, META_PROGRAM, META_ROSTER, META_VOTE,
@@ -411,6 +411,11 @@ impl Board {
     /// A run that is due here; [`Ran`](roundel_base::call::Call::Ran) says how it ended.
     pub fn poll_due(&mut self) -> Option<Occasion> {
         self.duty.poll_due()
+    }
+
+    /// An occasion that was skipped or interrupted, for the record of runs.
+    pub fn poll_incident(&mut self) -> Option<Incident> {
+        self.duty.poll_incident()
     }
 
     /// When [`Board::handle_timeout`] is due.

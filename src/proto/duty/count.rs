@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use super::kept::Kept;
 use super::run::{Subject, Wish};
-use super::{Defined, Duties, Ring, Split, TAKE_OVER_TIME, TOLD_MAX, Wake, When, zone};
+use super::{Defined, Duties, Mishap, Ring, Split, TAKE_OVER_TIME, TOLD_MAX, Wake, When, zone};
 use roundel_base::limit;
 use roundel_base::program::occasion::Cause;
 use roundel_base::time::{Now, Time, UNSET_BELOW_MS};
@@ -269,7 +269,9 @@ impl Duties {
             if !self.has_majority {
                 // The other side counts on, and its word is taken when it is back.
                 defined.count.next = defined.next_after(now).or(defined.count.next);
-                return defined.next_after(now).filter(|_| !defined.is_last());
+                let again = defined.next_after(now).filter(|_| !defined.is_last());
+                self.report(name, Mishap::Minority);
+                return again;
             }
         }
         let next = defined.next_after(now);
@@ -282,7 +284,7 @@ impl Duties {
             _ => next,
         };
         if is_busy || is_held {
-            defined.skipped += 1;
+            self.skip(name, is_busy.then_some(Mishap::Overlap));
             self.tell_count(now, name);
         } else {
             let number = firing.number;

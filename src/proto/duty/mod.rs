@@ -24,6 +24,7 @@
 //! Without timers and triggers nothing is sent, kept or waited for.
 
 mod count;
+mod incident;
 mod kept;
 mod order;
 mod run;
@@ -46,7 +47,7 @@ use self::touch::Waiting;
 use roundel_base::call::CallId;
 use roundel_base::id::Id;
 use roundel_base::item::Key;
-use roundel_base::program::occasion::{Ended, Occasion};
+use roundel_base::program::occasion::{Ended, Incident, Mishap, Occasion};
 use roundel_base::program::{Duty, On, Program, Shelf, Split, When};
 use roundel_base::time::{Now, Time};
 use roundel_base::version::Version;
@@ -106,6 +107,8 @@ struct Defined {
     /// After a failure.
     held_until: Option<Time>,
     skipped: u64,
+    /// When its last run began on this board.
+    began: Option<Time>,
 }
 
 impl Defined {
@@ -133,6 +136,8 @@ pub struct Duties {
     has_majority: bool,
     /// When a board was last lost.
     lost: Option<Time>,
+    /// Boards that are gone, with the number of their start, and since when.
+    apart: Vec<(Id, u64, Time)>,
     runs: BTreeMap<Subject, Run>,
     past: Past,
     /// Runs by the numbers under which others and the service know them.
@@ -147,6 +152,7 @@ pub struct Duties {
     drawn: u64,
     out: VecDeque<Output>,
     due: VecDeque<Occasion>,
+    incidents: VecDeque<Incident>,
 }
 
 /// Inputs and outputs.
@@ -160,6 +166,7 @@ impl Duties {
             boards: BTreeMap::new(),
             has_majority: false,
             lost: None,
+            apart: Vec::new(),
             runs: BTreeMap::new(),
             past: Past::default(),
             numbers: BTreeMap::new(),
@@ -171,6 +178,7 @@ impl Duties {
             drawn: 0,
             out: VecDeque::new(),
             due: VecDeque::new(),
+            incidents: VecDeque::new(),
         }
     }
 
@@ -216,6 +224,7 @@ impl Duties {
             self.lost = Some(now.time);
             self.without(&gone);
         }
+        self.report_splits(now, &before);
         self.put_in_order(now, &gone);
         self.look_at_all(now, ring);
         self.tell_new_followers(now, ring);
@@ -332,6 +341,7 @@ impl Duties {
             failures: 0,
             held_until: None,
             skipped: 0,
+            began: None,
         };
         let kept = self
             .kept
@@ -368,11 +378,5 @@ impl Duties {
 
     fn send(&mut self, to: Id, message: wire::Duty) {
         self.out.push_back(Output::Send(to, message));
-    }
-
-    fn skip(&mut self, name: &str) {
-        if let Some(defined) = self.defined.get_mut(name) {
-            defined.skipped += 1;
-        }
     }
 }

@@ -139,6 +139,7 @@ fn a_run_of_which_nothing_is_heard_is_given_up() {
     }
     assert_eq!(begun, [10, 80]);
     assert_eq!(machine.views(at(90.0))[0].skipped, 6);
+    assert_eq!(mishaps(&mut machine), [Mishap::Overlap; 6]);
 }
 
 #[test]
@@ -172,6 +173,7 @@ fn of_a_keys_versions_the_newest_waits_and_circles_end() {
     machine.handle_touched(at(3.0), CallId(9), touch(9, HOPS_MAX), &mut Nowhere);
     assert_eq!(machine.poll_due(), None);
     assert_eq!(machine.views(at(3.0))[0].skipped, 1);
+    assert_eq!(mishaps(&mut machine), [Mishap::Circle]);
 }
 
 #[test]
@@ -291,4 +293,44 @@ fn a_run_that_a_board_refuses_goes_to_the_next() {
         other.views(at(1.0 + SECOND.as_secs_f64()))[0].runs_on,
         Some(other.me)
     );
+}
+
+fn mishaps(machine: &mut Duties) -> Vec<Mishap> {
+    std::iter::from_fn(|| Some(machine.poll_incident()?.mishap)).collect()
+}
+
+/// Board 1 is there since that start, or is not.
+fn meet(machine: &mut Duties, seconds: f64, start: Option<u64>) {
+    let boards = [(id(0), 1)].into_iter().chain(start.map(|it| (id(1), it)));
+    machine.handle_boards(at(seconds), boards.collect(), true, &mut Nowhere);
+}
+
+#[test]
+fn a_run_whose_board_is_gone_is_reported() {
+    let mut machine = alone(&[("tick", timer(5_000, true))]);
+    meet(&mut machine, 1.0, Some(1));
+    let run = wire::Run {
+        name: "tick".into(),
+        cause: Cause::Timer { number: 1 },
+        hops: 0,
+        again: false,
+    };
+    machine.begun_there(at(5.0), id(1), 1, &run, Some(5_000), &mut Nowhere);
+    meet(&mut machine, 6.0, None);
+    assert_eq!(mishaps(&mut machine), [Mishap::Interrupted(id(1))]);
+}
+
+#[test]
+fn runs_during_a_split_are_reported_and_those_during_a_restart_are_not() {
+    let reported = |until: f64, start: u64| {
+        let mut machine = alone(&[("tick", timer(5_000, true))]);
+        meet(&mut machine, 1.0, Some(1));
+        meet(&mut machine, 2.0, None);
+        pass(&mut machine, until, Ended::Done);
+        meet(&mut machine, until, Some(start));
+        mishaps(&mut machine)
+    };
+    assert_eq!(reported(12.0, 1), [Mishap::Split(id(1))]);
+    assert_eq!(reported(12.0, 2), []);
+    assert_eq!(reported(3.0, 1), [], "nothing was due");
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::run::{Of, Subject, Wish};
-use super::{Duties, HOPS_MAX, On, Output, Ring, TOLD_MAX, Wake, When};
+use super::{Duties, HOPS_MAX, Mishap, On, Output, Ring, TOLD_MAX, Wake, When};
 use roundel_base::call::CallId;
 use roundel_base::id::Id;
 use roundel_base::item::Key;
@@ -37,7 +37,9 @@ impl Duties {
     ) {
         let names = self.touched_by(&touch.key);
         if touch.hops >= HOPS_MAX {
-            names.iter().for_each(|name| self.skip(name));
+            names
+                .iter()
+                .for_each(|name| self.skip(name, Some(Mishap::Circle)));
         }
         let mut boards = BTreeSet::new();
         for name in names.into_iter().filter(|_| touch.hops < HOPS_MAX) {
@@ -80,7 +82,7 @@ impl Duties {
         let names: Vec<(String, On)> = names.map(|(name, it)| (name.clone(), it.duty.on)).collect();
         for (name, on) in names {
             if hops >= HOPS_MAX {
-                self.skip(&name);
+                self.skip(&name, Some(Mishap::Circle));
                 continue;
             }
             let number = self.draw();

@@ -22,7 +22,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 use roundel_script::frame::{self, Damaged, Order, Report};
-use roundel_script::{Answered, Fault, Host, Job, Later, Ran, Realm, RunId};
+use roundel_script::{Answered, Fault, Host, Job, Later, Ran, Realm, RunId, line_bytes};
 
 use super::ahead::{Ahead, SHORT_TIME};
 use super::process::{Broken, Process};
@@ -345,7 +345,7 @@ impl Runs {
                 if run == last.id
                     && last.line_bytes + text.len() <= LINE_BYTES_MAX + LEFT_OUT.len() =>
             {
-                last.line_bytes += text.len().max(1);
+                last.line_bytes += line_bytes(&text);
                 last.host.print(text);
                 Ok(())
             }

@@ -253,8 +253,12 @@ pub(super) const METHODS: &[Method] = &[
         &[
             Param::optional("name", "only of this definition; \"job\" for posted code"),
             Param::optional("after", "the number of a run"),
+            Param::optional(
+                "last",
+                "true: the last run of each definition, without lines",
+            ),
         ],
-        "{runs: [{number, name, cause, time_ms, ms, cpu_ms, outcome, reason?, wrote}], \
+        "{runs: [{number, name, cause, via?, time_ms, ms, cpu_ms, outcome, reason?, wrote}], \
          lines: [{run, text}], next}",
         "Shows which scripts have run on this board lately, and what they printed.",
     ),

@@ -111,6 +111,9 @@ pub(super) struct Route {
     /// JavaScript, by the names of the parameters.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) params: Option<BTreeMap<String, String>>,
+    /// Routes of a source run in the order of this. Unlike a version it outlasts a pause.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub(super) rank: u64,
     #[serde(default, skip_serializing_if = "is_false")]
     pub(super) paused: bool,
 }
@@ -171,9 +174,7 @@ impl Book {
     /// Reads a program. A definition that cannot be read is one of a later release.
     pub(super) fn read(program: &Program) -> Self {
         let mut book = Book::default();
-        let mut definitions: Vec<_> = program.definitions().collect();
-        definitions.sort_by_key(|(.., version)| *version);
-        for (_, definition, version) in definitions {
+        for (_, definition, version) in program.definitions() {
             let text = definition.text.as_str();
             match definition.kind {
                 Kind::Method => {
@@ -193,7 +194,8 @@ impl Book {
                     if let Some(route) = read::<Route>(text).filter(|it| !it.paused) {
                         book.events.push(route.src.clone());
                         let routes = book.routes.entry(route.src.clone()).or_default();
-                        routes.push(Arc::new(route));
+                        let place = routes.partition_point(|it| it.rank <= route.rank);
+                        routes.insert(place, Arc::new(route));
                     }
                 }
                 Kind::Alias => {
@@ -220,6 +222,10 @@ impl Book {
 
 fn read<'a, T: Deserialize<'a>>(text: &'a str) -> Option<T> {
     serde_json::from_str(text).ok()
+}
+
+fn is_zero(value: &u64) -> bool {
+    *value == 0
 }
 
 fn is_false(value: &bool) -> bool {

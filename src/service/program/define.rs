@@ -14,6 +14,7 @@ use roundel_base::access::Scope;
 use roundel_base::endpoint::Name;
 use roundel_base::limit;
 use roundel_base::program::{Duty, Kind, Shelf, Slot, When};
+use roundel_proto::duty::zone::is_zone;
 use roundel_wire::jsonrpc::{Code, Dest};
 
 use super::book::{Alias, Device, Job, Route, Script};
@@ -30,6 +31,9 @@ const TIMEOUT_MS: usize = 1_000;
 /// Built-in methods that a script may replace: nothing of ours relies on them.
 pub(super) const REPLACEABLE: [&str; 4] =
     ["echo", "set_registry", "get_registry", "remove_registry"];
+
+/// Stands for the value of a device's header, which is never shown.
+pub(super) const HIDDEN: &str = "…";
 
 /// What is to be defined, and what an engine has to find good before.
 #[derive(Debug)]
@@ -112,7 +116,7 @@ fn name(args: &Args<'_>) -> Result<Arc<str>, Failure> {
     Ok(name.as_ref().into())
 }
 
-fn flag(args: &Args<'_>, name: &str) -> Result<bool, Failure> {
+pub(super) fn flag(args: &Args<'_>, name: &str) -> Result<bool, Failure> {
     let value = args.raw(name).filter(|value| !value.is_null());
     let read = value.map(|value| value.as_bool().ok_or(()));
     read.transpose()
@@ -277,6 +281,13 @@ fn clock(args: &Args<'_>, job: &mut Job) -> Result<When, Failure> {
             let minute = minute(at)
                 .ok_or_else(|| Failure::params("parameter 'at' is a time of day like \"07:30\""))?;
             let zone = job.zone.clone().unwrap_or_else(|| "UTC0".into());
+            if !is_zone(&zone) {
+                return Err(Failure::params(
+                    "parameter 'zone' is a rule as POSIX writes it, like \"UTC0\" or \
+                     \"CET-1CEST,M3.5.0,M10.5.0/3\": a board knows no names of places; \
+                     `tail -n 1 /etc/localtime` prints the rule of your computer",
+                ));
+            }
             Ok(When::At {
                 minute,
                 zone,
@@ -385,6 +396,8 @@ fn route(args: &Args<'_>) -> Result<Made, Failure> {
     }
     let given = owned(args, "name")?.filter(|name| !name.is_empty());
     let name = match given {
+        // The name that it was shown with.
+        Some(name) if name.contains('>') => name,
         Some(_) => name(args)?.to_string(),
         None => route_name(&src, &dest),
     };
@@ -403,6 +416,7 @@ fn route(args: &Args<'_>) -> Result<Made, Failure> {
         kind,
         cond: owned(args, "cond")?,
         params: params.transpose()?,
+        rank: 0,
         paused: flag(args, "paused")?,
     };
     let expressions = route.params.iter().flat_map(BTreeMap::values);
@@ -460,7 +474,7 @@ fn device(args: &Args<'_>) -> Result<Made, Failure> {
         headers
             .filter(|it| {
                 it.iter()
-                    .all(|(name, value)| is_name(name) && is_plain(value))
+                    .all(|(name, value)| is_name(name) && (is_plain(value) || value == HIDDEN))
             })
             .ok_or_else(|| {
                 Failure::params("parameter 'headers' is an object of texts without line ends")
@@ -523,6 +537,16 @@ mod tests {
             assert!(failure.data.unwrap().get().contains("1000"), "{duration}");
         }
         assert!(define(Kind::Timer, r#"{"name":"tick","duration":1000}"#).is_ok());
+    }
+
+    #[test]
+    fn a_zone_that_would_never_fire_is_refused() {
+        let timer = |zone| format!(r#"{{"name":"t","at":"07:30","zone":"{zone}"}}"#);
+        for zone in ["Europe/Berlin", "CET", "+01:00", ""] {
+            let failure = define(Kind::Timer, &timer(zone)).unwrap_err();
+            assert!(failure.reason().contains("/etc/localtime"), "{zone}");
+        }
+        assert!(define(Kind::Timer, &timer("EST5EDT,M3.2.0,M11.1.0")).is_ok());
     }
 
     #[test]

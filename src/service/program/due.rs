@@ -11,23 +11,18 @@ use roundel_base::call::{Call, Consistency, Reply, StrongCall, StrongReply};
 use roundel_base::id::Id;
 use roundel_base::item::{Key, Value};
 use roundel_base::program::Split;
-use roundel_base::program::occasion::{Cause, Ended, Occasion};
-use roundel_base::strong::PREFIX;
-use roundel_base::strong::request::{
-    Answer, Condition, Outcome as StepOutcome, Revision, Step, Tie, Transaction,
-};
+use roundel_base::program::occasion::{Cause, Ended, Incident, Mishap, Occasion};
+use roundel_base::strong::request::{Answer, Outcome as StepOutcome, Step};
 use roundel_base::version::Version;
 use roundel_wire::jsonrpc::{Code, Json, Request};
 
 use super::book::Job;
+use super::log::End;
 use super::route::params_of;
 use crate::asker::Asker;
 use crate::destination::race;
 use crate::method::Outcome;
 use crate::{Backend, Failure, Service};
-
-/// Where `split: "lock"` keeps what was begun last, by the timer's or trigger's name.
-const BEGUN: &str = "script/";
 
 /// What runs before a board leaves has so long.
 const LEAVING_TIME: Duration = Duration::from_millis(500);
@@ -39,6 +34,28 @@ fn cause_word(cause: &Cause) -> &str {
         Cause::Removed { .. } => "removed",
         Cause::Sweep { .. } => "sweep",
         Cause::Event { name, .. } => name,
+    }
+}
+
+/// The outcome and the reason that the record has.
+fn mishap_words(mishap: Mishap) -> (&'static str, String) {
+    let skipped = |reason: &str| ("skipped", reason.to_owned());
+    match mishap {
+        Mishap::Overlap => skipped("the run before it had not ended"),
+        Mishap::Full => skipped("too many occasions were waiting"),
+        Mishap::Circle => skipped("8 runs have led to this one: they set off each other"),
+        Mishap::Minority => skipped("it needs most of the boards, and too few are there"),
+        Mishap::Interrupted(id) => (
+            "interrupted",
+            format!("board {} had begun it, and is gone", id.short()),
+        ),
+        Mishap::Split(id) => {
+            let id = id.short();
+            (
+                "split",
+                format!("it ran here while board {id} was cut off, and maybe there too"),
+            )
+        }
     }
 }
 
@@ -70,23 +87,31 @@ impl<B: Backend> Service<B> {
         let Some(job) = job else {
             return skip("its definition is gone, or was replaced");
         };
-        if job.split() == Some(Split::Lock) {
-            match self.begins_here(occasion).await {
-                Ok(true) => {}
-                // Nobody else has to try.
-                Ok(false) => {
-                    skip("another board has begun this one");
-                    return Ended::Done;
-                }
-                Err(failure) => {
-                    return skip(&format!(
-                        "no board can be sure to be alone: {}",
-                        failure.reason()
-                    ));
-                }
-            }
+        if job.split() != Some(Split::Lock) {
+            return self.carry_out(&job, occasion).await;
         }
-        let event = self.event(&job, occasion).await;
+        match self.claim(occasion).await {
+            Ok(Some(claim)) => {
+                let ended = self.carry_out(&job, occasion).await;
+                if ended == Ended::Refused {
+                    self.withdraw(claim).await;
+                }
+                ended
+            }
+            // Nobody else has to try.
+            Ok(None) => {
+                skip("another board has begun this one");
+                Ended::Done
+            }
+            Err(failure) => skip(&format!(
+                "no board can be sure to be alone: {}",
+                failure.reason()
+            )),
+        }
+    }
+
+    async fn carry_out(&self, job: &Job, occasion: &Occasion) -> Ended {
+        let event = self.event(job, occasion).await;
         let asker = Asker {
             hops: occasion.hops,
             event: Some(event.to_string().into()),
@@ -94,22 +119,43 @@ impl<B: Backend> Service<B> {
             is_duty: true,
             ..Asker::from(Caller::Script(Scope::Write))
         };
-        let is_script = self.is_script(&job);
-        let ended = match self.run_job(&job, &event, &asker).await {
-            Ok(result) => self.routes_of(&job, result, &asker).await,
+        let (is_script, began) = (self.is_script(job), self.now());
+        let outcome = match self.run_job(job, &event, &asker).await {
+            Ok(result) => self.routes_of(job, result, &asker).await,
             // No room, no processor time or no engine: another board may have them.
             Err(failure) if is_script && was_refused(&failure) => return Ended::Refused,
             Err(failure) => Err(failure),
         };
-        match ended {
-            Ok(_) => Ended::Done,
-            Err(failure) => {
-                if !is_script {
-                    skip(&failure.reason());
-                }
-                Ended::Failed
-            }
+        let failed = outcome.as_ref().err().map(Failure::reason);
+        let is_of_code = |failure: &Failure| failure.code == Code::ScriptFailed.number();
+        let is_recorded = is_script && outcome.as_ref().err().is_none_or(is_of_code);
+        if !is_recorded {
+            let log = &self.desk().log;
+            let number = log.begin(began, &job.name, cause_word(&occasion.cause), None);
+            log.end(
+                self.now(),
+                number,
+                End {
+                    failed,
+                    ..End::default()
+                },
+            );
         }
+        outcome.map_or(Ended::Failed, |_| Ended::Done)
+    }
+
+    /// Puts an occasion on record that did not run once and to its end.
+    pub fn note_incident(&self, incident: &Incident) {
+        let book = self.book();
+        let job = book.as_ref().and_then(|it| it.jobs.get(&*incident.name));
+        let cause = match job.map(|job| (&job.event, &job.prefix)) {
+            Some((Some(event), _)) => event,
+            Some((_, Some(_))) => "written",
+            _ => "timer",
+        };
+        let (outcome, reason) = mishap_words(incident.mishap);
+        let log = &self.desk().log;
+        log.note(self.now(), &incident.name, (cause, None), outcome, &reason);
     }
 
     /// A run of a script has a record of its own.
@@ -192,64 +238,6 @@ impl<B: Backend> Service<B> {
             }
         }
         None
-    }
-
-    /// For `split: "lock"`: of all boards, on both sides of a split, this one begins the occasion.
-    async fn begins_here(&self, occasion: &Occasion) -> Result<bool, Failure> {
-        let key = Key::new(&format!("{PREFIX}{BEGUN}{}", occasion.name))
-            .map_err(|error| Failure::params(error.to_string()))?;
-        let mark = match &occasion.cause {
-            Cause::Timer { number } => format!("{number:020}"),
-            Cause::Written { key, version }
-            | Cause::Removed { key, version }
-            | Cause::Sweep { key, version } => format!("{version} {}", key.as_str()),
-            Cause::Event { name, board, .. } => {
-                let board = board.map(|board: Id| board.to_string()).unwrap_or_default();
-                format!("{name} {board} {}", self.now().wall.0 / 10_000)
-            }
-        };
-        let read = self
-            .transact(Vec::new(), vec![Step::Get(key.clone())])
-            .await?;
-        let found = match read.into_iter().next() {
-            Some(StepOutcome::Found(Some((value, revision)))) => Some((value, revision)),
-            _ => None,
-        };
-        let text = json!(mark).to_string();
-        let is_newer = match (&found, &occasion.cause) {
-            (Some((value, _)), Cause::Timer { .. }) => value.bytes()[..] < *text.as_bytes(),
-            (Some((value, _)), _) => value.bytes()[..] != *text.as_bytes(),
-            (None, _) => true,
-        };
-        if !is_newer {
-            return Ok(false);
-        }
-        let stands: Option<Revision> = found.map(|(_, revision)| revision);
-        let condition = Condition::Version(key.clone(), stands);
-        let put = Step::Put(key, Value::Json(text.into()), Tie::Free);
-        let done = self.transact(vec![condition], vec![put]).await?;
-        Ok(!done.is_empty())
-    }
-
-    /// The results of the steps; none: a condition is not met.
-    async fn transact(
-        &self,
-        conditions: Vec<Condition>,
-        then: Vec<Step>,
-    ) -> Result<Vec<StepOutcome>, Failure> {
-        let transaction = Transaction {
-            conditions,
-            then,
-            otherwise: Vec::new(),
-        };
-        let call = Call::Strong(StrongCall::Transact(transaction));
-        match self.board.call(call).await? {
-            Reply::Strong(StrongReply::Done {
-                answer: Answer::Done { results, .. },
-                ..
-            }) => Ok(results),
-            _ => Ok(Vec::new()),
-        }
     }
 
     /// Something has happened on this board: routes on it run here, and triggers where the ring
@@ -346,9 +334,9 @@ impl<B: Backend> Service<B> {
 
 /// The keys that a call has changed.
 fn changed(call: &Call, reply: &Reply) -> Vec<(Key, Version, bool)> {
-    let step = |step: &Step, version| match step {
+    let step = |step: &Step, version, existed: bool| match step {
         Step::Put(key, ..) => Some((key.clone(), version, false)),
-        Step::Remove(key) => Some((key.clone(), version, true)),
+        Step::Remove(key) => existed.then(|| (key.clone(), version, true)),
         Step::Get(_) => None,
     };
     match (call, reply) {
@@ -363,15 +351,21 @@ fn changed(call: &Call, reply: &Reply) -> Vec<(Key, Version, bool)> {
                 ..
             },
         ) => vec![(key.clone(), *version, true)],
-        (Call::Strong(StrongCall::Write { step: it, .. }), Reply::Written { version, .. }) => {
-            step(it, *version).into_iter().collect()
-        }
+        (
+            Call::Strong(StrongCall::Write { step: it, .. }),
+            Reply::Written {
+                version, existed, ..
+            },
+        ) => step(it, *version, *existed).into_iter().collect(),
         (
             Call::Strong(StrongCall::Transact(transaction)),
             Reply::Strong(StrongReply::Done {
-                answer: Answer::Done {
-                    revision, unmet, ..
-                },
+                answer:
+                    Answer::Done {
+                        revision,
+                        unmet,
+                        results,
+                    },
                 ..
             }),
         ) => {
@@ -380,7 +374,11 @@ fn changed(call: &Call, reply: &Reply) -> Vec<(Key, Version, bool)> {
                 Some(_) => &transaction.otherwise,
             };
             let version = Version::from(*revision);
-            steps.iter().filter_map(|it| step(it, version)).collect()
+            let existed = results.iter().map(|it| *it == StepOutcome::Removed(true));
+            let steps = steps.iter().zip(existed);
+            steps
+                .filter_map(|(it, existed)| step(it, version, existed))
+                .collect()
         }
         _ => Vec::new(),
     }

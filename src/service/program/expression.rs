@@ -53,22 +53,16 @@ impl<B: Backend> Service<B> {
             "function cond({{params, prev_result}}) {{ return !!{}; }}",
             returned(condition)
         );
-        let outcome = self.evaluate(&code, "cond", input, asker).await;
+        let outcome = self.evaluate(JOB, &code, "cond", input, asker).await;
         let unmet = |reason: String| Err(Failure::new(Code::Unmet, reason));
         match outcome {
             Ok(result) if result.get() == "true" => Ok(()),
             Ok(_) => unmet("'cond' is false, and nothing was done".into()),
             Err(failure) if failure.code == Code::ScriptEngine.number() => Err(failure),
-            Err(failure) => {
-                let data = failure.data.as_deref().map(Json::from_raw);
-                let members = data.and_then(|data| data.members()).unwrap_or_default();
-                let reason = members.into_iter().find(|(name, _)| name == "reason");
-                let reason = reason.and_then(|(_, reason)| reason.as_string());
-                unmet(format!(
-                    "'cond' failed, and nothing was done: {}",
-                    reason.unwrap_or_default()
-                ))
-            }
+            Err(failure) => unmet(format!(
+                "'cond' failed, and nothing was done: {}",
+                failure.reason()
+            )),
         }
     }
 
@@ -99,16 +93,26 @@ impl<B: Backend> Service<B> {
             members.collect::<Vec<_>>().join(",")
         );
         let input = format!(r#"{{"result":{},"params":{params}}}"#, result.get());
-        let shaped = self.evaluate(&code, "shape", input, asker).await?;
+        let shaped = self
+            .evaluate(&route.name, &code, "shape", input, asker)
+            .await?;
         Ok(Shaped {
             goes: shaped.get() != "false",
             params: route.params.as_ref().map(|_| shaped),
         })
     }
 
-    async fn evaluate(&self, code: &str, function: &str, input: String, asker: &Asker) -> Outcome {
+    /// Runs it under that name, with its processor time: jobs must not starve an owner's routes.
+    async fn evaluate(
+        &self,
+        name: &str,
+        code: &str,
+        function: &str,
+        input: String,
+        asker: &Asker,
+    ) -> Outcome {
         let work = Work {
-            name: JOB.into(),
+            name: name.into(),
             // The same expression comes again and again.
             realm: Some(Realm(Id::of(code.as_bytes()).to_string())),
             code: code.into(),

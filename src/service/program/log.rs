@@ -10,9 +10,12 @@ use serde::Serialize;
 
 use roundel_base::limit;
 use roundel_base::time::{Now, Time, UNSET_BELOW_MS};
+use roundel_script::line_bytes;
 
 /// Characters of a reason that the record keeps.
 const REASON_CHARS: usize = 400;
+/// Last runs that are kept: a timer has one of its method, and one of its own when it is skipped.
+const EARLIER_MAX: usize = 2 * limit::DEFINITIONS_MAX;
 
 /// A run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -23,13 +26,16 @@ pub struct Run {
     pub name: String,
     /// Why it began: `call`, `route`, `timer`, `written`, `removed`, `sweep` or an event.
     pub cause: String,
+    /// The timer, trigger or route that has called it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub via: Option<String>,
     /// Milliseconds since 1970; none when the clock is not set.
     pub time_ms: Option<u64>,
     /// How long it took; none while it runs.
     pub ms: Option<u64>,
     /// Processor time.
     pub cpu_ms: u64,
-    /// `runs`, `done`, `failed`, or `skipped`: it was not begun.
+    /// `runs`, `done`, `failed`, `skipped` (it was not begun), `interrupted` or `split`.
     pub outcome: &'static str,
     /// Why it failed or was skipped.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -38,6 +44,16 @@ pub struct Run {
     pub wrote: u32,
     #[serde(skip)]
     began: Time,
+}
+
+impl Run {
+    fn is_of(&self, name: &str) -> bool {
+        self.name == name || self.via.as_deref() == Some(name)
+    }
+
+    fn is_like(&self, other: &Run) -> bool {
+        self.name == other.name && self.via == other.via
+    }
 }
 
 /// A line that a run has printed.
@@ -56,6 +72,9 @@ pub(super) struct Log(Mutex<Kept>);
 #[derive(Debug, Default)]
 struct Kept {
     runs: VecDeque<Run>,
+    /// Of those before `runs`, the last of each definition, oldest first: a busy method must not
+    /// hide how the morning's timer went.
+    earlier: VecDeque<Run>,
     lines: VecDeque<Line>,
     bytes: usize,
     noted: u64,
@@ -76,14 +95,26 @@ impl Log {
     }
 
     /// A run begins. Returns its number.
-    pub(super) fn begin(&self, now: Now, name: &str, cause: &str) -> u64 {
-        self.kept().add(now, name, cause, "runs", None)
+    pub(super) fn begin(&self, now: Now, name: &str, cause: &str, via: Option<String>) -> u64 {
+        self.kept().add(now, name, (cause, via), "runs", None)
     }
 
     /// A run that was due was not begun.
     pub(super) fn skip(&self, now: Now, name: &str, cause: &str, reason: &str) {
+        self.note(now, name, (cause, None), "skipped", reason);
+    }
+
+    /// Something else became of a run that was due, by that cause and via that definition.
+    pub(super) fn note(
+        &self,
+        now: Now,
+        name: &str,
+        why: (&str, Option<String>),
+        outcome: &'static str,
+        reason: &str,
+    ) {
         let reason = Some(reason.chars().take(REASON_CHARS).collect());
-        self.kept().add(now, name, cause, "skipped", reason);
+        self.kept().add(now, name, why, outcome, reason);
     }
 
     /// A run has ended.
@@ -92,7 +123,11 @@ impl Log {
         // They are numbered without a gap.
         let first = kept.runs.front().map_or(0, |run| run.number);
         let place = number.checked_sub(first).map(|place| place as usize);
-        let Some(run) = place.and_then(|place| kept.runs.get_mut(place)) else {
+        let run = match place {
+            Some(place) => kept.runs.get_mut(place),
+            None => kept.earlier.iter_mut().find(|run| run.number == number),
+        };
+        let Some(run) = run else {
             return;
         };
         run.ms = Some(now.time.since(run.began).as_millis() as u64);
@@ -106,35 +141,24 @@ impl Log {
         run.reason = reason.map(|reason| reason.chars().take(REASON_CHARS).collect());
     }
 
-    /// A run has printed something.
+    /// A run has printed something. The engine holds a run to its own limit.
     pub(super) fn print(&self, run: u64, text: String) {
         let mut kept = self.kept();
-        let own: usize = kept
-            .lines
-            .iter()
-            .rev()
-            .take_while(|line| line.run >= run)
-            .filter(|line| line.run == run)
-            .map(|line| line.text.len())
-            .sum();
-        if own + text.len() > limit::SCRIPT_LINES_BYTES_MAX {
-            return;
-        }
-        kept.bytes += text.len();
+        kept.bytes += line_bytes(&text);
         kept.lines.push_back(Line { run, text });
         while kept.bytes > limit::SCRIPT_LOG_BYTES_MAX {
             let Some(line) = kept.lines.pop_front() else {
                 return;
             };
-            kept.bytes -= line.text.len();
+            kept.bytes -= line_bytes(&line.text);
         }
     }
 
     /// Runs of a definition, or all, after a number, with their lines; and the last number.
     pub(super) fn after(&self, name: Option<&str>, after: u64) -> (Vec<Run>, Vec<Line>, u64) {
         let kept = self.kept();
-        let is_asked = |run: &&Run| run.number > after && name.is_none_or(|name| name == run.name);
-        let runs: Vec<_> = kept.runs.iter().filter(is_asked).cloned().collect();
+        let is_asked = |run: &&Run| run.number > after && name.is_none_or(|name| run.is_of(name));
+        let runs: Vec<_> = kept.all().filter(is_asked).cloned().collect();
         let is_theirs = |line: &&Line| {
             let found = runs.binary_search_by_key(&line.run, |run| run.number);
             found.is_ok()
@@ -146,27 +170,49 @@ impl Log {
     /// The last run of a definition.
     pub(super) fn last(&self, name: &str) -> Option<Run> {
         let kept = self.kept();
-        kept.runs.iter().rev().find(|run| run.name == name).cloned()
+        kept.all().rev().find(|run| run.is_of(name)).cloned()
     }
 }
 
+/// Leaves the last run of each definition, for each way in which it is called.
+pub(super) fn lasts(runs: Vec<Run>) -> Vec<Run> {
+    let mut lasts = VecDeque::new();
+    runs.into_iter().for_each(|run| keep_last(&mut lasts, run));
+    lasts.into()
+}
+
+fn keep_last(lasts: &mut VecDeque<Run>, run: Run) {
+    let before = lasts.iter().rposition(|it| it.is_like(&run));
+    if let Some(place) = before.or((lasts.len() >= EARLIER_MAX).then_some(0)) {
+        lasts.remove(place);
+    }
+    lasts.push_back(run);
+}
+
 impl Kept {
+    fn all(&self) -> impl DoubleEndedIterator<Item = &Run> {
+        self.earlier.iter().chain(&self.runs)
+    }
+
     fn add(
         &mut self,
         now: Now,
         name: &str,
-        cause: &str,
+        (cause, via): (&str, Option<String>),
         outcome: &'static str,
         reason: Option<String>,
     ) -> u64 {
         self.noted += 1;
-        if self.runs.len() >= limit::SCRIPT_RUNS_KEPT_MAX {
-            self.runs.pop_front();
+        if self.runs.len() >= limit::SCRIPT_RUNS_KEPT_MAX
+            && let Some(oldest) = self.runs.pop_front()
+        {
+            keep_last(&mut self.earlier, oldest);
         }
         self.runs.push_back(Run {
             number: self.noted,
             name: name.to_owned(),
             cause: cause.to_owned(),
+            via,
             time_ms: Some(now.wall.0).filter(|ms| *ms >= UNSET_BELOW_MS),
             ms: None,
             cpu_ms: 0,
@@ -186,9 +232,9 @@ mod tests {
     #[test]
     fn a_run_is_told_with_its_lines_and_its_end() {
         let log = Log::default();
-        let first = log.begin(Now::default(), "wake", "timer");
+        let first = log.begin(Now::default(), "wake", "timer", None);
         log.print(first, "good morning".into());
-        let other = log.begin(Now::default(), "other", "call");
+        let other = log.begin(Now::default(), "other", "call", None);
         let failed = Some("no lamp".to_owned());
         let end = End {
             failed,
@@ -205,21 +251,36 @@ mod tests {
     }
 
     #[test]
-    fn what_is_kept_is_bounded() {
-        let log = Log::default();
-        for _ in 0..2 * limit::SCRIPT_RUNS_KEPT_MAX {
-            let run = log.begin(Now::default(), "chatty", "call");
-            for _ in 0..4 {
-                log.print(run, "x".repeat(limit::SCRIPT_LINES_BYTES_MAX / 2));
+    fn what_is_kept_is_bounded_however_short_the_lines_are() {
+        for length in [0, 1, 1_024] {
+            let log = Log::default();
+            for _ in 0..2 * limit::SCRIPT_RUNS_KEPT_MAX {
+                let run = log.begin(Now::default(), "chatty", "call", None);
+                (0..64).for_each(|_| log.print(run, "x".repeat(length)));
             }
+            let kept = log.kept();
+            assert_eq!(kept.all().count(), limit::SCRIPT_RUNS_KEPT_MAX + 1);
+            assert_eq!(
+                kept.lines.len(),
+                limit::SCRIPT_LOG_BYTES_MAX / length.max(32)
+            );
         }
-        let (runs, lines, _) = log.after(None, 0);
-        let bytes: usize = lines.iter().map(|line| line.text.len()).sum();
-        assert_eq!(runs.len(), limit::SCRIPT_RUNS_KEPT_MAX);
-        assert!(bytes <= limit::SCRIPT_LOG_BYTES_MAX);
-        let own = lines
-            .iter()
-            .filter(|line| line.run == runs.last().unwrap().number);
-        assert_eq!(own.count(), 2);
+    }
+
+    #[test]
+    fn the_last_run_of_a_timer_outlasts_any_number_of_others() {
+        let log = Log::default();
+        let woken = log.begin(Now::default(), "wake", "timer", Some("morning".into()));
+        for _ in 0..1_000 {
+            log.begin(Now::default(), "wake", "call", None);
+        }
+        log.end(Now::default(), woken, End::default());
+        assert_eq!(log.last("morning").unwrap().outcome, "done");
+        assert_eq!(log.after(Some("morning"), 0).0.len(), 1);
+        let lasts = lasts(log.after(None, 0).0);
+        assert_eq!(
+            lasts.iter().map(|it| it.number).collect::<Vec<_>>(),
+            [1, 1_001]
+        );
     }
 }

@@ -7,18 +7,20 @@
 //! ```
 //!
 //! The program itself is the ring's: `proto/program` keeps and spreads it. `define` reads what is
-//! to be added to it, `book` what is there. What a run may do is decided when it begins (`run`).
-//! `device` is the way to devices in the home. `expression` evaluates `cond` and the parameters of
-//! routes.
+//! to be added to it, `book` what is there, and `fit` joins both. What a run may do is decided when
+//! it begins (`run`). `device` is the way to devices in the home. `expression` evaluates `cond` and
+//! the parameters of routes.
 
 mod alias;
 mod book;
 mod budget;
 mod call;
+mod claim;
 mod define;
 pub mod device;
 mod due;
 mod expression;
+mod fit;
 mod host;
 mod log;
 mod registry;
@@ -33,6 +35,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use roundel_base::access::Scope;
 use roundel_base::program::{Kind, Program, Shelf};
+use roundel_base::strong::request::Revision;
 
 pub use book::Device;
 
@@ -49,10 +52,12 @@ pub(super) struct Desk {
     read: Mutex<(Arc<Program>, Arc<Book>)>,
     budgets: Mutex<Budgets>,
     log: log::Log,
-    registry: registry::Registry,
+    registry: Mutex<registry::Registry>,
     /// Whose turn it is, for definitions that run one call at a time.
     turns: Mutex<BTreeMap<Arc<str>, Arc<tokio::sync::Mutex<()>>>>,
     waiting: AtomicUsize,
+    /// The claim that stood when this board last tried a timer or trigger of that name.
+    claims: Mutex<BTreeMap<String, Revision>>,
 }
 
 /// What a name stands for.

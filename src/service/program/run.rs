@@ -11,6 +11,7 @@ use tokio::sync::OwnedMutexGuard;
 
 use roundel_base::access::{Caller, Scope};
 use roundel_base::limit;
+use roundel_base::time::Time;
 use roundel_script::{Fault, Job, Later, Ran, Realm};
 use roundel_wire::jsonrpc::{Code, Json};
 
@@ -123,6 +124,21 @@ impl Drop for Waiting<'_> {
     }
 }
 
+/// A run that began then. If it is not waited for to its end, it is recorded and paid for anyway.
+struct Unfinished<'a, B: Backend>(&'a Service<B>, &'a Running, Time);
+
+impl<B: Backend> Drop for Unfinished<'_, B> {
+    fn drop(&mut self) {
+        let Unfinished(service, running, began) = *self;
+        let time = service.now().time.since(began);
+        let ran = Ran {
+            result: Err(Fault::Late(time)),
+            cpu: time.min(limit::SCRIPT_CPU_PER_MINUTE),
+        };
+        let _unheard = service.ran(running, ran);
+    }
+}
+
 impl<B: Backend> Service<B> {
     /// What a run of a caller may do: as much as the caller, and never what an administrator may.
     pub(super) fn rights(&self, caller: Caller) -> Scope {
@@ -132,7 +148,7 @@ impl<B: Backend> Service<B> {
     /// Calls a method that is a script.
     pub(super) fn call_script(
         &self,
-        script: &Arc<Script>,
+        script: &Script,
         params: Option<Json<'_>>,
         asker: &Asker,
     ) -> Later<'static, Outcome> {
@@ -152,7 +168,8 @@ impl<B: Backend> Service<B> {
     /// Asks a method of the program that decides something for this board. None: there is none, or
     /// it failed, or has not answered in time.
     pub async fn advise(&self, method: &str, params: &Value) -> Option<Value> {
-        let script = self.book()?.scripts.get(method)?.clone();
+        let mut script = Script::clone(self.book()?.scripts.get(method)?);
+        script.timeout = script.timeout.min(ADVICE_TIME.as_millis() as u64);
         let text = params.to_string();
         let params = Json::parse(&text).ok()?;
         let asker = Asker {
@@ -205,17 +222,19 @@ impl<B: Backend> Service<B> {
             true => work.time_max.min(limit::SCRIPT_TIME_WAITED_MAX),
             false => work.time_max,
         };
-        let cause = asker.event.as_deref().and_then(cause_of);
-        let cause = cause.unwrap_or_else(|| "call".to_owned());
+        let told = asker.event.as_deref().and_then(cause_of);
+        let (cause, via) = told.unwrap_or_else(|| ("call".to_owned(), None));
         let admitted = self.admit(&work, &asker, time_max).await;
         let _turn = admitted.inspect_err(|failure| {
             // Whoever calls is told; of what runs by itself the record tells.
             if is_duty {
                 let log = &self.desk().log;
-                log.skip(self.now(), &work.name, &cause, &failure.reason());
+                let why = (cause.as_str(), via.clone());
+                log.note(self.now(), &work.name, why, "skipped", &failure.reason());
             }
         })?;
-        let number = self.desk().log.begin(self.now(), &work.name, &cause);
+        let began = self.now();
+        let number = self.desk().log.begin(began, &work.name, &cause, via);
         let event = match &asker.event {
             Some(event) => event.to_string(),
             None => called(&work.name),
@@ -244,7 +263,9 @@ impl<B: Backend> Service<B> {
             service: self.clone(),
             running: running.clone(),
         });
+        let unfinished = Unfinished(self, &running, began.time);
         let ran = self.facts().engine.run(job, host).await;
+        std::mem::forget(unfinished);
         self.ran(&running, ran)
     }
 
@@ -256,14 +277,15 @@ impl<B: Backend> Service<B> {
             let reason = "the engine answered no JSON; please report this".to_owned();
             RawValue::from_string(text).map_err(|_| Fault::Engine(reason))
         });
-        let failed = result.as_ref().err().map(Fault::to_string);
+        let result = result.map_err(|fault| failure(&fault, Some((running.number, wrote))));
+        let failed = result.as_ref().err().map(Failure::reason);
         let end = End {
             failed,
             cpu: ran.cpu,
             wrote,
         };
         self.desk().log.end(now, running.number, end);
-        result.map_err(|fault| failure(&fault, Some((running.number, wrote))))
+        result
     }
 
     pub(super) fn now(&self) -> roundel_base::time::Now {
@@ -282,9 +304,12 @@ fn called(name: &str) -> String {
     serde_json::to_string(&Called { cause, name }).unwrap_or_default()
 }
 
-/// The cause that an event names.
-pub(super) fn cause_of(event: &str) -> Option<String> {
+/// The cause that an event names, and its timer, trigger or route.
+fn cause_of(event: &str) -> Option<(String, Option<String>)> {
     let members = Json::parse(event).ok()?.members()?;
-    let cause = members.into_iter().find(|(name, _)| name == "cause")?.1;
-    cause.as_string().map(|cause| cause.into_owned())
+    let text = |wanted: &str| {
+        let (_, value) = members.iter().find(|(name, _)| name == wanted)?;
+        Some(value.as_string()?.into_owned())
+    };
+    Some((text("cause")?, text("name")))
 }

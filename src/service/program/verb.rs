@@ -1,6 +1,5 @@
 //! Carries out the methods that define, show and run code.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,14 +8,16 @@ use serde_json::value::{RawValue, to_raw_value};
 
 use roundel_base::access::{Access, Caller, Scope};
 use roundel_base::call::{Call, CallError, Reply};
+use roundel_base::limit;
 use roundel_base::program::occasion::DutyView;
 use roundel_base::program::{Author, By, Definition, Kind, Program, Shelf, Slot};
 use roundel_script::{Answered, Asked, Fault, Job, Later, RunId};
 use roundel_wire::jsonrpc::{Code, Json};
 
-use super::book::Device;
-use super::define::{self, Check, Made, code, timeout};
-use super::log::{Line, Run};
+use super::define::{self, Check, Made, code, flag, timeout};
+use super::fit::{fit, route_of, shown};
+use super::lock;
+use super::log::{Line, Run, lasts};
 use super::registry::Kept;
 use super::run::{JOB, Work, failure};
 use crate::asker::Asker;
@@ -95,13 +96,17 @@ impl<B: Backend> Service<B> {
                     let name = args.text_of("name")?;
                     let log = &self.desk().log;
                     let (runs, lines, next) = log.after(name.as_deref(), after);
+                    let (runs, lines) = match flag(args, "last")? {
+                        true => (lasts(runs), Vec::new()),
+                        false => (runs, lines),
+                    };
                     written(&Logged { runs, lines, next })
                 }
                 Verb::SetRegistry => self.set_registry(args),
                 Verb::GetRegistry => self.get_registry(args),
                 Verb::RemoveRegistry => {
                     let key = args.text_of("key")?.unwrap_or_default();
-                    match self.desk().registry.remove(&key) {
+                    match lock(&self.desk().registry).remove(&key) {
                         true => nothing(),
                         false => Err(no_registry()),
                     }
@@ -118,7 +123,7 @@ impl<B: Backend> Service<B> {
             wall_ms: self.now().wall.0,
             lamport: self.clock().now(),
         };
-        match self.desk().registry.set(&key, kept) {
+        match lock(&self.desk().registry).set(&key, kept) {
             true => nothing(),
             false => Err(Failure::new(
                 Code::TooLarge,
@@ -137,7 +142,9 @@ impl<B: Backend> Service<B> {
             lts: u64,
         }
         let key = args.text_of("key")?.unwrap_or_default();
-        let kept = self.desk().registry.get(&key).ok_or_else(no_registry)?;
+        let kept = lock(&self.desk().registry)
+            .get(&key)
+            .ok_or_else(no_registry)?;
         written(&Row {
             key: &key,
             value: &kept.value,
@@ -249,44 +256,53 @@ impl<B: Backend> Service<B> {
         }
     }
 
+    /// Changes the program, and raises the events of its methods.
     async fn define(&self, changes: Vec<(Slot, Option<Definition>)>) -> Result<(), Failure> {
-        match self.board.call(Call::Define(changes)).await? {
-            Reply::Done => Ok(()),
-            _ => Err(CallError::Internal("the board answered no word".into()).into()),
+        let program = self.facts().program.borrow().clone();
+        let mut events = Vec::new();
+        for (slot, new) in &changes {
+            let old = program.get(slot.shelf, &slot.name).map(|(it, _)| it.kind);
+            match (old, new.as_ref().map(|it| it.kind)) {
+                (Some(Kind::Method), Some(Kind::Method)) => events.push("method_updated"),
+                (_, Some(Kind::Method)) => events.push("method_added"),
+                (Some(Kind::Method), _) => events.push("method_removed"),
+                _ => {}
+            }
         }
+        let Reply::Done = self.board.call(Call::Define(changes)).await? else {
+            return Err(CallError::Internal("the board answered no word".into()).into());
+        };
+        for event in events {
+            self.note_event(event, None, 0).await;
+        }
+        Ok(())
     }
 
     async fn set_definition(&self, kind: Kind, args: &Args<'_>, asker: &Asker) -> Outcome {
         let author = self.author(asker)?;
-        let made = define::read(kind, args, self.table())?;
+        let mut made = define::read(kind, args, self.table())?;
+        let program = self.facts().program.borrow().clone();
+        let cluster = &self.facts().cluster_name;
+        fit(std::slice::from_mut(&mut made), &program, cluster, false)?;
         for check in &made.check {
             self.check(check).await?;
         }
         let name = made.slot.name.clone();
-        let is_new = {
-            let program = self.facts().program.borrow();
-            program.get(made.slot.shelf, &name).is_none()
-        };
         self.define(vec![signed(made, author)]).await?;
-        if kind == Kind::Method {
-            let event = if is_new {
-                "method_added"
-            } else {
-                "method_updated"
-            };
-            self.note_event(event, None, asker.hops).await;
-        }
         written(&serde_json::json!({ "name": name }))
     }
 
     async fn remove_definition(&self, kind: Kind, args: &Args<'_>) -> Outcome {
+        let program = self.facts().program.borrow().clone();
         let mut name = args.text_of("name")?.unwrap_or_default().into_owned();
         if kind == Kind::Route && name.is_empty() {
             let part = |name| Ok::<_, Failure>(args.text_of(name)?.unwrap_or_default());
-            name = define::route_name(&part("src")?, &part("dest")?);
+            let ends = define::route_name(&part("src")?, &part("dest")?);
+            let mut routes = program.definitions().filter_map(|(_, it, _)| route_of(it));
+            let route = routes.find(|it| define::route_name(&it.src, &it.dest) == ends);
+            name = route.map_or(ends, |it| it.name.to_string());
         }
         let slot = define::slot(kind, &name);
-        let program = self.facts().program.borrow().clone();
         let found = program.get(slot.shelf, &name);
         if found.is_none_or(|(definition, _)| definition.kind != kind) {
             return Err(Failure::new(
@@ -297,15 +313,12 @@ impl<B: Backend> Service<B> {
             ));
         }
         self.define(vec![(slot, None)]).await?;
-        if kind == Kind::Method {
-            self.note_event("method_removed", None, 0).await;
-        }
         written(&serde_json::json!({ "name": name }))
     }
 
     async fn set_program(&self, args: &Args<'_>, asker: &Asker) -> Outcome {
         let author = self.author(asker)?;
-        let mut made: BTreeMap<Slot, Made> = BTreeMap::new();
+        let mut made: Vec<Made> = Vec::new();
         for (kind, list, setter) in LISTS {
             let Some(entries) = args.raw(list).filter(|value| !value.is_null()) else {
                 continue;
@@ -317,23 +330,14 @@ impl<B: Backend> Service<B> {
                 let read = Args::of(setter, Json::from_raw(entry))
                     .and_then(|args| define::read(kind, &args, self.table()));
                 let one = read.map_err(|failure| failure.within(list, index + 1))?;
-                if let Some(twice) = made.insert(one.slot.clone(), one) {
-                    return Err(Failure::params(format!(
-                        "'{}' is defined twice; leave one out",
-                        twice.slot.name
-                    )));
-                }
+                check_new(&made, &one)?;
+                made.push(one);
             }
         }
-        let flag = |name| {
-            args.raw(name)
-                .is_some_and(|value| value.as_bool() == Some(true))
-        };
+        let (replace, dry) = (flag(args, "replace")?, flag(args, "dry")?);
         let program = self.facts().program.borrow().clone();
-        let (told, changes) = compare(&program, made, flag("replace"));
-        if flag("dry") || asker.dry.is_some() {
-            return written(&told);
-        }
+        fit(&mut made, &program, &self.facts().cluster_name, replace)?;
+        let (told, changes) = compare(&program, made, replace);
         for (_, made) in changes
             .iter()
             .filter_map(|(slot, made)| Some((slot, made.as_ref()?)))
@@ -348,7 +352,7 @@ impl<B: Backend> Service<B> {
             None => (slot, None),
         });
         let changes: Vec<_> = changes.collect();
-        if !changes.is_empty() {
+        if !changes.is_empty() && !dry && asker.dry.is_none() {
             self.define(changes).await?;
         }
         written(&told)
@@ -368,7 +372,9 @@ impl<B: Backend> Service<B> {
         for (kind, list, _) in LISTS {
             text.push_str(&format!("\"{list}\":["));
             let own = program.definitions().filter(|(_, it, _)| it.kind == kind);
-            for (index, (slot, definition, version)) in own.enumerate() {
+            let mut own: Vec<_> = own.collect();
+            own.sort_by_cached_key(|(_, it, _)| route_of(it).map(|route| route.rank));
+            for (index, (slot, definition, version)) in own.into_iter().enumerate() {
                 if index > 0 {
                     text.push(',');
                 }
@@ -415,16 +421,34 @@ fn no_registry() -> Failure {
     Failure::new(Code::NotFound, reason)
 }
 
+/// One more definition may be set together with these.
+fn check_new(made: &[Made], one: &Made) -> Result<(), Failure> {
+    if made.len() >= limit::DEFINED_NAMES_MAX {
+        let most = limit::DEFINITIONS_MAX;
+        return Err(Failure::params(format!(
+            "a program has {most} definitions; leave some out"
+        )));
+    }
+    match made.iter().any(|it| it.slot == one.slot) {
+        true => Err(Failure::params(format!(
+            "'{}' is defined twice; leave one out",
+            one.slot.name
+        ))),
+        false => Ok(()),
+    }
+}
+
 /// What differs from the program that is there.
 fn compare(
     program: &Program,
-    made: BTreeMap<Slot, Made>,
+    made: Vec<Made>,
     replace: bool,
 ) -> (Changed, Vec<(Slot, Option<Made>)>) {
     let mut told = Changed::default();
     let mut changes = Vec::new();
-    let given: BTreeSet<Slot> = made.keys().cloned().collect();
-    for (slot, made) in made {
+    let given: Vec<Slot> = made.iter().map(|it| it.slot.clone()).collect();
+    for made in made {
+        let slot = made.slot.clone();
         match program.get(slot.shelf, &slot.name) {
             Some((there, _)) if there.text == made.text && there.kind == made.kind => continue,
             Some(_) => told.changed.push(slot.name.clone()),
@@ -442,20 +466,6 @@ fn compare(
         }
     }
     (told, changes)
-}
-
-/// A definition as it is shown: what is sent to a device may have a password in it.
-fn shown(definition: &Definition) -> String {
-    if definition.kind != Kind::Device {
-        return definition.text.clone();
-    }
-    let Ok(mut device) = serde_json::from_str::<Device>(&definition.text) else {
-        return "{}".to_owned();
-    };
-    for value in device.headers.values_mut() {
-        *value = "…".to_owned();
-    }
-    serde_json::to_string(&device).unwrap_or_else(|_| "{}".to_owned())
 }
 
 fn by(by: By) -> &'static str {

@@ -18,7 +18,7 @@ use roundel_base::call::{Call, CallId, Reply, Trouble};
 use roundel_base::id::Id;
 use roundel_base::item::Key;
 use roundel_base::program::Program;
-use roundel_base::program::occasion::Occasion;
+use roundel_base::program::occasion::{Incident, Occasion};
 use roundel_base::store::{Batch, Change, META_DUTY};
 use roundel_base::time::{Now, Time};
 use roundel_wire::peer::duty::{Duty as Wire, Touch};
@@ -141,6 +141,10 @@ impl Duty {
     /// What is to run here.
     pub(super) fn poll_due(&mut self) -> Option<Occasion> {
         self.machine.poll_due()
+    }
+
+    pub(super) fn poll_incident(&mut self) -> Option<Incident> {
+        self.machine.poll_incident()
     }
 
     pub(super) fn check_invariants(&self) {

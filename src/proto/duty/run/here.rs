@@ -63,7 +63,7 @@ impl Duties {
         let until = now.time + RUN_TIME;
         going.begun = Begun::Here { until };
         let (number, wish) = (going.number, going.wish.clone());
-        let Some(defined) = self.defined.get(&subject.name) else {
+        let Some(defined) = self.defined.get_mut(&subject.name) else {
             // It was removed meanwhile; the others find that out as well.
             self.numbers.remove(&number);
             if let Some(run) = self.runs.get_mut(subject) {
@@ -71,6 +71,7 @@ impl Duties {
             }
             return;
         };
+        defined.began = Some(now.time);
         if defined.is_last() && !defined.duty.retry {
             let expire = Wake::Expire(subject.name.clone(), defined.version);
             self.wakes.insert((now.time + EXPIRE_TIME, expire));
@@ -139,7 +140,7 @@ impl Duties {
         let order = self.order(subject, (&going.wish.told, false), ring);
         let next = order.into_iter().find(|id| !without.contains(id));
         let Some(next) = next.filter(|_| !going.wish.is_quiet) else {
-            self.skip(&subject.name);
+            self.skip(&subject.name, None);
             return false;
         };
         let run = going.wish.told(&subject.name);

@@ -11,7 +11,8 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use super::{
-    Defined, Duties, OCCASIONS_MAX, Ring, SETTLE_TIME, Split, TAKE_OVER_TIME, TOLD_MAX, Wake,
+    Defined, Duties, Mishap, OCCASIONS_MAX, Ring, SETTLE_TIME, Split, TAKE_OVER_TIME, TOLD_MAX,
+    Wake,
 };
 use roundel_base::id::Id;
 use roundel_base::item::Key;
@@ -227,7 +228,7 @@ impl Duties {
     /// Something is to run. Every board that knows of it comes here.
     pub(super) fn want(&mut self, now: Now, subject: Subject, wish: Wish, ring: &mut dyn Ring) {
         if self.runs.len() >= OCCASIONS_MAX && !self.runs.contains_key(&subject) {
-            return self.skip(&subject.name);
+            return self.skip(&subject.name, Some(Mishap::Full));
         }
         let run = self.runs.entry(subject.clone()).or_default();
         let going = run.going.as_ref().map(|going| &going.wish.cause);
@@ -303,7 +304,7 @@ impl Duties {
             }
             Some(Err(())) => {
                 run.next = None;
-                return self.skip(&subject.name);
+                return self.skip(&subject.name, Some(Mishap::Minority));
             }
             Some(Ok(Some(until))) => return run.held_until = Some(until),
             Some(Ok(None)) => run.next = None,

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::{Begun, Going, Subject, Wish, covers};
-use crate::duty::{Duties, OCCASIONS_MAX, Ring, TOLD_MAX};
+use crate::duty::{Duties, Mishap, OCCASIONS_MAX, Ring, TOLD_MAX};
 use roundel_base::id::Id;
 use roundel_base::program::occasion::Cause;
 use roundel_base::time::Now;
@@ -159,9 +159,8 @@ impl Duties {
         let defined = self.defined.get(&subject.name);
         if !defined.is_some_and(|defined| defined.duty.retry) {
             self.past.note(now.time, subject, &wish.cause);
-            return self.expire(&subject.name);
-        }
-        if run.next.is_none() {
+            self.expire(&subject.name);
+        } else if run.next.is_none() {
             // It may be back, and know nothing of it.
             run.next = Some(Wish {
                 again: true,
@@ -171,6 +170,7 @@ impl Duties {
                 ..wish
             });
         }
+        self.report(&subject.name, Mishap::Interrupted(board));
     }
 
     /// These boards are gone, or have started anew and know nothing of what waited for them.

@@ -147,12 +147,18 @@
   const later = 'the method set_timer runs one later';
   const elsewhere = 'ring.request speaks to the devices that the owner listed';
 
+  /** Prints one line: text and errors as they read, other values as JSON. */
+  function log(first, ...more) {
+    const word = (it) =>
+      (typeof it === 'string' || it instanceof Failure ? undefined : stringify(it)) ?? text(it);
+    let line = word(first);
+    for (let place = 0; place < more.length; place += 1) line += ` ${word(more[place])}`;
+    print(apply(toWellFormed, line, []));
+  }
+
   const fixed = {
     ring,
-    print(it) {
-      const json = typeof it === 'string' ? it : stringify(it);
-      print(apply(toWellFormed, json === undefined ? text(it) : json, []));
-    },
+    print: log,
     post_method: (method, params, node) => attempt(method, given(params), node),
     set_registry: (key, it) => attempt('set_registry', { key, value: it }) !== false,
     get_registry: (key) => attempt('get_registry', { key }),
@@ -161,7 +167,9 @@
     get_cluster_state: () => attempt('get_cluster_state'),
     get_node_state: () => attempt('get_node_state'),
   };
-  const missing = {
+  // Names from other places where JavaScript runs; a script may take them for its own.
+  const familiar = {
+    console: freeze({ log, info: log, warn: log, error: log, debug: log }),
     setTimeout: absent('setTimeout', later),
     setInterval: absent('setInterval', later),
     fetch: absent('fetch', elsewhere),
@@ -174,7 +182,7 @@
     const it = freeze(fixed[name]);
     defineProperty(globalThis, name, { value: it, writable: isOpen, configurable: isOpen });
   }
-  for (const name of keys(missing)) {
-    defineProperty(globalThis, name, { value: missing[name], writable: true, configurable: true });
+  for (const name of keys(familiar)) {
+    defineProperty(globalThis, name, { value: familiar[name], writable: true, configurable: true });
   }
 });

@@ -12,7 +12,7 @@ use rquickjs::convert::{Coerced, List};
 use rquickjs::{Context, Ctx, Function, Object, Persistent, Runtime, Value};
 
 use roundel_base::limit;
-use roundel_script::{Answered, Asked, Fault, RunId};
+use roundel_script::{Answered, Asked, Fault, RunId, line_bytes};
 
 use super::heap::Heap;
 use crate::worker::{
@@ -307,13 +307,12 @@ fn print(progress: &Cell<Progress>, board: &dyn Board, mut line: String) {
     if now.line_bytes == 0 {
         return;
     }
-    if line.len() >= now.line_bytes {
+    if line_bytes(&line) >= now.line_bytes {
         cut(&mut line, now.line_bytes);
         line.push_str(LEFT_OUT);
         now.line_bytes = 0;
     } else {
-        // An empty line is something, too.
-        now.line_bytes -= line.len().max(1);
+        now.line_bytes -= line_bytes(&line);
     }
     progress.set(now);
     board.print(now.run, line);

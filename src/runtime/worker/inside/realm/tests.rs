@@ -354,3 +354,17 @@ fn a_script_may_define_a_function_of_ours_for_itself() {
     let code = "function set_registry(params) { return 'mine' }";
     assert_eq!(call(code, "set_registry").unwrap(), r#""mine""#);
 }
+
+#[test]
+fn a_line_has_all_its_values_and_empty_lines_have_an_end() {
+    let code = "print('a', 1, [2]); console.error('b', new Error('no lamp'))";
+    assert_eq!(
+        job(code, Script::default()).1,
+        ["a 1 [2]", "b Error: no lamp"]
+    );
+    let (_, said) = job(
+        "for (let n = 0; n < 5000; n += 1) print('')",
+        Script::default(),
+    );
+    assert_eq!((said.len(), &*said[2_047]), (2_048, LEFT_OUT));
+}

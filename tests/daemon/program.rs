@@ -1,0 +1,221 @@
+//! The program of a real board: it outlasts pull, push and pause, and all its runs are on record.
+
+use std::io::{BufRead, BufReader, Write};
+use std::net::TcpListener;
+use std::process::Command;
+
+use serde_json::{Value, json};
+
+use crate::keyed::{ask, job, keyed, reason};
+use crate::process::{DEADLINE, Daemon, until};
+
+/// Defines a method by the body of its function.
+fn method(board: &Daemon, name: &str, body: &str) {
+    let code = format!("function {name}(params, event) {{ {body} }}");
+    ask(board, "set_method", json!({"name": name, "code": code})).unwrap();
+}
+
+/// What `roundel script` prints.
+fn script(board: &Daemon, words: &[&str]) -> String {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_roundel"));
+    command.arg("script").args(words);
+    let output = command.args(["--node", &board.at.to_string()]).output();
+    let output = output.expect("it is the program");
+    assert!(output.status.success(), "{words:?}: {output:?}");
+    String::from_utf8(output.stdout).expect("it prints text")
+}
+
+fn runs(board: &Daemon, name: &str) -> Vec<Value> {
+    let log = ask(board, "get_script_log", json!({"name": name})).unwrap();
+    log["runs"].as_array().unwrap().clone()
+}
+
+fn wait_for(board: &Daemon, name: &str, outcome: &str, count: usize) -> Value {
+    until(outcome, DEADLINE, || {
+        let runs = runs(board, name);
+        let mut such = runs.iter().filter(|run| run["outcome"] == outcome);
+        such.nth(count - 1).cloned().ok_or(format!("{runs:?}"))
+    })
+}
+
+#[test]
+fn routes_keep_their_order_through_pause_pull_and_push() {
+    keyed(|board| {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().to_str().unwrap();
+        script(board, &["pull", path]);
+        assert_eq!(script(board, &["push", path]), "nothing differs\n");
+        for name in ["b", "a"] {
+            method(board, name, &format!("return '{name}'"));
+            ask(board, "set_route", json!({"src": "echo", "dest": name})).unwrap();
+        }
+        let last = || ask(board, "echo", json!(1)).unwrap();
+        for which in ["--all", "echo>b"] {
+            script(board, &["pause", which]);
+            script(board, &["resume", which]);
+            assert_eq!(last(), "a", "{which}");
+        }
+        script(board, &["pull", path]);
+        assert_eq!(script(board, &["push", path]), "nothing differs\n");
+        ask(board, "set_program", json!({"replace": true})).unwrap();
+        script(board, &["push", path]);
+        assert_eq!(last(), "a");
+        let turned = json!([{"src": "echo", "dest": "a"}, {"src": "echo", "dest": "b"}]);
+        ask(board, "set_program", json!({"routes": turned})).unwrap();
+        assert_eq!(last(), "b");
+    });
+}
+
+#[test]
+fn a_devices_secret_outlasts_pull_and_push_and_goes_to_no_other_address() {
+    keyed(|board| {
+        let lamp = TcpListener::bind("127.0.0.1:0").unwrap();
+        let url = format!("http://{}/", lamp.local_addr().unwrap());
+        let device = |url, token| json!({"name": "lamp", "url": url, "headers": {"token": token}});
+        ask(board, "set_device", device(&*url, "sesame")).unwrap();
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().to_str().unwrap();
+        script(board, &["pull", path]);
+        let pulled = std::fs::read_to_string(directory.path().join("program.json"));
+        assert!(!pulled.unwrap().contains("sesame"));
+        assert_eq!(script(board, &["push", path]), "nothing differs\n");
+        let error = ask(board, "set_device", device("http://127.0.0.1:9/", "…")).unwrap_err();
+        assert!(reason(&error).contains("write the value"), "{error}");
+        script(board, &["pause", "lamp"]);
+        script(board, &["resume", "lamp"]);
+        let heard = std::thread::spawn(move || {
+            let (mut stream, _) = lamp.accept().unwrap();
+            let lines = BufReader::new(&stream).lines().map(Result::unwrap);
+            let head: Vec<_> = lines.take_while(|line| !line.is_empty()).collect();
+            stream
+                .write_all(b"HTTP/1.1 204 No Content\r\n\r\n")
+                .unwrap();
+            head
+        });
+        method(board, "wake", "return ring.request('lamp').status");
+        assert_eq!(ask(board, "wake", json!({})).unwrap(), 204);
+        assert!(
+            heard
+                .join()
+                .unwrap()
+                .iter()
+                .any(|it| it.ends_with(": sesame"))
+        );
+    });
+}
+
+#[test]
+fn a_definition_that_would_destroy_another_or_cannot_work_changes_nothing() {
+    keyed(|board| {
+        method(board, "wake", "return 1");
+        let before = ask(board, "get_program", json!({}));
+        let broken = json!([{"name": "f", "code": "function f( {"}]);
+        for (method, params, hint) in [
+            (
+                "set_timer",
+                json!({"name": "wake", "duration": 900}),
+                "another kind",
+            ),
+            (
+                "set_route",
+                json!({"src": "wake", "dest": "nobody.f"}),
+                "[node.]method",
+            ),
+            (
+                "set_program",
+                json!({"replace": true, "dry": "true"}),
+                "true or false",
+            ),
+            (
+                "set_program",
+                json!({"methods": broken, "dry": true}),
+                "line 1",
+            ),
+        ] {
+            let error = ask(board, method, params).unwrap_err();
+            assert!(reason(&error).contains(hint), "{error}");
+        }
+        assert_eq!(ask(board, "get_program", json!({})), before);
+    });
+}
+
+#[test]
+fn a_timer_under_a_lock_fires_at_once_when_it_is_defined_anew() {
+    keyed(|board| {
+        let timer = json!({"name": "tick", "duration": 100, "loop": true, "split": "lock"});
+        ask(board, "set_timer", timer).unwrap();
+        wait_for(board, "tick", "done", 5);
+        script(board, &["pause", "tick"]);
+        let before = runs(board, "tick").len();
+        script(board, &["resume", "tick"]);
+        wait_for(board, "tick", "done", before + 2);
+        let log = script(board, &["log", "tick"]);
+        assert!(!log.contains("another board"), "{log}");
+    });
+}
+
+#[test]
+fn whatever_becomes_of_a_trigger_is_on_record_under_its_name() {
+    keyed(|board| {
+        method(board, "fine", "");
+        method(board, "again", "ring.put(event.key, 1)");
+        ask(
+            board,
+            "set_route",
+            json!({"src": "piped", "dest": "nothing"}),
+        )
+        .unwrap();
+        for (name, method, outcome) in [
+            ("coded", "fine", "done"),
+            ("built-in", "echo", "done"),
+            ("piped", "fine", "failed"),
+            ("circle", "again", "skipped"),
+        ] {
+            let trigger = json!({"name": name, "prefix": name, "method": method});
+            ask(board, "set_trigger", trigger).unwrap();
+            ask(board, "put", json!({"key": name, "value": 1})).unwrap();
+            assert_eq!(wait_for(board, name, outcome, 1)["cause"], "written");
+            let list = script(board, &["list"]);
+            let row = list.lines().find(|row| row.starts_with(name)).unwrap();
+            assert!(row.contains(&format!("{outcome} on ")), "{list}");
+        }
+    });
+}
+
+#[test]
+fn a_push_raises_the_events_of_its_methods_and_a_remove_of_nothing_sets_off_nothing() {
+    keyed(|board| {
+        let triggers = json!([
+            {"name": "added", "event": "method_added"},
+            {"name": "changed", "prefix": "strong/"},
+        ]);
+        ask(board, "set_program", json!({"triggers": triggers})).unwrap();
+        let methods = json!([{"name": "f", "code": "function f() {}"}]);
+        ask(board, "set_program", json!({"methods": methods})).unwrap();
+        wait_for(board, "added", "done", 1);
+        let nothing = json!({"then": [{"remove": {"key": "strong/a"}}]});
+        ask(board, "transact", nothing).unwrap();
+        ask(board, "remove", json!({"key": "strong/a", "expect": null})).unwrap();
+        let put = ask(board, "put", json!({"key": "strong/a", "value": 1})).unwrap();
+        assert_eq!(wait_for(board, "changed", "done", 1)["cause"], "written");
+        ask(
+            board,
+            "remove",
+            json!({"key": "strong/a", "expect": put["version"]}),
+        )
+        .unwrap();
+        assert_eq!(wait_for(board, "changed", "done", 2)["cause"], "removed");
+    });
+}
+
+#[test]
+fn a_script_that_prints_without_end_leaves_a_record_that_can_be_read() {
+    keyed(|board| {
+        for _ in 0..6 {
+            job(board, "for (;;) print('')").unwrap_err();
+        }
+        let log = ask(board, "get_script_log", json!({})).unwrap();
+        let lines = log["lines"].as_array().unwrap().len();
+        assert!((1..=8_192).contains(&lines), "{lines}");
+    });
+}
