@@ -125,6 +125,14 @@ impl Browser {
         took
     }
 
+    /// Waits until an element shows a text.
+    pub fn shows(&self, selector: &str, text: &str) {
+        until(text, || {
+            let shown = self.text(selector);
+            shown.contains(text).then_some(()).ok_or(shown)
+        });
+    }
+
     /// The text of an element as it is shown.
     pub fn text(&self, selector: &str) -> String {
         let script = format!("return document.querySelector({selector:?})?.innerText ?? ''");

@@ -16,5 +16,7 @@ mod namespace;
 mod owner;
 mod process;
 mod ring;
+mod script;
 mod shape;
 mod update;
+mod voter;

@@ -144,7 +144,7 @@ fn a_checker_of_accessibility_finds_nothing_serious_in_light_and_dark() {
                     "the colours",
                     &format!("matchMedia('(prefers-color-scheme: {scheme})').matches"),
                 );
-                for dialog in ["", "editor", "door", "sure", "confirm"] {
+                for dialog in ["", "editor", "script-editor", "door", "sure", "confirm"] {
                     if !dialog.is_empty() {
                         browser.run(&format!("document.getElementById({dialog:?}).showModal()"));
                     }

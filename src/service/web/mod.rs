@@ -62,6 +62,7 @@ static ASSETS: LazyLock<Vec<Asset>> = LazyLock::new(|| {
         script("backup.js", include_str!("assets/backup.js")),
         script("image.js", include_str!("assets/image.js")),
         script("message.js", include_str!("assets/message.js")),
+        script("run.js", include_str!("assets/run.js")),
         script("script.js", include_str!("assets/script.js")),
         script("owner.js", include_str!("assets/owner.js")),
     ]

@@ -12,6 +12,7 @@ import * as lookup from './lookup.js';
 import * as message from './message.js';
 import * as owner from './owner.js';
 import * as ring from './ring.js';
+import * as run from './run.js';
 import * as script from './script.js';
 
 const LINKS = { live: 'live', lost: 'reconnecting', waiting: 'connecting' };
@@ -55,6 +56,7 @@ listen({
     state.cluster = answer.cluster;
     clusterAt = performance.now();
     health.learn(answer.cluster.nodes);
+    run.learn(answer.cluster.nodes);
     const self = state.node?.hash ?? '';
     ring.show(answer.cluster, self);
     board.show(answer.cluster, self);

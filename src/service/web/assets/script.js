@@ -4,11 +4,11 @@
 import { Failure, call } from './wire.js';
 import * as key from './key.js';
 import * as owner from './owner.js';
-import { clock, duration, find, make, many, say } from './word.js';
+import * as run from './run.js';
+import { duration, find, make, many, say } from './word.js';
 
-/** The record is asked for so often while it is open. */
-const LOG_PERIOD_MS = 2000;
-const RUNS_SHOWN = 50;
+/** Definitions and their runs are asked for so often, once there are any. */
+const ASK_MS = 3000;
 const LISTS = [
   ['methods', 'method'], ['timers', 'timer'], ['triggers', 'trigger'], ['routes', 'route'],
   ['aliases', 'alias'], ['devices', 'device'],
@@ -37,6 +37,9 @@ const result = find('script-result');
 /** The definition in the editor, as it was set; null for a new one. */
 let opened = null;
 let openedKind = 'method';
+/** The definitions in the table, by their versions. */
+let listed = '';
+let asking = 0;
 
 export function start() {
   find('script-new').addEventListener('click', () => open(null, 'method'));
@@ -44,24 +47,46 @@ export function start() {
   find('script-try').addEventListener('click', tryOut);
   find('script-cancel').addEventListener('click', () => dialog.close());
   find('script-remove').addEventListener('click', remove);
-  find('script-log').addEventListener('toggle', showLog);
-  setInterval(() => { if (!document.hidden) showLog(); }, LOG_PERIOD_MS);
+  find('script-log').addEventListener('toggle', load);
+  setInterval(() => {
+    if (!document.hidden && !asking && (listed || find('script-log').open)) load();
+  }, ASK_MS);
 }
 
 /** Code is for those to see who may define it. */
 export async function load() {
   find('scripts').hidden = !owner.rules();
   if (!owner.rules()) return;
+  asking += 1;
   try {
     const program = await call('get_program', {});
-    const rows = LISTS.flatMap(([list, kind]) => (program[list] ?? []).map((it) => row(it, kind)));
-    find('script-rows').replaceChildren(...rows);
-    find('script-empty').hidden = rows.length > 0;
-    say(find('script-count'), rows.length > 0 ? many(rows.length, 'definition') : '');
+    const all = LISTS.flatMap(([member, kind]) => (program[member] ?? []).map((it) => [it, kind]));
+    list(all);
+    const isOpen = find('script-log').open;
+    const runs = isOpen || all.length > 0 ? await run.ask(!isOpen) : [];
+    if (isOpen) run.show(runs);
+    for (const { cells, dataset } of find('script-rows').rows) {
+      const last = dataset.runs && runs.find((it) => [it.name, it.via].includes(dataset.runs));
+      say(cells[4], last ? run.outcomeOf(last) : '–');
+    }
   } catch (error) {
     if (!(error instanceof Failure)) throw error;
-    say(find('script-done'), error.message);
+    // The state of the link is told at the top of the page.
+    if (error.code) say(find('script-done'), error.message);
+  } finally {
+    asking -= 1;
   }
+}
+
+/** Rows stay while their definitions do, and so does the focus. */
+function list(all) {
+  const table = find('script-rows');
+  const versions = all.map(([it]) => it.name + it.version).join();
+  if (versions !== listed) table.replaceChildren(...all.map(([it, kind]) => row(it, kind)));
+  listed = versions;
+  all.forEach(([it], place) => say(table.rows[place].cells[3], nextOf(it.duty)));
+  find('script-empty').hidden = all.length > 0;
+  say(find('script-count'), all.length > 0 ? many(all.length, 'definition') : '');
 }
 
 function row(it, kind) {
@@ -71,12 +96,12 @@ function row(it, kind) {
   const cell = (head, text) => make('td', { role: 'cell', 'data-head': head }, text);
   return make(
     'tr',
-    { role: 'row' },
+    { role: 'row', 'data-runs': kind !== 'device' && it.name },
     make('th', { role: 'rowheader', scope: 'row' }, it.name),
     cell('Kind', kind),
     cell('Runs', it.paused ? 'paused' : String(WHEN[kind](it))),
-    cell('Next', nextOf(it.duty)),
-    cell('Last run here', lastOf(it.last)),
+    cell('Next'),
+    cell('Last run'),
     make('td', { role: 'cell', class: 'acts' }, edit),
   );
 }
@@ -84,14 +109,10 @@ function row(it, kind) {
 function nextOf(duty) {
   if (!duty) return '–';
   if (duty.lacks_clock) return 'waits for the clock to be set';
-  if (duty.runs_on) return 'runs now';
+  if (duty.runs_on) return `runs now on ${run.nameOf(duty.runs_on)}`;
   if (duty.waits_ms) return `waits ${duration(duty.waits_ms)} after ${many(duty.failures, 'failure')}`;
-  return duty.next_ms === null ? '–' : `in ${duration(duty.next_ms)}`;
-}
-
-function lastOf(last) {
-  if (!last) return '–';
-  return last.reason ? `${last.outcome}: ${last.reason}` : last.outcome;
+  const where = duty.board ? ` on ${run.nameOf(duty.board)}` : '';
+  return duty.next_ms === null ? '–' : `in ${duration(duty.next_ms)}${where}`;
 }
 
 /** What was set, without what is told of it. */
@@ -128,6 +149,9 @@ const typed = () => code.value.replace(/\bfunction NAME\b/, `function ${function
 async function attempt(work) {
   complain('');
   say(result, '');
+  if (!name.value) return complain('Give the method a name.');
+  // To a board, empty code means that the method goes.
+  if (!code.value.trim()) return complain('There is no code. Write some, or choose Remove.');
   try {
     await work();
   } catch (error) {
@@ -142,9 +166,16 @@ function tryOut() {
   attempt(async () => {
     const params = JSON.parse(find('script-params').value.trim() || 'null');
     const called = `\n;${functionOf(name.value)}(params, {cause: 'call', name: ${JSON.stringify(name.value)}})`;
-    const told = await call('post_job', { code: typed() + called, params, timeout: 5000 }, undefined, true);
-    const would = told.would.map((it) => `would ${it.method} ${JSON.stringify(it.params)}`);
-    say(result, [`Answers ${JSON.stringify(told.result)}`, ...would].join('\n'));
+    const { next } = await call('get_script_log', { name: 'job', last: true });
+    const said = [];
+    try {
+      const told = await call('post_job', { code: typed() + called, params, timeout: 5000 }, undefined, true);
+      const would = told.would.map((it) => `would ${it.method} ${JSON.stringify(it.params)}`);
+      said.push(`Answers ${JSON.stringify(told.result)}`, ...would);
+    } finally {
+      const { lines } = await call('get_script_log', { name: 'job', after: next });
+      say(result, [...said, ...lines.map((line) => `prints ${line.text}`)].join('\n'));
+    }
   });
 }
 
@@ -153,6 +184,10 @@ function save(event) {
   attempt(async () => {
     const definition = openedKind === 'method'
       ? { ...opened, name: name.value, code: typed() } : JSON.parse(code.value);
+    const isTaken = (it) => it.name === definition.name;
+    if (!opened && (await call('get_program', {})).methods.some(isTaken)) {
+      throw new Failure(`${definition.name} is defined already. Choose another name, or edit that.`);
+    }
     await call(`set_${openedKind}`, definition);
     dialog.close();
     say(find('script-done'), `${definition.name} is saved on every board.`);
@@ -168,28 +203,6 @@ function remove() {
     say(find('script-done'), `${gone} is removed.`);
     await load();
   });
-}
-
-/** The record of this board. */
-async function showLog() {
-  if (!find('script-log').open || find('scripts').hidden) return;
-  let log;
-  try {
-    log = await call('get_script_log', {});
-  } catch (error) {
-    // The state of the link is told at the top of the page.
-    if (error instanceof Failure) return;
-    throw error;
-  }
-  const lines = (run) => log.lines.filter((line) => line.run === run.number).map((line) => make('p', { class: 'mono' }, line.text));
-  const items = log.runs.slice(-RUNS_SHOWN).reverse().map((run) => make(
-    'li',
-    {},
-    make('span', { class: 'when' }, run.time_ms ? clock(run.time_ms) : 'no clock'),
-    ` ${run.name} (${run.cause}): ${lastOf(run)}${run.ms === null ? '' : ` in ${run.ms} ms`}`,
-    ...lines(run),
-  ));
-  find('script-runs').replaceChildren(...items);
 }
 
 function complain(text) {

@@ -1,0 +1,57 @@
+// The record of runs of all boards in one: a timer runs on any of them.
+
+import { call } from './wire.js';
+import { called, find, make, moment, short } from './word.js';
+
+/** @typedef {{name: string, via?: string, cause: string, outcome: string, reason?: string,
+ *   time_ms: ?number, ms: ?number, board: string, lines: string[]}} Run */
+
+const SHOWN_MAX = 50;
+/** Of a larger ring this board alone is asked. */
+const BOARDS_ASKED_MAX = 32;
+let boards = [];
+let shown = '';
+
+/** The boards of the cluster, as the feed tells of them. */
+export function learn(nodes) {
+  boards = nodes;
+}
+
+export function nameOf(id) {
+  const board = boards.find((it) => it.hash === id);
+  return board ? called(board) : short(id);
+}
+
+/** @returns {Promise<Run[]>} Newest first; `last`: only the last of each definition. */
+export async function ask(last) {
+  const entries = boards.length > BOARDS_ASKED_MAX
+    ? [{ result: await call('get_script_log', { last }) }]
+    : await call('get_script_log', { last }, '*');
+  const runs = entries.flatMap(({ dest, result }) => (result?.runs ?? []).map((run) => ({
+    ...run,
+    board: dest ? nameOf(dest) : 'this board',
+    lines: result.lines.filter((line) => line.run === run.number).map((line) => line.text),
+  })));
+  return runs.sort((a, b) => a.time_ms - b.time_ms).reverse();
+}
+
+/** @param {Run} run */
+export const outcomeOf = (run) => `${run.outcome} on ${run.board}${run.reason ? `: ${run.reason}` : ''}`;
+
+/** @param {Run[]} runs */
+export function show(runs) {
+  const newest = runs.slice(0, SHOWN_MAX);
+  // A line that somebody has selected stays selected.
+  if (JSON.stringify(newest) === shown) return;
+  shown = JSON.stringify(newest);
+  find('script-runs').replaceChildren(...newest.map((run) => {
+    const about = [run.cause, run.via, run.ms !== null && `${run.ms} ms`].filter(Boolean);
+    return make(
+      'li',
+      {},
+      make('span', { class: 'when' }, run.time_ms ? moment(run.time_ms) : 'no clock'),
+      ` ${run.name} (${about.join(', ')}): ${outcomeOf(run)}`,
+      ...run.lines.map((line) => make('p', { class: 'mono' }, line)),
+    );
+  }));
+}
