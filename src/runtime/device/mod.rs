@@ -187,7 +187,9 @@ async fn act(device: &Device, action: &Action, interfaces: &[String], places: &P
     }
     match done {
         Ok(arguments) => written(&arguments),
-        Err(upnp::ActionError::Silent(why)) => Err(silent(&device.name, &why)),
+        Err(upnp::ActionError::Silent(why) | upnp::ActionError::Unanswered(why)) => {
+            Err(silent(&device.name, &why))
+        }
         Err(upnp::ActionError::Refused(why)) => {
             Err(Failure::params(format!("device '{}': {why}", device.name)))
         }

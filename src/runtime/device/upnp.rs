@@ -28,6 +28,8 @@ impl Place {
 pub(super) enum ActionError {
     /// Nobody answered.
     Silent(String),
+    /// It was sent, and may have been done: a second one could undo it.
+    Unanswered(String),
     /// The device, or this board, refused it.
     Refused(String),
 }
@@ -106,7 +108,11 @@ pub(super) async fn call(
         body: &body,
         ..get(&headers)
     };
-    let answer = web::exchange(&control_url(&place.url, found)?, &asked).await?;
+    let answer = web::exchange(&control_url(&place.url, found)?, &asked).await;
+    let answer = answer.map_err(|error| match error {
+        WebError::Connect(..) => error.into(),
+        _ => ActionError::Unanswered(error.to_string()),
+    })?;
     match control::answer(&answer.body) {
         Ok(Answer::Done(arguments)) if answer.status == 200 => Ok(arguments),
         Ok(Answer::Refused(Some(code), words)) => {

@@ -44,12 +44,12 @@ pub(super) struct Url {
     pub(super) secure: bool,
     pub(super) host: String,
     pub(super) port: u16,
-    /// Begins with a slash.
+    /// Begins with a slash, and may end with a query.
     pub(super) path: String,
 }
 
 impl Url {
-    /// Reads `http://HOST[:PORT][/PATH]`, or https.
+    /// Reads `http://HOST[:PORT][/PATH][?QUERY]`, or https.
     pub(super) fn parse(text: &str) -> Result<Self, WebError> {
         let wrong = || WebError::Url(format!("'{text}' is no URL like http://192.168.1.20/"));
         let uri: Uri = text.parse().map_err(|_| wrong())?;
@@ -66,7 +66,10 @@ impl Url {
             secure,
             host: host.to_owned(),
             port: uri.port_u16().unwrap_or(if secure { 443 } else { 80 }),
-            path: uri.path().to_owned(),
+            path: match uri.query() {
+                Some(query) => format!("{}?{query}", uri.path()),
+                None => uri.path().to_owned(),
+            },
         })
     }
 
@@ -75,7 +78,8 @@ impl Url {
         let path = match path.strip_prefix('/') {
             Some(_) => path.to_owned(),
             None => {
-                let directory = self.path.rfind('/').map_or("/", |at| &self.path[..=at]);
+                let (own, _) = split_query(&self.path);
+                let directory = own.rfind('/').map_or("/", |at| &own[..=at]);
                 format!("{directory}{path}")
             }
         };
@@ -123,17 +127,29 @@ fn escaped(text: &str, plain: &str) -> String {
     out
 }
 
+fn split_query(text: &str) -> (&str, Option<&str>) {
+    let parts = text.split_once('?');
+    parts.map_or((text, None), |(path, query)| (path, Some(query)))
+}
+
+/// A server could take the path to lead upward, once it has decoded it.
+fn climbs(path: &str) -> bool {
+    let path = path.to_ascii_lowercase().replace("%2e", ".");
+    let path = path.replace("%2f", "/").replace("%5c", "/");
+    path.split(['/', '\\', ';'])
+        .any(|part| matches!(part, "." | ".."))
+}
+
 /// The target of a request: always below what is listed, so that a host can be shared.
 fn target(url: &Url, asked: &Asked<'_>) -> Result<String, WebError> {
-    let (path, own_query) = match asked.path.split_once('?') {
-        Some((path, query)) => (path, Some(query)),
-        None => (asked.path, None),
-    };
-    if path.split('/').any(|part| matches!(part, "." | "..")) {
+    let (path, own_query) = split_query(asked.path);
+    let (listed, listed_query) = split_query(&url.path);
+    if climbs(path) {
         return Err(WebError::Request("a path has no '..'".into()));
     }
-    let mut target = url.path.trim_end_matches('/').to_owned();
-    if !path.is_empty() || target.is_empty() {
+    let mut target = listed.to_owned();
+    if !path.is_empty() {
+        target.truncate(listed.trim_end_matches('/').len());
         target.push('/');
         target.push_str(&escaped(
             path.trim_start_matches('/'),
@@ -146,7 +162,8 @@ fn target(url: &Url, asked: &Asked<'_>) -> Result<String, WebError> {
         format!("{name}={value}")
     });
     let own_query = own_query.map(|query| escaped(query, "/-._~!$&'()*+,;=:@%?"));
-    let query: Vec<_> = own_query.into_iter().chain(pairs).collect();
+    let listed_query = listed_query.map(str::to_owned).into_iter();
+    let query: Vec<_> = listed_query.chain(own_query).chain(pairs).collect();
     if !query.is_empty() {
         target.push('?');
         target.push_str(&query.join("&"));
@@ -261,7 +278,18 @@ mod tests {
         assert_eq!(targeted("http://lamp", "", &[]).unwrap(), "/");
         let odd = targeted("http://lamp", "a b\r\nX: 1", &[("q", "ü&")]).unwrap();
         assert_eq!(odd, "/a%20b%0D%0AX:%201?q=%C3%BC%26");
-        assert!(targeted(lamp, "../1", &[]).is_err());
+        for path in ["../1", "%2e%2E/1", ".%2e%2f1", "..\\1", "..;/1"] {
+            assert!(targeted(lamp, path, &[]).is_err(), "{path}");
+        }
+    }
+
+    #[test]
+    fn a_listed_url_keeps_its_query_and_its_last_slash() {
+        let phone = "http://push.home/message?token=a%2Bb";
+        assert_eq!(targeted(phone, "", &[]).unwrap(), "/message?token=a%2Bb");
+        let more = targeted(phone, "new?x=1", &[("y", "2")]).unwrap();
+        assert_eq!(more, "/message/new?token=a%2Bb&x=1&y=2");
+        assert_eq!(targeted("http://hub/hook/", "", &[]).unwrap(), "/hook/");
     }
 
     #[test]

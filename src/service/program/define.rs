@@ -464,6 +464,13 @@ fn device(args: &Args<'_>) -> Result<Made, Failure> {
              `roundel search` and others show it); give one of them",
         ));
     }
+    let host = url.as_ref().and_then(|url| url.split(['/', '?']).nth(2));
+    if host.is_some_and(|host| host.contains('@')) {
+        return Err(Failure::params(
+            "a password in 'url' is not sent, and would be shown; give it in 'headers', as \
+             {\"Authorization\": \"Basic BASE64\"}",
+        ));
+    }
     let headers = raw(args, "headers").map(|headers| {
         let headers: Option<BTreeMap<String, String>> = serde_json::from_str(headers.get()).ok();
         let is_plain = |text: &String| text.bytes().all(|b| (0x20..0x7f).contains(&b));
@@ -491,102 +498,4 @@ fn device(args: &Args<'_>) -> Result<Made, Failure> {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use roundel_wire::jsonrpc::Json;
-
-    fn define(kind: Kind, params: &str) -> Result<Made, Failure> {
-        let table = Table::standard();
-        let setter = match kind {
-            Kind::Method => "set_method",
-            Kind::Timer => "set_timer",
-            Kind::Trigger => "set_trigger",
-            Kind::Route => "set_route",
-            Kind::Alias => "set_alias",
-            Kind::Device => "set_device",
-        };
-        let args = Args::of(table.find(setter).unwrap(), Json::parse(params).unwrap())?;
-        read(kind, &args, &table)
-    }
-
-    #[test]
-    fn rounds_own_definitions_are_read() {
-        let echo = r#"{"language":"js","name":"echo","code":"function echo(p) {return p;}"}"#;
-        assert_eq!(define(Kind::Method, echo).unwrap().slot.name, "echo");
-        let route = r#"{"src":"local._node_added","dest":"local.remove_extra_key"}"#;
-        let route = define(Kind::Route, route).unwrap();
-        assert!(
-            route.text.contains(r#""src":"node_added""#),
-            "{}",
-            route.text
-        );
-        let alias = r#"{"name":"hello","method":"echo","defaults":"hello"}"#;
-        assert!(
-            define(Kind::Alias, alias)
-                .unwrap()
-                .text
-                .contains(r#""defaults":"hello""#)
-        );
-    }
-
-    #[test]
-    fn a_duration_in_seconds_gets_a_hint() {
-        for duration in ["1.0", "1", "99", "-5", "\"5s\""] {
-            let timer = format!(r#"{{"name":"tick","duration":{duration}}}"#);
-            let failure = define(Kind::Timer, &timer).unwrap_err();
-            assert!(failure.data.unwrap().get().contains("1000"), "{duration}");
-        }
-        assert!(define(Kind::Timer, r#"{"name":"tick","duration":1000}"#).is_ok());
-    }
-
-    #[test]
-    fn a_zone_that_would_never_fire_is_refused() {
-        let timer = |zone| format!(r#"{{"name":"t","at":"07:30","zone":"{zone}"}}"#);
-        for zone in ["Europe/Berlin", "CET", "+01:00", ""] {
-            let failure = define(Kind::Timer, &timer(zone)).unwrap_err();
-            assert!(failure.reason().contains("/etc/localtime"), "{zone}");
-        }
-        assert!(define(Kind::Timer, &timer("EST5EDT,M3.2.0,M11.1.0")).is_ok());
-    }
-
-    #[test]
-    fn times_of_day_are_read_to_the_minute() {
-        assert_eq!(minute("07:30"), Some(450));
-        assert_eq!(minute("7:05"), Some(425));
-        for wrong in ["24:00", "7", "07:60", "7:5", "+7:30", "07:30:00", ""] {
-            assert_eq!(minute(wrong), None, "{wrong}");
-        }
-    }
-
-    #[test]
-    fn methods_that_the_page_relies_on_are_not_replaced() {
-        let code = r#""code":"function get_node_state() {}""#;
-        let failure = define(
-            Kind::Method,
-            &format!(r#"{{"name":"get_node_state",{code}}}"#),
-        );
-        assert_eq!(failure.unwrap_err().code, Code::InvalidParams.number());
-    }
-
-    #[test]
-    fn code_is_the_same_however_it_was_saved() {
-        let lines = "function f() {\\n return 1 }";
-        let windows = "\u{feff}function f() {\\r\\n return 1 }";
-        let text = |code: &str| {
-            let params = format!(r#"{{"name":"f","code":"{code}"}}"#);
-            define(Kind::Method, &params).unwrap().text
-        };
-        assert_eq!(text(lines), text(windows));
-    }
-
-    #[test]
-    fn routes_lead_to_boards_of_this_cluster_alone() {
-        let home = "home".parse().unwrap();
-        let way = |text| Way::parse(text, &home).map(|way| way.dest);
-        assert_eq!(way("f").unwrap(), Dest::Here);
-        assert_eq!(way("home.all.f").unwrap(), Dest::All);
-        assert_eq!(way("*.f").unwrap(), Dest::All);
-        assert!(way("barn.all.f").is_err());
-        assert!(way("nobody.f").is_err());
-    }
-}
+mod tests;
