@@ -355,8 +355,9 @@ impl<B: Backend> Service<B> {
             vector.receive(vts);
         }
         match (response.outcome, &asker.dry) {
-            (Ok(result), Some(dry)) => dry.unwrap(result).ok_or_else(|| {
-                CallError::Internal("a board of an older release knows no dry runs".into()).into()
+            (Ok(result), Some(dry)) => dry.unwrap(result).unwrap_or_else(|| {
+                let reason = "a board of an older release knows no dry runs";
+                Err(CallError::Internal(reason.into()).into())
             }),
             (Ok(result), None) => Ok(Json::to_raw(result)),
             (Err(error), _) => Err(Failure::relayed(&error)),

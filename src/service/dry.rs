@@ -11,8 +11,8 @@ use roundel_wire::jsonrpc::{Code, Json, Request};
 use super::Failure;
 use super::method::Outcome;
 
-/// Changes that are noted; a run may ask for more.
-const CHANGES_MAX: usize = 1_000;
+/// Bytes of the changes that are noted: they lie in the board's memory, and go into one answer.
+const BYTES_MAX: usize = 1_000_000;
 
 /// What a dry run would have done.
 #[derive(Debug, Default)]
@@ -21,8 +21,21 @@ pub(super) struct Dry(Mutex<Noted>);
 #[derive(Debug, Default)]
 struct Noted {
     would: Vec<Box<RawValue>>,
-    /// Keys that it has written, or removed.
+    bytes: usize,
+    /// The answer of a get, for keys that it has written; none: removed.
     items: BTreeMap<String, Option<Box<RawValue>>>,
+}
+
+impl Noted {
+    fn add(&mut self, would: Box<RawValue>) -> Result<(), Failure> {
+        if self.bytes + would.get().len() > BYTES_MAX {
+            let reason = "a dry run lists 1 MB of changes at most; try it with less";
+            return Err(Failure::new(Code::TooLarge, reason));
+        }
+        self.bytes += would.get().len();
+        self.would.push(would);
+        Ok(())
+    }
 }
 
 #[derive(Serialize)]
@@ -51,9 +64,7 @@ impl Dry {
             params: &params.to_raw(),
         };
         let mut noted = self.noted();
-        if noted.would.len() < CHANGES_MAX {
-            noted.would.push(written(&would)?);
-        }
+        noted.add(written(&would)?)?;
         let member = |name: &str| {
             let members = params.members().unwrap_or_default();
             let found = members.into_iter().find(|(known, _)| known == name);
@@ -63,10 +74,8 @@ impl Dry {
             return Ok(RawValue::NULL.to_owned());
         };
         match method {
-            "put" => {
-                let value = member("value").map(Json::to_raw);
-                noted.items.insert(key.into_owned(), value);
-            }
+            // The parameters have the key, and the value or the bytes, as a get answers them.
+            "put" => _ = noted.items.insert(key.into_owned(), Some(params.to_raw())),
             "remove" => _ = noted.items.insert(key.into_owned(), None),
             _ => return Ok(RawValue::NULL.to_owned()),
         }
@@ -83,7 +92,7 @@ impl Dry {
         let noted = self.noted();
         let value = noted.items.get(key.as_string()?.as_ref())?;
         Some(match value {
-            Some(value) => written(&serde_json::json!({"key": key.as_string(), "value": value})),
+            Some(item) => Ok(item.clone()),
             None => Err(Failure::new(
                 Code::NotFound,
                 "no value is stored under this key; the dry run has removed it",
@@ -98,15 +107,18 @@ impl Dry {
     }
 
     /// Takes over what another board noted. Returns the result without it.
-    pub(super) fn unwrap(&self, answer: Json<'_>) -> Option<Box<RawValue>> {
+    pub(super) fn unwrap(&self, answer: Json<'_>) -> Option<Outcome> {
         let members = answer.members()?;
         let mut result = None;
         for (name, value) in members {
             match name.as_ref() {
-                "result" => result = Some(value.to_raw()),
+                "result" => result = Some(Ok(value.to_raw())),
                 "would" => {
                     let theirs: Vec<Box<RawValue>> = serde_json::from_str(value.text()).ok()?;
-                    self.noted().would.extend(theirs);
+                    let added = theirs.into_iter().try_for_each(|it| self.noted().add(it));
+                    if let Err(failure) = added {
+                        return Some(Err(failure));
+                    }
                 }
                 _ => {}
             }
@@ -129,6 +141,17 @@ mod tests {
             Ok(Message::Single(Ok(request))) => request,
             other => panic!("{other:?}"),
         }
+    }
+
+    #[test]
+    fn bytes_are_read_again_and_what_is_noted_is_bounded() {
+        let dry = Dry::default();
+        let item = format!(r#"{{"key":"a","value_base64":"{}"}}"#, "A".repeat(400_000));
+        let put = format!(r#"{{"jsonrpc":"2.0","method":"put","params":{item}}}"#);
+        let noted = [(); 3].map(|()| dry.note("put", &request(&put)).err().map(|it| it.code));
+        assert_eq!(noted, [None, None, Some(-32_005)]);
+        let get = r#"{"jsonrpc":"2.0","method":"get","params":{"key":"a"}}"#;
+        assert_eq!(dry.read("get", &request(get)).unwrap().unwrap().get(), item);
     }
 
     #[test]

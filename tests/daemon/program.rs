@@ -219,3 +219,20 @@ fn a_script_that_prints_without_end_leaves_a_record_that_can_be_read() {
         assert!((1..=8_192).contains(&lines), "{lines}");
     });
 }
+
+#[test]
+fn a_file_is_tried_however_it_declares_its_function() {
+    keyed(|board| {
+        let directory = tempfile::tempdir().unwrap();
+        let file = directory.path().join("add.js");
+        for code in [
+            "function  add(n) { return n + 1 }",
+            "const add = n => n + 1",
+            "function added(n) { return n + 1 }; added(params)",
+        ] {
+            std::fs::write(&file, code).unwrap();
+            let said = script(board, &["test", file.to_str().unwrap(), "--params", "1"]);
+            assert_eq!(said, "2\n", "{code}");
+        }
+    });
+}

@@ -419,16 +419,23 @@ async fn test(
         .file_stem()
         .and_then(|stem| stem.to_str())
         .unwrap_or_default();
-    let name = stem.replace('-', "_");
-    let is_name = !name.is_empty() && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_');
-    let code = match is_name && !name.starts_with(|c: char| c.is_ascii_digit()) {
-        // A file without such a function ends with a value.
-        true if code.contains(&format!("function {name}")) => {
-            format!("{code}\n;{name}(params, {{cause: 'call', name: '{stem}'}})")
-        }
-        _ => code,
-    };
+    let code = calling(code, stem);
     let mut client = target::connect(args).await?;
     let params = json!({"code": code, "params": json_of("--params", params)?, "timeout": 5_000});
     post(&mut client, &params, true, args.json, out).await
+}
+
+/// The code of a file, with a call of the function that it is named after. A file without one ends
+/// with a value.
+fn calling(code: String, stem: &str) -> String {
+    let name = stem.replace('-', "_");
+    let words = code.split(|c: char| !c.is_alphanumeric() && c != '_' && c != '$');
+    let words: Vec<&str> = words.filter(|word| !word.is_empty()).collect();
+    let declares =
+        |it: &[&str]| matches!(it[0], "function" | "const" | "let" | "var") && it[1] == name;
+    if !words.windows(2).any(declares) {
+        return code;
+    }
+    let call = format!("{name}(params, {{cause: 'call', name: '{stem}'}})");
+    format!("{code}\n;typeof {name} === 'function' ? {call} : {name}")
 }

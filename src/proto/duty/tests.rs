@@ -334,3 +334,17 @@ fn runs_during_a_split_are_reported_and_those_during_a_restart_are_not() {
     assert_eq!(reported(12.0, 2), []);
     assert_eq!(reported(3.0, 1), [], "nothing was due");
 }
+
+#[test]
+fn the_next_firing_on_another_board_lies_ahead() {
+    let on = On::Board(id(1));
+    let mut machine = alone(&[(
+        "tick",
+        Duty {
+            on,
+            ..timer(5_000, true)
+        },
+    )]);
+    meet(&mut machine, 0.0, Some(1));
+    assert_eq!(machine.views(at(21.0))[0].next_ms, Some(4_000));
+}

@@ -17,16 +17,23 @@ impl Duties {
                 When::At { minute, zone, .. } => Some((*minute, zone.as_str())),
                 _ => None,
             };
+            // Few boards hear of firings. The others take what was due for done.
+            let is_here = self.is_first(name);
             let lacks_clock = clock.is_some() && !count::is_set(now);
             let at = clock.filter(|_| !lacks_clock).and_then(|(minute, zone)| {
-                let after = it.count.number.min(now.wall.0 / MINUTE_MS);
+                let after = match is_here {
+                    true => it.count.number.min(now.wall.0 / MINUTE_MS),
+                    false => now.wall.0 / MINUTE_MS,
+                };
                 let next = zone::next(minute, zone, after)? * MINUTE_MS;
                 Some(next.saturating_sub(now.wall.0))
             });
-            let left = it
-                .count
-                .next
-                .map(|at| at.since(now.time).as_millis() as u64);
+            let left = it.count.next.map(|at| match it.duty.when {
+                When::After { ms, again: true } if !is_here && at < now.time => {
+                    ms - now.time.since(at).as_millis() as u64 % ms.max(1)
+                }
+                _ => at.since(now.time).as_millis() as u64,
+            });
             let board = match it.duty.on {
                 On::Board(id) => Some(id).filter(|id| self.boards.contains_key(id)),
                 On::Each => Some(self.me),
