@@ -470,6 +470,13 @@ impl<B: Backend> Service<B> {
         let defined = self.defined_names();
         let defined = nearest(name, defined.iter().map(AsRef::as_ref));
         let hint = match self.table().nearest(name).or(defined) {
+            // Methods of Round that are left out on purpose.
+            _ if name == "exec" => {
+                "a board runs no shell commands; post_job runs JavaScript".to_owned()
+            }
+            _ if name == "add_node" => {
+                "start a board with `roundel run`; it joins by itself".to_owned()
+            }
             Some(known) => format!("did you mean '{known}'?"),
             None => "docs/json-rpc.md lists the methods".to_owned(),
         };

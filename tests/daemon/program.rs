@@ -4,9 +4,11 @@ use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;
 use std::process::Command;
 
+use roundel::security::key::ClusterKey;
 use serde_json::{Value, json};
 
 use crate::keyed::{ask, job, keyed, reason};
+use crate::namespace::alone;
 use crate::process::{DEADLINE, Daemon, until};
 
 /// Defines a method by the body of its function.
@@ -233,6 +235,53 @@ fn a_file_is_tried_however_it_declares_its_function() {
             std::fs::write(&file, code).unwrap();
             let said = script(board, &["test", file.to_str().unwrap(), "--params", "1"]);
             assert_eq!(said, "2\n", "{code}");
+        }
+    });
+}
+
+#[test]
+fn routes_as_rounds_applications_write_them_run_after_a_call_and_at_the_start() {
+    alone(|| {
+        let directory = tempfile::tempdir().unwrap();
+        let (key, data) = (directory.path().join("key"), directory.path().join("data"));
+        std::fs::write(&key, ClusterKey::new(3, [0x5a; 32]).to_text()).unwrap();
+        let start = || Daemon::start(&data, &["--key-file", key.to_str().unwrap()]);
+        let board = start();
+        method(&board, "read", "return [1, 2]");
+        method(&board, "count", "return params.length");
+        let routes = ["read", "_node_pre_activated", "_post_activated"]
+            .map(|src| json!({"src": format!("local.{src}"), "dest": "local.count"}));
+        ask(&board, "set_program", json!({"routes": routes})).unwrap();
+        assert_eq!(ask(&board, "read", json!({})).unwrap(), 2);
+        drop(board);
+        let board = start();
+        wait_for(&board, "count", "done", 2);
+        let runs = runs(&board, "count");
+        for cause in ["pre_activate", "post_activated"] {
+            assert!(runs.iter().any(|run| run["cause"] == cause), "{runs:?}");
+        }
+    });
+}
+
+#[test]
+fn the_shell_takes_calls_as_round_writes_them_and_methods_that_are_left_out_get_a_hint() {
+    keyed(|board| {
+        method(board, "next", "return params + 1");
+        let calls = r#"next(0, 1); next(., 2); echo(0, "a"); echo(., "a")"#;
+        let mut shell = Command::new(env!("CARGO_BIN_EXE_roundel"));
+        shell.args([
+            "shell",
+            "--json",
+            "-c",
+            calls,
+            "--node",
+            &board.at.to_string(),
+        ]);
+        let output = shell.output().unwrap();
+        assert_eq!(output.stdout, b"2\n3\n\"a\"\n[\"a\"]\n", "{output:?}");
+        for (method, hint) in [("exec", "post_job"), ("add_node", "roundel run")] {
+            let error = ask(board, method, json!({})).unwrap_err();
+            assert!(reason(&error).contains(hint), "{error}");
         }
     });
 }

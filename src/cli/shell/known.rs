@@ -104,7 +104,7 @@ impl Boards {
         };
         let mut fitting = self.0.iter().filter(fits);
         match (fitting.next(), fitting.next()) {
-            (found, None) => Ok(found),
+            (found, None) => Ok(found.or_else(|| self.0.get(place(called)?))),
             _ => Err(Failure::usage(
                 format!("several boards are called '{}'", shown(called)),
                 "give the address, or more of the id; `list` shows them",
@@ -118,6 +118,11 @@ impl Known {
     pub fn called(&self) -> String {
         self.name.clone().unwrap_or_else(|| short(&self.id))
     }
+}
+
+/// The place in the list, from 0, that Round's shell names a board by. A longer number is an id.
+pub fn place(called: &str) -> Option<usize> {
+    called.parse().ok().filter(|_| called.len() < ID_DIGITS_MIN)
 }
 
 /// Nobody is called so.

@@ -30,6 +30,8 @@ pub struct Call {
     pub object: Option<String>,
     /// An object or an array.
     pub params: Box<RawValue>,
+    /// The value by itself, where a single one was typed.
+    pub bare: Option<Box<RawValue>>,
 }
 
 /// What cannot be read.
@@ -93,6 +95,7 @@ impl<'a> Cursor<'a> {
             method: method.to_owned(),
             object: None,
             params: RawValue::from_string("{}".to_owned()).expect("it is JSON"),
+            bare: None,
         };
         self.blanks();
         if self.takes(')') {
@@ -113,7 +116,7 @@ impl<'a> Cursor<'a> {
             }
             self.blanks();
             let start = self.at;
-            self.value()?;
+            call.bare = Some(self.value()?).filter(|_| values.is_empty());
             values.push(self.text[start..self.at].trim());
         }
         self.close()?;

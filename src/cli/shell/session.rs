@@ -4,7 +4,7 @@ use std::io::Write;
 
 use clap::Parser;
 
-use super::known::{Boards, Known, NetworkState, nobody};
+use super::known::{Boards, Known, NetworkState, nobody, place};
 use super::parse::{Call, Command};
 use super::print::pretty;
 use super::scan::Word;
@@ -32,7 +32,7 @@ put KEY VALUE, get KEY, remove KEY, scan, status, ring, nodes
                        as the verbs of `roundel`, with their options
 method(params)         call a method of the board in use:  put({\"key\": \"a\", \"value\": 1})
 method(object, params) call it on a board by name, id or address, on . (the board in use),
-                       ? (any one) or * (every one):  get_node_stats(*)
+                       0 (the first of the list), ? (any one) or * (every one):  get_node_stats(*)
                        params are JSON: an object, an array, or values:  put(., \"a\", 1)
 help methods           list the methods
 help NAME              say what a method takes
@@ -168,7 +168,17 @@ impl Session {
         Ok(self.client.as_mut().expect("it was just put there"))
     }
 
-    async fn call(&mut self, call: Call, out: &mut Out) -> Result<(), Failure> {
+    async fn call(&mut self, mut call: Call, out: &mut Out) -> Result<(), Failure> {
+        // A script takes one value as it is. So does `echo` where a board is named as in Round.
+        let takes_bare = match self.methods.find(&call.method) {
+            Some(method) => {
+                method.name == "echo" && call.object.as_deref().and_then(place).is_some()
+            }
+            None => true,
+        };
+        if let Some(bare) = call.bare.take().filter(|_| takes_bare) {
+            call.params = bare;
+        }
         let route = |dest: &str, forward| Route {
             dest: Some(dest.to_owned()),
             forward,

@@ -370,6 +370,8 @@ fn source(text: &str) -> &str {
     let text = text.strip_prefix("local.").unwrap_or(text);
     match text.strip_prefix('_') {
         Some(event) if EVENTS.contains(&event) => event,
+        // So its example of a store names the event.
+        Some("node_pre_activated") => "pre_activate",
         _ => text,
     }
 }
