@@ -97,10 +97,11 @@ if [ -n "$tests" ]; then
         sed -n 's/.*"executable":"\([^"]*\)".*/\1/p'
 else
     # A panic ends the program and nothing has symbols: tables to unwind by are a tenth of it for
-    # naught, and so is what reads them (the standard library's feature `backtrace`).
+    # naught, and so is what reads them (the standard library's feature `backtrace`). Its small
+    # ways to sort and to format numbers save another 230 kB.
     export RUSTFLAGS="$RUSTFLAGS -C force-unwind-tables=no"
     export CFLAGS="-fno-unwind-tables -fno-asynchronous-unwind-tables"
     cargo zigbuild --locked --bin roundel -Z build-std=std,panic_abort \
-        -Z build-std-features=default --target "$triple" --profile board >&2
+        -Z build-std-features=optimize_for_size --target "$triple" --profile board >&2
     echo "target/cross/$triple/board/roundel"
 fi
