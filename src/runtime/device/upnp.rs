@@ -136,3 +136,39 @@ fn control_url(described: &Url, service: &Offered) -> Result<Url, ActionError> {
         Err(_) => Ok(described.with_path(&service.control_url)),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::io::{BufRead, BufReader, Write};
+    use std::net::TcpListener;
+
+    use super::*;
+
+    const DESCRIPTION: &str = "<root xmlns=\"urn:schemas-upnp-org:device-1-0\"><device>\
+        <serviceList><service><serviceType>urn:schemas-upnp-org:service:SwitchPower:1</serviceType>\
+        <controlURL>/control</controlURL></service></serviceList></device></root>";
+
+    #[tokio::test]
+    async fn only_an_action_that_never_left_may_be_sent_again() {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let url = format!("http://{}/", listener.local_addr().unwrap());
+        let place = Place::at(Url::parse(&url).unwrap());
+        // The lamp describes itself, hangs up on the action, and is gone.
+        let lamp = std::thread::spawn(move || {
+            let described = format!("HTTP/1.1 200 OK\r\nConnection: close\r\n\r\n{DESCRIPTION}");
+            for answer in [described.as_str(), ""] {
+                let (mut stream, _) = listener.accept().unwrap();
+                let mut head = BufReader::new(&stream).lines().map(Result::unwrap);
+                head.find(String::is_empty).unwrap();
+                stream.write_all(answer.as_bytes()).unwrap();
+            }
+        });
+        let headers = BTreeMap::new();
+        let toggle = || call(&place, ("SwitchPower", "Toggle"), &[], &headers);
+        let sent = toggle().await;
+        assert!(matches!(sent, Err(ActionError::Unanswered(_))), "{sent:?}");
+        lamp.join().unwrap();
+        let unsent = toggle().await;
+        assert!(matches!(unsent, Err(ActionError::Silent(_))), "{unsent:?}");
+    }
+}
