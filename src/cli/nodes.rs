@@ -2,12 +2,13 @@
 
 use std::io::Write;
 
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::args::ClientArgs;
 use super::failure::{Failure, Kind};
 use super::out::{Out, Paint, shown, spoken_time, table};
 use super::picture::Mark;
+use super::rpc::Client;
 use super::shape::{ClusterState, Node, NodeState, short};
 use super::target;
 use roundel_base::id::Id;
@@ -26,6 +27,13 @@ pub struct Args {
     pub(super) client: ClientArgs,
 }
 
+/// A board that the roster has given up, while strong keys still wait for it.
+async fn awaited(client: &mut Client, called: &str) -> Option<String> {
+    let state: Value = client.call_as("get_strong_state", &json!({})).await.ok()?;
+    let absent = state["absent"].as_array()?.iter().filter_map(Value::as_str);
+    pick(absent.map(|id| (id, None)), called, NEXT_OF_NAME).ok()
+}
+
 /// Lists the boards, or forgets one.
 ///
 /// # Errors
@@ -34,7 +42,12 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
     let mut client = target::connect(&args.client).await?;
     if let Some(called) = &args.forget {
         let state: ClusterState = client.call_as("get_cluster_state", &json!({})).await?;
-        let id = pick(named(&state.cluster.nodes), called, NEXT_OF_NAME)?;
+        let id = match pick(named(&state.cluster.nodes), called, NEXT_OF_NAME) {
+            Err(unknown) if unknown.kind() == Kind::NotFound => {
+                awaited(&mut client, called).await.ok_or(unknown)?
+            }
+            found => found?,
+        };
         let result = client.call("remove_node", &json!({"node": id})).await?;
         if args.client.json {
             writeln!(out, "{}", result.get())?;

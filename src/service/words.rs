@@ -32,6 +32,7 @@ pub(super) fn trouble(trouble: &Trouble) -> String {
             voters,
             needed,
         } => voters_absent(names, *voters, *needed),
+        Trouble::LogsAbsent(names) => logs_absent(names),
         Trouble::ScriptFails {
             name,
             failures,
@@ -106,7 +107,7 @@ pub(super) fn trouble(trouble: &Trouble) -> String {
     }
 }
 
-pub(super) fn voters_absent(names: &[String], voters: usize, needed: usize) -> String {
+fn voters_absent(names: &[String], voters: usize, needed: usize) -> String {
     let casting = match voters {
         2 => ", the one with the casting vote",
         _ => "",
@@ -114,6 +115,15 @@ pub(super) fn voters_absent(names: &[String], voters: usize, needed: usize) -> S
     format!(
         "Strong keys and locks stand still: of the {voters} boards that decide on them {needed} \
          have to be there{casting}. Absent: {}. Bring one back, or strike it off with `roundel \
+         nodes --forget ID` if it is lost for good.",
+        names.join(", ")
+    )
+}
+
+fn logs_absent(names: &[String]) -> String {
+    format!(
+        "Strong keys and locks stand still: too few of the boards that are there have them, and \
+         another may have newer ones. Absent: {}. Bring it back, or strike it off with `roundel \
          nodes --forget ID` if it is lost for good.",
         names.join(", ")
     )

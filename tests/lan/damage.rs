@@ -57,7 +57,7 @@ fn sink(node: &Node, store: &Path, value: &str) {
 }
 
 /// Changes one bit of the value wherever it lies.
-fn flip(store: &Path, value: &str) {
+pub fn flip(store: &Path, value: &str) {
     for (path, at) in holders(store, value.as_bytes()) {
         println!("flips a byte of {}", path.display());
         let mut content = fs::read(&path).expect("our file");

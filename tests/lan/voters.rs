@@ -1,5 +1,5 @@
 //! Who decides on strong keys, on one, two, three, four and five real boards: one is unplugged, the
-//! other is, the power fails for all, one never comes back.
+//! other is, the power fails for all, one never comes back, cards are damaged.
 
 use std::fs;
 use std::process::Command;
@@ -12,7 +12,7 @@ use crate::lab::Lab;
 use crate::node::Node;
 use crate::ring::{self, UNAVAILABLE};
 use crate::strong::{GONE_ON_MAX, ring_of, wait_for_voters};
-use crate::wait;
+use crate::{damage, wait};
 
 /// Seconds a board may be absent where one is given up.
 const GRACE_SECONDS: u64 = 6;
@@ -102,6 +102,34 @@ fn cut_the_power<'a>(lab: &'a Lab, nodes: &mut Vec<Node<'a>>) {
     ring::wait_for_ring(nodes, ring::SETTLED_MAX);
 }
 
+/// The owner strikes a board off.
+fn forget(lab: &Lab, at: &Node, called: &str) {
+    let mut forget = Command::new(&lab.program);
+    forget.args([
+        "nodes",
+        "--forget",
+        called,
+        "--node",
+        &at.endpoint().to_string(),
+    ]);
+    let done = at.board().agent().run(move || forget.output());
+    let done = done.expect("it is the program");
+    assert!(done.status.success(), "{done:?}");
+}
+
+/// The power fails for all boards, and a bit rots near the end of the journals of these.
+fn fail_and_damage(lab: &Lab, nodes: &mut [Node], damaged: &[usize], mark: &str) {
+    for value in [mark, "after it", "at the end"] {
+        let put = json!({"key": "ordinary", "value": value, "consistency": "all"});
+        nodes[0].call("put", put).expect("all are there");
+    }
+    nodes.iter_mut().for_each(Node::kill);
+    for board in damaged {
+        let store = lab.directory().join(format!("data{}/store/db", board + 1));
+        damage::flip(&store, mark);
+    }
+}
+
 /// Boards with a short grace time.
 fn impatient<'a>(lab: &'a Lab, boards: usize) -> Vec<Node<'a>> {
     for board in 1..=boards {
@@ -159,12 +187,7 @@ fn of_two_boards_the_one_with_the_casting_vote_goes_on() {
     let (first, second) = order(&nodes);
     nodes[first].kill();
     refuses(&nodes[second], &[&nodes[first].name]);
-    let at = nodes[second].endpoint().to_string();
-    let mut forget = Command::new(&lab.program);
-    forget.args(["nodes", "--forget", &nodes[first].id, "--node", &at]);
-    let done = nodes[second].board().agent().run(move || forget.output());
-    let done = done.expect("it is the program");
-    assert!(done.status.success(), "{done:?}");
+    forget(&lab, &nodes[second], &nodes[first].id);
     nodes.remove(first);
     written.put(&nodes[0], "the second, alone");
     assert_eq!(wait_for_voters(&nodes[0], 1), [nodes[0].id.clone()]);
@@ -214,6 +237,51 @@ fn three_boards_go_on_without_any_one_and_give_up_who_stays_away() {
     nodes.insert(gone, Node::start(&lab, gone));
     ring::wait_for_ring(&nodes, ring::SETTLED_MAX);
     wait_for_voters(&nodes[0], 3);
+    written.check(&nodes);
+}
+
+#[test]
+fn two_boards_go_on_by_themselves_when_the_casting_card_is_damaged_or_both_are() {
+    let lab = Lab::new("voters-damaged", 2);
+    let mut nodes = ring_of(&lab, 2);
+    let mut written = Written::default();
+    written.put(&nodes[0], "first");
+    for (epoch, cards) in [(2, 1), (3, 2)] {
+        let voters = wait_for_voters(&nodes[0], 2);
+        let damaged: Vec<_> = voters[..cards].iter().map(|id| place(&nodes, id)).collect();
+        fail_and_damage(
+            &lab,
+            &mut nodes,
+            &damaged,
+            &format!("rots on {cards} cards"),
+        );
+        nodes = ring_of(&lab, 2);
+        written.put(&nodes[0], &format!("with {cards} damaged"));
+        written.check(&nodes);
+        let state = nodes[1].call("get_strong_state", json!({}));
+        assert_eq!(state.expect("it is there")["epoch"], epoch);
+    }
+}
+
+#[test]
+fn a_voter_that_the_ring_gave_up_is_waited_for_until_its_owner_strikes_it_off() {
+    let lab = Lab::new("voters-awaited", 3);
+    let mut nodes = impatient(&lab, 3);
+    let mut written = Written::default();
+    written.put(&nodes[0], "first");
+    wait_for_voters(&nodes[0], 3);
+    fail_and_damage(&lab, &mut nodes, &[1], "rots on one card");
+    let lost = nodes[2].id[..8].to_owned();
+    nodes = (0..2).map(|board| Node::start(&lab, board)).collect();
+    wait::until("it is given up", GIVEN_UP_MAX, || {
+        let state = nodes[0].call("get_cluster_state", json!({}));
+        let state = state.map_err(|error| format!("{error:?}"))?;
+        let boards = state["cluster"]["nodes"].to_string();
+        (!boards.contains(&lost)).then_some(()).ok_or(boards)
+    });
+    refuses(&nodes[0], &[&lost]);
+    forget(&lab, &nodes[0], &lost);
+    written.put(&nodes[1], "two are left");
     written.check(&nodes);
 }
 

@@ -24,6 +24,7 @@ mod partial;
 mod past;
 mod program;
 mod random;
+mod recovery;
 mod repair;
 mod review;
 mod revoked;

@@ -164,6 +164,7 @@ pub fn calm(world: &mut World) {
         keys: world.faults.keys,
         think: world.faults.think,
         ring_mode: world.faults.ring_mode,
+        elections: world.faults.elections,
         ..quiet
     };
     world.apply(Fault::Heal);

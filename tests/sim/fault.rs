@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use roundel_base::member::RingMode;
+use roundel_base::strong::Election;
 
 use crate::dice::Dice;
 
@@ -47,6 +48,10 @@ pub struct Faults {
     pub keys: usize,
     /// The mode of the ring that is founded.
     pub ring_mode: RingMode,
+    /// How boards of even and of odd places elect.
+    pub elections: [Election; 2],
+    /// Any card may be damaged, again and again, in rings of any size.
+    pub is_ruinous: bool,
 }
 
 /// Relative frequencies of what can happen.
@@ -147,6 +152,8 @@ impl Faults {
             think: ms(50, 500),
             keys: 16,
             ring_mode: RingMode::Full,
+            elections: [Election::Paxos; 2],
+            is_ruinous: false,
         }
     }
 

@@ -163,10 +163,11 @@ fn a_home_of_two_boards_breaks_no_promise() {
 
 /// What the clients of worlds with strong keys do, as `ROUNDEL_STRONG` names it in a replay, and
 /// how many such worlds there are for one that uses locks.
-const STRONG: [(&str, campaign::Run, u64); 3] = [
+const STRONG: [(&str, campaign::Run, u64); 4] = [
     ("keys", strong::run, 2),
     ("transactions", strong::run_transactions, 1),
     ("locks", strong::run_locks, 1),
+    ("ruins", strong::run_ruins, 1),
 ];
 
 fn strong_run(name: &str) -> campaign::Run {
@@ -174,7 +175,7 @@ fn strong_run(name: &str) -> campaign::Run {
     found.unwrap_or(&STRONG[0]).1
 }
 
-/// Half as many worlds as a campaign has, of all kinds together.
+/// An eighth of a campaign's worlds for each share.
 fn strong_worlds_keep_every_promise(name: &str) {
     let share = STRONG.iter().find(|(known, ..)| *known == name);
     let (_, run, share) = share.expect("it is one of them");
@@ -221,6 +222,11 @@ fn transactions_have_one_order_under_every_fault() {
 #[test]
 fn locks_have_one_holder_under_every_fault() {
     strong_worlds_keep_every_promise("locks");
+}
+
+#[test]
+fn strong_keys_go_on_under_every_fault_of_cards() {
+    strong_worlds_keep_every_promise("ruins");
 }
 
 #[test]

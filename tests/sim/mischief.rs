@@ -306,8 +306,12 @@ impl World {
     }
 
     fn draw_damage(&mut self, node: usize) {
-        let (node, gone) = self.damaged.unwrap_or((node, false));
-        if gone || !self.nodes[node].is_up() || !self.may_be_damaged(node) {
+        let is_ruinous = self.faults.is_ruinous;
+        let (node, gone) = self
+            .damaged
+            .filter(|_| !is_ruinous)
+            .unwrap_or((node, false));
+        if gone || !self.nodes[node].is_up() || !is_ruinous && !self.may_be_damaged(node) {
             return;
         }
         // A cloned card is played by its scenario: here it would also meet a lying medium.

@@ -13,6 +13,7 @@ use roundel_base::member::{ClusterId, Life, RingMode};
 use roundel_base::program::Program;
 use roundel_base::rng::seeded;
 use roundel_base::store::{Batch, Load, Loaded, META_ROSTER, StoreError, StoreId};
+use roundel_base::strong::Election;
 use roundel_base::time::{Now, Time};
 use roundel_base::version::Version;
 use roundel_proto::board::{Board, Settings};
@@ -205,7 +206,7 @@ impl Node {
     /// Starts the process.
     pub fn start(
         &mut self,
-        (index, ring_mode): (usize, RingMode),
+        (index, ring_mode, election): (usize, RingMode, Election),
         now: Now,
         dice: &mut Dice,
         mutant: Mutant,
@@ -223,6 +224,7 @@ impl Node {
             boot: self.card.boot,
             life: Life(life),
             ring_mode,
+            election,
             tombstone_age: TOMBSTONE_AGE,
             keys: Origin {
                 kept: mutant.read(self.card.keyring.kept.clone()),

@@ -3,7 +3,9 @@
 
 use std::time::Duration;
 
-use roundel_base::call::{Call, CallError, CallId, Reply};
+use roundel_base::call::{Call, CallError, CallId, Reply, Trouble};
+use roundel_base::item::Key;
+use roundel_base::strong::Election::{Paxos, Raft};
 use roundel_base::time::Time;
 
 use crate::campaign::{Outcome, calm, run_life};
@@ -25,6 +27,12 @@ const MISCHIEF_UNTIL: Time = Time(240 * 1_000_000);
 const FORMED_BY: Time = Time(60 * 1_000_000);
 /// Once every fault has ended, clients get what they want within this.
 const HEALED_WITHIN: Duration = Duration::from_secs(15);
+
+/// The owner of strong keys that stand still looks at a board this often.
+const LOOK_TIME: Duration = Duration::from_secs(6);
+
+/// The grace time, and a minute.
+const DOUBT_TIME_MAX: Duration = Duration::from_secs(660);
 
 /// The clients of a world.
 pub trait Clients {
@@ -99,13 +107,30 @@ pub fn run_locks(seed: u64, mutant: Mutant, verbose: bool) -> Outcome {
     run_with(seed, mutant, verbose, Lockers::default())
 }
 
-fn run_with(seed: u64, mutant: Mutant, verbose: bool, mut clients: impl Clients) -> Outcome {
+/// Runs one seed in which any cards die. Writes may be lost with them, but strong keys go on.
+pub fn run_ruins(seed: u64, mutant: Mutant, verbose: bool) -> Outcome {
+    let mut faults = draw(seed);
+    faults.nodes = 2 + (seed % 4) as usize;
+    (faults.is_ruinous, faults.weights.damage) = (true, 4);
+    run_life(seed, faults, mutant, verbose, |world| {
+        live(world, &mut Writers::of_keys());
+    })
+}
+
+fn draw(seed: u64) -> Faults {
     let mut faults = Faults::draw(&mut Dice::new(seed.rotate_left(32)));
     faults.nodes = 1 + (seed % 5) as usize;
+    faults.elections = [[Paxos, Paxos], [Paxos, Raft], [Raft, Raft]][(seed % 3) as usize];
+    faults
+}
+
+fn run_with(seed: u64, mutant: Mutant, verbose: bool, mut clients: impl Clients) -> Outcome {
+    let mut faults = draw(seed);
     // What one card alone had nobody can keep, and a card of a small home may have been the one.
     faults.weights.damage *= u32::from(faults.nodes == 5);
     run_life(seed, faults, mutant, verbose, |world| {
         live(world, &mut clients);
+        clients.check();
     })
 }
 
@@ -126,25 +151,79 @@ fn live(world: &mut World, clients: &mut impl Clients) {
         // A board whose card was lost has found nobody and begun a ring. That has an order of its
         // own, and of what both wrote one is left when they meet.
         if world.second_ring.is_some() {
-            clients.check();
             return;
         }
     }
     calm(world);
+    if world.faults.is_ruinous {
+        outwait_doubt(world);
+    }
     let healed = world.now;
     let mut are_served = false;
+    let mut until = healed + HEALED_WITHIN + PATIENCE;
+    let mut looks = healed + LOOK_TIME;
     while !are_served || world.now.since(healed) < Duration::from_secs(5) {
         world.run_for(TICK);
         clients.go_on(world);
         if world.second_ring.is_some() {
             break;
         }
+        if !are_served && world.now >= looks {
+            let began = world.now;
+            if !follow_advice(world) {
+                break;
+            }
+            // Clients have asked nothing meanwhile.
+            until = until + world.now.since(began);
+            looks = world.now + LOOK_TIME;
+        }
         are_served |= clients.are_served(healed);
-        let late = world.now.since(healed) > HEALED_WITHIN + PATIENCE;
         assert!(
-            are_served || !late,
+            are_served || world.now <= until,
             "strong keys stand still after all faults have ended"
         );
     }
-    clients.check();
+}
+
+/// A damaged board that meets nobody of its ring is in none until the grace time is over.
+fn outwait_doubt(world: &mut World) {
+    let until = world.now + DOUBT_TIME_MAX;
+    world.run_for(Duration::from_secs(1));
+    for node in world.up() {
+        while world
+            .overview(node)
+            .is_some_and(|it| it.health.troubles.contains(&Trouble::InDoubt))
+        {
+            assert!(world.now < until, "board {node} stays in doubt");
+            world.run_for(Duration::from_secs(1));
+        }
+    }
+}
+
+/// The owner tries a key, and does what the error says about boards that will not be back. False:
+/// every card that had the ring's data is lost, and the advice is to begin a new ring.
+fn follow_advice(world: &mut World) -> bool {
+    let up = world.up();
+    let Some(node) = world.dice.pick(&up) else {
+        return true;
+    };
+    let get = Call::Get {
+        key: Key::new("strong/owner").expect("a key"),
+        consistency: Default::default(),
+    };
+    let Some(Err(CallError::Unavailable { reason, absent, .. })) = world.ask(node, get, PATIENCE)
+    else {
+        return true;
+    };
+    for id in absent.into_iter().filter(|_| reason.contains("--forget")) {
+        let boards = world.nodes.iter().filter(|it| it.card.id() == id);
+        if boards.flat_map(|it| &it.running).all(|it| it.departed) {
+            let answer = world.ask(node, Call::Forget { id }, PATIENCE);
+            world.tell(|| format!("{node} is told to forget {id:?}: {answer:?}"));
+            if matches!(answer, Some(Err(CallError::Invalid(why))) if why.contains("a new ring")) {
+                return false;
+            }
+        }
+    }
+    true
 }

@@ -542,7 +542,11 @@ impl World {
         }
         self.check_promised(index);
         let now = self.clock_of(index);
-        let kind = (index, self.faults.ring_mode);
+        let kind = (
+            index,
+            self.faults.ring_mode,
+            self.faults.elections[index % 2],
+        );
         self.nodes[index].start(kind, now, &mut self.dice, self.mutant);
         self.model.note_judged(self.true_wall_ms());
         self.nodes[index].card.disk.lies |= self.mutant == Mutant::SyncSkipped;

@@ -7,6 +7,7 @@ use crate::item::{Key, Value};
 use crate::strong::request::{Answer, Condition, Revision, Seen, Step, Transaction};
 
 use super::Coverage;
+use super::Trouble;
 
 /// A call that only strong keys know.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -79,16 +80,34 @@ pub enum StrongReply {
 pub struct VotersView {
     /// The boards that vote; none: nobody has asked for a strong key yet.
     pub voters: Vec<Id>,
-    /// Of these, who is not there.
+    /// Of these, who is not there. With `lacks_logs`: the boards that are waited for.
     pub absent: Vec<Id>,
     /// Boards that would have to be there.
     pub needed: usize,
     /// Enough of them are there.
     pub can_decide: bool,
+    /// The logs that are there elect no leader, and absent voters alone do not explain that.
+    pub lacks_logs: bool,
     /// The board that leads them.
     pub leader: Option<Id>,
     /// Rises with each group that begins.
     pub epoch: u16,
+}
+
+impl VotersView {
+    /// The absence that keeps strong keys from being decided, if any does.
+    pub fn trouble(&self, name: impl Fn(&Id) -> String) -> Option<Trouble> {
+        let names = self.absent.iter().map(name).collect();
+        let trouble = match self.lacks_logs {
+            true => Trouble::LogsAbsent(names),
+            false => Trouble::VotersAbsent {
+                names,
+                voters: self.voters.len(),
+                needed: self.needed,
+            },
+        };
+        (!self.can_decide && !self.absent.is_empty()).then_some(trouble)
+    }
 }
 
 /// The state of the strong keys.

@@ -46,6 +46,8 @@ pub enum Trouble {
         /// So many have to be there.
         needed: usize,
     },
+    /// Too few boards that are there have the strong keys, and these may have newer ones.
+    LogsAbsent(Vec<String>),
     /// A timer or a trigger fails each time on this board.
     ScriptFails {
         /// Its name.

@@ -87,12 +87,13 @@ impl Board {
     }
 
     fn forget(&mut self, now: Now, id: &Id) -> Result<Reply, CallError> {
-        let had_vote = self.strong.forget(&mut self.cx, now, id);
-        match self.member.forget(&mut self.cx, now, id) {
+        let reply = match self.member.forget(&mut self.cx, now, id) {
             // The roster has given it up before.
-            Err(CallError::UnknownNode(_)) if had_vote => Ok(Reply::Done),
-            forgotten => forgotten,
-        }
+            Err(CallError::UnknownNode(_)) if self.strong.counts_on(id) => Reply::Done,
+            forgotten => forgotten?,
+        };
+        self.strong.forget(&mut self.cx, now, id);
+        Ok(reply)
     }
 
     /// A call on an ordinary key.

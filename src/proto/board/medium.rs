@@ -129,8 +129,6 @@ impl Board {
                     .word_stored(&mut self.cx, now, to, outcome.is_ok())
             }
             StorePurpose::StrongFounded => self.strong.founded(&mut self.cx, now, outcome.is_ok()),
-            // Nothing follows before a later store has returned, and that one fails as well.
-            StorePurpose::StrongRisen => {}
             StorePurpose::Program => self.program.stored(&mut self.cx, now, id, outcome.is_ok()),
         }
         self.settle(now);

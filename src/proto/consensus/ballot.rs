@@ -92,8 +92,9 @@ impl Group {
             return;
         }
         if let Role::Standing(votes) = &mut self.role {
-            // It has more than this board was sent: a board that was away lacks too much for that.
-            let is_ahead = vote.end > self.log.end() && vote.offer() < vote.end;
+            // A board that was away may lack more of a better log than it can be sent.
+            let is_taken = self.election == Election::Paxos && vote.offer() >= vote.end;
+            let is_ahead = vote.end > self.log.end() && !is_taken;
             votes.insert(voter, vote);
             self.count();
             if is_ahead && matches!(self.role, Role::Standing(_)) {

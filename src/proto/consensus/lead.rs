@@ -134,8 +134,7 @@ impl Group {
         };
         // The entry that ends a change follows once the change is decided.
         let is_settled = voters.before.is_empty();
-        // What a new leader knows to be decided may be old, so that nobody new is able yet. Of two
-        // voters the one that is left goes on all the same: it decides nothing before the change.
+        // What a new leader knows to be decided may be old, so that nobody new is able yet.
         let able = match self.decided > lead.began {
             true => self.able(),
             false => Vec::new(),
@@ -151,6 +150,17 @@ impl Group {
             self.propose(Command::Voters(Voters { before, now }));
         }
         true
+    }
+
+    /// Of two voters the one with the casting vote goes on alone. The quorums stay the same, so
+    /// this needs nothing decided first: without the second card nothing can be, not even the end
+    /// of a change that is under way.
+    pub fn drop_second(&mut self) {
+        let (voters, _) = self.log.voters();
+        if let (true, [casting, _]) = (self.is_leading(), &voters.now[..]) {
+            let (before, now) = (voters.before.clone(), vec![*casting]);
+            self.propose(Command::Voters(Voters { before, now }));
+        }
     }
 
     /// This board leads and has decided something, so that it knows all that was decided before.

@@ -24,6 +24,7 @@ mod start;
 pub mod state;
 #[cfg(test)]
 mod tests;
+mod verdict;
 mod voters;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -41,6 +42,7 @@ use start::{Asking, Memory};
 pub use card::Write;
 pub use log::Log;
 pub use roundel_base::strong::Election;
+pub use verdict::Logs;
 
 /// Rounds and places that no group reaches: a message that names one is damaged. Whoever took such
 /// a ballot over could never follow another leader.

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::value::RawValue;
 
-use crate::words::voters_absent;
+use crate::words;
 use crate::{Facts, Failure};
 use roundel_base::call::{Call, Reply, StrongCall, StrongReply};
 use roundel_base::id::Id;
@@ -564,9 +564,11 @@ fn state(_: &Facts, _: &Args<'_>, reply: Reply) -> Outcome {
         return Err(misplaced());
     };
     let voters = &view.voters;
-    let absent: Vec<String> = voters.absent.iter().map(Id::short).collect();
     json(&StateRow {
-        state: match (voters.voters.is_empty(), voters.can_decide) {
+        state: match (
+            voters.voters.is_empty() && !voters.lacks_logs,
+            voters.can_decide,
+        ) {
             (true, _) => "unused",
             (false, true) => "deciding",
             (false, false) => "stopped",
@@ -581,7 +583,6 @@ fn state(_: &Facts, _: &Args<'_>, reply: Reply) -> Outcome {
         items: view.items,
         bytes: view.bytes,
         leases: view.leases,
-        reason: (!voters.can_decide && !absent.is_empty())
-            .then(|| voters_absent(&absent, voters.voters.len(), voters.needed)),
+        reason: voters.trouble(Id::short).as_ref().map(words::trouble),
     })
 }

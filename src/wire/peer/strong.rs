@@ -8,7 +8,7 @@ use roundel_base::id::Id;
 use roundel_base::item::{Key, Value};
 use roundel_base::member::ClusterId;
 use roundel_base::strong::request::{Answer, Request, Revision, Seen};
-use roundel_base::strong::{Ballot, End, Entry, Snapshot, Voter};
+use roundel_base::strong::{self as base, Ballot, End, Entry, LogId, Snapshot, Voter};
 
 /// A message about the strong keys of a ring.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -49,11 +49,8 @@ pub enum Body {
     Granted(Id),
     /// Begin a group: the receiver has the lowest id among those who are there.
     Found,
-    /// Go on alone with what you have: the other voters are lost for good.
-    Rise {
-        /// The epoch that begins.
-        epoch: u16,
-    },
+    /// Too many logs are lost, and the receiver's is the best: ask for all, and go on with it.
+    Recover,
     /// The sender stops in a moment and will be back.
     Pauses,
     /// Lead: the sender does not any longer.
@@ -78,6 +75,32 @@ pub enum Body {
         /// The answer.
         told: Box<Told>,
     },
+    /// Which log has the receiver? The number tells the answer from earlier ones.
+    Inquire(u64),
+    /// The answer.
+    Account(Box<Account>),
+}
+
+/// A board's answer to [`Body::Inquire`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Account {
+    /// The number of the question.
+    pub number: u64,
+    /// Its log, if it has one.
+    pub log: Option<Outline>,
+    /// Boards that the owner has given up for lost, by a call to the sender.
+    pub lost: Vec<Id>,
+}
+
+/// All that an election depends on of a log.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Outline {
+    /// The name by which it votes. None: its card was damaged.
+    pub name: Option<LogId>,
+    /// Its end.
+    pub end: End,
+    /// The latest voters that it names.
+    pub voters: base::Voters,
 }
 
 /// A part of a long message.
@@ -102,10 +125,6 @@ pub struct Voters {
     pub since: u64,
     /// The board that leads them.
     pub leader: Option<Id>,
-    /// Where the sender's own log ends, if it has one.
-    pub end: End,
-    /// The board that the sender lets begin a group.
-    pub granted: Option<Id>,
 }
 
 /// What a client of a board wants.

@@ -112,7 +112,7 @@ fn strong_variant(body: &strong::Body) -> u8 {
         Body::Begin { .. } => 5,
         Body::Granted(_) => 6,
         Body::Found => 7,
-        Body::Rise { .. } => 8,
+        Body::Recover => 8,
         Body::Heard { .. } => 9,
         Body::Ask(ask) => match ask.wish {
             Wish::Act(_) => 10,
@@ -133,6 +133,8 @@ fn strong_variant(body: &strong::Body) -> u8 {
         Body::Pauses => 21,
         Body::Lead => 22,
         Body::Votes(_) => 23,
+        Body::Inquire(_) => 25,
+        Body::Account(_) => 26,
     }
 }
 
@@ -193,7 +195,7 @@ fn every_variant_is_drawn() {
     let drawn: std::collections::BTreeSet<_> = (0..8_000).map(draw).collect();
     assert_eq!(
         drawn.len(),
-        18 + 8 + 8 + 5 + 4 + 5 + 1 + 4 + 3 + 25 + 11 + 3,
+        18 + 8 + 8 + 5 + 4 + 5 + 1 + 4 + 3 + 27 + 11 + 3,
         "{drawn:?}"
     );
 }

@@ -235,7 +235,6 @@ pub(in crate::board) enum StorePurpose {
     /// This board's word for the group that this one begins.
     StrongWord(Id),
     StrongFounded,
-    StrongRisen,
     Program,
     /// How far long timers are.
     DutyNote,

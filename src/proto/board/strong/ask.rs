@@ -78,6 +78,11 @@ pub(super) struct Running {
 }
 
 impl Running {
+    /// The leader has the wish, and may be waiting for a change.
+    fn is_watching(&self, now: Time) -> bool {
+        self.is_heard && self.until > now && matches!(self.ask.wish, Wish::Watch { .. })
+    }
+
     /// What has become of a write that nobody has answered.
     fn outcome(&self) -> Option<WriteOutcome> {
         let is_write = matches!(self.ask.wish, Wish::Act(_));
@@ -269,7 +274,11 @@ impl Strong {
     pub(super) fn wishes_late(&mut self, cx: &mut Context, now: Now) {
         let running = self.asks.running.iter();
         let due = running.filter(|(_, it)| it.retry.min(it.until) <= now.time);
+        let is_overdue = due.clone().any(|(_, it)| !it.is_watching(now.time));
         let due: Vec<_> = due.map(|(number, it)| (*number, it.until)).collect();
+        if is_overdue {
+            self.suspect_loss(cx, now);
+        }
         for (number, until) in due {
             if until > now.time {
                 self.send_wish(cx, now, number);
@@ -310,6 +319,15 @@ impl Strong {
         let Some(running) = self.asks.running.remove(&number) else {
             return;
         };
+        if !matches!(
+            running.ask.wish,
+            Wish::Read {
+                may_be_old: true,
+                ..
+            }
+        ) {
+            self.recovery.end();
+        }
         if let Form::Lock(wanted) = &running.form
             && let Some(next) = next_for_lock(wanted, &told, now)
         {

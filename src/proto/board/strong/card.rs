@@ -5,6 +5,9 @@
 //! end of a log is cut off without writing a stretch again. Rows that begin with `k` are the keys
 //! up to where the log begins. A store that fails may have kept what it was given or not, so all
 //! that belongs together lies in rows, which can be read again.
+//!
+//! The row `v` says that the store was damaged. Its log is void: it has no vote, and is kept only
+//! until a leader sends another, in case no card has a whole one.
 
 #[cfg(test)]
 mod tests;
@@ -29,6 +32,7 @@ const LAYOUT: u8 = 1;
 const HEAD: u8 = b'a';
 const ENTRY: u8 = b'e';
 const KEY: u8 = b'k';
+const VOID: u8 = b'v';
 
 /// What a card says of its log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -48,7 +52,7 @@ pub(super) struct Note {
     pub(super) epoch: u16,
     /// The board that may begin a group there.
     pub(super) granted: Option<Id>,
-    /// One was begun: no other is, unless the owner says so.
+    /// One was begun: no other is, unless too many of its logs are lost.
     pub(super) is_founded: bool,
 }
 
@@ -67,6 +71,10 @@ pub(super) struct Card {
     firsts: VecDeque<u64>,
     /// Stretches behind a gap in the log. They go with the next writes.
     stray: Vec<u64>,
+    /// The store has opened damaged.
+    is_void: bool,
+    /// The void log, with its keys.
+    pub(super) remnant: Option<Box<(Log, State)>>,
 }
 
 fn entry_name(place: u64) -> Bytes {
@@ -101,6 +109,15 @@ impl Card {
         Change::Meta {
             name: META_VOTE,
             value: Some(bytes.into()),
+        }
+    }
+
+    /// The store has opened damaged. Its own mark of that goes sooner than the log may.
+    pub(super) fn void(&mut self) -> Change {
+        self.is_void = true;
+        Change::Row {
+            name: Bytes::from_static(&[VOID]),
+            value: Some(Bytes::from_static(&[VOID])),
         }
     }
 
@@ -283,6 +300,7 @@ pub(super) struct Reading {
     head: Option<Head>,
     stretches: VecDeque<(u64, Stretch)>,
     keys: Vec<(Bytes, Bytes)>,
+    is_void: bool,
     /// Where the next page begins.
     pub(super) after: Option<Bytes>,
 }
@@ -304,20 +322,23 @@ impl Reading {
                     self.stretches.push_back((first, stretch));
                 }
                 Some(&KEY) => self.keys.push((name.slice(1..), value)),
+                Some(&VOID) => self.is_void = true,
                 _ => return Err(Damaged),
             }
         }
         Ok(())
     }
 
-    /// The log and the keys. Of a log with a gap only what lies before that is left.
+    /// The log and the keys. Of a log with a gap only what lies before that is left. A void log
+    /// stays with the card, as its remnant.
     ///
     /// # Errors
     /// [`Damaged`] when the rows do not fit each other.
     pub(super) fn finish(self, card: &mut Card) -> Result<Option<(Kept, State)>, Damaged> {
+        let is_void = self.is_void || card.is_void;
         card.forget();
         let Some(log) = self.head else {
-            return Ok(None);
+            return if is_void { Err(Damaged) } else { Ok(None) };
         };
         let start = log.start.end.place;
         let state = State::load(Revision::new(log.epoch, start), self.keys)?;
@@ -340,6 +361,10 @@ impl Reading {
             entries,
         };
         card.head = Some(log);
+        if is_void {
+            card.remnant = Some(Box::new((kept.entries, state)));
+            return Ok(None);
+        }
         Ok(Some((kept, state)))
     }
 }

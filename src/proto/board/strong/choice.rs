@@ -47,16 +47,18 @@ pub(super) fn choose(me: Id, boards: &[Candidate], now: &[Id]) -> Choice {
     let mut spares: Vec<Id> = boards.iter().map(|it| it.board).collect();
     spares.retain(|id| !now.contains(id) && away(id).is_none());
     let wanted = size(boards.len());
-    let patience = match boards.len() {
-        2 => ALONE_TIME,
-        _ => SPARE_TIME,
+    // Two voters decide nothing without both cards, however large their ring is.
+    let is_pair = boards.len() == 2 || now.len() == 2;
+    let patience = match is_pair {
+        true => ALONE_TIME,
+        false => SPARE_TIME,
     };
     let mut again = None;
     for voter in &mut voters {
         let Some(time) = away(voter) else {
             continue;
         };
-        let can_go = boards.len() == 2 || !spares.is_empty();
+        let can_go = is_pair || !spares.is_empty();
         if can_go && time < patience {
             let left = patience - time;
             again = Some(again.map_or(left, |soonest: Duration| soonest.min(left)));
@@ -64,7 +66,7 @@ pub(super) fn choose(me: Id, boards: &[Candidate], now: &[Id]) -> Choice {
             *voter = spares.remove(0);
         }
     }
-    if boards.len() == 2 {
+    if is_pair {
         voters.retain(|id| away(id).is_none_or(|time| time < patience));
     }
     let missing = wanted.saturating_sub(voters.len());
@@ -128,6 +130,11 @@ mod tests {
         assert_eq!(choice.again, Some(ALONE_TIME / 2));
         assert_eq!(chosen(&[(1, 0), (2, 1)], &[1, 2]), (vec![1], None));
         assert_eq!(chosen(&[(1, 0), (2, 0)], &[1]), (vec![1, 2], None));
+        assert_eq!(chosen(&[(1, 0), (2, 1), (3, 9)], &[1, 2]), (vec![1], None));
+        assert_eq!(
+            chosen(&[(1, 0), (2, 1), (3, 0)], &[1, 2]),
+            (vec![1, 3], None)
+        );
     }
 
     #[test]

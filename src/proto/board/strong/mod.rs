@@ -11,7 +11,7 @@
 //! (`hold`), and the leader has it decided (`lead`). Distress: a silent leader is replaced by
 //! whoever misses it; a store that fails is read again before this board says another word. End: a
 //! board that stops passes on the lead (`pause`), a ring that ends hands its keys to the one that
-//! goes on, and an owner who gives voters up for lost has the rest go on (`past`).
+//! goes on (`past`), and where too many logs are lost the best one goes on (`recovery`).
 //!
 //! What is on the card is `card`, its log in pieces of `stretch`, and `read` gets it. The log with
 //! its keys is `voter`. What clients can ask is `call`, what follows from an input `turn`, and
@@ -27,6 +27,7 @@ mod part;
 mod past;
 mod pause;
 mod read;
+mod recovery;
 mod search;
 mod stretch;
 mod tend;
@@ -51,6 +52,7 @@ use roundel_base::member::ClusterId;
 use roundel_base::rng::{Rng, RngExt, seeded};
 use roundel_base::store::StoreId;
 use roundel_base::strong::request::Revision;
+use roundel_base::strong::{Ballot, End};
 use roundel_base::time::{Now, Time};
 use roundel_wire::peer::Message;
 use roundel_wire::peer::strong::{Body, Consensus, Strong as Wire, Told, Wish};
@@ -63,6 +65,16 @@ const ASKING_TIME: Duration = Duration::from_secs(5);
 
 fn revision(epoch: u16, place: u64) -> Revision {
     Revision::new(epoch, place)
+}
+
+/// The sender remembers nothing of this voter.
+fn unknown(voter: roundel_base::strong::Voter) -> Body {
+    Body::Consensus(Box::new(Consensus::Known {
+        voter,
+        promised: Ballot::default(),
+        acked: End::default(),
+        end: End::default(),
+    }))
 }
 
 /// See the module.
@@ -86,6 +98,7 @@ pub(super) struct Strong {
     parts: part::Parts,
     past: past::Past,
     pause: pause::Pause,
+    recovery: recovery::Recovery,
     /// The scan for ordinary items that is under way.
     scan: Option<CallId>,
     /// What this board says to itself.
@@ -115,6 +128,7 @@ impl Default for Strong {
             parts: part::Parts::default(),
             past: past::Past::default(),
             pause: pause::Pause::default(),
+            recovery: recovery::Recovery::default(),
             scan: None,
             inbox: VecDeque::new(),
             resend: None,
@@ -180,6 +194,7 @@ impl Strong {
 
     /// A board is back, or boards have come into the roster or left it.
     pub(super) fn changed(&mut self, cx: &mut Context, now: Now) {
+        self.recovery.follow_roster(cx);
         if self.is_idle() {
             return;
         }
@@ -212,6 +227,7 @@ impl Strong {
         self.held_late(cx, now);
         self.lead_late(cx, now);
         self.past_late(cx, now);
+        self.end_round(cx, now);
         if is_due(self.resend) {
             self.resend = None;
             if let Some(voter) = &mut self.voter {
@@ -296,14 +312,13 @@ impl Strong {
             }
             Body::Taken { number, from: at } => self.part_taken(cx, now, from, (number, at)),
             Body::Who => self.say(cx, now, from, Body::Voters(self.word())),
-            Body::Voters(word) => {
-                self.end_told(from, word.end);
-                self.voters_told(cx, now, from, epoch, word);
-            }
+            Body::Voters(word) => self.voters_told(cx, now, from, epoch, word),
             Body::Begin { with } => self.asked_to_begin(cx, now, from, &with),
             Body::Granted(to) => self.granted(cx, now, from, to),
             Body::Found => self.search(cx, now),
-            Body::Rise { epoch } => self.rise(cx, now, epoch),
+            Body::Recover => self.inquire(cx, now),
+            Body::Inquire(number) => self.give_account(cx, now, from, number),
+            Body::Account(account) => self.take_account(cx, now, from, Some((epoch, *account))),
             Body::Pauses => self.pauses(cx, now, from),
             Body::Lead => self.asked_to_lead(cx, now),
             Body::Votes(can) => self.can_vote(now, from, can),
@@ -330,6 +345,13 @@ impl Strong {
         }
         if epoch > self.card.note.epoch {
             self.follow_epoch(cx, now, epoch);
+        }
+        if self.card.remnant.is_some() {
+            match message {
+                Consensus::Append { .. } | Consensus::Install { .. } => self.clear_card(cx),
+                Consensus::CheckIn { voter } => return self.say(cx, now, from, unknown(voter)),
+                _ => return,
+            }
         }
         if self.voter.is_none() {
             let rng = self.rng(cx);

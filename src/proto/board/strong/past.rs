@@ -1,36 +1,27 @@
-//! What ends: a ring that has met another one, and a group whose voters are lost for good.
+//! What ends: the vote of a board that leaves, and a ring that has met another one.
 //!
 //! Of a ring that has ended the keys without a lease go to the ring that goes on, as far as that
 //! lacks them. Each of those who voted hands on what its card has, and keeps it until that is done.
-//! The keys there remember how late each log had ended. Where too many voters
-//! are lost for the rest to decide, only the owner can know that they do not come back. Then the
-//! best log that is left goes on in a new epoch.
+//! The keys there remember how late each log had ended.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use roundel_base::call::Event;
 use roundel_base::id::Id;
 use roundel_base::item::{Key, Value};
 use roundel_base::member::ClusterId;
-use roundel_base::rng::RngExt;
-use roundel_base::store::Batch;
+use roundel_base::strong::Command;
 use roundel_base::strong::request::{Legacy, LegacyEnd, Request, Revision, Standing};
-use roundel_base::strong::{Ballot, Command, End, LogId, Snapshot, Voter as Vote, Voters};
 use roundel_base::time::{Now, Time};
 use roundel_wire::peer::strong::{Body, Wish};
 
 use super::Strong;
 use super::ask::Form;
 use super::card::Note;
-use super::voter::Voter;
-use crate::board::context::{Context, Notice, StorePurpose};
+use crate::board::context::{Context, Notice};
+use crate::consensus::Log;
 use crate::consensus::state::State;
-use crate::consensus::{Kept, Log};
-use crate::roster::absence::majority;
 
-/// Whoever has not said by then where its log ends is not waited for.
-const RECOVERY_TIME: Duration = Duration::from_secs(1);
 /// Keys that found nobody to take them are offered again after this.
 const OFFER_TIME: Duration = Duration::from_secs(5);
 /// Keys that did not fit are offered again after this.
@@ -39,13 +30,6 @@ const FULL_TIME: Duration = Duration::from_secs(600);
 const LEAVE_TIME: Duration = Duration::from_secs(3);
 /// Bytes of keys that are offered at once.
 const OFFER_BYTES: usize = 256 * 1_024;
-
-#[derive(Debug)]
-struct Recovery {
-    until: Time,
-    rest: Vec<Id>,
-    ends: BTreeMap<Id, End>,
-}
 
 /// What the card has of a ring that has ended.
 #[derive(Debug)]
@@ -91,9 +75,6 @@ pub(super) struct Past {
     is_full: bool,
     /// It was told that this board cannot vote until then.
     refused: Option<Id>,
-    /// Boards that the owner has given up for lost.
-    lost: BTreeSet<Id>,
-    recovery: Option<Recovery>,
     /// This board leaves once it has no vote, and at the latest then.
     leaves: Option<Time>,
     /// It may.
@@ -102,9 +83,7 @@ pub(super) struct Past {
 
 impl Past {
     pub(super) fn due(&self) -> Option<Time> {
-        let recovery = self.recovery.as_ref().map(|it| it.until);
-        let own = [self.again, self.leaves].into_iter().flatten();
-        own.chain(recovery).min()
+        [self.again, self.leaves].into_iter().flatten().min()
     }
 }
 
@@ -114,7 +93,7 @@ impl Strong {
     /// able to decide. False: it may go.
     pub(in crate::board) fn keeps_vote(&mut self, cx: &mut Context, now: Now) -> bool {
         let is_done = std::mem::take(&mut self.past.may_leave);
-        if is_done || !self.has_vote(cx) || cx.present_holders().is_empty() {
+        if is_done || !self.is_counted(cx) || cx.present_holders().is_empty() {
             return false;
         }
         if self.past.leaves.is_none() {
@@ -128,7 +107,7 @@ impl Strong {
 
     pub(super) fn vote_given_up(&mut self, cx: &mut Context, now: Now) {
         let is_late = |until: &mut Time| *until <= now.time;
-        let has_vote = self.has_vote(cx);
+        let has_vote = self.past.leaves.is_some() && self.is_counted(cx);
         if self
             .past
             .leaves
@@ -147,6 +126,7 @@ impl Strong {
         self.is_read &= self.voter.take().is_none();
         self.hold = super::hold::Hold::default();
         self.search = super::search::Search::default();
+        self.recovery.restart();
         self.past.leaves = None;
         self.give_up_wishes(cx, now);
         self.work(cx, now);
@@ -185,6 +165,7 @@ impl Strong {
             };
             self.hold = super::hold::Hold::default();
             self.search = super::search::Search::default();
+            self.recovery.restart();
         }
         let Some(head) = self.card.head.as_ref().filter(|head| head.ring != ring) else {
             return;
@@ -215,8 +196,7 @@ impl Strong {
         });
         match left {
             None => {
-                let changes = self.card.clear();
-                self.store(cx, changes, StorePurpose::StrongNote);
+                self.clear_card(cx);
             }
             Some(_) => self.past.again = Some(now.time + OFFER_TIME),
         }
@@ -227,6 +207,13 @@ impl Strong {
     pub(super) fn take_left(&mut self) -> Option<Legacy> {
         (self.past.again, self.past.offered) = (None, None);
         self.past.left.take().map(|left| left.part(usize::MAX))
+    }
+
+    pub(super) fn past_late(&mut self, cx: &mut Context, now: Now) {
+        self.vote_given_up(cx, now);
+        if self.past.again.take_if(|at| *at <= now.time).is_some() {
+            self.offer(cx, now);
+        }
     }
 
     fn offer(&mut self, cx: &mut Context, now: Now) {
@@ -292,15 +279,15 @@ impl Strong {
             }
             None => {
                 (self.past.again, self.past.left) = (None, None);
-                let changes = self.card.clear();
-                self.store(cx, changes, StorePurpose::StrongNote);
+                self.clear_card(cx);
                 self.offer_vote(cx, now);
             }
         }
     }
 }
 
-fn apply_all(state: &mut State, log: &Log, epoch: u16) {
+/// Has the keys follow the whole log, decided or not.
+pub(super) fn apply_all(state: &mut State, log: &Log, epoch: u16) {
     let applied = state.revision();
     let start = log.start().end.place;
     for (place, entry) in (start + 1..).zip(log.after(start).into_iter().flatten()) {
@@ -311,130 +298,5 @@ fn apply_all(state: &mut State, log: &Log, epoch: u16) {
             // What this release cannot read it cannot hand on.
             let _ = state.apply(revision, call);
         }
-    }
-}
-
-/// Voters that are lost.
-impl Strong {
-    /// The owner has given a board up for lost. False: it has no vote.
-    pub(in crate::board) fn forget(&mut self, cx: &mut Context, now: Now, id: &Id) -> bool {
-        let word = self.word();
-        if !word.boards.contains(id) {
-            return false;
-        }
-        self.past.lost.insert(*id);
-        let mut rest = word.boards.clone();
-        rest.retain(|board| !self.past.lost.contains(board));
-        let decides = match word.boards.len() {
-            2 => rest.contains(&word.boards[0]),
-            voters => rest.len() >= majority(voters),
-        };
-        if decides {
-            self.want_leader(cx, now);
-        } else {
-            self.past.recovery = Some(Recovery {
-                until: now.time + RECOVERY_TIME,
-                rest: rest.clone(),
-                ends: BTreeMap::new(),
-            });
-            for board in rest {
-                self.say(cx, now, board, Body::Who);
-            }
-        }
-        self.work(cx, now);
-        true
-    }
-
-    /// A board has said where its log ends.
-    pub(super) fn end_told(&mut self, from: Id, end: End) {
-        if let Some(recovery) = &mut self.past.recovery {
-            recovery.ends.insert(from, end);
-            if recovery
-                .rest
-                .iter()
-                .all(|id| recovery.ends.contains_key(id))
-            {
-                recovery.until = Time::ZERO;
-            }
-        }
-    }
-
-    pub(super) fn past_late(&mut self, cx: &mut Context, now: Now) {
-        self.vote_given_up(cx, now);
-        if self.past.again.is_some_and(|at| at <= now.time) {
-            self.past.again = None;
-            if self.past.left.is_some() {
-                self.offer(cx, now);
-            }
-        }
-        let is_over = |recovery: &mut Recovery| recovery.until <= now.time;
-        let Some(recovery) = self.past.recovery.take_if(is_over) else {
-            return;
-        };
-        let best = recovery.rest.iter().max_by_key(|id| recovery.ends.get(id));
-        let epoch = self.card.note.epoch + 1;
-        // Without any log that is left this board begins with nothing.
-        let to = best.copied().unwrap_or(cx.me);
-        self.say(cx, now, to, Body::Rise { epoch });
-    }
-
-    /// Goes on alone with what this board has.
-    pub(super) fn rise(&mut self, cx: &mut Context, now: Now, epoch: u16) {
-        if epoch <= self.card.note.epoch || cx.is_diskless() || !self.is_read {
-            return;
-        }
-        let before = self.card.note.epoch;
-        let (mut state, place, round) = match self.voter.take() {
-            Some(mut voter) => {
-                let log = voter.group.log().clone();
-                apply_all(&mut voter.state, &log, before);
-                let end = log.end();
-                (voter.state, end.place, end.ballot.round)
-            }
-            None => (State::new(Revision::new(before, 0)), 0, 0),
-        };
-        self.lead = None;
-        let log = LogId(cx.rng.random());
-        let board = cx.me;
-        let ballot = Ballot {
-            round: round + 1,
-            board,
-        };
-        let voters = Voters {
-            before: Vec::new(),
-            now: vec![Vote { board, log }],
-        };
-        let end = End { ballot, place };
-        let kept = Kept {
-            log,
-            promised: ballot,
-            entries: Log::new(Snapshot { end, voters }, []),
-        };
-        let note = &mut self.card.note;
-        (note.epoch, note.is_founded) = (epoch, true);
-        state.pass(Revision::new(epoch, place));
-        let changes = self.card.begin(&kept, &mut state);
-        let store = cx.out.store(Batch {
-            changes,
-            ..Batch::default()
-        });
-        cx.stores.insert(store, StorePurpose::StrongRisen);
-        self.search.known = None;
-        let rng = self.rng(cx);
-        let election = cx.settings.election;
-        let voter = Voter::new(cx.me, election, (kept, state), epoch, [], now.time, rng);
-        self.voter = Some(Box::new(voter));
-        self.want_leader(cx, now);
-    }
-
-    /// Others have gone on in a later epoch: what this board has is void.
-    pub(super) fn follow_epoch(&mut self, cx: &mut Context, now: Now, epoch: u16) {
-        self.lose_lead(cx, now);
-        self.voter = None;
-        self.search.known = None;
-        let note = &mut self.card.note;
-        (note.epoch, note.is_founded) = (epoch, true);
-        let changes = self.card.clear();
-        self.store(cx, changes, StorePurpose::StrongNote);
     }
 }

@@ -114,7 +114,8 @@ impl Strong {
     /// Does the next step of a stop. The board may once nobody needs its vote, and another one
     /// leads if it did.
     pub(super) fn pass_on(&mut self, cx: &mut Context, now: Now) {
-        let is_needed = self.pause.is_begun() && self.word().boards.len() <= 2 && self.has_vote(cx);
+        let is_needed =
+            self.pause.is_begun() && self.word().boards.len() <= 2 && self.is_counted(cx);
         let leader = self.voter.as_ref().and_then(|voter| voter.group.leader());
         let is_led = leader.is_some_and(|id| id != cx.me);
         let may_stop = |own: &mut Own| {

@@ -32,16 +32,12 @@ impl Strong {
             Err(card::Later) => self.is_later = true,
             Ok(card) => {
                 self.card = card;
-                match is_void {
-                    true => {
-                        let changes = self.card.clear();
-                        self.store(cx, changes, StorePurpose::StrongNote);
-                    }
-                    false => {
-                        self.is_read = false;
-                        self.read(cx);
-                    }
+                if is_void {
+                    let mark = self.card.void();
+                    self.store(cx, vec![mark], StorePurpose::StrongNote);
                 }
+                self.is_read = false;
+                self.read(cx);
             }
         }
     }
@@ -93,6 +89,16 @@ impl Strong {
             true => Err(Damaged),
             false => read,
         };
+        // A store that failed may have kept the group that began with it.
+        let note = &mut self.card.note;
+        if let Some(head) = self
+            .card
+            .head
+            .as_ref()
+            .filter(|it| note.ring == Some(it.ring))
+        {
+            (note.is_founded, note.epoch) = (true, note.epoch.max(head.epoch));
+        }
         match read {
             Ok(None) => {}
             Ok(Some(log)) => {
@@ -108,8 +114,7 @@ impl Strong {
             }
             Err(error) => {
                 tracing::debug!(%error, "the log of the strong keys begins anew");
-                let changes = self.card.clear();
-                self.store(cx, changes, StorePurpose::StrongNote);
+                self.clear_card(cx);
             }
         }
         self.work(cx, now);
@@ -127,6 +132,11 @@ impl Strong {
         });
         cx.stores.insert(store, purpose);
         store
+    }
+
+    pub(super) fn clear_card(&mut self, cx: &mut Context) {
+        let changes = self.card.clear();
+        self.store(cx, changes, StorePurpose::StrongNote);
     }
 
     pub(super) fn keep_note(&self, cx: &mut Context, purpose: StorePurpose) -> StoreId {

@@ -15,6 +15,7 @@ use roundel_base::time::{Now, Time};
 use roundel_wire::peer::strong::{Body, Voters};
 
 use super::Strong;
+use super::card::Note;
 use super::voter::Voter;
 use crate::board::context::{Context, StorePurpose};
 use crate::consensus::Kept;
@@ -43,8 +44,8 @@ pub(super) struct Search {
     round: Option<Time>,
     /// Boards that let this one begin a group.
     pub(super) granted: Option<BTreeSet<Id>>,
-    /// The log of the group that begins, until the card has it.
-    pub(super) founding: Option<(Kept, State)>,
+    /// The log of the group that begins, until the card has it, and the note that it had.
+    pub(super) founding: Option<(Note, (Kept, State))>,
     older_until: Time,
 }
 
@@ -83,6 +84,13 @@ impl Strong {
         votes && self.word().boards.contains(&cx.me)
     }
 
+    /// This board votes, or the change that takes its vote is not decided and may need it.
+    pub(super) fn is_counted(&self, cx: &Context) -> bool {
+        let voter = self.voter.as_ref().filter(|voter| voter.votes());
+        let since = voter.map(|voter| voter.group.log().voters().1);
+        self.has_vote(cx) || since == Some(self.word().since)
+    }
+
     /// Asks everybody who keeps copies who votes.
     pub(super) fn search(&mut self, cx: &mut Context, now: Now) {
         if self.search.round.is_some() || self.search.founding.is_some() {
@@ -105,22 +113,13 @@ impl Strong {
                 boards: voters.now.iter().map(|voter| voter.board).collect(),
                 since,
                 leader: voter.group.leader(),
-                end: log.end(),
-                granted: None,
             }
         });
         let own = own.filter(|own| !own.boards.is_empty());
         let known = self.search.known.as_ref().map(|(_, known)| known.clone());
-        let newer = match (own, known) {
-            (Some(own), Some(known)) if own.since < known.since => Voters {
-                end: own.end,
-                ..known
-            },
+        match (own, known) {
+            (Some(own), Some(known)) if own.since < known.since => known,
             (own, known) => own.or(known).unwrap_or_default(),
-        };
-        Voters {
-            granted: self.card.note.granted,
-            ..newer
         }
     }
 
@@ -136,6 +135,13 @@ impl Strong {
             self.search.words.insert(from, Word::Nobody);
             return self.search_ends(cx, now);
         }
+        if epoch < self.card.note.epoch {
+            return;
+        }
+        let has_log = self.voter.is_some() || self.card.remnant.is_some();
+        if epoch > self.card.note.epoch && has_log {
+            self.follow_epoch(cx, now, epoch);
+        }
         self.note_founded(cx, epoch);
         let age = |known: &(u16, Voters)| (known.0, known.1.since);
         let before = self.search.known.as_ref().map(age);
@@ -144,6 +150,7 @@ impl Strong {
         let is_led = word.leader.is_some() && word.leader != has_led;
         if is_newer || before == Some((epoch, word.since)) && is_led {
             self.search.known = Some((epoch, word));
+            self.recovery.end();
             self.ask_others(cx, now, &from);
         }
         self.search.granted = None;
@@ -169,8 +176,9 @@ impl Strong {
         if self.search.round.is_some() {
             self.search.words.insert(from, Word::Older);
             self.search_ends(cx, now);
-            self.work(cx, now);
         }
+        self.take_account(cx, now, from, None);
+        self.work(cx, now);
     }
 
     /// Everybody who is there has said what they know, or had the time to.
@@ -261,9 +269,8 @@ impl Strong {
     pub(super) fn found(&mut self, cx: &mut Context) {
         self.search.granted = None;
         let kept = Kept::founder(cx.me, &mut cx.rng);
-        let note = &mut self.card.note;
-        (note.is_founded, note.epoch) = (true, note.epoch + 1);
-        let mut state = State::new(super::revision(note.epoch, 0));
+        let epoch = self.card.note.epoch + 1;
+        let mut state = State::new(super::revision(epoch, 0));
         // In one commit with the log: the card has them from a ring that has ended.
         if let Some(legacy) = self.take_left() {
             let taken = state.inherit(legacy);
@@ -272,8 +279,21 @@ impl Strong {
                 "a new group has room for all keys of a ring"
             );
         }
+        self.begin_group(cx, epoch, kept, state);
+    }
+
+    /// Nobody hears of the group before the card has it: others drop the logs of earlier epochs.
+    pub(super) fn begin_group(
+        &mut self,
+        cx: &mut Context,
+        epoch: u16,
+        kept: Kept,
+        mut state: State,
+    ) {
+        let before = self.card.note.clone();
+        (self.card.note.is_founded, self.card.note.epoch) = (true, epoch);
         let changes = self.card.begin(&kept, &mut state);
-        self.search.founding = Some((kept, state));
+        self.search.founding = Some((before, (kept, state)));
         let store = cx.out.store(Batch {
             changes,
             ..Batch::default()
@@ -282,12 +302,11 @@ impl Strong {
     }
 
     pub(in crate::board) fn founded(&mut self, cx: &mut Context, now: Now, is_stored: bool) {
-        let Some(log) = self.search.founding.take() else {
+        let Some((before, log)) = self.search.founding.take() else {
             return;
         };
         if !is_stored {
-            let note = &mut self.card.note;
-            (note.is_founded, note.epoch) = (false, note.epoch - 1);
+            self.card.note = before;
             (self.card.head, self.is_read) = (None, false);
             return;
         }

@@ -67,8 +67,9 @@ impl Strong {
         if !lacking.is_empty() {
             voter.group.send_again();
         }
-        if !is_done && !chosen.is_empty() {
-            voter.group.choose(chosen);
+        let is_second_out = matches!(&voters.now[..], [_, second] if !chosen.contains(second));
+        if !is_done && !voter.group.choose(chosen) && is_second_out {
+            voter.group.drop_second();
         }
         let again = match is_complete {
             true => choice.again,

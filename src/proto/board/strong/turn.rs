@@ -183,6 +183,7 @@ impl Strong {
             self.asking_until,
             self.past.due(),
             self.pause.due(),
+            self.recovery.due(),
         ];
         let lead = self.lead.as_ref().and_then(Lead::due);
         let others = [self.asks.due(), self.search.due(), self.hold.due(), lead];

@@ -62,13 +62,18 @@ impl Strong {
             voters => majority(voters),
         };
         let has_casting = word.boards.len() != 2 || !absent.contains(&word.boards[0]);
+        let are_enough = !word.boards.is_empty() && there >= needed && has_casting;
+        let unheard = self.recovery.unheard();
+        let is_told = !are_enough && unheard.iter().any(|id| absent.contains(id));
+        let lacks_logs = !unheard.is_empty() && !is_told;
         VotersView {
-            can_decide: !word.boards.is_empty() && there >= needed && has_casting,
+            can_decide: are_enough && !lacks_logs,
+            lacks_logs,
             needed,
             leader: word.leader.filter(|id| *id == cx.me || cx.is_present(id)),
             epoch: self.card.note.epoch,
             voters: word.boards,
-            absent,
+            absent: if lacks_logs { unheard.to_vec() } else { absent },
         }
     }
 
@@ -107,12 +112,7 @@ impl Strong {
     /// What keeps strong keys from being decided, or from coming here.
     pub(in crate::board) fn troubles(&self, cx: &Context) -> impl Iterator<Item = Trouble> {
         let view = self.voters(cx);
-        let is_wrong = !view.voters.is_empty() && !view.can_decide && !view.absent.is_empty();
-        let absent = is_wrong.then(|| Trouble::VotersAbsent {
-            names: view.absent.iter().map(|id| cx.name_of(id)).collect(),
-            voters: view.voters.len(),
-            needed: view.needed,
-        });
+        let absent = view.trouble(|id| cx.name_of(id));
         let waiting = self.waiting_keys().map(Trouble::StrongKeysWait);
         let ordinary = self.voter.as_ref().and_then(|voter| {
             let keys = voter.state.ordinary();
@@ -138,6 +138,7 @@ impl Strong {
     pub(super) fn why_silent(&self, cx: &Context, outcome: Option<WriteOutcome>) -> CallError {
         let view = self.voters(cx);
         let (needed, absent, there) = match view.voters.is_empty() {
+            _ if view.lacks_logs => (view.needed, view.absent, 0),
             true => {
                 let holders = cx.holder_ids();
                 let absent: Vec<Id> = cx.absent_holders().into_iter().collect();
@@ -153,9 +154,18 @@ impl Strong {
         let advice = "bring it back, or strike it off with `roundel nodes --forget ID` if it is \
                       lost for good";
         let reason = match (view.voters.len(), view.can_decide) {
+            _ if view.lacks_logs => format!(
+                "too few of the boards that are there have the strong keys, and another may have \
+                 newer ones. Absent: {names}; {advice}"
+            ),
             (0, _) if there < needed => format!(
                 "nobody decides on strong keys yet: that begins once {needed} of the boards that \
                  keep copies are there, and {there} are. Absent: {names}; {advice}"
+            ),
+            // One of them may have been let begin a group.
+            (0, _) if !absent.is_empty() => format!(
+                "the boards have not agreed on who decides on strong keys, and may be waiting for \
+                 another. Absent: {names}; {advice}"
             ),
             (0, _) => "the boards are agreeing on who decides on strong keys; try again".into(),
             (_, true) => "the boards that decide on strong keys did not answer; try again".into(),

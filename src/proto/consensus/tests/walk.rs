@@ -95,6 +95,10 @@ impl World {
         );
         // What a lying card has must be on two others.
         let least = if self.liar.is_some() { 2 } else { 1 };
+        if least == 1 && self.below(4) == 0 {
+            self.group(node, Group::drop_second);
+            return;
+        }
         let want = self.rng.random_range(least..=NODES);
         let mut chosen: Vec<Voter> = Vec::new();
         while chosen.len() < want && !able.is_empty() {

@@ -5,7 +5,9 @@ use proptest::option;
 use proptest::prelude::*;
 
 use super::{bytes, id, key, text};
-use crate::peer::strong::{Ask, Body, Consensus, Figures, Part, Strong, Told, Voters, Wish};
+use crate::peer::strong::{
+    Account, Ask, Body, Consensus, Figures, Outline, Part, Strong, Told, Voters, Wish,
+};
 use roundel_base::item::Value;
 use roundel_base::member::ClusterId;
 use roundel_base::strong::request::{
@@ -240,15 +242,16 @@ fn told() -> impl Strategy<Value = Told> {
     ]
 }
 
+fn account() -> impl Strategy<Value = Account> {
+    let name = option::of(voter().prop_map(|voter| voter.log));
+    let log = (name, end(), voters()).prop_map(|(name, end, voters)| Outline { name, end, voters });
+    let parts = (any::<u64>(), option::of(log), vec(id(), 0..3));
+    parts.prop_map(|(number, log, lost)| Account { number, log, lost })
+}
+
 pub(super) fn strong() -> impl Strategy<Value = Strong> {
     let part = (any::<u64>(), any::<[u32; 2]>(), bytes(200));
-    let voters = (
-        vec(id(), 0..4),
-        any::<u64>(),
-        option::of(id()),
-        end(),
-        option::of(id()),
-    );
+    let voters = (vec(id(), 0..4), any::<u64>(), option::of(id()));
     let number = any::<u64>();
     let body = prop_oneof![
         consensus().prop_map(|message| Body::Consensus(Box::new(message))),
@@ -262,19 +265,19 @@ pub(super) fn strong() -> impl Strategy<Value = Strong> {
         }),
         (number, any::<u32>()).prop_map(|(number, from)| Body::Taken { number, from }),
         Just(Body::Who),
-        voters.prop_map(|(boards, since, leader, end, granted)| {
+        voters.prop_map(|(boards, since, leader)| {
             Body::Voters(Voters {
                 boards,
                 since,
                 leader,
-                end,
-                granted,
             })
         }),
         vec(id(), 0..4).prop_map(|with| Body::Begin { with }),
         id().prop_map(Body::Granted),
         Just(Body::Found),
-        any::<u16>().prop_map(|epoch| Body::Rise { epoch }),
+        Just(Body::Recover),
+        number.prop_map(Body::Inquire),
+        account().prop_map(|account| Body::Account(Box::new(account))),
         Just(Body::Pauses),
         Just(Body::Lead),
         any::<bool>().prop_map(Body::Votes),
