@@ -154,8 +154,9 @@ fn live(world: &mut World, clients: &mut impl Clients) {
             return;
         }
     }
+    let is_ruinous = world.faults.is_ruinous;
     calm(world);
-    if world.faults.is_ruinous {
+    if is_ruinous {
         outwait_doubt(world);
     }
     let healed = world.now;

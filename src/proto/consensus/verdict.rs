@@ -73,12 +73,12 @@ mod tests {
     fn log(name: Option<u8>, place: u64, before: &[u8], now: &[u8]) -> Outline {
         let voter = |board: &u8| Voter {
             board: id(*board),
-            log: LogId((*board).into()),
+            log: LogId([*board; 8]),
         };
         let (round, board) = (1, id(1));
         let ballot = Ballot { round, board };
         Outline {
-            name: name.map(|name| LogId(name.into())),
+            name: name.map(|name| LogId([name; 8])),
             end: End { ballot, place },
             voters: Voters {
                 before: before.iter().map(voter).collect(),
