@@ -99,7 +99,9 @@ impl Detector {
             self.strategy.forget(id);
             return;
         };
-        let (subject, peer) = (subject_of(member), member.id().clone());
+        let (known, peer) = (subject_of(member), member.id().clone());
+        // A board that has just started knows an old incarnation, and a dead one tells it no other.
+        let subject = self.votes.subject(id).map_or(known, |open| open.max(known));
         let me = self.me().id;
         self.votes.cast(now, *id, subject, me);
         let ripening = self.ripening.entry(*id).or_insert((subject, now));
@@ -108,7 +110,7 @@ impl Detector {
         }
         self.findings
             .push_back(Finding::Voted(suspicion(*id, subject, None)));
-        let suspect = foca::Member::new(peer, subject.refuted, foca::State::Suspect);
+        let suspect = foca::Member::new(peer, known.refuted, foca::State::Suspect);
         let suspect = std::iter::once(suspect);
         let done = self.foca.apply_many(suspect, true, &mut self.runtime);
         self.settle(now, done);

@@ -484,3 +484,22 @@ fn a_board_under_a_new_name_notices_who_is_gone_from_then_on() {
         assert!(world.until_gone(&other.id) < Duration::from_secs(4));
     }
 }
+
+#[test]
+fn a_vote_joins_those_on_an_incarnation_that_this_board_never_met() {
+    for (renewal, refuted) in [(0, 3), (2, 0)] {
+        let mut world = World::new(3);
+        let (voter, dead, at) = (world.id(1), world.id(2), world.endpoint(0));
+        let subject = Subject {
+            boot: 1,
+            renewal,
+            refuted,
+        };
+        let detector = &mut world.boards.get_mut(&at).unwrap().0;
+        detector.handle_suspicion(Time::ZERO, &voter, &suspicion(dead, subject, None));
+        assert!(!detector.is_suspect(&dead));
+        detector.strategy.unanswered(Time::ZERO, &dead);
+        detector.judge(Time::ZERO);
+        assert!(detector.is_suspect(&dead), "two boards say so");
+    }
+}

@@ -134,6 +134,11 @@ impl Votes {
         votes.min().map(|at| *at + limit::SUSPECT_VOTE_TIME_MAX)
     }
 
+    /// The incarnation that the votes on the board are about.
+    pub fn subject(&self, suspect: &Id) -> Option<Subject> {
+        self.ballots.get(suspect).map(|ballot| ballot.subject)
+    }
+
     /// Votes on the board.
     pub fn count(&self, suspect: &Id) -> usize {
         self.ballots
