@@ -10,6 +10,7 @@ use roundel_base::call::{
 use roundel_base::item::{Key, Value};
 use roundel_base::strong::request::{Answer, Condition, Revision, Step, Tie, Transaction};
 use roundel_base::time::Time;
+use roundel_wire::peer::Message;
 
 use super::{SECOND, all, formed};
 use crate::driver::World;
@@ -95,6 +96,19 @@ fn a_ring_that_nobody_asks_for_strong_keys_keeps_none() {
     world.put(0, "a", "1").expect("an ordinary key");
     assert!(voters(&mut world, 0).voters.is_empty());
     assert!(world.nodes.iter().all(|node| node.medium.rows.is_empty()));
+}
+
+#[test]
+fn voters_at_rest_neither_send_nor_write() {
+    for count in [2, 3, 4] {
+        let mut world = formed(count);
+        world.put(0, "strong/a", "1").expect("it is decided");
+        world.run_for(SECOND * 30);
+        let spent = |world: &World| (world.sent[&Message::STRONG], world.commits);
+        let before = spent(&world);
+        world.run_for(SECOND * 600);
+        assert_eq!(spent(&world), before, "{count} boards");
+    }
 }
 
 #[test]
