@@ -355,18 +355,45 @@ fn runs_beyond_those_that_may_wait_are_refused_at_once() {
     });
 }
 
+/// Defines the method `burn` and uses up its processor time.
+fn burn(board: &Daemon) {
+    let burn = "function burn() { while (true) {} }";
+    let set = json!({"name": "burn", "code": burn, "timeout": 7_000});
+    ask(board, "set_method", set).unwrap();
+    // How much a call gets in its time depends on what else runs on this machine.
+    let mut calls = (0..20).map(|_| ask(board, "burn", json!({})).unwrap_err());
+    let error = calls.find(|error| code(error) != -32023);
+    let error = error.expect("it uses up its processor time");
+    assert_eq!(code(&error), -32003, "{error}");
+    assert!(reason(&error).contains("processor time"), "{error}");
+}
+
+#[test]
+fn a_board_that_cannot_begin_a_locked_timer_gives_its_claim_back() {
+    keyed(|board| {
+        burn(board);
+        let timer = json!({
+            "name": "tick", "duration": 300, "loop": true, "method": "burn", "split": "lock"
+        });
+        ask(board, "set_timer", timer).unwrap();
+        until("it was claimed and refused", DEADLINE, || {
+            let log = ask(board, "get_script_log", json!({"name": "tick"}));
+            let log = log.unwrap().to_string();
+            log.contains("processor time").then_some(()).ok_or(log)
+        });
+        until("another board could claim it", DEADLINE, || {
+            match ask(board, "get", json!({"key": "strong/script/tick"})) {
+                Err(error) if code(&error) == -32004 => Ok(()),
+                other => Err(format!("{other:?}")),
+            }
+        });
+    });
+}
+
 #[test]
 fn who_has_used_its_processor_time_waits_for_more_and_its_timer_is_skipped() {
     keyed(|board| {
-        let burn = "function burn() { while (true) {} }";
-        let set = json!({"name": "burn", "code": burn, "timeout": 7_000});
-        ask(board, "set_method", set).unwrap();
-        // How much a call gets in its time depends on what else runs on this machine.
-        let mut calls = (0..20).map(|_| ask(board, "burn", json!({})).unwrap_err());
-        let error = calls.find(|error| code(error) != -32023);
-        let error = error.expect("it uses up its processor time");
-        assert_eq!(code(&error), -32003, "{error}");
-        assert!(reason(&error).contains("processor time"), "{error}");
+        burn(board);
         // Others have theirs.
         assert_eq!(job(board, "1 + 1").unwrap(), 2);
         let timer = json!({"name": "tick", "duration": 100, "loop": true, "method": "burn"});
