@@ -27,8 +27,7 @@ pub enum Election {
     /// It takes that over.
     #[default]
     Paxos,
-    /// It gives up. Where a voter has lost its log the best one left can be with a board that has
-    /// no vote. Then nobody leads until one voter is set to take it over.
+    /// It gives up, and asks that voter to stand.
     Raft,
 }
 
@@ -47,6 +46,17 @@ impl Election {
             .into_iter()
             .find(|election| election.as_str() == word)
     }
+}
+
+/// The best that the cards have, once too many logs are lost for the voters to decide.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Salvage {
+    /// A whole log, which may lack the latest writes.
+    Whole,
+    /// A damaged log, which may lack writes of any age.
+    Damaged,
+    /// No log.
+    Nothing,
 }
 
 /// Names a log on a card. A log that was lost or damaged never comes back under its name.

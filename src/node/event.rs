@@ -29,6 +29,9 @@ pub fn log(event: &Event) {
         Event::Conflict { key, kept, lost } => {
             tracing::warn!(%key, %kept, %lost, "written on both sides; the later write stands");
         }
+        Event::Recovered { from, keys } => {
+            tracing::warn!(log = ?from, keys, "too many voters are lost; strong keys go on here");
+        }
         Event::OwnerChanged(_) => tracing::info!("the owner's password is that of the ring"),
         Event::Fingerprint { digits, members } => tracing::info!(
             "fingerprint {digits} over {members} boards: compare it on each of them, then: roundel \

@@ -11,16 +11,17 @@ use serde::Serialize;
 use roundel_base::call::Event;
 use roundel_base::id::Id;
 use roundel_base::limit;
-use roundel_base::strong::is_strong;
+use roundel_base::strong::{Salvage, is_strong};
 use roundel_base::time::{Now, UNSET_BELOW_MS};
 
 /// What routes and triggers can wait for. Events of the ring are those that are noted here.
-pub(super) const EVENTS: [&str; 24] = [
+pub(super) const EVENTS: [&str; 25] = [
     "founded",
     "joined",
     "merged",
     "departed",
     "conflict",
+    "recovered",
     "owner_changed",
     "fingerprint",
     "mode_adopted",
@@ -192,6 +193,7 @@ fn sentence(event: &Event) -> (&'static str, String) {
             };
             ("conflict", text)
         }
+        Event::Recovered { from, keys } => ("recovered", recovery(*from, *keys)),
         Event::OwnerChanged(_) => (
             "owner_changed",
             "The owner's password is that of the ring.".to_owned(),
@@ -210,6 +212,21 @@ fn sentence(event: &Event) -> (&'static str, String) {
         | Event::NodeDown(_)
         | Event::NodeUp(_) => unreachable!("what is about a board has words of its own"),
     }
+}
+
+fn recovery(from: Salvage, keys: usize) -> String {
+    let rest = match from {
+        Salvage::Whole => format!(
+            "They go on from this board's card, which has {keys}. Check the latest writes: they \
+             may be missing."
+        ),
+        Salvage::Damaged => format!(
+            "They go on from this board's damaged card, which has {keys}. Check them: any may be \
+             old or missing."
+        ),
+        Salvage::Nothing => "No card has any, so they begin empty. Put them again.".to_owned(),
+    };
+    format!("Too many cards with strong keys have failed. {rest}")
 }
 
 #[cfg(test)]

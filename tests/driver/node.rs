@@ -11,6 +11,7 @@ use roundel_base::member::Life;
 use roundel_base::program::Program;
 use roundel_base::rng::seeded;
 use roundel_base::store::Batch;
+use roundel_base::strong::Election;
 use roundel_base::time::Time;
 use roundel_proto::board::{Board, LinkId, Settings};
 use roundel_proto::keyring::Origin;
@@ -36,6 +37,7 @@ pub struct Node {
     pub full: bool,
     /// It has nothing to keep copies on.
     pub diskless: bool,
+    pub election: Election,
     /// A commit takes this long.
     pub store_delay: Duration,
     /// Bytes a second its medium writes, one batch after the other; none: all at once.
@@ -72,6 +74,7 @@ impl Node {
             life: 0,
             full: false,
             diskless: false,
+            election: Election::default(),
             store_delay: Duration::from_millis(1),
             store_rate: None,
             store_free: Time::ZERO,
@@ -119,6 +122,7 @@ impl World {
             cluster_name: node.cluster.clone(),
             boot: node.medium.boot,
             life: Life(((index as u128) << 64 | u128::from(node.life)).to_be_bytes()),
+            election: node.election,
             ring_mode: self.ring_mode,
             grace_time: self.grace_time,
             tombstone_age: self.tombstone_age,

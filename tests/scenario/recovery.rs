@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use roundel_base::call::{Call, CallError, Reply, Trouble};
+use roundel_base::call::{Call, CallError, Event, LeaveMode, Reply, Trouble};
+use roundel_base::strong::{Election, Salvage};
 
 use super::strong::{put_begun, vote, voters};
 use super::{SECOND, all, formed, troubles};
@@ -39,6 +40,15 @@ fn goes_on(world: &mut World, at: usize) -> u16 {
     voters(world, at).epoch
 }
 
+/// Each recovery that was told, with its number of keys.
+fn recoveries(world: &World) -> Vec<(Salvage, usize)> {
+    let told = world.events.iter().filter_map(|(_, event)| match event {
+        Event::Recovered { from, keys } => Some((*from, *keys)),
+        _ => None,
+    });
+    told.collect()
+}
+
 /// Runs up to the moment at which the board's log names so many voters.
 fn until_named(world: &mut World, at: usize, count: usize) {
     let until = world.now + SECOND * 10;
@@ -65,6 +75,12 @@ fn any_cards_of_a_home_may_be_damaged_by_one_power_cut() {
             let has_quorum = damaged == 0b10 || count == 3 && damaged.count_ones() == 1;
             assert_eq!(goes_on(&mut world, 0), if has_quorum { 1 } else { 2 });
             vote(&mut world, 0, &all(count));
+            let told = match damaged.count_ones() as usize {
+                _ if has_quorum => vec![],
+                cards if cards == count => vec![(Salvage::Damaged, 1)],
+                _ => vec![(Salvage::Whole, 1)],
+            };
+            assert_eq!(recoveries(&world), told);
         }
     }
 }
@@ -184,4 +200,51 @@ fn a_voter_that_was_struck_off_and_came_back_is_waited_for_again() {
     assert!(matches!(world.reply(call), Some(Err(_))));
     assert_eq!(voters(&mut world, boards[2]).epoch, 1);
     goes_on(&mut world, boards[0]);
+}
+
+#[test]
+fn strong_keys_that_begin_empty_say_so() {
+    let (mut world, boards) = voting(4);
+    let (lost, spare) = (&boards[..3], boards[3]);
+    assert_eq!(goes_on(&mut world, spare), 1);
+    lost.iter().for_each(|at| world.kill(*at));
+    world.run_for(SECOND * 20);
+    for at in lost {
+        assert_eq!(forget(&mut world, spare, *at), Ok(Reply::Done));
+    }
+    assert_eq!(world.get(spare, "strong/a"), Err(CallError::NotFound));
+    assert_eq!(recoveries(&world), [(Salvage::Nothing, 0)]);
+}
+
+#[test]
+fn a_voter_that_lags_gets_an_answer_when_the_leader_is_gone() {
+    for election in [Election::Paxos, Election::Raft] {
+        let (mut world, boards) = voting(3);
+        let lagging = boards[2];
+        world.kill(lagging);
+        world.put(boards[0], "strong/c", "3").expect("two decide");
+        world.kill(boards[0]);
+        world.nodes[lagging].election = election;
+        world.start(lagging);
+        world.run_for(SECOND * 20);
+        assert_eq!(world.get(lagging, "strong/c").as_deref(), Ok("\"3\""));
+        assert_eq!(goes_on(&mut world, lagging), 1);
+    }
+}
+
+#[test]
+fn a_voter_with_a_slow_card_may_be_unplugged_the_moment_it_has_left() {
+    for (leaver, slow) in [(0, 0), (0, 1), (1, 0), (1, 1)] {
+        println!("voter {leaver} leaves, voter {slow} is slow");
+        let (mut world, boards) = voting(2);
+        world.nodes[boards[slow]].store_delay = Duration::from_millis(200);
+        let call = world.call(boards[leaver], Call::Leave(LeaveMode::Orderly));
+        let left = (0..200_000).find_map(|_| {
+            world.run_for(Duration::from_micros(100));
+            world.reply(call)
+        });
+        assert!(matches!(left, Some(Ok(_))), "{left:?}");
+        world.kill(boards[leaver]);
+        assert_eq!(goes_on(&mut world, boards[1 - leaver]), 1);
+    }
 }

@@ -6,6 +6,7 @@ use crate::item::Key;
 use crate::keys::Digits;
 use crate::member::{ClusterId, RingMode};
 use crate::owner::Credential;
+use crate::strong::Salvage;
 use crate::version::Version;
 
 /// An event that a person may want to know of.
@@ -50,6 +51,13 @@ pub enum Event {
         kept: Version,
         /// The version that was lost.
         lost: Version,
+    },
+    /// The strong keys go on from this board's card, in a new epoch.
+    Recovered {
+        /// The log that the card had.
+        from: Salvage,
+        /// Strong keys in it.
+        keys: usize,
     },
     /// The owner's credential that counts in this ring has come from another board, and is to be
     /// kept.

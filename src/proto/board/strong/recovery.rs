@@ -13,7 +13,7 @@ use std::time::Duration;
 use roundel_base::id::Id;
 use roundel_base::rng::RngExt;
 use roundel_base::strong::request::Revision;
-use roundel_base::strong::{Ballot, End, LogId, Snapshot, Voter, Voters};
+use roundel_base::strong::{Ballot, End, LogId, Salvage, Snapshot, Voter, Voters};
 use roundel_base::time::{Now, Time};
 use roundel_wire::peer::strong::{Account, Body, Outline};
 
@@ -279,8 +279,14 @@ impl Strong {
         let whole = self.voter.take();
         let whole = whole.map(|voter| (voter.group.log().clone(), voter.state));
         let damaged = self.card.remnant.take().map(|remnant| *remnant);
+        let is_whole = whole.is_some();
         let nothing = || (Log::default(), State::new(Revision::new(before, 0)));
         let (entries, mut state) = whole.or(damaged).unwrap_or_else(nothing);
+        let salvage = match (entries.end().place, is_whole) {
+            (0, _) => Salvage::Nothing,
+            (_, true) => Salvage::Whole,
+            (_, false) => Salvage::Damaged,
+        };
         apply_all(&mut state, &entries, before);
         self.search.known = None;
         self.lose_lead(cx, now);
@@ -299,7 +305,7 @@ impl Strong {
             entries: Log::new(Snapshot { end, voters }, []),
         };
         state.pass(Revision::new(epoch, place));
-        self.begin_group(cx, epoch, kept, state);
+        self.begin_group(cx, epoch, kept, state, Some(salvage));
     }
 
     /// Others have gone on in a later epoch: what this board has is void.

@@ -8,9 +8,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use roundel_base::call::Event;
 use roundel_base::id::Id;
 use roundel_base::member::Standing;
 use roundel_base::store::Batch;
+use roundel_base::strong::Salvage;
 use roundel_base::time::{Now, Time};
 use roundel_wire::peer::strong::{Body, Voters};
 
@@ -35,6 +37,16 @@ enum Word {
     Older,
 }
 
+/// A group that begins, until the card has its log.
+#[derive(Debug)]
+pub(super) struct Founding {
+    /// The note that the card had.
+    before: Note,
+    log: (Kept, State),
+    /// None: the group is the first of its ring.
+    salvage: Option<Salvage>,
+}
+
 /// See the module.
 #[derive(Debug, Default)]
 pub(super) struct Search {
@@ -44,8 +56,7 @@ pub(super) struct Search {
     round: Option<Time>,
     /// Boards that let this one begin a group.
     pub(super) granted: Option<BTreeSet<Id>>,
-    /// The log of the group that begins, until the card has it, and the note that it had.
-    pub(super) founding: Option<(Note, (Kept, State))>,
+    pub(super) founding: Option<Founding>,
     older_until: Time,
 }
 
@@ -279,7 +290,7 @@ impl Strong {
                 "a new group has room for all keys of a ring"
             );
         }
-        self.begin_group(cx, epoch, kept, state);
+        self.begin_group(cx, epoch, kept, state, None);
     }
 
     /// Nobody hears of the group before the card has it: others drop the logs of earlier epochs.
@@ -289,11 +300,16 @@ impl Strong {
         epoch: u16,
         kept: Kept,
         mut state: State,
+        salvage: Option<Salvage>,
     ) {
         let before = self.card.note.clone();
         (self.card.note.is_founded, self.card.note.epoch) = (true, epoch);
         let changes = self.card.begin(&kept, &mut state);
-        self.search.founding = Some((before, (kept, state)));
+        self.search.founding = Some(Founding {
+            before,
+            log: (kept, state),
+            salvage,
+        });
         let store = cx.out.store(Batch {
             changes,
             ..Batch::default()
@@ -302,18 +318,22 @@ impl Strong {
     }
 
     pub(in crate::board) fn founded(&mut self, cx: &mut Context, now: Now, is_stored: bool) {
-        let Some((before, log)) = self.search.founding.take() else {
+        let Some(founding) = self.search.founding.take() else {
             return;
         };
         if !is_stored {
-            self.card.note = before;
+            self.card.note = founding.before;
             (self.card.head, self.is_read) = (None, false);
             return;
+        }
+        if let Some(from) = founding.salvage {
+            let (keys, _) = founding.log.1.size();
+            cx.out.events.push_back(Event::Recovered { from, keys });
         }
         let epoch = self.card.note.epoch;
         let rng = self.rng(cx);
         let election = cx.settings.election;
-        let voter = Voter::new(cx.me, election, log, epoch, [], now.time, rng);
+        let voter = Voter::new(cx.me, election, founding.log, epoch, [], now.time, rng);
         self.voter = Some(Box::new(voter));
         self.search.known = None;
         self.stand(cx, now);

@@ -9,7 +9,7 @@ const KINDS = {
   node_added: ['triangle', 'change'], node_removed: ['wedge', 'change'], merged: ['circle', 'change'],
   mode_adopted: ['circle', 'change'], owner_changed: ['circle', 'change'],
   fingerprint: ['circle', 'change'], departed: ['wedge', 'change'],
-  node_suspected: ['diamond', 'warn'], conflict: ['diamond', 'warn'],
+  node_suspected: ['diamond', 'warn'], conflict: ['diamond', 'warn'], recovered: ['diamond', 'warn'],
   node_down: ['cross', 'bad'], cloned_card: ['cross', 'bad'],
 };
 
