@@ -16,7 +16,7 @@ pub fn log(event: &Event) {
             tracing::info!(%survivor, %ended, "two rings became one");
         }
         Event::NodeAdded(id) => tracing::info!(node = %id.short(), "board added"),
-        Event::NodeRemoved(id) => tracing::info!(node = %id.short(), "board removed"),
+        Event::NodeRemoved(id, _) => tracing::info!(node = %id.short(), "board removed"),
         Event::NodeSuspected(id) => tracing::info!(node = %id.short(), "board suspected"),
         Event::NodeDown(id) => tracing::warn!(node = %id.short(), "board absent"),
         Event::NodeUp(id) => tracing::info!(node = %id.short(), "board present"),

@@ -58,7 +58,7 @@ impl Node {
                     }
                 });
             }
-            Event::NodeUp(_) | Event::NodeRemoved(_) | Event::Merged { .. } => {
+            Event::NodeUp(_) | Event::NodeRemoved(..) | Event::Merged { .. } => {
                 self.members.refresh(self.handle.clone());
             }
             _ => {}

@@ -11,6 +11,7 @@ use serde::Serialize;
 use roundel_base::call::Event;
 use roundel_base::id::Id;
 use roundel_base::limit;
+use roundel_base::member::Standing;
 use roundel_base::strong::{Salvage, is_strong};
 use roundel_base::time::{Now, UNSET_BELOW_MS};
 
@@ -116,8 +117,9 @@ impl Kept {
                 let text = "asked to join and was taken in".to_owned();
                 ("node_added", Some(*id), text)
             }
-            Event::NodeRemoved(id) => {
-                let text = match self.down.remove(id) {
+            Event::NodeRemoved(id, standing) => {
+                self.down.remove(id);
+                let text = match *standing == Standing::Forgotten {
                     true => "stayed away and was given up, or was struck off by hand",
                     false => "handed over what it held and left",
                 };
@@ -207,7 +209,7 @@ fn sentence(event: &Event) -> (&'static str, String) {
         ),
         Event::Departed => ("departed", "This board has left its ring.".to_owned()),
         Event::NodeAdded(_)
-        | Event::NodeRemoved(_)
+        | Event::NodeRemoved(..)
         | Event::NodeSuspected(_)
         | Event::NodeDown(_)
         | Event::NodeUp(_) => unreachable!("what is about a board has words of its own"),
@@ -257,12 +259,12 @@ mod tests {
     }
 
     #[test]
-    fn a_board_that_was_absent_is_given_up_and_one_that_was_there_has_left() {
+    fn the_roster_says_how_a_board_went_whatever_this_one_saw_of_it() {
         let (journal, gone, left) = (Journal::default(), Id::of(b"gone"), Id::of(b"left"));
         for event in [
-            Event::NodeDown(gone),
-            Event::NodeRemoved(gone),
-            Event::NodeRemoved(left),
+            Event::NodeDown(left),
+            Event::NodeRemoved(gone, Standing::Forgotten),
+            Event::NodeRemoved(left, Standing::Left),
         ] {
             journal.note(at(0), &event);
         }

@@ -4,7 +4,7 @@ use crate::endpoint::SocketAddr;
 use crate::id::Id;
 use crate::item::Key;
 use crate::keys::Digits;
-use crate::member::{ClusterId, RingMode};
+use crate::member::{ClusterId, RingMode, Standing};
 use crate::owner::Credential;
 use crate::strong::Salvage;
 use crate::version::Version;
@@ -27,8 +27,8 @@ pub enum Event {
     },
     /// A board came into the roster.
     NodeAdded(Id),
-    /// A board left the roster.
-    NodeRemoved(Id),
+    /// A board is out of the roster: it has left, or was forgotten.
+    NodeRemoved(Id, Standing),
     /// The detector suspects a board.
     NodeSuspected(Id),
     /// The detector declared a board down.

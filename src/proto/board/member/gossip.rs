@@ -259,7 +259,9 @@ impl Member {
     fn entry_changed(&mut self, cx: &mut Context, now: Now, entry: &Entry) {
         let event = match entry.standing {
             Standing::Joining | Standing::Diskless => Some(Event::NodeAdded(entry.id)),
-            Standing::Left | Standing::Forgotten => Some(Event::NodeRemoved(entry.id)),
+            Standing::Left | Standing::Forgotten => {
+                Some(Event::NodeRemoved(entry.id, entry.standing))
+            }
             Standing::Member | Standing::Leaving => None,
         };
         cx.out.events.extend(event);
