@@ -260,6 +260,9 @@ pub struct NodeStats {
     /// Why not.
     #[serde(default)]
     pub unplug_reason: String,
+    /// The service that stops without it all the same.
+    #[serde(default)]
+    pub unplug_caveat: Option<String>,
     /// What is wrong and what to do.
     #[serde(default)]
     pub problems: Vec<String>,

@@ -304,7 +304,10 @@ fn replicated(state: &ClusterState, stats: &NodeStats, paint: Paint) -> String {
 
 fn unplug(stats: &NodeStats, paint: Paint) -> String {
     if stats.safe_to_unplug {
-        return paint.good("yes");
+        return match &stats.unplug_caveat {
+            Some(caveat) => paint.warn(&format!("yes, but {}", shown(caveat))),
+            None => paint.good("yes"),
+        };
     }
     match stats.unplug_reason.as_str() {
         "" => paint.bad("no"),
@@ -474,6 +477,12 @@ mod tests {
         );
         assert!(said.contains("Safe to unplug  yes"), "{said}");
         assert!(said.contains("Wrong           nothing"), "{said}");
+    }
+
+    #[test]
+    fn a_board_that_may_be_unplugged_says_what_stops_then() {
+        let said = said(json!([]), json!({"unplug_caveat": "locks stop"}));
+        assert!(said.contains("unplug  yes, but locks stop"), "{said}");
     }
 
     #[test]

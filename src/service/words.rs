@@ -2,7 +2,8 @@
 //!
 //! Errors of calls carry their sentence, since boards tell each other of them.
 
-use roundel_base::call::{GivingUp, Risk, Trouble};
+use roundel_base::call::{GivingUp, Risk, Trouble, VotersView};
+use roundel_base::id::Id;
 
 fn script_fails(name: &str, failures: u32, wait_s: u64) -> String {
     format!(
@@ -212,6 +213,12 @@ pub(super) fn unplug_reason(risk: Option<&Risk>) -> String {
     fixed.to_owned()
 }
 
+/// The service that stops without this board, though no data is lost.
+pub(super) fn unplug_caveat(board: &Id, strong: &VotersView) -> Option<&'static str> {
+    let is_needed = strong.voters.len() == 2 && strong.voters[0] == *board;
+    is_needed.then_some("strong keys and locks stand still without it: it has the casting vote")
+}
+
 #[cfg(test)]
 mod tests {
     use std::time::Duration;
@@ -255,6 +262,21 @@ mod tests {
         ] {
             assert!(trouble(&it).ends_with('.'));
         }
+    }
+
+    #[test]
+    fn only_the_first_of_two_voters_stops_strong_keys_by_itself() {
+        let ids = [b"a", b"b", b"c"].map(|name| Id::of(name));
+        let warned = |count: usize| {
+            let strong = VotersView {
+                voters: ids[..count].to_vec(),
+                ..VotersView::default()
+            };
+            ids.map(|id| unplug_caveat(&id, &strong).is_some())
+        };
+        assert_eq!(warned(0), [false; 3]);
+        assert_eq!(warned(2), [true, false, false]);
+        assert_eq!(warned(3), [false; 3]);
     }
 
     #[test]

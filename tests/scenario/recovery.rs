@@ -248,3 +248,21 @@ fn a_voter_with_a_slow_card_may_be_unplugged_the_moment_it_has_left() {
         assert_eq!(goes_on(&mut world, boards[1 - leaver]), 1);
     }
 }
+
+#[test]
+fn a_board_that_alone_has_a_strong_key_is_not_safe_to_unplug() {
+    let (mut world, boards) = voting(2);
+    world.kill(boards[1]);
+    vote(&mut world, boards[0], &boards[..1]);
+    world.put(boards[0], "strong/c", "3").expect("it decides");
+    world.start(boards[1]);
+    let is_safe = (0..20_000).any(|_| {
+        world.run_for(Duration::from_millis(1));
+        world.overview(boards[0]).health.risk.is_none()
+    });
+    assert!(is_safe);
+    world.kill(boards[0]);
+    world.run_for(SECOND * 10);
+    assert_eq!(forget(&mut world, boards[1], boards[0]), Ok(Reply::Done));
+    assert_eq!(world.get(boards[1], "strong/c").as_deref(), Ok("\"3\""));
+}

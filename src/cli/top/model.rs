@@ -319,7 +319,13 @@ fn health(poll: &Poll) -> Vec<Said> {
     let mut lines = vec![Said::new(tone, text)];
     let stats = &poll.stats;
     lines.push(match (stats.safe_to_unplug, stats.unplug_reason.as_str()) {
-        (true, _) => Said::new(Tone::Good, "safe to unplug: yes"),
+        (true, _) => match &stats.unplug_caveat {
+            Some(it) => Said::new(
+                Tone::Warn,
+                format!("safe to unplug: yes, but {}", shown(it)),
+            ),
+            None => Said::new(Tone::Good, "safe to unplug: yes"),
+        },
         (false, "") => Said::new(Tone::Bad, "safe to unplug: NO"),
         (false, reason) => Said::new(Tone::Bad, format!("safe to unplug: NO, {}", shown(reason))),
     });

@@ -206,7 +206,7 @@ impl Board {
             Some(Risk::Unsettled)
         } else if !filling.is_empty() {
             Some(Risk::Filling(filling))
-        } else if under_replicated == EVERY_ITEM {
+        } else if under_replicated == EVERY_ITEM || self.strong.votes_alone(&self.cx) {
             Some(Risk::Copying(None))
         } else if self.repair.handover.is_busy() || left > 0 {
             Some(Risk::Copying(Some(left)))

@@ -356,6 +356,8 @@ pub(super) struct StatsRow<'a> {
     filling: &'a [String],
     safe_to_unplug: bool,
     unplug_reason: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    unplug_caveat: Option<&'static str>,
     problems: Vec<String>,
     store: &'a str,
     counters: BTreeMap<&'static str, u64>,
@@ -409,6 +411,7 @@ impl<'a> StatsRow<'a> {
             filling: &health.filling,
             safe_to_unplug: health.risk.is_none(),
             unplug_reason: words::unplug_reason(health.risk.as_ref()),
+            unplug_caveat: words::unplug_caveat(&overview.id, &overview.strong),
             problems: of_start
                 .chain(of_scripts)
                 .chain(health.troubles.iter().map(words::trouble))

@@ -125,7 +125,8 @@ fn voters(strong: &VotersView, members: &[MemberView]) -> String {
 
 fn unplug(overview: &Overview) -> String {
     match &overview.health.risk {
-        None => "yes".to_owned(),
+        None => words::unplug_caveat(&overview.id, &overview.strong)
+            .map_or("yes".to_owned(), |caveat| format!("yes, but {caveat}")),
         risk => format!("no: {}", words::unplug_reason(risk.as_ref())),
     }
 }

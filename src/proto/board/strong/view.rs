@@ -77,6 +77,11 @@ impl Strong {
         }
     }
 
+    /// No other board has been given the strong keys yet.
+    pub(in crate::board) fn votes_alone(&self, cx: &Context) -> bool {
+        self.word().boards == [cx.me]
+    }
+
     /// A page of a scan may have strong keys. That of this board's own look for ordinary ones has
     /// none.
     pub(in crate::board) fn has_page(&self, call: CallId, page: &PageRequest) -> bool {

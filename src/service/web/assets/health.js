@@ -59,8 +59,9 @@ export function show({ node, cluster, stats, age }) {
   fact('health-ring', ring.join(''), tone);
   replicated(cluster, stats);
   const safe = stats.safe_to_unplug;
-  facts('health-unplug', [safe ? 'yes' : `no${stats.unplug_reason ? `: ${stats.unplug_reason}` : ''}`,
-    without(cluster, node.hash)].filter(Boolean), safe ? 'good' : 'warn');
+  const but = stats.unplug_caveat ? `, but ${stats.unplug_caveat}` : '';
+  facts('health-unplug', [safe ? `yes${but}` : `no${stats.unplug_reason ? `: ${stats.unplug_reason}` : ''}`,
+    without(cluster, node.hash)].filter(Boolean), safe && !but ? 'good' : 'warn');
   decided(cluster);
   fact('health-store', String(stats.store), stats.store === 'open' ? 'good' : 'bad');
   const problems = [...stats.problems];
