@@ -29,3 +29,25 @@ fn voters_are_named_and_so_is_what_to_do_when_too_few_are_there() {
         browser.picture("voters", Some(1_100));
     });
 }
+
+#[test]
+fn the_casting_vote_warns_of_unplugging_and_a_strong_key_has_a_revision_for_a_date() {
+    alone(|| {
+        let mut ring = Ring::of(&["attic", "cellar"]);
+        let casting = until("a casting vote", || {
+            let put = json!({"key": "strong/a", "value": 1});
+            ring.board(0)
+                .call("put", put)
+                .map_err(|it| it.to_string())?;
+            let warns = |at: &usize| {
+                let stats = ring.board(*at).call("get_node_stats", json!({}));
+                stats.is_ok_and(|stats| stats["unplug_caveat"].is_string())
+            };
+            (0..2).find(warns).ok_or("neither warns".to_owned())
+        });
+        let browser = Browser::start();
+        browser.open(&ring.board(casting).page());
+        browser.shows("#health-unplug", "yes, but strong keys and locks");
+        browser.shows("#items", "at revision 10995116");
+    });
+}

@@ -139,6 +139,8 @@ function contentOf(members) {
 }
 
 function written(version) {
+  // The version of a strong key names no board and no time.
+  if (/-0+$/.test(version)) return `at revision ${parseInt(version.slice(0, 16), 16)}`;
   const ms = Math.floor(parseInt(version.slice(0, 16), 16) / 65536);
   return `${moment(ms)} by ${ring.nameOf(version.slice(17))}`;
 }
