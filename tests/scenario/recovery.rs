@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use roundel_base::call::{Call, CallError, Event, LeaveMode, Reply, Trouble};
+use roundel_base::call::{Call, CallError, Consistency, Event, LeaveMode, Reply, Trouble};
 use roundel_base::strong::{Election, Salvage};
 
-use super::strong::{put_begun, vote, voters};
+use super::strong::{key, put_begun, vote, voters};
 use super::{SECOND, all, formed, troubles};
 use crate::driver::World;
 
@@ -265,4 +265,18 @@ fn a_board_that_alone_has_a_strong_key_is_not_safe_to_unplug() {
     world.run_for(SECOND * 10);
     assert_eq!(forget(&mut world, boards[1], boards[0]), Ok(Reply::Done));
     assert_eq!(world.get(boards[1], "strong/c").as_deref(), Ok("\"3\""));
+}
+
+#[test]
+fn only_a_read_that_may_be_old_says_degraded() {
+    let (mut world, boards) = voting(2);
+    world.kill(boards[1]);
+    vote(&mut world, boards[0], &boards[..1]);
+    for (consistency, may_be_old) in [(Consistency::Quorum, false), (Consistency::One, true)] {
+        let key = key("strong/a");
+        match world.ask(boards[0], Call::Get { key, consistency }) {
+            Ok(Reply::Value { coverage, .. }) => assert_eq!(coverage.degraded, may_be_old),
+            other => panic!("{other:?}"),
+        }
+    }
 }

@@ -340,7 +340,7 @@ impl Strong {
             return;
         }
         let is_ordinary = matches!(told, Told::Ordinary);
-        let result = self.result(cx, &running.form, told);
+        let result = self.result(cx, &running, told);
         if !is_ordinary || !self.call_ordinary(cx, &running) {
             self.end(cx, now, running.call, &running.form, result);
         }
@@ -399,7 +399,8 @@ impl Strong {
         }
     }
 
-    fn result(&self, cx: &Context, form: &Form, told: Told) -> Result<Reply, CallError> {
+    fn result(&self, cx: &Context, running: &Running, told: Told) -> Result<Reply, CallError> {
+        let form = &running.form;
         let reply = match told {
             Told::Refused(reason) => return Err(CallError::unavailable(reason)),
             Told::Lease(ttl_s) => {
@@ -415,10 +416,14 @@ impl Strong {
             Told::Figures(figures) => StrongReply::State(Box::new(self.view(cx, figures))),
             Told::Value { found, copies } => {
                 let (value, revision) = found.ok_or(CallError::NotFound)?;
+                // A read that the voters confirm is the newest, however few they are.
+                let mut coverage = cx.strong_coverage(copies);
+                coverage.degraded &=
+                    matches!(running.ask.wish, Wish::Read { may_be_old, .. } if may_be_old);
                 return Ok(Reply::Value {
                     value,
                     version: revision.into(),
-                    coverage: cx.strong_coverage(copies),
+                    coverage,
                 });
             }
             Told::Done { answer, copies } => {
