@@ -173,7 +173,7 @@ impl From<RpcError> for Failure {
             RpcError::Silent { .. } | RpcError::Broken { .. } => Failure::new(
                 Kind::Unavailable,
                 what,
-                "ask again; a write may or may not have been done, and doing it twice is harmless",
+                "a write may or may not have been done; a plain put or remove can be done again",
             ),
             RpcError::Foreign { .. } => Failure::new(
                 Kind::Failed,
@@ -214,12 +214,13 @@ fn next_of(code: i64, data: &Value) -> (Kind, String) {
         CODE_UNAVAILABLE => {
             let next = match data["outcome"].as_str() {
                 Some("unknown") => {
-                    "the write may or may not have been done: do it again (twice is harmless), \
-                     or look with `roundel get`"
+                    "the write may or may not have been done: look with `roundel get`; a plain \
+                     put or remove can be done again"
                 }
                 _ if data["absent"].as_array().is_some_and(|ids| !ids.is_empty()) => {
-                    "`roundel nodes` shows who is absent: bring it back and try again, ask for \
-                     less with --consistency one, or strike it off with `roundel nodes --forget`"
+                    "`roundel nodes` shows who is absent: bring it back and try again, or strike \
+                     it off with `roundel nodes --forget`; reads and ordinary keys can ask for \
+                     less with --consistency one"
                 }
                 _ => "`roundel status` says how the board is and what to do",
             };

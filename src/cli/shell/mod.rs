@@ -224,6 +224,6 @@ fn interrupted() -> Failure {
     Failure::new(
         Kind::Failed,
         "interrupted",
-        "a write may or may not have been done; doing it twice is harmless",
+        "a write may or may not have been done; a plain put or remove can be done again",
     )
 }

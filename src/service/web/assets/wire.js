@@ -74,7 +74,7 @@ function spoken(error) {
   const text = reason[0].toUpperCase() + reason.slice(1);
   const ended = /[.!?]$/.test(text) ? text : `${text}.`;
   return error.data?.outcome === 'unknown'
-    ? `${ended} It may have been done or not; doing it again is harmless.` : ended;
+    ? `${ended} It may have been done or not; an item can be saved or removed again.` : ended;
 }
 
 /** The members of the object at the start of a text, each as the characters it is written in, so
