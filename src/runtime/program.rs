@@ -7,7 +7,7 @@
 use std::fs;
 use std::io;
 
-/// Lets go of the program's code; what is needed is read again when it runs. Answers how many
+/// Lets go of the program's code and constants; what is needed is read again. Answers how many
 /// bytes were given up, resident or not.
 ///
 /// # Errors
@@ -17,8 +17,8 @@ pub fn let_go_of_code() -> io::Result<usize> {
     let maps = fs::read_to_string("/proc/self/maps")?;
     let mut given_up = 0;
     for (start, length) in code(&maps, &program.to_string_lossy()) {
-        // SAFETY: a mapping of the program's own file that is read and executed, never written: the
-        // system reads its pages again as they were, and refuses changes of a file that runs.
+        // SAFETY: a mapping of the program's own file that was never written: the system reads
+        // its pages again as they were, and refuses changes of a file that runs.
         let done = unsafe { nix::libc::madvise(start as *mut _, length, nix::libc::MADV_DONTNEED) };
         if done != 0 {
             return Err(io::Error::last_os_error());
@@ -28,14 +28,18 @@ pub fn let_go_of_code() -> io::Result<usize> {
     Ok(given_up)
 }
 
-/// Start and length of what is code of that file, by lines of `/proc/PID/maps` (proc_pid_maps(5)).
+/// Start and length of that file's code and constants, by `/proc/PID/maps` (proc_pid_maps(5)).
+///
+/// Of the read-only mappings only the file's head counts. A later one may hold addresses that the
+/// loader wrote before it made them read-only (RELRO).
 fn code<'a>(maps: &'a str, program: &'a str) -> impl Iterator<Item = (usize, usize)> + 'a {
     maps.lines().filter_map(move |line| {
         let (range, rest) = line.split_once(' ')?;
         let (start, end) = range.split_once('-')?;
         // The path follows five fields, and may hold spaces.
         let path = rest.splitn(5, ' ').nth(4)?.trim_start();
-        if !rest.starts_with("r-xp ") || path != program {
+        let is_unwritten = rest.starts_with("r-xp ") || rest.starts_with("r--p 00000000 ");
+        if !is_unwritten || path != program {
             return None;
         }
         let number = |text| usize::from_str_radix(text, 16).ok();
@@ -49,17 +53,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn code_is_found_by_path_and_permission() {
+    fn code_and_constants_are_found_and_nothing_that_the_loader_wrote() {
         let maps = "\
 75d00000-75d20000 r--p 00000000 fe:01 131 /opt/a b/roundel
 75d20000-75da0000 r-xp 00020000 fe:01 131 /opt/a b/roundel
-75da0000-75db0000 rw-p 000a0000 fe:01 131 /opt/a b/roundel
+75da0000-75da8000 r--p 000a0000 fe:01 131 /opt/a b/roundel
+75da8000-75db0000 rw-p 000a8000 fe:01 131 /opt/a b/roundel
 b6f00000-b6f10000 r-xp 00000000 fe:01 9   /usr/lib/libc.so.6
 b6f20000-b6f30000 r-xp 00000000 fe:01 9   /opt/b/roundel
 bec00000-bec02000 r-xp 00000000 00:00 0   [vdso]
 ";
         let found: Vec<_> = code(maps, "/opt/a b/roundel").collect();
-        assert_eq!(found, [(0x75d2_0000, 0x8_0000)]);
+        assert_eq!(found, [(0x75d0_0000, 0x2_0000), (0x75d2_0000, 0x8_0000)]);
         assert_eq!(code(maps, "roundel").count(), 0);
         assert_eq!(code("nothing\n-\nr-xp", "r-xp").count(), 0);
     }
