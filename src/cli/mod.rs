@@ -147,7 +147,7 @@ enum Verb {
 ///
 /// Called by `main` and by nobody else; blocks until the verb has ended.
 pub fn main(args: impl IntoIterator<Item = OsString>) -> ExitCode {
-    let cli = match Cli::try_parse_from(args) {
+    let cli = match parse(&args.into_iter().collect::<Vec<_>>()) {
         Ok(cli) => cli,
         Err(error) => {
             // A closed pipe is no reason to complain: there is nobody to read the complaint.
@@ -166,6 +166,24 @@ pub fn main(args: impl IntoIterator<Item = OsString>) -> ExitCode {
             drop(flushed);
             ExitCode::from(failure.exit_code())
         }
+    }
+}
+
+/// Reads the command line.
+///
+/// The parser of all verbs takes half a megabyte, which the allocator would keep for as long as a
+/// board runs. So `run` is tried alone first; help and errors come from the whole parser.
+fn parse(args: &[OsString]) -> Result<Cli, clap::Error> {
+    #[derive(Parser)]
+    enum Board {
+        Run(run::Args),
+    }
+    let is_run = args.get(1).is_some_and(|verb| verb == "run");
+    match is_run.then(|| Board::try_parse_from(args)) {
+        Some(Ok(Board::Run(args))) => Ok(Cli {
+            verb: Verb::Run(args),
+        }),
+        _ => Cli::try_parse_from(args),
     }
 }
 
@@ -209,11 +227,16 @@ impl Verb {
 
     fn run(self, out: &mut Out) -> Result<(), Failure> {
         match self {
-            Verb::Run(args) => return run::run(args),
-            Verb::Completions(args) => return completions::run(&args, out),
-            Verb::Man(args) => return man::run(&args, out),
-            _ => {}
+            Verb::Run(args) => run::run(args),
+            Verb::Completions(args) => completions::run(&args, out),
+            Verb::Man(args) => man::run(&args, out),
+            client => client.run_in_loop(out),
         }
+    }
+
+    // Inlined, the future of all verbs would lie on a board's stack.
+    #[inline(never)]
+    fn run_in_loop(self, out: &mut Out) -> Result<(), Failure> {
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_all()
             .build()
@@ -249,7 +272,7 @@ impl Verb {
                 Verb::Zre(args) => zre::run(args, out).await,
                 Verb::Relay(args) => relay::run(args, out).await,
                 Verb::Run(_) | Verb::Completions(_) | Verb::Man(_) => {
-                    unreachable!("these verbs need no event loop and have returned")
+                    unreachable!("these verbs need no event loop")
                 }
             }
         });
@@ -264,5 +287,27 @@ mod tests {
     #[test]
     fn the_command_line_is_consistent() {
         command().debug_assert();
+    }
+
+    #[test]
+    fn run_alone_is_read_as_among_all_verbs() {
+        let told = |read: Result<Cli, clap::Error>| match read {
+            Ok(cli) => format!("{cli:?}"),
+            Err(error) => error.to_string(),
+        };
+        for rest in [
+            "",
+            "--port 1 --data d --tolerant",
+            "--port x",
+            "--prot",
+            "-h",
+            "-V",
+        ] {
+            let words = ["roundel", "run"]
+                .into_iter()
+                .chain(rest.split_whitespace());
+            let args: Vec<_> = words.map(OsString::from).collect();
+            assert_eq!(told(parse(&args)), told(Cli::try_parse_from(&args)));
+        }
     }
 }
