@@ -251,20 +251,26 @@ fn a_voter_with_a_slow_card_may_be_unplugged_the_moment_it_has_left() {
 
 #[test]
 fn a_board_that_alone_has_a_strong_key_is_not_safe_to_unplug() {
-    let (mut world, boards) = voting(2);
-    world.kill(boards[1]);
-    vote(&mut world, boards[0], &boards[..1]);
-    world.put(boards[0], "strong/c", "3").expect("it decides");
-    world.start(boards[1]);
-    let is_safe = (0..20_000).any(|_| {
-        world.run_for(Duration::from_millis(1));
-        world.overview(boards[0]).health.risk.is_none()
-    });
-    assert!(is_safe);
-    world.kill(boards[0]);
-    world.run_for(SECOND * 10);
-    assert_eq!(forget(&mut world, boards[1], boards[0]), Ok(Reply::Done));
-    assert_eq!(world.get(boards[1], "strong/c").as_deref(), Ok("\"3\""));
+    for restarts in [false, true] {
+        let (mut world, boards) = voting(2);
+        world.kill(boards[1]);
+        vote(&mut world, boards[0], &boards[..1]);
+        world.put(boards[0], "strong/c", "3").expect("it decides");
+        if restarts {
+            world.kill(boards[0]);
+            world.start(boards[0]);
+        }
+        world.start(boards[1]);
+        let is_safe = (0..20_000).any(|_| {
+            world.run_for(Duration::from_millis(1));
+            world.overview(boards[0]).health.risk.is_none()
+        });
+        assert!(is_safe, "restarts: {restarts}");
+        world.kill(boards[0]);
+        world.run_for(SECOND * 10);
+        assert_eq!(forget(&mut world, boards[1], boards[0]), Ok(Reply::Done));
+        assert_eq!(world.get(boards[1], "strong/c").as_deref(), Ok("\"3\""));
+    }
 }
 
 #[test]
@@ -277,6 +283,64 @@ fn only_a_read_that_may_be_old_says_degraded() {
         match world.ask(boards[0], Call::Get { key, consistency }) {
             Ok(Reply::Value { coverage, .. }) => assert_eq!(coverage.degraded, may_be_old),
             other => panic!("{other:?}"),
+        }
+    }
+}
+
+#[test]
+fn keys_that_nobody_asks_for_outlive_each_card_in_turn() {
+    for count in [2, 3] {
+        let (mut world, boards) = voting(count);
+        for at in &boards {
+            world.kill(*at);
+            world.run_for(SECOND * 20);
+            assert_eq!(forget(&mut world, (at + 1) % count, *at), Ok(Reply::Done));
+            world.run_for(SECOND * 20);
+            let others = boards.iter().filter(|other| *other != at);
+            others.for_each(|other| world.kill(*other));
+            world.insert_fresh_card(*at);
+            world.start_all();
+            world.run_for(SECOND * 60);
+        }
+        goes_on(&mut world, 0);
+    }
+}
+
+#[test]
+fn a_card_that_lost_its_log_is_filled_though_nobody_asks() {
+    for (count, all_fail) in [(2, false), (2, true), (3, false), (3, true)] {
+        println!("{count} boards, all fail: {all_fail}");
+        let (mut world, boards) = voting(count);
+        for at in &boards {
+            let failing = boards.iter().filter(|it| all_fail || *it == at);
+            failing.clone().for_each(|it| world.kill(*it));
+            world.lose_store(*at);
+            failing.for_each(|it| world.start(*it));
+            world.run_for(SECOND * 60);
+        }
+        goes_on(&mut world, 0);
+    }
+}
+
+#[test]
+fn voters_that_miss_a_board_come_to_rest_and_wear_no_card() {
+    for (count, gone) in [(2, 0), (2, 1), (3, 0), (3, 2), (4, 0)] {
+        for is_damaged in [false, true] {
+            println!("{count} boards, voter {gone} is gone, another is damaged: {is_damaged}");
+            let (mut world, mut boards) = voting(count);
+            world.kill(boards.remove(gone));
+            if is_damaged {
+                damage(&mut world, boards[0]);
+                world.start(boards[0]);
+            }
+            let mut later = || {
+                world.run_for(SECOND * 120);
+                let cards = world.nodes.iter().map(|node| &node.medium);
+                cards
+                    .map(|it| (it.rows.clone(), it.metas_kept()))
+                    .collect::<Vec<_>>()
+            };
+            assert!(later() == later());
         }
     }
 }

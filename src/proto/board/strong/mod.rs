@@ -106,6 +106,8 @@ pub(super) struct Strong {
     resend: Option<Time>,
     /// What others remember of this board is waited for until then.
     asking_until: Option<Time>,
+    /// Boards have come or gone: this one makes sure then that somebody leads.
+    review: Option<Time>,
     due: Option<Time>,
     /// The voters' machine has something to write or to send.
     is_dirty: Option<Now>,
@@ -133,6 +135,7 @@ impl Default for Strong {
             inbox: VecDeque::new(),
             resend: None,
             asking_until: None,
+            review: None,
             due: None,
             is_dirty: None,
         }
@@ -183,6 +186,10 @@ impl Strong {
         self.ask_others(cx, now, id);
         self.held_lost(cx, now, id);
         self.tend_soon(now);
+        // A review may dial an absent follower, which must not lead to the next review.
+        if self.word().leader.is_none_or(|leader| leader == *id) {
+            self.review_soon(cx, now);
+        }
         let voter = self.voter.as_ref().filter(|voter| voter.votes());
         let led = voter.and_then(|voter| voter.group.leader()) == Some(*id);
         let has_leases = voter.is_some_and(|voter| voter.state.leases().next().is_some());
@@ -200,6 +207,7 @@ impl Strong {
         }
         self.meet_ring(cx, now);
         self.tend_soon(now);
+        self.review_soon(cx, now);
         if let Some(voter) = &mut self.voter {
             // What this board asked at its start went to nobody who was not there yet.
             voter.group.ask([]);
@@ -208,7 +216,7 @@ impl Strong {
         self.work(cx, now);
     }
 
-    /// Leases end by a leader's word alone, so somebody has to lead.
+    /// Leases end and voters change by a leader's word alone, so somebody has to lead.
     fn want_leader(&mut self, cx: &mut Context, now: Now) {
         let time_max = limit::OPERATION_TIME_MAX;
         // A busy board has clients that want a leader as well.
@@ -228,6 +236,7 @@ impl Strong {
         self.lead_late(cx, now);
         self.past_late(cx, now);
         self.end_round(cx, now);
+        self.review_late(cx, now);
         if is_due(self.resend) {
             self.resend = None;
             if let Some(voter) = &mut self.voter {

@@ -21,6 +21,8 @@ use crate::roster::Roster;
 const AGAIN_TIME: Duration = Duration::from_millis(200);
 /// A board that cannot vote is asked again after this, unless it says that it can.
 const UNABLE_TIME: Duration = Duration::from_secs(60);
+/// Boards that start together have heard each other by then. The spread keeps elections apart.
+const REVIEW_MS: (u64, u64) = (6_000, 9_000);
 /// Set in the ids of calls that no client made.
 const INNER: u64 = 1 << 63;
 
@@ -110,6 +112,21 @@ impl Strong {
     pub(super) fn tend_soon(&mut self, now: Now) {
         if let Some(lead) = &mut self.lead {
             lead.tend = Some(now.time);
+        }
+    }
+
+    /// Only a leader fills a new or damaged card, and no client may ask for one in years.
+    pub(super) fn review_soon(&mut self, cx: &mut Context, now: Now) {
+        if self.review.is_none() {
+            self.review = Some(now.time + cx.jitter_ms(REVIEW_MS.0, REVIEW_MS.1));
+        }
+    }
+
+    /// Asks as a client would. An election that cannot be won would only wear the card.
+    pub(super) fn review_late(&mut self, cx: &mut Context, now: Now) {
+        let is_due = self.review.take_if(|at| *at <= now.time).is_some();
+        if is_due && self.ring(cx).is_some() && self.has_vote(cx) && self.voters(cx).can_decide {
+            self.want_leader(cx, now);
         }
     }
 

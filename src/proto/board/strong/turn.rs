@@ -181,6 +181,7 @@ impl Strong {
             self.read_again,
             self.resend,
             self.asking_until,
+            self.review,
             self.past.due(),
             self.pause.due(),
             self.recovery.due(),
