@@ -34,7 +34,7 @@ fn voters_are_named_and_so_is_what_to_do_when_too_few_are_there() {
 fn the_casting_vote_warns_of_unplugging_and_a_strong_key_has_a_revision_for_a_date() {
     alone(|| {
         let mut ring = Ring::of(&["attic", "cellar"]);
-        let casting = until("a casting vote", || {
+        let (casting, _) = until("a casting vote", || {
             let put = json!({"key": "strong/a", "value": 1});
             ring.board(0)
                 .call("put", put)
