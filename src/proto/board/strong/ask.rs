@@ -9,16 +9,14 @@ use std::time::Duration;
 
 use roundel_base::call::{Call, CallError, CallId, Reply, StrongReply, WriteOutcome};
 use roundel_base::id::Id;
-use roundel_base::item::{Item, Key, Record, Value};
+use roundel_base::item::{Item, Record};
 use roundel_base::limit;
-use roundel_base::strong::request::{
-    Answer, Condition, Outcome, Request, Revision, Seen, Standing, Step, Tie, Transaction,
-};
+use roundel_base::strong::request::{Answer, Revision, Standing};
 use roundel_base::time::{Now, Time};
-use roundel_base::version::Version;
 use roundel_wire::peer::strong::{Ask, Body, Told, Wish};
 
 use super::Strong;
+use super::form::{Form, done, next_for_lock};
 use crate::board::context::{Context, Notice, StrongPage};
 
 /// Nobody has heard of a wish for so long: another voter is asked.
@@ -33,36 +31,6 @@ const READS_MAX: usize = limit::OPERATIONS_MAX;
 const READ: u64 = 1 << 63;
 /// A start has so many numbers, so that no answer is taken for one of another start.
 const START_BITS: u32 = 40;
-
-/// How a client wants its answer.
-#[derive(Clone, Debug)]
-pub(super) enum Form {
-    /// As that to a put.
-    Put,
-    /// As that to a remove.
-    Remove,
-    /// As that to a get.
-    Get,
-    /// As it is.
-    Plain,
-    /// This lease goes on.
-    Renew(Revision),
-    /// A lock is taken, and waited for until then.
-    Lock(Box<Lock>),
-    /// As a part of this scan.
-    Scan(u64),
-    /// This board's own: keys of a ring that has ended are there.
-    Inherited,
-}
-
-/// A lock that somebody wants.
-#[derive(Clone, Debug)]
-pub(super) struct Lock {
-    key: Key,
-    value: Value,
-    ttl_s: u32,
-    until: Time,
-}
 
 #[derive(Debug)]
 pub(super) struct Running {
@@ -140,42 +108,6 @@ impl Asks {
         let unsent = running.filter(|(_, it)| it.to.is_none());
         unsent.map(|(number, _)| *number).collect()
     }
-}
-
-/// A put, with what has to be true before it.
-pub(super) fn put(key: Key, value: Value) -> Wish {
-    Wish::Act(Request::Transact(Transaction {
-        then: vec![Step::Put(key, value, Tie::Free)],
-        ..Transaction::default()
-    }))
-}
-
-pub(super) fn remove(key: Key) -> Wish {
-    Wish::Act(Request::Transact(Transaction {
-        then: vec![Step::Remove(key)],
-        ..Transaction::default()
-    }))
-}
-
-/// Takes a lock, or waits for it until then.
-pub(super) fn take_lock(key: Key, value: Value, ttl_s: u32, until: Time) -> (Form, Wish) {
-    let wanted = Lock {
-        key,
-        value,
-        ttl_s,
-        until,
-    };
-    let wish = lock(&wanted);
-    (Form::Lock(Box::new(wanted)), wish)
-}
-
-fn lock(lock: &Lock) -> Wish {
-    let key = lock.key.clone();
-    Wish::Act(Request::Transact(Transaction {
-        conditions: vec![Condition::Version(key.clone(), None)],
-        then: vec![Step::Put(key, lock.value.clone(), Tie::Granted(lock.ttl_s))],
-        ..Transaction::default()
-    }))
 }
 
 impl Strong {
@@ -427,132 +359,10 @@ impl Strong {
                 });
             }
             Told::Done { answer, copies } => {
-                return done(cx, self.leader(cx), form, answer, copies);
+                return done(self.leader(cx), form, answer, cx.strong_coverage(copies));
             }
         };
         Ok(Reply::Strong(reply))
-    }
-}
-
-/// What follows for a lock that somebody has: it is watched, and tried again once it is free. When
-/// the time is over it is tried for the last time, which says who has it.
-fn next_for_lock(wanted: &Lock, told: &Told, now: Now) -> Option<Wish> {
-    let is_late = now.time >= wanted.until;
-    let since = match told {
-        Told::Done {
-            answer:
-                Answer::Done {
-                    revision,
-                    unmet: Some(_),
-                    ..
-                },
-            ..
-        } if !is_late => *revision,
-        Told::Seen(seen) => match is_late || is_free(&wanted.key, seen) {
-            true => return Some(lock(wanted)),
-            false => seen.since,
-        },
-        _ => return None,
-    };
-    // Rounded up: an answer before the time is over would only be asked for again.
-    let wait_ms = wanted.until.since(now.time).as_micros().div_ceil(1_000);
-    Some(Wish::Watch {
-        prefix: wanted.key.as_str().to_owned(),
-        since: Some(since),
-        after: None,
-        wait_ms: wait_ms as u32,
-    })
-}
-
-/// A lock that was taken is not any more. Others have names that begin with its own.
-fn is_free(lock: &Key, seen: &Seen) -> bool {
-    let mut items = seen.items.iter();
-    let change = items.find(|(key, ..)| key == lock);
-    change.map_or(seen.whole, |(_, value, _)| value.is_none())
-}
-
-fn done(
-    cx: &Context,
-    leader: Id,
-    form: &Form,
-    answer: Answer,
-    copies: u8,
-) -> Result<Reply, CallError> {
-    let coverage = cx.strong_coverage(copies);
-    let (revision, unmet, results) = match answer {
-        Answer::Over(lease) => return Err(CallError::Over(lease.0)),
-        Answer::Full => return Err(CallError::Full),
-        Answer::Ended(_) | Answer::Inherited(_) => {
-            let answer = StrongReply::Done { answer, coverage };
-            return Ok(Reply::Strong(answer));
-        }
-        Answer::Done {
-            revision,
-            unmet,
-            results,
-        } => (revision, unmet, results),
-    };
-    let existed = matches!(results.first(), Some(Outcome::Removed(true)));
-    match form {
-        Form::Plain | Form::Renew(_) | Form::Inherited | Form::Scan(_) | Form::Get => {
-            let answer = Answer::Done {
-                revision,
-                unmet,
-                results,
-            };
-            Ok(Reply::Strong(StrongReply::Done { answer, coverage }))
-        }
-        Form::Put | Form::Remove => match unmet {
-            Some((condition, version)) => Err(unmet_error(condition, version)),
-            None => Ok(Reply::Written {
-                node: leader,
-                version: revision.into(),
-                existed,
-                coverage,
-            }),
-        },
-        Form::Lock(lock) => match unmet {
-            None => Ok(Reply::Strong(StrongReply::Lease {
-                lease: revision,
-                ttl_s: lock.ttl_s,
-            })),
-            Some((_, version)) => Err(CallError::Unmet {
-                reason: "another holds the lock; wait for it with `wait_s`, or try again".into(),
-                key: Some(lock.key.clone()),
-                version: version.map(Into::into),
-            }),
-        },
-    }
-}
-
-fn unmet_error(condition: Condition, version: Option<Revision>) -> CallError {
-    let version = version.map(Version::from);
-    match condition {
-        Condition::Held(lease) => CallError::Unmet {
-            reason: format!(
-                "lease {} is over, so nothing was written; take the lock anew",
-                lease.0
-            ),
-            key: None,
-            version: None,
-        },
-        Condition::Version(key, wanted) => {
-            let reason = match (wanted, version) {
-                (_, None) => format!("{key} is not there any longer; nothing was written"),
-                (None, Some(now)) => {
-                    format!("{key} is there already, as version {now}; nothing was written")
-                }
-                (Some(_), Some(now)) => format!(
-                    "{key} was changed since, to version {now}, so nothing was written; read it, \
-                     and try again"
-                ),
-            };
-            CallError::Unmet {
-                reason,
-                key: Some(key),
-                version,
-            }
-        }
     }
 }
 

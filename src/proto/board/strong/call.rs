@@ -1,15 +1,12 @@
 //! What clients can ask of strong keys.
 
-use std::time::Duration;
-
 use roundel_base::call::{Call, CallError, CallId, Consistency, Reply, StrongCall, StrongReply};
 use roundel_base::item::Value;
 use roundel_base::limit;
-use roundel_base::strong::request::{Request, Step, Transaction};
 use roundel_base::time::Now;
 use roundel_wire::peer::strong::Wish;
 
-use super::ask::{self, Form};
+use super::form::{self, Form, wish_of};
 use super::{Strong, lead};
 use crate::board::context::Context;
 
@@ -25,9 +22,9 @@ impl Strong {
         let (form, wish) = match call {
             Call::Put { key, value, .. } => {
                 check_value(value)?;
-                (Form::Put, ask::put(key.clone(), value.clone()))
+                (Form::Put, form::put(key.clone(), value.clone()))
             }
-            Call::Remove { key, .. } => (Form::Remove, ask::remove(key.clone())),
+            Call::Remove { key, .. } => (Form::Remove, form::remove(key.clone())),
             Call::Get { key, consistency } => {
                 let may_be_old = *consistency == Consistency::One;
                 let key = key.clone();
@@ -96,55 +93,6 @@ impl Strong {
     pub(in crate::board) fn is_ordinary(&self, cx: &Context, now: Now) -> bool {
         cx.is_partial() || self.search.has_older(now.time)
     }
-}
-
-/// What a call wants, in which form, and how long it may wait for that beside the usual time.
-fn wish_of(call: StrongCall, now: Now) -> (Form, Wish, Duration) {
-    let (form, wish) = match call {
-        StrongCall::Write { conditions, step } => {
-            let form = match step {
-                Step::Remove(_) => Form::Remove,
-                Step::Put(..) | Step::Get(_) => Form::Put,
-            };
-            let transaction = Transaction {
-                conditions,
-                then: vec![step],
-                ..Transaction::default()
-            };
-            (form, Wish::Act(Request::Transact(transaction)))
-        }
-        StrongCall::Transact(transaction) => {
-            (Form::Plain, Wish::Act(Request::Transact(transaction)))
-        }
-        StrongCall::End(lease) => (Form::Plain, Wish::Act(Request::End(vec![lease]))),
-        StrongCall::Renew(lease) => (Form::Renew(lease), Wish::Renew(lease)),
-        StrongCall::State => (Form::Plain, Wish::Figures),
-        StrongCall::Watch {
-            prefix,
-            since,
-            after,
-            wait,
-        } => {
-            let wait_ms = wait.as_millis() as u32;
-            let wish = Wish::Watch {
-                prefix,
-                since,
-                after,
-                wait_ms,
-            };
-            return (Form::Plain, wish, wait);
-        }
-        StrongCall::Lock {
-            key,
-            value,
-            ttl_s,
-            wait,
-        } => {
-            let (form, wish) = ask::take_lock(key, value, ttl_s, now.time + wait);
-            return (form, wish, wait);
-        }
-    };
-    (form, wish, Duration::ZERO)
 }
 
 /// A strong value is held in the memory of each voter.

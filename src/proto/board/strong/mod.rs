@@ -14,13 +14,14 @@
 //! goes on (`past`), and where too many logs are lost the best one goes on (`recovery`).
 //!
 //! What is on the card is `card`, its log in pieces of `stretch`, and `read` gets it. The log with
-//! its keys is `voter`. What clients can ask is `call`, what follows from an input `turn`, and
-//! words for people are in `view`.
+//! its keys is `voter`. What clients can ask is `call` and `form`, what follows from an input
+//! `turn`, and words for people are in `view`.
 
 mod ask;
 mod call;
 mod card;
 mod choice;
+mod form;
 mod hold;
 mod lead;
 mod part;
@@ -39,8 +40,8 @@ mod voter;
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use self::ask::Form;
 use self::card::{Card, Reading};
+use self::form::Form;
 use self::lead::Lead;
 use self::read::REREAD_TIME;
 use self::voter::Voter;

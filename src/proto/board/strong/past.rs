@@ -16,8 +16,8 @@ use roundel_base::time::{Now, Time};
 use roundel_wire::peer::strong::{Body, Wish};
 
 use super::Strong;
-use super::ask::Form;
 use super::card::Note;
+use super::form::Form;
 use crate::board::context::{Context, Notice};
 use crate::consensus::Log;
 use crate::consensus::state::State;

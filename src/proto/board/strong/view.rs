@@ -12,7 +12,7 @@ use roundel_base::time::Now;
 use roundel_wire::peer::strong::{Figures, Wish};
 
 use super::Strong;
-use super::ask::Form;
+use super::form::Form;
 use crate::board::context::{Context, Notice};
 use crate::roster::absence::majority;
 
