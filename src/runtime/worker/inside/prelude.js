@@ -81,7 +81,15 @@
 
     /** A page of the ring's items, in key order: {items: [{key, value, version}], next}. */
     list(prefix, options) {
-      const page = result('scan_items', { ...options, prefix });
+      let page = result('scan_items', { ...options, prefix });
+      // A scan counts keys that were removed, so a page may have nothing else.
+      while (page.items.length === 0 && page.next) {
+        page = result('scan_items', { prefix, after: page.next });
+      }
+      if (page.items.length > options?.limit) {
+        page.items.length = options.limit;
+        page.next = page.items[options.limit - 1].key;
+      }
       for (let place = 0; place < page.items.length; place += 1) {
         const item = page.items[place];
         item.value = value(item);
