@@ -1,42 +1,40 @@
-//! Dry runs: what would change something is noted and not done, and the run reads it as done.
+//! Dry runs: what would change something is checked and noted, and the run reads it as done.
 
-use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
 
 use serde::Serialize;
 use serde_json::value::{RawValue, to_raw_value};
 
+use roundel_base::call::{Call, CallError, Consistency, Reply};
+use roundel_proto::board::Rehearsal;
+use roundel_script::Later;
 use roundel_wire::jsonrpc::{Code, Json, Request};
 
-use super::Failure;
-use super::method::Outcome;
+use super::asker::Asker;
+use super::method::{Args, Method, Outcome, Run};
+use super::program::{Registry, lock};
+use super::{Backend, Failure, Service};
 
 /// Bytes of the changes that are noted: they lie in the board's memory, and go into one answer.
 const BYTES_MAX: usize = 1_000_000;
 
 /// What a dry run would have done.
 #[derive(Debug, Default)]
-pub(super) struct Dry(Mutex<Noted>);
+pub(super) struct Dry {
+    noted: Mutex<Noted>,
+    keys: Mutex<Rehearsal>,
+    /// A copy of the board's; none: the run has not used it.
+    pub(super) registry: Mutex<Option<Registry>>,
+}
 
 #[derive(Debug, Default)]
 struct Noted {
     would: Vec<Box<RawValue>>,
     bytes: usize,
-    /// The answer of a get, for keys that it has written; none: removed.
-    items: BTreeMap<String, Option<Box<RawValue>>>,
 }
 
-impl Noted {
-    fn add(&mut self, would: Box<RawValue>) -> Result<(), Failure> {
-        if self.bytes + would.get().len() > BYTES_MAX {
-            let reason = "a dry run lists 1 MB of changes at most; try it with less";
-            return Err(Failure::new(Code::TooLarge, reason));
-        }
-        self.bytes += would.get().len();
-        self.would.push(would);
-        Ok(())
-    }
-}
+/// A change that the list has room for.
+pub(super) struct Change(Box<RawValue>);
 
 #[derive(Serialize)]
 struct Would<'a> {
@@ -52,57 +50,34 @@ struct DryOutcome<'a> {
 }
 
 impl Dry {
-    fn noted(&self) -> MutexGuard<'_, Noted> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    /// A request that would change something. The list bounds what the run keeps, so this comes
+    /// before the request is rehearsed.
+    ///
+    /// # Errors
+    /// -32005 when the list has no room for it.
+    pub(super) fn admit(&self, method: &str, params: Option<Json<'_>>) -> Result<Change, Failure> {
+        let params = &params.unwrap_or(Json::NULL).to_raw();
+        self.fitting(written(&Would { method, params })?)
     }
 
-    /// A request that would change something. Its answer is that of a board that did it.
-    pub(super) fn note(&self, method: &str, request: &Request<'_>) -> Outcome {
-        let params = request.params_text.unwrap_or(Json::NULL);
-        let would = Would {
-            method,
-            params: &params.to_raw(),
-        };
-        let mut noted = self.noted();
-        noted.add(written(&would)?)?;
-        let member = |name: &str| {
-            let members = params.members().unwrap_or_default();
-            let found = members.into_iter().find(|(known, _)| known == name);
-            found.map(|(_, value)| value)
-        };
-        let Some(key) = member("key").and_then(|key| key.as_string()) else {
-            return Ok(RawValue::NULL.to_owned());
-        };
-        match method {
-            // The parameters have the key, and the value or the bytes, as a get answers them.
-            "put" => _ = noted.items.insert(key.into_owned(), Some(params.to_raw())),
-            "remove" => _ = noted.items.insert(key.into_owned(), None),
-            _ => return Ok(RawValue::NULL.to_owned()),
+    fn fitting(&self, would: Box<RawValue>) -> Result<Change, Failure> {
+        if lock(&self.noted).bytes + would.get().len() > BYTES_MAX {
+            let reason = "a dry run lists 1 MB of changes at most; try it with less";
+            return Err(Failure::new(Code::TooLarge, reason));
         }
-        written(&serde_json::json!({"dry": true, "removed": method == "remove"}))
+        Ok(Change(would))
     }
 
-    /// What a read finds under a key that the run has changed; none: the board knows.
-    pub(super) fn read(&self, method: &str, request: &Request<'_>) -> Option<Outcome> {
-        if method != "get" {
-            return None;
-        }
-        let members = request.params_text?.members()?;
-        let key = members.into_iter().find(|(name, _)| name == "key")?.1;
-        let noted = self.noted();
-        let value = noted.items.get(key.as_string()?.as_ref())?;
-        Some(match value {
-            Some(item) => Ok(item.clone()),
-            None => Err(Failure::new(
-                Code::NotFound,
-                "no value is stored under this key; the dry run has removed it",
-            )),
-        })
+    /// Lists a change that was not refused.
+    pub(super) fn note(&self, Change(would): Change) {
+        let mut noted = lock(&self.noted);
+        noted.bytes += would.get().len();
+        noted.would.push(would);
     }
 
     /// A result with all that was noted.
     pub(super) fn wrap(&self, result: &RawValue) -> Outcome {
-        let would = &self.noted().would;
+        let would = &lock(&self.noted).would;
         written(&DryOutcome { result, would })
     }
 
@@ -115,7 +90,8 @@ impl Dry {
                 "result" => result = Some(Ok(value.to_raw())),
                 "would" => {
                     let theirs: Vec<Box<RawValue>> = serde_json::from_str(value.text()).ok()?;
-                    let added = theirs.into_iter().try_for_each(|it| self.noted().add(it));
+                    let add = |it| self.fitting(it).map(|it| self.note(it));
+                    let added = theirs.into_iter().try_for_each(add);
                     if let Err(failure) = added {
                         return Some(Err(failure));
                     }
@@ -127,52 +103,72 @@ impl Dry {
     }
 }
 
-fn written(value: &impl Serialize) -> Outcome {
-    to_raw_value(value).map_err(|error| Failure::new(Code::InternalError, error.to_string()))
+impl<B: Backend> Service<B> {
+    /// Carries a method out as far as that changes nothing. Boxed: other calls do not carry it.
+    pub(super) fn run_dry<'a>(
+        &'a self,
+        dry: &'a Dry,
+        method: &'a Method,
+        request: &'a Request<'_>,
+        asker: &'a Asker,
+    ) -> Later<'a, Outcome> {
+        Box::pin(async move {
+            let args = Args::bind(method, request)?;
+            let change = method
+                .changes()
+                .then(|| dry.admit(method.name, request.params_text));
+            let change = change.transpose()?;
+            let result = match method.run {
+                Run::Board { call, result } => {
+                    let call = call(&args)?;
+                    match self.rehearse(dry, &call).await? {
+                        Some(reply) => result(self.facts(), &args, reply)?,
+                        None if change.is_some() => RawValue::NULL.to_owned(),
+                        None => result(self.facts(), &args, self.board.call(call).await?)?,
+                    }
+                }
+                Run::Here(_) | Run::Later(_) if change.is_some() => RawValue::NULL.to_owned(),
+                // The methods of the program look whether their asker is dry.
+                _ => self.run_method(method, request, asker).await?,
+            };
+            if let Some(change) = change {
+                dry.note(change);
+            }
+            Ok(result)
+        })
+    }
+
+    /// The reply to a call on keys, after all that the run did. None: the run has no bearing on it.
+    async fn rehearse(&self, dry: &Dry, call: &Call) -> Result<Option<Reply>, CallError> {
+        if let Call::ScanItems(page) = call {
+            let wider = lock(&dry.keys).widen(page);
+            let mut reply = self.board.call(Call::ScanItems(wider)).await?;
+            if let Reply::Page { items, next, .. } = &mut reply {
+                lock(&dry.keys).amend(page, items, next);
+            }
+            return Ok(Some(reply));
+        }
+        let lacking = lock(&dry.keys).lacks(call);
+        for key in lacking {
+            let get = Call::Get {
+                key: key.clone(),
+                consistency: match call {
+                    Call::Remove { consistency, .. } => *consistency,
+                    _ => Consistency::Quorum,
+                },
+            };
+            let found = match self.board.call(get).await {
+                Ok(Reply::Value { value, version, .. }) => Some((value, version)),
+                Ok(_) | Err(CallError::NotFound) => None,
+                Err(error) => return Err(error),
+            };
+            lock(&dry.keys).learn(key, found);
+        }
+        let reply = lock(&dry.keys).answer(self.facts().id, self.now(), call);
+        reply.transpose()
+    }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use roundel_wire::jsonrpc::Message;
-
-    fn request(text: &str) -> Request<'_> {
-        match Message::parse(text.as_bytes()) {
-            Ok(Message::Single(Ok(request))) => request,
-            other => panic!("{other:?}"),
-        }
-    }
-
-    #[test]
-    fn bytes_are_read_again_and_what_is_noted_is_bounded() {
-        let dry = Dry::default();
-        let item = format!(r#"{{"key":"a","value_base64":"{}"}}"#, "A".repeat(400_000));
-        let put = format!(r#"{{"jsonrpc":"2.0","method":"put","params":{item}}}"#);
-        let noted = [(); 3].map(|()| dry.note("put", &request(&put)).err().map(|it| it.code));
-        assert_eq!(noted, [None, None, Some(-32_005)]);
-        let get = r#"{"jsonrpc":"2.0","method":"get","params":{"key":"a"}}"#;
-        assert_eq!(dry.read("get", &request(get)).unwrap().unwrap().get(), item);
-    }
-
-    #[test]
-    fn what_a_dry_run_writes_it_reads_again() {
-        let dry = Dry::default();
-        let put = r#"{"jsonrpc":"2.0","method":"put","params":{"key":"a","value":[1]}}"#;
-        dry.note("put", &request(put)).unwrap();
-        let get = r#"{"jsonrpc":"2.0","method":"get","params":{"key":"a"}}"#;
-        let read = dry.read("get", &request(get)).unwrap().unwrap();
-        assert_eq!(read.get(), r#"{"key":"a","value":[1]}"#);
-        let remove = r#"{"jsonrpc":"2.0","method":"remove","params":{"key":"a"}}"#;
-        dry.note("remove", &request(remove)).unwrap();
-        assert_eq!(
-            dry.read("get", &request(get)).unwrap().unwrap_err().code,
-            -32004
-        );
-        let wrapped = dry.wrap(RawValue::NULL).unwrap();
-        assert!(
-            wrapped
-                .get()
-                .contains(r#""would":[{"method":"put","params":{"key":"a""#)
-        );
-    }
+fn written(value: &impl Serialize) -> Outcome {
+    to_raw_value(value).map_err(|error| Failure::new(Code::InternalError, error.to_string()))
 }

@@ -8,6 +8,7 @@ mod access;
 mod client;
 mod datagram;
 mod disk;
+mod dry;
 mod hello;
 mod keyed;
 mod link;

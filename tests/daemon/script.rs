@@ -63,6 +63,12 @@ fn scripts_read_and_write_the_ring_with_their_callers_rights() {
         assert_eq!(job(board, items).unwrap(), "lamptrue");
         let gone = "ring.remove('lamp'); ring.get('lamp')";
         assert_eq!(job(board, gone).unwrap(), Value::Null);
+        let queue = "for (const n of '12345') ring.put('q/' + n, n); \
+                     for (const n of '123') ring.remove('q/' + n); \
+                     const page = ring.list('q/', {limit: 1}); \
+                     [page.items.map(item => item.key), page.next]";
+        let head = ask(board, "post_job", json!({"code": queue, "timeout": 5_000}));
+        assert_eq!(head.unwrap(), json!([["q/4"], "q/4"]));
         let refused = job(board, "ring.call('leave_ring')").unwrap_err();
         assert_eq!(code(&refused["data"]["error"]), -32002, "{refused}");
         let caught = "try { ring.call('nonsense') } catch (error) { error.code }";
@@ -139,24 +145,6 @@ fn others_are_served_beside_an_endless_script() {
         }
         assert!(served > 10, "{served} gets in a second");
         assert_eq!(code(&endless.join().unwrap()["error"]), -32023);
-    });
-}
-
-#[test]
-fn a_dry_run_changes_nothing_and_says_what_it_would() {
-    keyed(|board| {
-        let request = json!({
-            "jsonrpc": "2.0", "id": 1, "method": "post_job", "dry": true,
-            "params": {"code": "ring.put('a', 1); ring.put('a', ring.get('a') + 1); ring.get('a')"}
-        });
-        let told = rpc(board.at, &request)["result"].clone();
-        assert_eq!(told["result"], 2, "{told}");
-        assert_eq!(told["would"].as_array().unwrap().len(), 2, "{told}");
-        assert_eq!(told["would"][1]["params"], json!({"key": "a", "value": 2}));
-        assert_eq!(
-            code(&ask(board, "get", json!({"key": "a"})).unwrap_err()),
-            -32004
-        );
     });
 }
 

@@ -77,6 +77,7 @@ pub use self::context::Settings;
 use self::context::{CallPurpose, Context, Phase, Timer};
 pub use self::link::LinkEvent;
 pub use self::outbox::{Answer, LinkCommand, LinkId, Outbox, RelayedRequest, Route, Transmit};
+pub use self::strong::Rehearsal;
 use crate::clock::hybrid::Hybrid;
 use crate::fingerprint::Fingerprint;
 use crate::keyring::Keys;

@@ -127,9 +127,13 @@ impl Method {
         key::SECRET.contains(&self.name)
     }
 
-    /// It runs code that its caller brings, dry as well.
-    pub(crate) fn runs_code(&self) -> bool {
-        matches!(self.run, Run::Program(Verb::PostJob | Verb::SetProgram))
+    /// It changes something by itself. What a job changes, it asks of other methods.
+    pub(crate) fn changes(&self) -> bool {
+        let looks = matches!(
+            self.run,
+            Run::Program(Verb::PostJob | Verb::GetProgram | Verb::Log)
+        );
+        self.scope > Scope::Read && !looks
     }
 }
 

@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use serde_json::value::RawValue;
 
-use roundel_base::access::Scope;
 use roundel_script::Later;
 use roundel_wire::jsonrpc::{Json, Request};
 
@@ -44,17 +43,10 @@ impl<B: Backend> Service<B> {
     async fn call_target(&self, callee: &Callee, request: &Request<'_>, asker: &Asker) -> Outcome {
         let result = match &callee.target {
             Target::Script(script) => self.call_script(script, request.params_text, asker).await?,
-            Target::BuiltIn(method) => {
-                let dry = asker.dry.as_ref();
-                let read = dry.and_then(|dry| dry.read(method.name, request));
-                match (dry, read) {
-                    (Some(_), Some(read)) => read?,
-                    (Some(dry), None) if method.scope > Scope::Read && !method.runs_code() => {
-                        dry.note(method.name, request)?
-                    }
-                    _ => self.run_method(method, request, asker).await?,
-                }
-            }
+            Target::BuiltIn(method) => match &asker.dry {
+                Some(dry) => self.run_dry(dry, method, request, asker).await?,
+                None => self.run_method(method, request, asker).await?,
+            },
         };
         self.routed(callee, request, result, asker).await
     }

@@ -8,7 +8,7 @@ use serde_json::value::RawValue;
 
 use roundel_base::access::Scope;
 use roundel_script::{Asked, Later};
-use roundel_wire::jsonrpc::{Json, Request};
+use roundel_wire::jsonrpc::Json;
 
 use super::book::Device;
 use super::lock;
@@ -135,13 +135,12 @@ impl<B: Backend> Service<B> {
             }
             if let Some(dry) = running.asker.dry.as_ref().filter(|_| !is_harmless(&order)) {
                 let params = asked.params.as_deref().map(Json::parse).transpose();
-                let params_text = params.ok().flatten();
-                let request = Request {
-                    params_text,
-                    ..Request::default()
+                dry.note(dry.admit(&asked.method, params.ok().flatten())?);
+                let answer = match order {
+                    Order::Request(_) => r#"{"status":200,"headers":{},"body":""}"#,
+                    Order::Action(_) => "{}",
                 };
-                dry.note(&asked.method, &request)?;
-                return RawValue::from_string("{}".to_owned())
+                return RawValue::from_string(answer.to_owned())
                     .map_err(|error| Failure::params(error.to_string()));
             }
             let mark = format!("{} devices", running.name);

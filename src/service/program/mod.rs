@@ -38,6 +38,7 @@ use roundel_base::program::{Kind, Program, Shelf};
 use roundel_base::strong::request::Revision;
 
 pub use book::Device;
+pub(crate) use registry::Registry;
 
 use self::book::{Alias, Book, Script};
 use self::budget::Budgets;
@@ -52,7 +53,7 @@ pub(super) struct Desk {
     read: Mutex<(Arc<Program>, Arc<Book>)>,
     budgets: Mutex<Budgets>,
     log: log::Log,
-    registry: Mutex<registry::Registry>,
+    registry: Mutex<Registry>,
     /// Whose turn it is, for definitions that run one call at a time.
     turns: Mutex<BTreeMap<Arc<str>, Arc<tokio::sync::Mutex<()>>>>,
     waiting: AtomicUsize,
@@ -105,7 +106,7 @@ impl Callee {
     }
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 

@@ -21,8 +21,8 @@ pub(super) struct Kept {
 const ENTRY_BYTES: usize = 64;
 
 /// See the module.
-#[derive(Debug, Default)]
-pub(super) struct Registry {
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Registry {
     entries: BTreeMap<String, Kept>,
     bytes: usize,
 }

@@ -18,7 +18,7 @@ use super::define::{self, Check, Made, code, flag, timeout};
 use super::fit::{fit, route_of, shown};
 use super::lock;
 use super::log::{Line, Run, lasts};
-use super::registry::Kept;
+use super::registry::{Kept, Registry};
 use super::run::{JOB, Work, failure};
 use crate::asker::Asker;
 use crate::method::{Args, Outcome, Verb};
@@ -84,10 +84,10 @@ impl<B: Backend> Service<B> {
                 Verb::Set(Kind::Method)
                     if args.text_of("code")?.is_some_and(|it| it.is_empty()) =>
                 {
-                    self.remove_definition(Kind::Method, args).await
+                    self.remove_definition(Kind::Method, args, asker).await
                 }
                 Verb::Set(kind) => self.set_definition(kind, args, asker).await,
-                Verb::Remove(kind) => self.remove_definition(kind, args).await,
+                Verb::Remove(kind) => self.remove_definition(kind, args, asker).await,
                 Verb::SetProgram => self.set_program(args, asker).await,
                 Verb::GetProgram => self.get_program().await,
                 Verb::PostJob => self.post_job(args, asker).await,
@@ -102,11 +102,11 @@ impl<B: Backend> Service<B> {
                     };
                     written(&Logged { runs, lines, next })
                 }
-                Verb::SetRegistry => self.set_registry(args),
-                Verb::GetRegistry => self.get_registry(args),
+                Verb::SetRegistry => self.set_registry(args, asker),
+                Verb::GetRegistry => self.get_registry(args, asker),
                 Verb::RemoveRegistry => {
                     let key = args.text_of("key")?.unwrap_or_default();
-                    match lock(&self.desk().registry).remove(&key) {
+                    match self.with_registry(asker, |it| it.remove(&key)) {
                         true => nothing(),
                         false => Err(no_registry()),
                     }
@@ -115,7 +115,16 @@ impl<B: Backend> Service<B> {
         })
     }
 
-    fn set_registry(&self, args: &Args<'_>) -> Outcome {
+    /// The board's registry; for a dry run a copy, made at its first use.
+    fn with_registry<T>(&self, asker: &Asker, work: impl FnOnce(&mut Registry) -> T) -> T {
+        let mut real = lock(&self.desk().registry);
+        match &asker.dry {
+            Some(dry) => work(lock(&dry.registry).get_or_insert_with(|| real.clone())),
+            None => work(&mut real),
+        }
+    }
+
+    fn set_registry(&self, args: &Args<'_>, asker: &Asker) -> Outcome {
         let key = args.text_of("key")?.unwrap_or_default();
         let value = args.raw("value").or(args.raw("val"));
         let kept = Kept {
@@ -123,7 +132,7 @@ impl<B: Backend> Service<B> {
             wall_ms: self.now().wall.0,
             lamport: self.clock().now(),
         };
-        match lock(&self.desk().registry).set(&key, kept) {
+        match self.with_registry(asker, |it| it.set(&key, kept)) {
             true => nothing(),
             false => Err(Failure::new(
                 Code::TooLarge,
@@ -132,7 +141,7 @@ impl<B: Backend> Service<B> {
         }
     }
 
-    fn get_registry(&self, args: &Args<'_>) -> Outcome {
+    fn get_registry(&self, args: &Args<'_>, asker: &Asker) -> Outcome {
         #[derive(Serialize)]
         struct Row<'a> {
             key: &'a str,
@@ -142,8 +151,8 @@ impl<B: Backend> Service<B> {
             lts: u64,
         }
         let key = args.text_of("key")?.unwrap_or_default();
-        let kept = lock(&self.desk().registry)
-            .get(&key)
+        let kept = self
+            .with_registry(asker, |it| it.get(&key))
             .ok_or_else(no_registry)?;
         written(&Row {
             key: &key,
@@ -256,8 +265,15 @@ impl<B: Backend> Service<B> {
         }
     }
 
-    /// Changes the program, and raises the events of its methods.
-    async fn define(&self, changes: Vec<(Slot, Option<Definition>)>) -> Result<(), Failure> {
+    /// Changes the program, and raises the events of its methods. A dry run does neither.
+    async fn define(
+        &self,
+        changes: Vec<(Slot, Option<Definition>)>,
+        asker: &Asker,
+    ) -> Result<(), Failure> {
+        if asker.dry.is_some() {
+            return Ok(());
+        }
         let program = self.facts().program.borrow().clone();
         let mut events = Vec::new();
         for (slot, new) in &changes {
@@ -288,11 +304,11 @@ impl<B: Backend> Service<B> {
             self.check(check).await?;
         }
         let name = made.slot.name.clone();
-        self.define(vec![signed(made, author)]).await?;
+        self.define(vec![signed(made, author)], asker).await?;
         written(&serde_json::json!({ "name": name }))
     }
 
-    async fn remove_definition(&self, kind: Kind, args: &Args<'_>) -> Outcome {
+    async fn remove_definition(&self, kind: Kind, args: &Args<'_>, asker: &Asker) -> Outcome {
         let program = self.facts().program.borrow().clone();
         let mut name = args.text_of("name")?.unwrap_or_default().into_owned();
         if kind == Kind::Route && name.is_empty() {
@@ -312,7 +328,7 @@ impl<B: Backend> Service<B> {
                 ),
             ));
         }
-        self.define(vec![(slot, None)]).await?;
+        self.define(vec![(slot, None)], asker).await?;
         written(&serde_json::json!({ "name": name }))
     }
 
@@ -352,8 +368,8 @@ impl<B: Backend> Service<B> {
             None => (slot, None),
         });
         let changes: Vec<_> = changes.collect();
-        if !changes.is_empty() && !dry && asker.dry.is_none() {
-            self.define(changes).await?;
+        if !changes.is_empty() && !dry {
+            self.define(changes, asker).await?;
         }
         written(&told)
     }

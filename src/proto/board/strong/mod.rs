@@ -15,7 +15,7 @@
 //!
 //! What is on the card is `card`, its log in pieces of `stretch`, and `read` gets it. The log with
 //! its keys is `voter`. What clients can ask is `call` and `form`, what follows from an input
-//! `turn`, and words for people are in `view`.
+//! `turn`, and words for people are in `view`. A dry run asks a `rehearsal`, and no voter.
 
 mod ask;
 mod call;
@@ -29,6 +29,7 @@ mod past;
 mod pause;
 mod read;
 mod recovery;
+mod rehearsal;
 mod search;
 mod stretch;
 mod tend;
@@ -44,6 +45,7 @@ use self::card::{Card, Reading};
 use self::form::Form;
 use self::lead::Lead;
 use self::read::REREAD_TIME;
+pub use self::rehearsal::Rehearsal;
 use self::voter::Voter;
 use super::context::{Context, Phase};
 use roundel_base::call::CallId;

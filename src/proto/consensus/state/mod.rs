@@ -4,6 +4,7 @@
 //! answers. No clock is asked: a lease ends by an entry of the leader.
 
 mod answer;
+mod assumption;
 mod change;
 mod legacy;
 mod ordinary;
@@ -280,33 +281,38 @@ impl State {
         }
         self.unsaved.change(Name::Caller(call.board));
         if runs {
-            let answer = match call.request {
-                Request::Transact(transaction) => self.transact(transaction),
-                Request::End(leases) => {
-                    let ended = leases.into_iter().filter(|lease| self.end(*lease, None));
-                    Answer::Ended(ended.count())
-                }
-                Request::Adopt { items, is_last } => {
-                    self.take_over(items);
-                    self.has_adopted |= is_last;
-                    self.unsaved.change(Name::Adopted);
-                    Answer::Ended(0)
-                }
-                Request::Inherit(legacy) => match self.inherit(legacy) {
-                    Some(standing) => Answer::Inherited(standing),
-                    None => Answer::Full,
-                },
-                Request::Pass(quarters) => {
-                    for (lease, passed) in quarters {
-                        self.pass_quarters(lease, passed);
-                    }
-                    Answer::Ended(0)
-                }
-            };
+            let answer = self.act(call.request);
             self.answers.kept.insert((call.board, call.number), answer);
             self.unsaved.begin(Name::Answer(call.board, call.number));
         }
         Ok((call.board, call.number))
+    }
+
+    /// Does what a request asks, as of the last revision. Nobody remembers the answer.
+    pub fn act(&mut self, request: Request) -> Answer {
+        match request {
+            Request::Transact(transaction) => self.transact(transaction),
+            Request::End(leases) => {
+                let ended = leases.into_iter().filter(|lease| self.end(*lease, None));
+                Answer::Ended(ended.count())
+            }
+            Request::Adopt { items, is_last } => {
+                self.take_over(items);
+                self.has_adopted |= is_last;
+                self.unsaved.change(Name::Adopted);
+                Answer::Ended(0)
+            }
+            Request::Inherit(legacy) => match self.inherit(legacy) {
+                Some(standing) => Answer::Inherited(standing),
+                None => Answer::Full,
+            },
+            Request::Pass(quarters) => {
+                for (lease, passed) in quarters {
+                    self.pass_quarters(lease, passed);
+                }
+                Answer::Ended(0)
+            }
+        }
     }
 
     /// Keys that go with no lease, in their order.
