@@ -87,6 +87,10 @@ fn what_does_not_compile_is_refused_and_the_old_one_stays() {
             (-32022, Some(3)),
             "{error}"
         );
+        for waits in ["async function f() {}", "const f = async () => 2"] {
+            let error = set(waits).unwrap_err();
+            assert!(reason(&error).contains("leave async"), "{error}");
+        }
         let other = set("function g() { return 2 }").unwrap_err();
         assert_eq!(code(&other), -32022);
         assert!(reason(&other).contains("no function f"), "{other}");

@@ -7,6 +7,7 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
+use rquickjs::atom::PredefinedAtom;
 use rquickjs::context::EvalOptions;
 use rquickjs::convert::{Coerced, List};
 use rquickjs::{Context, Ctx, Function, Object, Persistent, Runtime, Value};
@@ -125,6 +126,15 @@ impl Instance {
                 ),
                 line: None,
             })?;
+            let kind = entry.get::<_, String>(PredefinedAtom::SymbolToStringTag);
+            if kind.is_ok_and(|kind| kind.starts_with("Async")) {
+                return Err(Fault::Compile {
+                    reason: "the function is async; scripts wait by themselves: leave async and \
+                             await out"
+                        .into(),
+                    line: None,
+                });
+            }
             Ok(Persistent::save(&ctx, entry))
         })?;
         Ok(Instance {
