@@ -202,7 +202,7 @@ fn next_of(code: i64, data: &Value) -> (Kind, String) {
             Kind::Failed,
             "`roundel script log` shows what it printed; what it had changed before stands",
         ),
-        CODE_UNMET if data.get("version").is_none() => (
+        CODE_UNMET if data["key"].is_null() => (
             Kind::Unmet,
             "ask again once the condition holds, or leave it out",
         ),
@@ -245,8 +245,7 @@ fn next_of(code: i64, data: &Value) -> (Kind, String) {
         ),
         CODE_TOO_LARGE => (
             Kind::Failed,
-            "a key has at most 1,024 bytes, a value 512 KiB: shorten it, or split it over several \
-             keys",
+            "stay within that limit; docs/guarantees.md lists them",
         ),
         _ => (
             Kind::Failed,

@@ -11,14 +11,15 @@ use serde_json::{Map, Value, json};
 use super::program::{Program, lists};
 use super::{json_of, read};
 use crate::args::ClientArgs;
-use crate::failure::Failure;
+use crate::failure::{Failure, Kind};
 use crate::out::{Out, note, shown};
 use crate::target;
 
 const PROGRAM: &str = "program.json";
 
 fn unwritable(path: &Path, error: &std::io::Error) -> Failure {
-    Failure::failed(format!("{} cannot be written: {error}", path.display()))
+    let what = format!("{} cannot be written: {error}", path.display());
+    Failure::new(Kind::Failed, what, "name a directory that you may write to")
 }
 
 /// Writes the program into a directory. Files that have nothing to do with it stay.
@@ -104,9 +105,8 @@ pub(super) async fn push(
 
 /// The files of methods, with their names. Editors and macOS leave hidden files beside them.
 fn files(directory: &Path) -> Result<Vec<(String, PathBuf)>, Failure> {
-    let entries = std::fs::read_dir(directory).map_err(|error| {
-        Failure::failed(format!("{} cannot be read: {error}", directory.display()))
-    })?;
+    let entries =
+        std::fs::read_dir(directory).map_err(|error| super::unreadable(directory, &error))?;
     let mut files: Vec<_> = entries.flatten().map(|entry| entry.path()).collect();
     files.sort();
     let named = |file: PathBuf| {

@@ -260,16 +260,23 @@ async fn post(
 fn read(path: &std::path::Path) -> Result<String, Failure> {
     use std::io::Read;
     let name = path.display();
-    let unreadable = |error| Failure::failed(format!("{name} cannot be read: {error}"));
     let mut bytes = Vec::new();
     let most = limit::MESSAGE_BYTES_MAX as u64;
     match path.as_os_str() == "-" {
         true => std::io::stdin().lock().take(most).read_to_end(&mut bytes),
         false => std::fs::File::open(path).and_then(|file| file.take(most).read_to_end(&mut bytes)),
     }
-    .map_err(unreadable)?;
-    let text = text::read(&bytes).map_err(|error| Failure::failed(format!("{name}: {error}")))?;
+    .map_err(|error| unreadable(path, &error))?;
+    let text = text::read(&bytes).map_err(|error| {
+        let next = "nothing was sent; save the file anew, and try again";
+        Failure::new(Kind::Failed, format!("{name}: {error}"), next)
+    })?;
     Ok(text.to_owned())
+}
+
+fn unreadable(path: &std::path::Path, error: &std::io::Error) -> Failure {
+    let what = format!("{} cannot be read: {error}", path.display());
+    Failure::new(Kind::Failed, what, "check its name, and who may read it")
 }
 
 async fn set(args: &Set, out: &mut Out) -> Result<(), Failure> {

@@ -441,7 +441,8 @@ fn watch(args: &Args<'_>) -> Result<Call, Failure> {
     let prefix = args.prefix()?;
     if !prefix.starts_with(PREFIX) {
         return Err(Failure::params(format!(
-            "parameter 'prefix' begins with '{PREFIX}': only strong keys can be watched"
+            "only strong keys can be watched; name the keys, and parameter 'prefix', \
+             '{PREFIX}{prefix}'"
         )));
     }
     let wait_s = args.number("wait_s", 0, WATCH_WAIT_S_MAX)?;
