@@ -241,7 +241,10 @@ impl<B: Backend> Service<B> {
 
     async fn overview(&self) -> Result<Box<Overview>, Failure> {
         match self.board.call(Call::Overview).await? {
-            Reply::Overview(overview) => Ok(overview),
+            Reply::Overview(mut overview) => {
+                overview.health.troubles.extend(self.names_unknown());
+                Ok(overview)
+            }
             _ => Err(Failure::from(CallError::Internal(
                 "the board answered no overview".into(),
             ))),

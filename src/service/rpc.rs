@@ -19,11 +19,10 @@ use bytes::Bytes;
 use serde_json::value::RawValue;
 
 use roundel_base::access::{Caller, Scope};
+use roundel_base::call::{Call, Reply};
 use roundel_base::limit;
 use roundel_security::rnd1::body_digest;
-use roundel_wire::jsonrpc::{
-    Code, Dest, Invalid, Json, Message, Request, Response, Stamps, nearest,
-};
+use roundel_wire::jsonrpc::{Code, Dest, Invalid, Json, Message, Request, Response, Stamps};
 
 use super::asker::Asker;
 use super::method::{Args, Method, Outcome, Run};
@@ -450,6 +449,9 @@ impl<B: Backend> Service<B> {
             Run::Later(begin) => begin(self.facts(), &args)?.await,
             Run::Board { call, result } => {
                 let call = call(&args)?;
+                if matches!(call, Call::Overview) {
+                    return result(self.facts(), &args, Reply::Overview(self.overview().await?));
+                }
                 if method.scope != Scope::Write || !self.has_triggers() {
                     let reply = self.board.call(call).await?;
                     return result(self.facts(), &args, reply);
@@ -467,9 +469,7 @@ impl<B: Backend> Service<B> {
             let reason = format!("'{shown}' is paused; `roundel script resume {shown}` ends that");
             return Failure::new(Code::MethodNotFound, reason);
         }
-        let defined = self.defined_names();
-        let defined = nearest(name, defined.iter().map(AsRef::as_ref));
-        let hint = match self.table().nearest(name).or(defined) {
+        let hint = match self.nearest(name) {
             // Methods of Round that are left out on purpose.
             _ if name == "exec" => {
                 "a board runs no shell commands; post_job runs JavaScript".to_owned()

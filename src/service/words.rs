@@ -12,6 +12,24 @@ fn script_fails(name: &str, failures: u32, wait_s: u64) -> String {
     )
 }
 
+/// Definitions that are named; the rest is counted.
+const NAMED_MAX: usize = 4;
+
+fn names_unknown(lacking: &[(String, String)]) -> String {
+    let named = lacking.iter().take(NAMED_MAX);
+    let mut named: Vec<_> = named
+        .map(|(name, lacks)| format!("{name:?} lacks {lacks:?}"))
+        .collect();
+    if lacking.len() > NAMED_MAX {
+        named.push(format!("and {} more", lacking.len() - NAMED_MAX));
+    }
+    format!(
+        "Rules cannot run, since they name what is not defined: {}. Define it or correct the \
+         name; `roundel script list` shows what there is.",
+        named.join(", ")
+    )
+}
+
 /// A sentence or more about a trouble.
 // Long function: one arm for each trouble.
 pub(super) fn trouble(trouble: &Trouble) -> String {
@@ -39,6 +57,7 @@ pub(super) fn trouble(trouble: &Trouble) -> String {
             failures,
             wait,
         } => script_fails(name, *failures, wait.as_secs()),
+        Trouble::NamesUnknown(lacking) => names_unknown(lacking),
         Trouble::ProgramPassedOver(names) => format!(
             "No script runs on {}, of an older release, and what is written there sets off no \
              trigger. Update it.",

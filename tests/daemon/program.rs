@@ -285,3 +285,39 @@ fn the_shell_takes_calls_as_round_writes_them_and_methods_that_are_left_out_get_
         }
     });
 }
+
+#[test]
+fn a_rule_that_names_what_is_not_defined_is_reported_until_it_is() {
+    keyed(|board| {
+        let problems = || ask(board, "get_node_stats", json!({})).unwrap()["problems"].to_string();
+        method(board, "wake", "");
+        let timer = json!({"name": "morning", "at": "07:30", "loop": true, "method": "wakeup"});
+        let told = ask(board, "set_timer", timer).unwrap();
+        let warning = told["warning"].as_str().unwrap_or_default();
+        assert!(
+            warning.contains("'wakeup' is defined; did you mean 'wake'?"),
+            "{told}"
+        );
+        for (name, src) in [
+            ("a", "node_down"),
+            ("b", "morning"),
+            ("c", "put"),
+            ("d", "evening"),
+        ] {
+            let route = json!({"name": name, "src": src, "dest": "all.wake"});
+            let told = ask(board, "set_route", route).unwrap();
+            assert_eq!(told["warning"].is_string(), name == "d", "{told}");
+        }
+        assert_eq!(problems().matches("lacks").count(), 2, "{}", problems());
+        ask(
+            board,
+            "set_alias",
+            json!({"name": "wakeup", "method": "wake"}),
+        )
+        .unwrap();
+        method(board, "evening", "");
+        assert!(!problems().contains("lacks"), "{}", problems());
+        ask(board, "remove_method", json!({"name": "wake"})).unwrap();
+        assert!(problems().contains("and 1 more"), "{}", problems());
+    });
+}

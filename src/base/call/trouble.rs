@@ -57,6 +57,8 @@ pub enum Trouble {
         /// It begins again after this.
         wait: Duration,
     },
+    /// Definitions name what is not defined: each one's name, and what it lacks.
+    NamesUnknown(Vec<(String, String)>),
     /// There is a program, and these boards are of a release that has none.
     ProgramPassedOver(Vec<String>),
     /// So many strong keys of a ring that this one has met have no room here.

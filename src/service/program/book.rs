@@ -4,7 +4,7 @@
 //! the program has changed, and not for each call.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
@@ -168,6 +168,8 @@ pub(super) struct Book {
     pub(super) prefixes: Vec<String>,
     /// Events that triggers or routes wait for.
     pub(super) events: Vec<String>,
+    /// Definitions with the name that each lacks, once somebody has asked.
+    pub(super) lacking: OnceLock<Vec<(String, String)>>,
 }
 
 impl Book {
@@ -220,7 +222,7 @@ impl Book {
     }
 }
 
-fn read<'a, T: Deserialize<'a>>(text: &'a str) -> Option<T> {
+pub(super) fn read<'a, T: Deserialize<'a>>(text: &'a str) -> Option<T> {
     serde_json::from_str(text).ok()
 }
 

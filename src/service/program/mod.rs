@@ -9,7 +9,7 @@
 //! The program itself is the ring's: `proto/program` keeps and spreads it. `define` reads what is
 //! to be added to it, `book` what is there, and `fit` joins both. What a run may do is decided when
 //! it begins (`run`). `device` is the way to devices in the home. `expression` evaluates `cond` and
-//! the parameters of routes.
+//! the parameters of routes. `lack` finds names that stand for nothing.
 
 mod alias;
 mod book;
@@ -22,6 +22,7 @@ mod due;
 mod expression;
 mod fit;
 mod host;
+mod lack;
 mod log;
 mod registry;
 mod route;
@@ -36,6 +37,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use roundel_base::access::Scope;
 use roundel_base::program::{Kind, Program, Shelf};
 use roundel_base::strong::request::Revision;
+use roundel_wire::jsonrpc::nearest;
 
 pub use book::Device;
 pub(crate) use registry::Registry;
@@ -168,13 +170,12 @@ impl<B: Backend> Service<B> {
         found.is_some_and(|(it, _)| matches!(it.kind, Kind::Method | Kind::Alias))
     }
 
-    /// Names of scripts and aliases, for whoever misspelt one.
-    pub(super) fn defined_names(&self) -> Vec<Arc<str>> {
-        let book = self.book();
-        let names = book.iter().flat_map(|book| {
-            let scripts = book.scripts.keys();
-            scripts.chain(book.aliases.keys()).cloned()
-        });
-        names.collect()
+    /// The method, script or alias that a misspelt name may mean.
+    pub(super) fn nearest(&self, name: &str) -> Option<String> {
+        let book = self.book().unwrap_or_default();
+        let defined = book.scripts.keys().chain(book.aliases.keys());
+        let built_in = self.table().nearest(name);
+        let found = built_in.or_else(|| nearest(name, defined.map(AsRef::as_ref)));
+        found.map(str::to_owned)
     }
 }

@@ -304,8 +304,12 @@ impl<B: Backend> Service<B> {
             self.check(check).await?;
         }
         let name = made.slot.name.clone();
+        let mut told = serde_json::json!({ "name": name });
+        if let Some(warning) = self.warning(&made) {
+            told["warning"] = warning.into();
+        }
         self.define(vec![signed(made, author)], asker).await?;
-        written(&serde_json::json!({ "name": name }))
+        written(&told)
     }
 
     async fn remove_definition(&self, kind: Kind, args: &Args<'_>, asker: &Asker) -> Outcome {

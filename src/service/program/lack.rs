@@ -1,0 +1,71 @@
+//! Finds definitions that name what is not defined: a misspelt method, or one that was removed.
+//!
+//! They are taken all the same, since a program may be defined in any order. Left alone, a route
+//! would never run and never fail, and a daily timer would be reported after three days.
+
+use roundel_base::call::Trouble;
+use roundel_base::program::{Kind, Program, Shelf};
+
+use super::book::{Alias, Job, Route, read};
+use super::define::{Made, Way};
+use crate::journal::EVENTS;
+use crate::{Backend, Service};
+
+impl<B: Backend> Service<B> {
+    /// The definitions that run and lack something; none: there is no such.
+    pub(crate) fn names_unknown(&self) -> Option<Trouble> {
+        let book = self.book()?;
+        let lacking = book.lacking.get_or_init(|| {
+            let program = self.facts().program.borrow().clone();
+            let lacking = program.definitions().filter_map(|(slot, it, _)| {
+                Some((slot.name.clone(), self.lack(&program, it.kind, &it.text)?))
+            });
+            lacking.collect()
+        });
+        (!lacking.is_empty()).then(|| Trouble::NamesUnknown(lacking.clone()))
+    }
+
+    /// What the author of a new definition is told, if it lacks something.
+    pub(super) fn warning(&self, made: &Made) -> Option<String> {
+        let program = self.facts().program.borrow().clone();
+        let name = self.lack(&program, made.kind, &made.text)?;
+        let hint = self.nearest(&name);
+        let hint = hint.map_or(String::new(), |known| format!("; did you mean '{known}'?"));
+        Some(format!("this does nothing until '{name}' is defined{hint}"))
+    }
+
+    /// The first name in a definition that stands for nothing it could use. A paused one lacks none.
+    fn lack(&self, program: &Program, kind: Kind, text: &str) -> Option<String> {
+        let is = |name: &str, kinds: &[Kind]| {
+            let found = program.get(Shelf::Named, name);
+            found.is_some_and(|(it, _)| kinds.contains(&it.kind))
+        };
+        let uncallable = |name: String, kinds: &[Kind]| {
+            (self.table().find(&name).is_none() && !is(&name, kinds)).then_some(name)
+        };
+        let name = match kind {
+            Kind::Timer | Kind::Trigger => {
+                let job = read::<Job>(text).filter(|it| !it.paused)?;
+                uncallable(job.method?, &[Kind::Method, Kind::Alias])
+            }
+            Kind::Alias => {
+                let alias = read::<Alias>(text).filter(|it| !it.paused)?;
+                uncallable(alias.method, &[Kind::Method])
+            }
+            Kind::Route => {
+                let Route { src, dest, .. } = read::<Route>(text).filter(|it| !it.paused)?;
+                // Routes follow a method by its own name, whatever it was called by.
+                let happens = self.table().find(&src).is_some_and(|it| it.name == src)
+                    || is(&src, &[Kind::Method, Kind::Timer, Kind::Trigger])
+                    || EVENTS.contains(&src.as_str());
+                let way = Way::parse(&dest, &self.facts().cluster_name).ok()?;
+                match happens {
+                    true => uncallable(way.method, &[Kind::Method, Kind::Alias]),
+                    false => Some(src),
+                }
+            }
+            Kind::Method | Kind::Device => None,
+        };
+        name.map(|name| name.chars().take(64).collect())
+    }
+}
