@@ -12,6 +12,8 @@ mod ring;
 mod strong;
 mod trouble;
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 
 pub use bucket::{Consistency, Coverage, PageRequest, WriteOutcome};
@@ -28,6 +30,7 @@ use super::item::{Item, Key, Value};
 use super::keys::{CodeView, Digits, KeyView};
 use super::program::occasion::{DutyView, Ended};
 use super::program::{Definition, Slot};
+use super::strong::request::Tenure;
 use super::version::Version;
 
 /// Names a call until its reply has come.
@@ -220,6 +223,8 @@ pub enum Reply {
         next: Option<Key>,
         /// For a scan: a board was absent, so that some items may be missing.
         degraded: bool,
+        /// Strong keys that go with a lease.
+        leased: BTreeMap<Key, Tenure>,
     },
     /// To the two lookups.
     Lookup {

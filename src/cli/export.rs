@@ -17,7 +17,8 @@ use super::target;
 #[command(after_help = "\
 Each line is {\"key\": …, \"value\": … or \"value_base64\": …, \"version\": …}. A file appears \
 under its name only once it is whole. Ends with exit code 4 when a board was absent, so that \
-items may be missing.
+items may be missing. Locks, and keys that go with one, are left out; a key that expires has \
+\"ttl_s\". Scripts are saved by `roundel script pull`.
 
   roundel export backup.jsonl
   roundel export --prefix lamp/ | gzip > lamps.jsonl.gz")]
@@ -86,7 +87,9 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
 async fn copy(pages: &mut Pages, client: &mut Client, to: &mut impl Write) -> Result<u64, Failure> {
     let mut progress = Progress::new("exporting", "items", None);
     let mut count = 0;
-    while let Some(items) = pages.next(client).await? {
+    while let Some(mut items) = pages.next(client).await? {
+        // Restored, a lock would have no holder, and end the lease of whoever holds it then.
+        items.retain(|item| !item.locked);
         for item in &items {
             writeln!(to, "{}", item.to_line())?;
         }

@@ -359,7 +359,7 @@ pub struct Page {
 }
 
 /// An item of a page, and a line of an export.
-#[derive(Clone, Debug, Deserialize, Serialize)]
+#[derive(Clone, Debug, Default, Deserialize, Serialize)]
 pub struct Item {
     /// The key.
     pub key: String,
@@ -376,6 +376,12 @@ pub struct Item {
     /// Its version.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub version: Option<String>,
+    /// Seconds of the lease that it goes with.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ttl_s: Option<u64>,
+    /// It is a lock, or goes with one.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub locked: bool,
 }
 
 /// `join_ring`.

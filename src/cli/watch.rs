@@ -79,9 +79,8 @@ impl Told {
             let gone = self.versions.keys().filter(|key| !listed.contains(*key));
             items.extend(gone.map(|key| Item {
                 key: key.clone(),
-                value: None,
-                value_base64: None,
                 version: Some(Version::from(Revision(seen.since)).to_string()),
+                ..Item::default()
             }));
         }
         items.retain(|item| {

@@ -143,8 +143,16 @@ impl<B: Backend> Service<B> {
         if let Call::ScanItems(page) = call {
             let wider = lock(&dry.keys).widen(page);
             let mut reply = self.board.call(Call::ScanItems(wider)).await?;
-            if let Reply::Page { items, next, .. } = &mut reply {
-                lock(&dry.keys).amend(page, items, next);
+            if let Reply::Page {
+                items,
+                next,
+                leased,
+                ..
+            } = &mut reply
+            {
+                let keys = lock(&dry.keys);
+                keys.amend(page, items, next);
+                keys.amend_leases(items, leased);
             }
             return Ok(Some(reply));
         }

@@ -388,12 +388,16 @@ fn keys_that_differ_look_different() {
 fn a_backup_is_saved_and_restored() {
     alone(|| {
         let mut ring = Ring::of(&["calm-heron"]);
-        for number in 0..230 {
+        for number in 0..229 {
             let item = json!({"key": format!("k{number:03}"), "value": {"n": number}});
             ring.board(0).call("put", item).unwrap();
         }
         let bytes = json!({"key": "bytes", "value_base64": "AP+A"});
         ring.board(0).call("put", bytes).unwrap();
+        let visitor = json!({"key": "strong/visitor", "value": 1, "ttl_s": 900});
+        ring.board(0).call("put", visitor).unwrap();
+        let lock = json!({"name": "backup", "ttl_s": 600});
+        ring.board(0).call("take_lock", lock).unwrap();
         let browser = Browser::start();
         browser.open(&ring.board(0).page());
         browser.wait("who may write", WRITES);
@@ -413,7 +417,7 @@ fn a_backup_is_saved_and_restored() {
         let said = browser.text("#bucket-done");
         assert!(said.starts_with("231 items in roundel-"), "{said}");
 
-        for key in ["k007", "bytes"] {
+        for key in ["k007", "bytes", "strong/visitor"] {
             let removed = ring.board(0).call("remove", json!({ "key": key }));
             removed.unwrap();
         }
@@ -439,6 +443,10 @@ fn a_backup_is_saved_and_restored() {
         let value = |ring: &mut Ring, key: &str| ring.board(0).call("get", json!({ "key": key }));
         assert_eq!(value(&mut ring, "k007").unwrap()["value"]["n"], 7);
         assert_eq!(value(&mut ring, "bytes").unwrap()["value_base64"], "AP+A");
+        let page = ring
+            .board(0)
+            .call("scan_items", json!({"prefix": "strong/v"}));
+        assert_eq!(page.unwrap()["items"][0]["ttl_s"], 900);
         browser.picture("backup", None);
         browser.assert_quiet();
     });

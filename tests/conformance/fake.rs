@@ -141,6 +141,7 @@ impl State {
                 let more = found.next().is_some();
                 let next = items.last().filter(|_| more).map(|item| item.key.clone());
                 Reply::Page {
+                    leased: Default::default(),
                     items,
                     next,
                     degraded: false,

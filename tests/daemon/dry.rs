@@ -31,7 +31,7 @@ const STEPS: [&str; 30] = [
     "ring.call('take_lock', {name: 'free'})",
     "ring.put('strong/c', 1, {lease, held: lease}).key",
     "ring.call('renew_lease', {lease}).ttl_s",
-    "ring.list('strong/').items.map(it => it.key)",
+    "ring.list('strong/').items.map(it => [it.key, it.ttl_s, it.locked])",
     "ring.call('end_lease', {lease})",
     "ring.get('strong/c')",
     "ring.put('strong/c', 1, {held: lease})",

@@ -1,5 +1,7 @@
 //! Strong keys on a real board: what a client is told that asks for too much, or the wrong thing.
 
+use std::process::Command;
+
 use serde_json::{Value, json};
 
 use crate::keyed::{ask, code, keyed, reason};
@@ -55,5 +57,41 @@ fn a_full_store_refuses_puts_and_takes_removes() {
         assert_eq!(code(&error), -32_005, "{error}");
         ask(board, "remove", json!({"key": "strong/0"})).unwrap();
         put(16).unwrap();
+    });
+}
+
+#[test]
+fn a_backup_made_under_a_lock_restores_no_lock_and_keys_that_expire() {
+    keyed(|board| {
+        let directory = tempfile::tempdir().unwrap();
+        let roundel = |verb: &str| {
+            let mut command = Command::new(env!("CARGO_BIN_EXE_roundel"));
+            command.arg(verb).arg(directory.path().join("backup"));
+            let done = command.args(["--node", &board.at.to_string()]).output();
+            assert!(done.as_ref().unwrap().status.success(), "{done:?}");
+        };
+        let lock = json!({"name": "backup", "ttl_s": 600});
+        let lease = ask(board, "take_lock", lock.clone()).unwrap()["lease"].clone();
+        for put in [
+            json!({"key": "strong/kept", "value": 1}),
+            json!({"key": "strong/leader", "value": 1, "lease": lease}),
+            json!({"key": "strong/visitor", "value": 1, "ttl_s": 900}),
+        ] {
+            ask(board, "put", put).unwrap();
+        }
+        roundel("export");
+        ask(board, "end_lease", json!({"lease": lease})).unwrap();
+        for key in ["strong/kept", "strong/visitor"] {
+            ask(board, "remove", json!({"key": key})).unwrap();
+        }
+        roundel("import");
+        let page = ask(board, "scan_items", json!({})).unwrap();
+        let items = page["items"].as_array().unwrap().iter();
+        let items: Vec<_> = items.map(|it| json!([it["key"], it["ttl_s"]])).collect();
+        assert_eq!(
+            json!(items),
+            json!([["strong/kept", null], ["strong/visitor", 900]])
+        );
+        ask(board, "take_lock", lock).expect("nobody holds it");
     });
 }

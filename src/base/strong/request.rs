@@ -1,5 +1,7 @@
 //! What is asked of the strong keys, and what becomes of it.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
 use super::End;
@@ -187,6 +189,15 @@ pub enum Outcome {
     Removed(bool),
 }
 
+/// How long a key stays that goes with a lease.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Tenure {
+    /// Seconds that the lease was granted for.
+    pub ttl_s: u32,
+    /// The lease is a lock's: the key means nothing without its holder.
+    pub is_locked: bool,
+}
+
 /// What somebody who watches is told.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Seen {
@@ -194,6 +205,8 @@ pub struct Seen {
     pub items: Vec<(Key, Option<Value>, Revision)>,
     /// For `whole`: names of keys among them that are ordinary ones: there was no room for them.
     pub ordinary: Vec<Key>,
+    /// For `whole`: those among them that go with a lease.
+    pub leased: BTreeMap<Key, Tenure>,
     /// These are keys as they are, not changes: others that the watcher knows of are gone.
     pub whole: bool,
     /// What to ask for next.

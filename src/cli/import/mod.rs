@@ -34,8 +34,8 @@ const STEP_BYTES: u64 = 1_024;
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Each line is {\"key\": …, \"value\": … or \"value_base64\": …}; a version is ignored: the items \
-are written anew, over what is there. A bad line is named and left out, the others are stored; the \
-exit code is then 1.")]
+are written anew, over what is there. A strong key with \"ttl_s\" goes after that time. A bad \
+line is named and left out, the others are stored; the exit code is then 1.")]
 pub struct Args {
     /// Read this file [default: standard input].
     file: Option<PathBuf>,
@@ -199,7 +199,7 @@ impl Import {
                 },
                 consistency,
                 expect: None,
-                ttl_s: None,
+                ttl_s: item.ttl_s,
                 held: None,
             };
             let result = client.call("put", &params).await.map(drop);

@@ -112,7 +112,7 @@ pub(super) const METHODS: &[Method] = &[
         reads: true,
         scope: Scope::Read,
         takes: Takes::Params(PAGE),
-        result: "{items: [{key, value | value_base64, version}], next, degraded}",
+        result: "{items: [{key, value | value_base64, version, ttl_s?, locked?}], next, degraded}",
         doc: "Lists a page of the items of the whole ring, in key order.",
         run: Run::Board {
             call: |args| page_request(args).map(Call::ScanItems),
@@ -230,12 +230,13 @@ fn page(reply: &Reply, scan: bool) -> Outcome {
         items: rows,
         next,
         degraded,
+        leased,
     } = reply
     else {
         return Err(misplaced());
     };
     json(&Page {
-        items: items(rows)?,
+        items: items(rows, leased)?,
         next: next.as_ref(),
         degraded: scan.then_some(*degraded),
     })

@@ -19,6 +19,7 @@ use roundel_base::keys::Fingerprint;
 use roundel_base::member::Standing;
 use roundel_base::mount::Mount;
 use roundel_base::problem::Problem;
+use roundel_base::strong::request::Tenure;
 use roundel_base::version::Version;
 use roundel_telemetry::operation::{self, Operation, Operations};
 use roundel_wire::jsonrpc::Code;
@@ -144,18 +145,28 @@ pub(super) struct ItemRow<'a> {
     #[serde(flatten)]
     content: Content<'a>,
     version: Version,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    ttl_s: Option<u32>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    locked: bool,
 }
 
 /// The items of a page, tombstones left out.
-pub(super) fn items(items: &[Item]) -> Result<Vec<ItemRow<'_>>, Failure> {
+pub(super) fn items<'a>(
+    items: &'a [Item],
+    leased: &BTreeMap<Key, Tenure>,
+) -> Result<Vec<ItemRow<'a>>, Failure> {
     items
         .iter()
         .filter_map(|item| Some((item, item.record.value.as_ref()?)))
         .map(|(item, value)| {
+            let tenure = leased.get(&item.key);
             Ok(ItemRow {
                 key: &item.key,
                 content: Content::of(value)?,
                 version: item.record.version,
+                ttl_s: tenure.map(|it| it.ttl_s),
+                locked: tenure.is_some_and(|it| it.is_locked),
             })
         })
         .collect()

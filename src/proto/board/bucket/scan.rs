@@ -16,6 +16,7 @@ use roundel_base::item::{Item, Key};
 use roundel_base::limit;
 use roundel_base::store::{Load, Loaded, StoreError, Which};
 use roundel_base::strong::is_strong;
+use roundel_base::strong::request::Tenure;
 use roundel_wire::peer::{RingCall, RingReply};
 
 #[derive(Debug)]
@@ -34,6 +35,7 @@ struct Scan {
     has_strong: bool,
     old: BTreeMap<Key, Item>,
     ordinary: Vec<Key>,
+    leased: BTreeMap<Key, Tenure>,
 }
 
 /// Stands for those who decide on strong keys among the boards of a scan.
@@ -84,6 +86,7 @@ impl Bucket {
                     items,
                     next,
                     degraded: false,
+                    leased: BTreeMap::new(),
                 })
             }
             Ok(_) => Err(CallError::Internal("a page was asked for".into())),
@@ -119,6 +122,7 @@ impl Bucket {
             has_strong,
             old: BTreeMap::new(),
             ordinary: Vec::new(),
+            leased: BTreeMap::new(),
         };
         self.scans.running.insert(id, scan);
         let load = cx.out.load(page_of(page));
@@ -198,6 +202,7 @@ impl Bucket {
         let page = page.map(|page| {
             if let Some(scan) = self.scans.running.get_mut(&scan) {
                 scan.ordinary = page.ordinary;
+                scan.leased = page.leased;
             }
             (page.items, page.next)
         });
@@ -253,7 +258,7 @@ impl Bucket {
 }
 
 impl Scan {
-    fn page(&self) -> Reply {
+    fn page(&mut self) -> Reply {
         let limit = self.request.limit.clamp(1, limit::PAGE_ITEMS_MAX);
         let within = |key: &Key| self.horizon.as_ref().is_none_or(|horizon| key <= horizon);
         let mut items = Vec::new();
@@ -278,6 +283,7 @@ impl Scan {
             items,
             next,
             degraded: self.degraded,
+            leased: std::mem::take(&mut self.leased),
         }
     }
 }

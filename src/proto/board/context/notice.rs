@@ -1,6 +1,7 @@
 //! What a part tells the others: queued here, and handed on by the board once the part has
 //! returned, so that nothing a part does can come back to it while it is at work.
 
+use std::collections::BTreeMap;
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
@@ -13,6 +14,7 @@ use roundel_base::id::Id;
 use roundel_base::item::{Item, Key};
 use roundel_base::member::{ClusterId, Contact};
 use roundel_base::store::StoreId;
+use roundel_base::strong::request::Tenure;
 use roundel_base::time::Now;
 use roundel_base::version::{Stamp, Version};
 use roundel_wire::peer::{Message, RingCall};
@@ -31,6 +33,8 @@ pub(in crate::board) struct StrongPage {
     pub(in crate::board) items: Vec<Item>,
     /// Names among them that are ordinary keys.
     pub(in crate::board) ordinary: Vec<Key>,
+    /// Those that go with a lease.
+    pub(in crate::board) leased: BTreeMap<Key, Tenure>,
     /// There are more after this one.
     pub(in crate::board) next: Option<Key>,
 }

@@ -390,6 +390,7 @@ fn page_of(reply: Reply) -> Option<StrongPage> {
     Some(StrongPage {
         items: items.collect(),
         ordinary: seen.ordinary,
+        leased: seen.leased,
         next: seen.next,
     })
 }

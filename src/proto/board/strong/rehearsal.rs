@@ -7,13 +7,13 @@
 //! No board can ask whether a lease runs without renewing it. So a lease from before the rehearsal
 //! is taken to run.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use roundel_base::call::{Call, CallError, Coverage, PageRequest, Reply, StrongCall, StrongReply};
 use roundel_base::id::Id;
 use roundel_base::item::{Item, Key, Record, Value};
 use roundel_base::limit;
-use roundel_base::strong::request::{Condition, Request, Revision, Step, Tie, Transaction};
+use roundel_base::strong::request::{Condition, Request, Revision, Step, Tenure, Tie, Transaction};
 use roundel_base::strong::{LOCKS, is_strong};
 use roundel_base::time::Now;
 use roundel_base::version::Version;
@@ -146,6 +146,16 @@ impl Rehearsal {
         }
     }
 
+    /// Has the items that the rehearsal has put go with its own leases.
+    pub fn amend_leases(&self, items: &[Item], leased: &mut BTreeMap<Key, Tenure>) {
+        for Item { key, .. } in items {
+            if self.state.get(key).is_some_and(|(_, at)| is_rehearsed(at)) {
+                leased.remove(key);
+                leased.extend(self.state.tenure(key).map(|it| (key.clone(), it)));
+            }
+        }
+    }
+
     fn keys_in<'a>(&'a self, page: &'a PageRequest) -> impl Iterator<Item = &'a Key> {
         let keys = self.keys.iter();
         keys.filter(|key| {
@@ -169,12 +179,16 @@ impl Rehearsal {
     }
 
     fn hear_of(&mut self, lease: Revision) {
-        if lease < Revision::new(EPOCH, 0) && self.leases.insert(lease) {
+        if !is_rehearsed(lease) && self.leases.insert(lease) {
             // Its lock has the lease for a version, and is told by that once it is read.
             let unknown = Key::new(LOCKS).expect("the folder of locks is short");
             self.state.assume_lease(lease, ASSUMED_TTL_S, unknown);
         }
     }
+}
+
+fn is_rehearsed(revision: Revision) -> bool {
+    revision > Revision::new(EPOCH, 0)
 }
 
 fn keys_of<'a>(

@@ -20,9 +20,9 @@ use serde::{Deserialize, Serialize};
 
 use roundel_base::id::Id;
 use roundel_base::item::{Key, Value};
-
+use roundel_base::strong::LOCKS;
 use roundel_base::strong::request::{
-    Answer, Call, Condition, Outcome, Request, Revision, Seen, Step, Tie, Transaction,
+    Answer, Call, Condition, Outcome, Request, Revision, Seen, Step, Tenure, Tie, Transaction,
 };
 
 use answer::Answers;
@@ -170,6 +170,15 @@ impl State {
         self.leases.get(&lease).map(|lease| lease.term.ttl_s)
     }
 
+    /// How long a key stays; none: it goes with no lease.
+    pub fn tenure(&self, key: &Key) -> Option<Tenure> {
+        let lease = self.leases.get(&self.items.get(key)?.lease?)?;
+        Some(Tenure {
+            ttl_s: lease.term.ttl_s,
+            is_locked: lease.key.as_str().starts_with(LOCKS),
+        })
+    }
+
     /// What became of a call, as long as its board may ask.
     pub fn answer(&self, board: Id, call: u64) -> Option<&Answer> {
         self.answers.kept.get(&(board, call))
@@ -218,6 +227,7 @@ impl State {
                 return Seen {
                     items,
                     ordinary: Vec::new(),
+                    leased: BTreeMap::new(),
                     whole: false,
                     since,
                     next: None,
@@ -228,6 +238,7 @@ impl State {
         Seen {
             items,
             ordinary: Vec::new(),
+            leased: BTreeMap::new(),
             whole: false,
             since: self.revision,
             next: None,
@@ -249,9 +260,14 @@ impl State {
             }
             items.push((key.clone(), Some(item.value.clone()), item.revision));
         }
+        let leased = items
+            .iter()
+            .filter_map(|(key, ..)| Some((key.clone(), self.tenure(key)?)));
+        let leased = leased.collect();
         let mut seen = Seen {
             items,
             ordinary: Vec::new(),
+            leased,
             whole: true,
             since: self.revision,
             next,

@@ -47,8 +47,10 @@ async function save() {
   do {
     const params = after === null ? { limit: PAGE_ITEMS } : { limit: PAGE_ITEMS, after };
     const page = membersOf(await callText('scan_items', params));
+    // Restored, a lock would have no holder.
+    const items = elementsOf(page.items).filter((item) => membersOf(item).locked !== 'true');
     // A line end can stand between the parts of a value only, where a blank means the same.
-    lines.push(...elementsOf(page.items).map((item) => `${item.replace(/[\r\n]+/g, ' ')}\n`));
+    lines.push(...items.map((item) => `${item.replace(/[\r\n]+/g, ' ')}\n`));
     whole = whole && page.degraded !== 'true';
     after = JSON.parse(page.next);
     say(done, `${many(lines.length, 'item')} read …`);
@@ -80,7 +82,8 @@ function paramsOf(line, number) {
     const item = membersOf(line);
     JSON.parse(line);
     const name = item.value_base64 === undefined ? 'value' : 'value_base64';
-    if (item.key !== undefined && item[name] !== undefined) return `{"key":${item.key},"${name}":${item[name]}}`;
+    const expiry = item.ttl_s === undefined ? '' : `,"ttl_s":${item.ttl_s}`;
+    if (item.key !== undefined && item[name] !== undefined) return `{"key":${item.key},"${name}":${item[name]}${expiry}}`;
   } catch {
     // It is no JSON: the same is said of it as of a line without key or value.
   }

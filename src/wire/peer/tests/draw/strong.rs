@@ -11,7 +11,7 @@ use crate::peer::strong::{
 use roundel_base::item::Value;
 use roundel_base::member::ClusterId;
 use roundel_base::strong::request::{
-    Answer, Condition, Outcome, Request, Revision, Seen, Step, Tie, Transaction,
+    Answer, Condition, Outcome, Request, Revision, Seen, Step, Tenure, Tie, Transaction,
 };
 use roundel_base::strong::{self as base, Ballot, Command, End, Entry, LogId, Snapshot, Voter};
 
@@ -220,7 +220,12 @@ fn told() -> impl Strategy<Value = Told> {
         (option::of((value(), revision())), any::<u8>())
             .prop_map(|(found, copies)| Told::Value { found, copies }),
         seen.prop_map(|(items, whole, since, next)| {
+            let tenure = Tenure {
+                ttl_s: since.0 as u32,
+                is_locked: whole,
+            };
             Told::Seen(Seen {
+                leased: next.iter().cloned().zip([tenure]).collect(),
                 ordinary: next.iter().cloned().collect(),
                 items,
                 whole,
