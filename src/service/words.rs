@@ -63,6 +63,11 @@ pub(super) fn trouble(trouble: &Trouble) -> String {
              trigger. Update it.",
             names.join(", ")
         ),
+        Trouble::StrongKeysPassedOver(names) => format!(
+            "Strong keys are unknown to {}, of an older release: a get there misses them, and a \
+             put there does not change them. Ask another board, and update that one.",
+            names.join(", ")
+        ),
         Trouble::StrongKeysWait(count) => format!(
             "{count} strong keys of a ring that this one met wait on this board: there is no room \
              for them among 16,384 keys and 8 MiB. Remove strong keys that nobody needs, and they \

@@ -482,7 +482,7 @@ impl World {
         &process.expect("it runs").board
     }
 
-    fn board_mut(&mut self, index: usize) -> &mut Board {
+    pub fn board_mut(&mut self, index: usize) -> &mut Board {
         let process = self.nodes[index].process.as_mut();
         &mut process.expect("it runs").board
     }

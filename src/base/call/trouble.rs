@@ -61,6 +61,8 @@ pub enum Trouble {
     NamesUnknown(Vec<(String, String)>),
     /// There is a program, and these boards are of a release that has none.
     ProgramPassedOver(Vec<String>),
+    /// There are strong keys, and these boards have gone back to a release that knows none.
+    StrongKeysPassedOver(Vec<String>),
     /// So many strong keys of a ring that this one has met have no room here.
     StrongKeysWait(usize),
     /// Keys of an older release have no room among the strong ones.

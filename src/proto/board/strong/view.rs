@@ -125,7 +125,16 @@ impl Strong {
             let names = keys.take(NAMED_MAX).map(Key::to_string).collect();
             (count > 0).then_some(Trouble::StrongKeysOrdinary { names, count })
         });
-        absent.into_iter().chain(waiting).chain(ordinary)
+        let is_older = |id: &Id| cx.is_linked(id) && !cx.knows_heads(id);
+        let older = cx.present_others().into_iter().filter(is_older);
+        let older: Vec<_> = older.map(|id| cx.name_of(&id)).collect();
+        let is_passed_over = !view.voters.is_empty() && !older.is_empty();
+        let older = is_passed_over.then_some(Trouble::StrongKeysPassedOver(older));
+        absent
+            .into_iter()
+            .chain(waiting)
+            .chain(ordinary)
+            .chain(older)
     }
 
     pub(super) fn view(&self, cx: &Context, figures: Figures) -> StrongView {
