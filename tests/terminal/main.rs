@@ -1,9 +1,10 @@
-//! `roundel top` and `roundel shell` on a terminal, with real boards.
+//! `roundel top`, `roundel shell` and `roundel lock` on a terminal, with real boards.
 //!
 //! The tests hold the other end of a pseudo-terminal. Each runs in a network namespace of its own
 //! with only `lo`, which needs root and says so.
 
 mod board;
+mod lock;
 #[path = "../daemon/namespace.rs"]
 mod namespace;
 mod panic;

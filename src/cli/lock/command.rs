@@ -1,15 +1,15 @@
 //! The command that runs under a lock: a process group that does not outlive this program.
 
-use std::io::{IsTerminal, stdin};
 use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
 
-use nix::sys::signal::{SigSet, Signal, killpg};
-use nix::unistd::{Pid, getpgrp, tcsetpgrp};
+use nix::sys::signal::{Signal, killpg};
+use nix::unistd::Pid;
 use tokio::io::AsyncWriteExt;
 use tokio::process::{Child, Command};
 use tokio::time::timeout;
 
+use super::terminal::Terminal;
 use crate::failure::Failure;
 use crate::out::note;
 use crate::watch::cannot_run;
@@ -24,7 +24,7 @@ pub(super) struct Group {
     child: Child,
     id: Pid,
     guard: Guard,
-    _terminal: Option<Foreground>,
+    terminal: Option<Terminal>,
 }
 
 impl Group {
@@ -45,19 +45,27 @@ impl Group {
             child,
             id,
             guard,
-            _terminal: Foreground::give(id),
+            terminal: Terminal::share(id),
         })
     }
 
     /// Waits until the command has ended.
     pub(super) async fn wait(&mut self) -> std::io::Result<ExitStatus> {
-        self.child.wait().await
+        let Some(terminal) = &mut self.terminal else {
+            return self.child.wait().await;
+        };
+        tokio::select! {
+            status = self.child.wait() => status,
+            never = terminal.tend() => never,
+        }
     }
 
     /// Sends a signal to all of it.
     pub(super) fn signal(&self, signal: Signal) {
         // A group that has ended needs no word.
         let _ = killpg(self.id, signal);
+        // One that waits for the terminal heeds nothing until it runs.
+        let _ = killpg(self.id, Signal::SIGCONT);
     }
 
     /// Tells all of it to end, and kills what is left after `grace` or after the command.
@@ -100,29 +108,5 @@ impl Guard {
             // Whoever has killed the guard does without it.
             let _ = input.write_all(line.as_bytes()).await;
         }
-    }
-}
-
-/// The command has the terminal, as it would without this program.
-struct Foreground;
-
-impl Foreground {
-    fn give(group: Pid) -> Option<Self> {
-        stdin().is_terminal().then(|| {
-            // Whoever gives the terminal away from the background is stopped otherwise.
-            let mut stop = SigSet::empty();
-            stop.add(Signal::SIGTTOU);
-            let _ = stop.thread_block();
-            let _ = tcsetpgrp(stdin(), group);
-            // It may have read too early, and stand still.
-            let _ = killpg(group, Signal::SIGCONT);
-            Foreground
-        })
-    }
-}
-
-impl Drop for Foreground {
-    fn drop(&mut self) {
-        let _ = tcsetpgrp(stdin(), getpgrp());
     }
 }

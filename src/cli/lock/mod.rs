@@ -2,6 +2,7 @@
 
 mod command;
 mod lease;
+mod terminal;
 
 use std::os::unix::process::ExitStatusExt;
 use std::pin::pin;
