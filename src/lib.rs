@@ -131,7 +131,7 @@
 //!            failure (errors → codes)  journal (events)  exchange (request, response)  address
 //!            update (of the image)  web/ (the page: document, feed, assets/)  message (ZeroMQ)
 //!            zre  relay (peers and message log)  words (troubles, for people)
-//!            program/ (scripts: define, run, record)  asker  dry
+//!            program/ (scripts: define, run, record)  registry  asker  dry
 //! runtime/   driver/  stream  udp  door (first byte → protocol)  reception/ (who is connected)
 //!            http/  router (ZeroMQ's clients)  dealer (its servers)  zmtp  post (replies)  zre
 //!            relay/ (message log)  tls  certificate  owner (its file)  discovery/  gena (events)

@@ -1,19 +1,16 @@
-//! Dry runs: what would change something is checked and noted, and the run reads it as done.
+//! Dry runs: what would change something is noted and not done, and the run reads it as done.
 
 use std::sync::Mutex;
 
 use serde::Serialize;
 use serde_json::value::{RawValue, to_raw_value};
 
-use roundel_base::call::{Call, CallError, Consistency, Reply};
 use roundel_proto::board::Rehearsal;
-use roundel_script::Later;
-use roundel_wire::jsonrpc::{Code, Json, Request};
+use roundel_wire::jsonrpc::{Code, Json};
 
-use super::asker::Asker;
-use super::method::{Args, Method, Outcome, Run};
-use super::program::{Registry, lock};
-use super::{Backend, Failure, Service};
+use super::method::Outcome;
+use super::registry::Registry;
+use super::{Failure, lock};
 
 /// Bytes of the changes that are noted: they lie in the board's memory, and go into one answer.
 const BYTES_MAX: usize = 1_000_000;
@@ -22,7 +19,7 @@ const BYTES_MAX: usize = 1_000_000;
 #[derive(Debug, Default)]
 pub(super) struct Dry {
     noted: Mutex<Noted>,
-    keys: Mutex<Rehearsal>,
+    pub(super) keys: Mutex<Rehearsal>,
     /// A copy of the board's; none: the run has not used it.
     pub(super) registry: Mutex<Option<Registry>>,
 }
@@ -100,80 +97,6 @@ impl Dry {
             }
         }
         result
-    }
-}
-
-impl<B: Backend> Service<B> {
-    /// Carries a method out as far as that changes nothing. Boxed: other calls do not carry it.
-    pub(super) fn run_dry<'a>(
-        &'a self,
-        dry: &'a Dry,
-        method: &'a Method,
-        request: &'a Request<'_>,
-        asker: &'a Asker,
-    ) -> Later<'a, Outcome> {
-        Box::pin(async move {
-            let args = Args::bind(method, request)?;
-            let change = method
-                .changes()
-                .then(|| dry.admit(method.name, request.params_text));
-            let change = change.transpose()?;
-            let result = match method.run {
-                Run::Board { call, result } => {
-                    let call = call(&args)?;
-                    match self.rehearse(dry, &call).await? {
-                        Some(reply) => result(self.facts(), &args, reply)?,
-                        None if change.is_some() => RawValue::NULL.to_owned(),
-                        None => result(self.facts(), &args, self.board.call(call).await?)?,
-                    }
-                }
-                Run::Here(_) | Run::Later(_) if change.is_some() => RawValue::NULL.to_owned(),
-                // The methods of the program look whether their asker is dry.
-                _ => self.run_method(method, request, asker).await?,
-            };
-            if let Some(change) = change {
-                dry.note(change);
-            }
-            Ok(result)
-        })
-    }
-
-    /// The reply to a call on keys, after all that the run did. None: the run has no bearing on it.
-    async fn rehearse(&self, dry: &Dry, call: &Call) -> Result<Option<Reply>, CallError> {
-        if let Call::ScanItems(page) = call {
-            let wider = lock(&dry.keys).widen(page);
-            let mut reply = self.board.call(Call::ScanItems(wider)).await?;
-            if let Reply::Page {
-                items,
-                next,
-                leased,
-                ..
-            } = &mut reply
-            {
-                let keys = lock(&dry.keys);
-                keys.amend(page, items, next);
-                keys.amend_leases(items, leased);
-            }
-            return Ok(Some(reply));
-        }
-        let lacking = lock(&dry.keys).lacks(call);
-        for key in lacking {
-            let get = Call::Get {
-                key: key.clone(),
-                consistency: match call {
-                    Call::Remove { consistency, .. } => *consistency,
-                    _ => Consistency::Quorum,
-                },
-            };
-            let found = match self.board.call(get).await {
-                Ok(Reply::Value { value, version, .. }) => Some((value, version)),
-                Ok(_) | Err(CallError::NotFound) => None,
-                Err(error) => return Err(error),
-            };
-            lock(&dry.keys).learn(key, found);
-        }
-        let reply = lock(&dry.keys).answer(self.facts().id, self.now(), call);
-        reply.transpose()
     }
 }
 

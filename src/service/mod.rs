@@ -16,7 +16,7 @@
 //! | `route`, `path` | each path to its handler; the JSON-RPC paths |
 //! | `rpc`, `notation`, `retry` | one document; JSON or BSON; answers kept for repeated requests |
 //! | `destination`, `method/`, `failure` | other boards; the table of methods; errors as codes |
-//! | `program/`, `asker`, `dry` | scripts of owners; who asks for a call; what would be done |
+//! | `program/`, `registry`, `asker`, `dry` | scripts, their memory; who asks; what would be done |
 //! | `chord`, `address` | ring messages; addresses in them |
 //! | `device/`, `control`, `subscribe` | UPnP: its table of actions, SOAP, GENA |
 //! | `later` | answers that are posted to their client |
@@ -44,6 +44,7 @@ mod notation;
 pub mod owner;
 mod path;
 pub mod program;
+mod registry;
 pub mod relay;
 mod retry;
 mod route;
@@ -280,4 +281,9 @@ impl<B: Backend> Service<B> {
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+/// A panic elsewhere leaves the value as good as it was.
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

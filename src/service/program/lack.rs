@@ -34,7 +34,7 @@ impl<B: Backend> Service<B> {
         Some(format!("this does nothing until '{name}' is defined{hint}"))
     }
 
-    /// The first name in a definition that stands for nothing it could use. A paused one lacks none.
+    /// The first name that a definition cannot use. A paused one lacks none.
     fn lack(&self, program: &Program, kind: Kind, text: &str) -> Option<String> {
         let is = |name: &str, kinds: &[Kind]| {
             let found = program.get(Shelf::Named, name);

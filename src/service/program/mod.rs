@@ -9,7 +9,8 @@
 //! The program itself is the ring's: `proto/program` keeps and spreads it. `define` reads what is
 //! to be added to it, `book` what is there, and `fit` joins both. What a run may do is decided when
 //! it begins (`run`). `device` is the way to devices in the home. `expression` evaluates `cond` and
-//! the parameters of routes. `lack` finds names that stand for nothing.
+//! the parameters of routes. `lack` finds names that stand for nothing. `rehearse` carries out a
+//! built-in method for a dry run.
 
 mod alias;
 mod book;
@@ -24,7 +25,7 @@ mod fit;
 mod host;
 mod lack;
 mod log;
-mod registry;
+mod rehearse;
 mod route;
 mod run;
 mod running;
@@ -32,7 +33,7 @@ mod verb;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicUsize;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use roundel_base::access::Scope;
 use roundel_base::program::{Kind, Program, Shelf};
@@ -40,13 +41,13 @@ use roundel_base::strong::request::Revision;
 use roundel_wire::jsonrpc::nearest;
 
 pub use book::Device;
-pub(crate) use registry::Registry;
 
 use self::book::{Alias, Book, Script};
 use self::budget::Budgets;
 use self::define::REPLACEABLE;
 use super::method::Method;
-use super::{Backend, Service};
+use super::registry::Registry;
+use super::{Backend, Service, lock};
 
 /// What a service keeps of scripts.
 #[derive(Default)]
@@ -106,10 +107,6 @@ impl Callee {
             Target::Script(_) => "script",
         }
     }
-}
-
-pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl<B: Backend> Service<B> {

@@ -288,7 +288,7 @@ impl<B: Backend> Service<B> {
         result
     }
 
-    pub(crate) fn now(&self) -> roundel_base::time::Now {
+    pub(super) fn now(&self) -> roundel_base::time::Now {
         (self.facts().entrance.now)()
     }
 }

@@ -18,10 +18,10 @@ use super::define::{self, Check, Made, code, flag, timeout};
 use super::fit::{fit, route_of, shown};
 use super::lock;
 use super::log::{Line, Run, lasts};
-use super::registry::{Kept, Registry};
 use super::run::{JOB, Work, failure};
 use crate::asker::Asker;
 use crate::method::{Args, Outcome, Verb};
+use crate::registry::{Kept, Registry};
 use crate::{Backend, Failure, Service};
 
 /// Code has so long to be compiled, and to define its functions.

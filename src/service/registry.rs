@@ -22,7 +22,7 @@ const ENTRY_BYTES: usize = 64;
 
 /// See the module.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Registry {
+pub(super) struct Registry {
     entries: BTreeMap<String, Kept>,
     bytes: usize,
 }

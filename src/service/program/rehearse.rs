@@ -1,0 +1,86 @@
+//! Built-in methods in a dry run: checked as ever, and carried out on the run's own copies.
+
+use serde_json::value::RawValue;
+
+use roundel_base::call::{Call, CallError, Consistency, Reply};
+use roundel_script::Later;
+use roundel_wire::jsonrpc::Request;
+
+use crate::asker::Asker;
+use crate::dry::Dry;
+use crate::method::{Args, Method, Outcome, Run};
+use crate::{Backend, Service, lock};
+
+impl<B: Backend> Service<B> {
+    /// Carries a method out as far as that changes nothing. Boxed: other calls do not carry it.
+    pub(super) fn run_dry<'a>(
+        &'a self,
+        dry: &'a Dry,
+        method: &'a Method,
+        request: &'a Request<'_>,
+        asker: &'a Asker,
+    ) -> Later<'a, Outcome> {
+        Box::pin(async move {
+            let args = Args::bind(method, request)?;
+            let change = method
+                .changes()
+                .then(|| dry.admit(method.name, request.params_text));
+            let change = change.transpose()?;
+            let result = match method.run {
+                Run::Board { call, result } => {
+                    let call = call(&args)?;
+                    match self.rehearse(dry, &call).await? {
+                        Some(reply) => result(self.facts(), &args, reply)?,
+                        None if change.is_some() => RawValue::NULL.to_owned(),
+                        None => result(self.facts(), &args, self.board.call(call).await?)?,
+                    }
+                }
+                Run::Here(_) | Run::Later(_) if change.is_some() => RawValue::NULL.to_owned(),
+                // The methods of the program look whether their asker is dry.
+                _ => self.run_method(method, request, asker).await?,
+            };
+            if let Some(change) = change {
+                dry.note(change);
+            }
+            Ok(result)
+        })
+    }
+
+    /// The reply to a call on keys, after all that the run did. None: the run has no bearing on it.
+    async fn rehearse(&self, dry: &Dry, call: &Call) -> Result<Option<Reply>, CallError> {
+        if let Call::ScanItems(page) = call {
+            let wider = lock(&dry.keys).widen(page);
+            let mut reply = self.board.call(Call::ScanItems(wider)).await?;
+            if let Reply::Page {
+                items,
+                next,
+                leased,
+                ..
+            } = &mut reply
+            {
+                let keys = lock(&dry.keys);
+                keys.amend(page, items, next);
+                keys.amend_leases(items, leased);
+            }
+            return Ok(Some(reply));
+        }
+        let lacking = lock(&dry.keys).lacks(call);
+        for key in lacking {
+            let get = Call::Get {
+                key: key.clone(),
+                consistency: match call {
+                    Call::Remove { consistency, .. } => *consistency,
+                    _ => Consistency::Quorum,
+                },
+            };
+            let found = match self.board.call(get).await {
+                Ok(Reply::Value { value, version, .. }) => Some((value, version)),
+                Ok(_) | Err(CallError::NotFound) => None,
+                Err(error) => return Err(error),
+            };
+            lock(&dry.keys).learn(key, found);
+        }
+        let reply = lock(&dry.keys).answer(self.facts().id, self.now(), call);
+        reply.transpose()
+    }
+}
