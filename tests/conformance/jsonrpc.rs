@@ -61,7 +61,11 @@ fn table() -> Table {
         ..method("get_data", Takes::Anything)
     };
     let silent = ["update", "notify_hello", "notify_sum"].map(|name| method(name, Takes::Anything));
-    Table::of([subtract, sum, get_data].into_iter().chain(silent))
+    let methods: Vec<_> = [subtract, sum, get_data]
+        .into_iter()
+        .chain(silent)
+        .collect();
+    Table::of(&*methods.leak())
 }
 
 /// The two ways a document may travel.

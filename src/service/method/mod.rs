@@ -137,11 +137,11 @@ impl Method {
     }
 }
 
-/// Methods by name.
+/// Methods by name. They stay in the program's file: copies would be memory of every idle board.
 #[derive(Clone)]
 pub struct Table {
-    names: BTreeMap<&'static str, Method>,
-    methods: Vec<Method>,
+    names: BTreeMap<&'static str, &'static Method>,
+    methods: Vec<&'static Method>,
 }
 
 impl Table {
@@ -158,14 +158,14 @@ impl Table {
             message::METHODS,
             program::METHODS,
         ];
-        Table::of(each.concat())
+        Table::of(each.into_iter().flatten())
     }
 
     /// A table of just these methods.
     ///
     /// # Panics
     /// When two of them share a name.
-    pub fn of(methods: impl IntoIterator<Item = Method>) -> Self {
+    pub fn of(methods: impl IntoIterator<Item = &'static Method>) -> Self {
         let mut table = Table {
             names: BTreeMap::new(),
             methods: Vec::new(),
@@ -181,10 +181,11 @@ impl Table {
     }
 
     /// The method of that name or alias.
-    pub fn find(&self, name: &str) -> Option<&Method> {
-        self.names
-            .get(name)
+    pub fn find(&self, name: &str) -> Option<&'static Method> {
+        let found = self.names.get(name);
+        found
             .or_else(|| self.names.get(name.strip_prefix('_')?))
+            .copied()
     }
 
     /// The known name a misspelt one most resembles.
@@ -193,7 +194,7 @@ impl Table {
     }
 
     /// Every method, in the order of the reference page.
-    pub fn methods(&self) -> &[Method] {
+    pub fn methods(&self) -> &[&'static Method] {
         &self.methods
     }
 

@@ -74,7 +74,7 @@ pub(super) struct Callee {
 
 #[derive(Clone)]
 enum Target {
-    BuiltIn(Method),
+    BuiltIn(&'static Method),
     Script(Arc<Script>),
 }
 
@@ -130,7 +130,7 @@ impl<B: Backend> Service<B> {
     /// What a name stands for: a built-in method that nothing may replace, a script, another
     /// built-in method, an alias. With a dash below before it, it is a built-in method's.
     pub(super) fn resolve(&self, name: &str) -> Option<Callee> {
-        let built_in = self.table().find(name).copied();
+        let built_in = self.table().find(name);
         let is_free = match &built_in {
             Some(method) => REPLACEABLE.contains(&method.name) && !name.starts_with('_'),
             None => true,
@@ -152,7 +152,7 @@ impl<B: Backend> Service<B> {
         let alias = book.as_ref()?.aliases.get(name)?.clone();
         let target = match script(&alias.method) {
             Some(script) => Target::Script(script),
-            None => Target::BuiltIn(*self.table().find(&alias.method)?),
+            None => Target::BuiltIn(self.table().find(&alias.method)?),
         };
         Some(Callee {
             alias: Some(alias),
