@@ -6,7 +6,7 @@
 //!
 //! Keys that transactions touch together are one object. A key that none touches is one by itself.
 
-use std::collections::HashSet;
+use std::collections::HashMap;
 
 use roundel_base::time::Time;
 
@@ -114,10 +114,15 @@ pub fn explain(deeds: &[Deed]) -> Result<(), String> {
     let mut deeds: Vec<Deed> = deeds.to_vec();
     deeds.sort_by_key(|deed| (deed.called, deed.answered));
     let words = deeds.len().div_ceil(64);
+    let mut sure = vec![0; words];
+    for (index, deed) in deeds.iter().enumerate() {
+        sure[index / 64] |= u64::from(deed.saw.is_some()) << (index % 64);
+    }
     let mut search = Search {
         deeds: &deeds,
         done: vec![0; words],
-        seen: HashSet::new(),
+        sure,
+        seen: HashMap::new(),
         best: 0,
         steps: 0,
     };
@@ -142,10 +147,16 @@ pub fn explain(deeds: &[Deed]) -> Result<(), String> {
     Err(format!("no order explains{lines}"))
 }
 
+/// A bit for each deed.
+type Set = Vec<u64>;
+
 struct Search<'a> {
     deeds: &'a [Deed],
-    done: Vec<u64>,
-    seen: HashSet<(Vec<u64>, Held, Option<Held>)>,
+    done: Set,
+    /// The deeds that were answered.
+    sure: Set,
+    /// By the answered deeds that are done, and the values: all that was done on each way there.
+    seen: HashMap<(Set, Held, Option<Held>), Vec<Set>>,
     best: usize,
     steps: usize,
 }
@@ -155,6 +166,19 @@ impl Search<'_> {
         self.done[index / 64] >> (index % 64) & 1 == 1
     }
 
+    /// Nothing has led here that used only some of the same unanswered deeds. Those need not come
+    /// to be, so whoever has more of them left can do all that can be done from here.
+    fn is_new(&mut self, held: Held, before: Option<Held>) -> bool {
+        let sure = self.done.iter().zip(&self.sure).map(|(a, b)| a & b);
+        let ways = self.seen.entry((sure.collect(), held, before)).or_default();
+        let is_within = |way: &Set| way.iter().zip(&self.done).all(|(a, b)| a & !b == 0);
+        let is_new = !ways.iter().any(is_within);
+        if is_new {
+            ways.push(self.done.clone());
+        }
+        is_new
+    }
+
     /// All from `first` on can follow, in some order, where these values stand. `before`: what
     /// stood before the last one, if nobody answered that.
     fn run(&mut self, mut first: usize, held: Held, before: Option<Held>) -> bool {
@@ -162,7 +186,7 @@ impl Search<'_> {
             first += 1;
         }
         self.steps += 1;
-        if self.steps >= STEPS_MAX || !self.seen.insert((self.done.clone(), held, before)) {
+        if self.steps >= STEPS_MAX || !self.is_new(held, before) {
             return false;
         }
         let rest = first..self.deeds.len();
