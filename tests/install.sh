@@ -1,6 +1,6 @@
 #!/bin/sh
 # Installs what the tests need and is missing: Debian packages, and below target/ a foreign control point,
-# JSON-RPC libraries and a checker of accessibility, of PyPI and npm. With --log-writes also the kernel of tests/disk/log_writes.sh.
+# JSON-RPC libraries and a checker of accessibility, of PyPI and npm, and Debian 13's C library. With --log-writes also the kernel of tests/disk/log_writes.sh.
 set -eu
 
 cd "$(dirname "$0")/.."
@@ -57,6 +57,7 @@ if [ -n "${missing# }" ]; then
 fi
 
 mkdir -p target
+tests/glibc.sh
 if ! [ -x target/venv/bin/upnp-client ]; then
     python3 -m venv target/venv
     target/venv/bin/pip install --quiet async-upnp-client

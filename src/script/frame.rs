@@ -94,6 +94,8 @@ pub enum Report {
         /// Its result.
         result: Result<String, Fault>,
     },
+    /// It tried the forbidden system call of this number, and exits.
+    Forbidden(u32),
 }
 
 /// Bytes that are no frame: the other side is to blame, or broken.
@@ -114,6 +116,15 @@ pub fn encode(value: &impl Serialize) -> Result<Vec<u8>, Damaged> {
     }
     bytes[..4].copy_from_slice(&(length as u32).to_be_bytes());
     Ok(bytes)
+}
+
+/// The frame of [`Report::Forbidden`], written into `buffer`. It does not allocate, so a signal
+/// handler may call it.
+pub fn encode_forbidden(number: u32, buffer: &mut [u8; 16]) -> &[u8] {
+    let body = postcard::to_slice(&Report::Forbidden(number), &mut buffer[4..]);
+    let length = body.map_or(0, |body| body.len());
+    buffer[..4].copy_from_slice(&(length as u32).to_be_bytes());
+    &buffer[..4 + length]
 }
 
 /// The length that a frame's first bytes name.
@@ -155,6 +166,14 @@ mod tests {
         let head = *bytes.first_chunk().unwrap();
         assert_eq!(length(head).unwrap(), bytes.len() - 4);
         assert_eq!(decode::<Order>(&bytes[4..]).unwrap(), order);
+    }
+
+    #[test]
+    fn a_forbidden_call_is_encoded_like_any_report() {
+        for number in [0, 257, u32::MAX] {
+            let expected = encode(&Report::Forbidden(number)).unwrap();
+            assert_eq!(encode_forbidden(number, &mut [0; 16]), expected);
+        }
     }
 
     #[test]

@@ -14,6 +14,7 @@ pub mod inside;
 mod process;
 mod run;
 mod start;
+mod syscall;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::path::PathBuf;

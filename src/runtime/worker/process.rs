@@ -21,7 +21,7 @@ use tokio::time::timeout;
 use roundel_script::frame::{self, Damaged, Order, Report};
 use roundel_script::{Fault, Job, Realm};
 
-use super::{NAME, REALMS_MAX};
+use super::{NAME, REALMS_MAX, syscall};
 
 /// A machine that needs longer for a few milliseconds of work is in trouble.
 const START_TIME_MAX: Duration = Duration::from_secs(10);
@@ -48,6 +48,9 @@ pub enum Broken {
     /// It has closed its pipes: it is gone, or as good as that.
     #[error("it has ended")]
     Ended,
+    /// It tried the forbidden system call of this number.
+    #[error("{}", forbidden(*.0))]
+    Forbidden(u32),
     /// What it said is no frame, or none that may come.
     #[error(transparent)]
     Damaged(#[from] Damaged),
@@ -231,7 +234,11 @@ impl Process {
                     if self.buffer.is_empty() && self.buffer.capacity() > BUFFER_BYTES_KEPT_MAX {
                         self.buffer = Vec::new();
                     }
-                    return is_sound(&report).then_some(report).ok_or(Damaged.into());
+                    return match report {
+                        Report::Forbidden(number) => Err(Broken::Forbidden(number)),
+                        _ if is_sound(&report) => Ok(report),
+                        _ => Err(Damaged.into()),
+                    };
                 }
             }
             match self.reports.read_buf(&mut self.buffer).await {
@@ -269,19 +276,30 @@ fn is_sound(report: &Report) -> bool {
             Err(Fault::Thrown { error, .. }) => error.as_deref().is_none_or(is_json),
             Err(_) => true,
         },
-        Report::Ready | Report::Unfit(_) | Report::Line { .. } => true,
+        Report::Ready | Report::Unfit(_) | Report::Line { .. } | Report::Forbidden(_) => true,
     }
+}
+
+fn forbidden(number: u32) -> String {
+    let call = match syscall::name(number) {
+        // This is how abort(3) raises its signal.
+        Some("tgkill" | "tkill") => return "its process aborted: the engine failed".to_owned(),
+        Some(name) => format!("{name} ({number})"),
+        None => number.to_string(),
+    };
+    format!(
+        "its process was ended: it tried the forbidden system call {call}; if every script fails \
+         like this, update roundel or use its static build"
+    )
 }
 
 fn reason(status: Option<ExitStatus>) -> String {
     let signal = status.and_then(|it| it.signal());
     let signal = signal.and_then(|it| Signal::try_from(it).ok());
     match signal {
-        Some(Signal::SIGSYS) => {
-            "its process was ended: the engine failed, or was made to do what no script may do"
-        }
+        Some(Signal::SIGSYS) => "its process was ended: it tried a forbidden system call",
         Some(Signal::SIGKILL) => "its process was killed, as the system does when memory is short",
-        _ => "its process crashed",
+        _ => "its process crashed: the engine failed",
     }
     .to_owned()
 }

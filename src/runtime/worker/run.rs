@@ -422,6 +422,10 @@ impl Runs {
         let is_overdue = matches!(lost, Lost::Overdue);
         let reason = match lost {
             Lost::Broken(Broken::Ended) => self.process.end().await,
+            Lost::Broken(forbidden @ Broken::Forbidden(_)) => {
+                self.process.kill().await;
+                forbidden.to_string()
+            }
             Lost::Broken(Broken::Damaged(_)) => {
                 self.process.kill().await;
                 "its process was ended: what it sent was damaged".to_owned()

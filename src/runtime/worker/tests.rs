@@ -365,6 +365,10 @@ async fn a_worker_that_does_not_start_or_says_nonsense_is_given_up() {
         let said = super::tests::on(directory.path(), &script).await;
         assert!(said.contains("damaged"), "{nonsense}: {said}");
     }
+    // Call 435 is the same on every architecture.
+    let forbidden = format!(r"{ready}printf '\0\0\0\3\5\263\3'; read -r line");
+    let said = super::tests::on(directory.path(), &forbidden).await;
+    assert!(said.contains("forbidden system call clone3"), "{said}");
     let none = Workers::of("/nowhere".into());
     let fault = run(&none, text("1", 1_000)).await.unwrap_err();
     assert!(

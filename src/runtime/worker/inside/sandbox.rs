@@ -4,14 +4,19 @@
 //! Whoever breaks the engine is left with two pipes to the board, some memory and low priority.
 //! The filter is classic BPF (seccomp(2)), written by hand: the list is short, and crates for it
 //! leave 32-bit ARM out.
+//!
+//! The kernel does not carry out a forbidden call, and raises SIGSYS. The handler sends the call's
+//! number to the board and exits.
 
 use std::fs;
 use std::io;
 
-use nix::libc::{self, c_long, sock_filter, sock_fprog};
+use nix::libc::{self, c_int, c_long, c_void, sock_filter, sock_fprog};
 use nix::sys::prctl;
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
-use nix::sys::signal::Signal;
+use nix::sys::signal::{SaFlags, SigAction, SigHandler, SigSet, Signal, sigaction};
+
+use roundel_script::frame;
 
 use crate::worker::PROCESS_BYTES_MAX;
 
@@ -55,7 +60,48 @@ pub fn enter() -> Result<(), Unfit> {
     prctl::set_dumpable(false).map_err(unfit("its memory can be dumped"))?;
     prctl::set_pdeathsig(Signal::SIGKILL).map_err(unfit("it would outlive its board"))?;
     prctl::set_no_new_privs().map_err(unfit("it could gain privileges"))?;
+    set_signal_handlers().map_err(unfit("forbidden calls cannot be reported"))?;
     filter_calls().map_err(unfit("system calls cannot be filtered"))
+}
+
+fn set_signal_handlers() -> nix::Result<()> {
+    let report = SigHandler::SigAction(report_forbidden);
+    // Rust's own handlers of memory faults make forbidden calls, which would hide the crash.
+    for (signal, handler) in [
+        (Signal::SIGSYS, report),
+        (Signal::SIGSEGV, SigHandler::SigDfl),
+        (Signal::SIGBUS, SigHandler::SigDfl),
+    ] {
+        let action = SigAction::new(handler, SaFlags::empty(), SigSet::empty());
+        // SAFETY: the one handler takes no lock, does not allocate and does not return.
+        unsafe { sigaction(signal, &action) }?;
+    }
+    SigSet::from(Signal::SIGSYS).thread_unblock()
+}
+
+/// The start of the kernel's `siginfo_t` for SIGSYS (sigaction(2)).
+#[repr(C)]
+struct SigsysInfo {
+    signal: c_int,
+    error: c_int,
+    code: c_int,
+    address: *mut c_void,
+    number: u32,
+}
+
+/// The `code` of a signal that a filter has raised.
+const SYS_SECCOMP: c_int = 1;
+
+extern "C" fn report_forbidden(_: c_int, info: *mut libc::siginfo_t, _: *mut c_void) {
+    // SAFETY: the kernel passes a whole `siginfo_t`, which is larger and aligned alike.
+    let info = unsafe { &*info.cast::<SigsysInfo>() };
+    if info.code == SYS_SECCOMP {
+        let mut buffer = [0; 16];
+        let report = frame::encode_forbidden(info.number, &mut buffer);
+        // SAFETY: write(2) reads these bytes, which outlive the call.
+        unsafe { libc::write(1, report.as_ptr().cast(), report.len()) };
+    }
+    super::leave(1)
 }
 
 /// Courtesies. A system that refuses them still confines what runs.
@@ -123,10 +169,17 @@ const CALLS: &[c_long] = &[
     // Seeds of hash tables.
     libc::SYS_getrandom,
     libc::SYS_exit_group,
+    // A panic and abort(3) ask for these first.
+    libc::SYS_getpid,
+    libc::SYS_gettid,
     // clock_gettime64, by which the C libraries of 32-bit ARM know times after 2038.
     #[cfg(target_arch = "arm")]
     403,
 ];
+
+/// Calls that report success and do nothing. Since 2.41 glibc blocks signals while it sets up
+/// getrandom(3). No handler here returns, so none needs blocking, and SIGSYS stays deliverable.
+const IGNORED_CALLS: &[c_long] = &[libc::SYS_rt_sigprocmask];
 
 /// Calls whose third argument says what may be done with memory; running it is not allowed.
 const MEMORY_CALLS: &[c_long] = &[
@@ -155,7 +208,7 @@ const fn step(code: u32, k: u32, if_so: u8, if_not: u8) -> sock_filter {
     }
 }
 
-/// The filter: a forbidden call kills the process.
+/// The filter: a forbidden call raises SIGSYS.
 fn filter() -> Vec<sock_filter> {
     let load = |at| step(libc::BPF_LD | libc::BPF_W | libc::BPF_ABS, at, 0, 0);
     let equal = |k, if_so, if_not| {
@@ -163,15 +216,19 @@ fn filter() -> Vec<sock_filter> {
         step(code, k, if_so, if_not)
     };
     let answer = |k| step(libc::BPF_RET | libc::BPF_K, k, 0, 0);
-    let (allow, kill) = (
-        answer(libc::SECCOMP_RET_ALLOW),
-        answer(libc::SECCOMP_RET_KILL_PROCESS),
-    );
+    let allow = answer(libc::SECCOMP_RET_ALLOW);
+    // With an error number of zero.
+    let ignore = answer(libc::SECCOMP_RET_ERRNO);
+    let forbid = answer(libc::SECCOMP_RET_TRAP);
+    let kill = answer(libc::SECCOMP_RET_KILL_PROCESS);
     // Numbers mean other calls on another architecture, and one kernel may serve two.
     let mut filter = vec![load(ARCHITECTURE_AT), equal(ARCHITECTURE, 1, 0), kill];
     filter.push(load(NUMBER));
     for &call in CALLS {
         filter.extend([equal(call as u32, 0, 1), allow]);
+    }
+    for &call in IGNORED_CALLS {
+        filter.extend([equal(call as u32, 0, 1), ignore]);
     }
     for &call in MEMORY_CALLS {
         let runs = libc::BPF_JMP | libc::BPF_JSET | libc::BPF_K;
@@ -180,7 +237,7 @@ fn filter() -> Vec<sock_filter> {
             load(THIRD_ARGUMENT),
             step(runs, libc::PROT_EXEC as u32, 1, 0),
             allow,
-            kill,
+            forbid,
         ]);
     }
     filter.extend([
@@ -188,7 +245,7 @@ fn filter() -> Vec<sock_filter> {
         load(SECOND_ARGUMENT),
         equal(WAKE, 0, 1),
         allow,
-        kill,
+        forbid,
     ]);
     filter
 }
@@ -227,20 +284,36 @@ pub fn can_filter(test: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use std::io::Read;
+    use std::os::fd::AsRawFd;
     use std::process::Command;
 
     use nix::sys::wait::{WaitStatus, waitpid};
     use nix::unistd::{ForkResult, fork};
 
     use super::*;
+    use crate::worker::syscall;
 
-    /// How a process ends that enters the sandbox and then does this.
-    fn confined(act: fn() -> bool) -> WaitStatus {
+    /// How a process ends that enters the sandbox and then does this, and the name of the
+    /// forbidden call that it reports.
+    fn confined(act: fn() -> bool) -> (WaitStatus, Option<&'static str>) {
+        let (mut reports, pipe) = io::pipe().unwrap();
         // SAFETY: the C library keeps its allocator usable in a child, which needs no other lock
         // that a thread of this program could hold, and leaves without running destructors.
         match unsafe { fork() }.unwrap() {
-            ForkResult::Parent { child } => waitpid(child, None).unwrap(),
+            ForkResult::Parent { child } => {
+                drop(pipe);
+                let mut bytes = Vec::new();
+                reports.read_to_end(&mut bytes).unwrap();
+                let name = match bytes.get(4..).map(frame::decode) {
+                    Some(Ok(frame::Report::Forbidden(number))) => syscall::name(number),
+                    _ => None,
+                };
+                (waitpid(child, None).unwrap(), name)
+            }
             ForkResult::Child => {
+                // SAFETY: nothing in this child owns descriptor 1.
+                unsafe { libc::dup2(pipe.as_raw_fd(), 1) };
                 let code = match enter() {
                     Ok(()) => i32::from(!act()),
                     Err(_) => 99,
@@ -251,12 +324,8 @@ mod tests {
         }
     }
 
-    fn ends_well(status: WaitStatus) -> bool {
-        matches!(status, WaitStatus::Exited(_, 0))
-    }
-
-    fn is_killed(status: WaitStatus) -> bool {
-        matches!(status, WaitStatus::Signaled(_, Signal::SIGSYS, _))
+    fn ends_well(ended: (WaitStatus, Option<&str>)) -> bool {
+        matches!(ended, (WaitStatus::Exited(_, 0), None))
     }
 
     #[test]
@@ -303,8 +372,22 @@ mod tests {
         ];
         for (number, act) in forbidden.into_iter().enumerate() {
             let status = confined(act);
-            assert!(is_killed(status), "{number}: {status:?}");
+            let is_reported = matches!(status, (WaitStatus::Exited(_, 1), Some(_)));
+            assert!(is_reported, "{number}: {status:?}");
         }
+    }
+
+    #[test]
+    fn blocking_signals_succeeds_and_a_forbidden_call_is_still_named() {
+        if !can_filter("blocking_signals_succeeds_and_a_forbidden_call_is_still_named") {
+            return;
+        }
+        let status = confined(|| SigSet::all().thread_block().is_ok());
+        assert!(ends_well(status), "{status:?}");
+        let (_, name) = confined(|| {
+            SigSet::all().thread_block().is_ok() && std::net::UdpSocket::bind("127.0.0.1:0").is_ok()
+        });
+        assert_eq!(name, Some("socket"));
     }
 
     #[test]
