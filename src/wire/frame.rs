@@ -61,15 +61,9 @@ pub enum FrameError {
 }
 
 impl Frame {
-    /// The frame's bytes.
-    ///
-    /// # Panics
-    /// When the payload is over 1 MiB: callers page before they frame.
+    /// The frame's bytes. The size is not checked here: `wire/peer.rs` refuses to encode a message
+    /// that is too large, and [`take`] refuses to read one.
     pub fn encode(&self) -> Bytes {
-        assert!(
-            self.payload.len() <= limit::MESSAGE_BYTES_MAX,
-            "a payload fits one message"
-        );
         assemble(self.kind, &[&self.payload])
     }
 

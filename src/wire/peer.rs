@@ -16,6 +16,7 @@ pub mod duty;
 mod hello;
 pub mod mark;
 pub mod program;
+mod refusal;
 mod replica;
 mod ring;
 pub mod strong;
@@ -25,6 +26,7 @@ use serde::{Deserialize, Serialize};
 
 pub use digest::{Agreement, Knowledge};
 pub use hello::{CodeStep, Door, Hello};
+pub use refusal::Refusal;
 pub use replica::{
     BlockCells, RangePage, ReadResult, ReplicaWrite, SyncRequest, SyncResponse, WriteResult,
 };
@@ -194,6 +196,23 @@ pub enum MessageError {
     },
 }
 
+/// Why a message cannot be sent.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub enum EncodeError {
+    /// The payload does not fit a frame.
+    #[error(
+        "a message between boards would have {got} bytes, and at most {max} fit",
+        max = limit::MESSAGE_BYTES_MAX
+    )]
+    TooLarge {
+        /// Bytes of the payload.
+        got: usize,
+    },
+    /// The serializer rejected a field.
+    #[error("a message between boards cannot be serialized")]
+    Layout,
+}
+
 impl Message {
     /// The type of messages about strong keys.
     pub const STRONG: u8 = STRONG;
@@ -209,6 +228,10 @@ impl Message {
         let kind = frame.kind;
         let malformed = MessageError::Payload { kind };
         let payload = &frame.payload[..];
+        // A frame has extra room for its tag. Whatever is accepted here can be encoded again.
+        if payload.len() > limit::MESSAGE_BYTES_MAX {
+            return Err(malformed);
+        }
         let message = match kind {
             SYNC_REQUEST => {
                 let (operation, body) = read(payload, kind)?;
@@ -294,8 +317,24 @@ impl Message {
         }
     }
 
-    /// The frame's bytes.
+    /// The frame's bytes, for a message whose fields are too small to overflow a frame.
+    ///
+    /// A message that cannot be encoded becomes a [`Message::Error`] that gives the reason. Use
+    /// [`Message::try_encode`] for messages that carry keys, values or lists.
     pub fn encode(&self) -> Bytes {
+        self.try_encode().unwrap_or_else(|error| {
+            // With the message's own type, the receiver would take the sender for an older release.
+            let (kind, text) = (ERROR, error.to_string());
+            let report = Message::Error { kind, text };
+            report.try_encode().unwrap_or_default()
+        })
+    }
+
+    /// The frame's bytes.
+    ///
+    /// # Errors
+    /// [`EncodeError`]; [`Message::refusal`] tells the side that is waiting.
+    pub fn try_encode(&self) -> Result<Bytes, EncodeError> {
         let (kind, payload) = match self {
             Message::SyncRequest { operation, body } => (SYNC_REQUEST, write(&(operation, body))),
             Message::SyncResponse { operation, body } => (SYNC_RESPONSE, write(&(operation, body))),
@@ -317,13 +356,9 @@ impl Message {
                 payload.extend(knowledge.0.to_be_bytes());
                 payload.extend(wall_ms.to_be_bytes());
                 payload.extend_from_slice(packet);
-                (SWIM, payload)
+                (SWIM, Ok(payload))
             }
-            Message::Suspect(suspicion) => {
-                let mut payload = vec![2];
-                payload.extend(write(suspicion));
-                (SWIM, payload)
-            }
+            Message::Suspect(suspicion) => (SWIM, write(&(2_u8, suspicion))),
             Message::RingCall { call, body } => (RING_CALL, write(&(call, body))),
             Message::RingReply { call, body } => (RING_REPLY, write(&(call, body))),
             Message::ReplicaWrite(it) => (REPLICA_WRITE, write(it)),
@@ -341,11 +376,11 @@ impl Message {
             Message::RangePage(page) => (RANGE_PAGE, write(page)),
             Message::Error { kind, text } => (ERROR, write(&(kind, text))),
         };
-        Frame {
-            kind,
-            payload: payload.into(),
+        let payload = Bytes::from(payload?);
+        match payload.len() {
+            got if got > limit::MESSAGE_BYTES_MAX => Err(EncodeError::TooLarge { got }),
+            _ => Ok(Frame { kind, payload }.encode()),
         }
-        .encode()
     }
 }
 
@@ -383,14 +418,9 @@ fn read<'a, T: Deserialize<'a>>(payload: &'a [u8], kind: u8) -> Result<T, Messag
 /// Nearly all payloads fit: their buffer does not grow.
 const PAYLOAD_BYTES_USUAL: usize = 256;
 
-fn write<T: Serialize>(value: &T) -> Vec<u8> {
+fn write<T: Serialize>(value: &T) -> Result<Vec<u8>, EncodeError> {
     let bytes = Vec::with_capacity(PAYLOAD_BYTES_USUAL);
-    let bytes = postcard::to_extend(value, bytes).expect("values of ours have known lengths");
-    assert!(
-        bytes.len() <= limit::MESSAGE_BYTES_MAX,
-        "machines page before they send"
-    );
-    bytes
+    postcard::to_extend(value, bytes).map_err(|_| EncodeError::Layout)
 }
 
 #[cfg(test)]

@@ -102,11 +102,10 @@ impl Calls {
         let Some((from, call)) = self.relayed.remove(&token) else {
             return;
         };
-        let answer = answer.filter(|bytes| bytes.len() <= RELAYED_BYTES_MAX);
         let body = RingReply::Relayed(answer);
         cx.send(now, &from, &Message::RingReply { call, body });
     }
 }
 
-/// A request or an answer of a service that is passed on: it leaves room for the rest of a frame.
+/// A request for a service that is passed on: it leaves room for the rest of a frame.
 pub(super) const RELAYED_BYTES_MAX: usize = limit::MESSAGE_BYTES_MAX - 1_024;

@@ -38,6 +38,7 @@ impl Board {
                 let links = &mut self.links;
                 links.send_when_linked(&mut self.cx, now, &to, bytes, after, there);
             }
+            Notice::Unsent { to, reply } => self.handle_message(now, to, *reply),
             Notice::Unreachable(id) => self.peer_failed(now, &id),
             Notice::NobodyAt(remote) => self.member.probe_failed(&mut self.cx, now, remote),
             Notice::LinkGone(id) => self.code_link_gone(now, id),

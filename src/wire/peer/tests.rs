@@ -242,7 +242,7 @@ fn a_software_version_that_is_long_is_refused() {
 #[test]
 fn a_key_that_is_empty_or_too_long_is_refused() {
     for key in ["".to_owned(), "k".repeat(limit::KEY_BYTES_MAX + 1)] {
-        let payload = write(&(0u64, 0u64, key)).into();
+        let payload = write(&(0u64, 0u64, key)).unwrap().into();
         let refused = Message::from_frame(&Frame {
             kind: READ,
             payload,

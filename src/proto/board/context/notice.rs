@@ -17,7 +17,7 @@ use roundel_base::store::StoreId;
 use roundel_base::strong::request::Tenure;
 use roundel_base::time::Now;
 use roundel_base::version::{Stamp, Version};
-use roundel_wire::peer::{Message, RingCall};
+use roundel_wire::peer::{EncodeError, Message, Refusal, RingCall};
 
 /// A request to be admitted that waits for a way to its sender.
 #[derive(Debug)]
@@ -48,6 +48,8 @@ pub(in crate::board) enum Notice {
         bytes: Bytes,
         after: Option<StoreId>,
     },
+    /// A request for this board could not be encoded; `reply` stands for its error reply.
+    Unsent { to: Id, reply: Box<Message> },
     /// A call to another board.
     Call {
         to: Id,
@@ -171,7 +173,13 @@ impl Context {
         message: &Message,
         after: Option<StoreId>,
     ) {
-        let bytes = message.encode();
+        let bytes = match message.try_encode() {
+            Ok(bytes) => bytes,
+            Err(error) => match self.refuse_unsent(to, message, error) {
+                Some(bytes) => bytes,
+                None => return,
+            },
+        };
         match self.linked.get_mut(to) {
             Some(linked) => {
                 linked.used = now.time;
@@ -186,6 +194,22 @@ impl Context {
                 bytes,
                 after,
             }),
+        }
+    }
+
+    /// Reports a message that cannot be encoded to the side that waits for it. Returns the frame to
+    /// send in its place, if that side is the receiver.
+    #[cold]
+    fn refuse_unsent(&mut self, to: &Id, message: &Message, error: EncodeError) -> Option<Bytes> {
+        tracing::debug!(peer = %to.short(), %error, "message not sent");
+        self.counters.count("messages_too_large");
+        match message.refusal(error)? {
+            Refusal::Remote(reply) => Some(reply.encode()),
+            Refusal::Local(reply) => {
+                let reply = Box::new(reply);
+                self.notify(Notice::Unsent { to: *to, reply });
+                None
+            }
         }
     }
 
