@@ -14,6 +14,10 @@ use roundel_base::limit;
 use roundel_base::time::{Now, UNSET_BELOW_MS, WallTime};
 use roundel_base::version::Stamp;
 
+/// The highest stamp that the clock follows, thousands of years ahead. It leaves room to draw later
+/// ones, whatever a faulty board sends.
+const OBSERVED_MAX: Stamp = Stamp(u64::MAX - (1 << 48));
+
 /// The clock of one board.
 #[derive(Clone, Debug, Default)]
 pub struct Hybrid {
@@ -62,6 +66,7 @@ impl Hybrid {
 
     /// Takes notice of a stamp of another board.
     pub fn observe(&mut self, stamp: Stamp) {
+        let stamp = stamp.min(OBSERVED_MAX);
         self.note_leap(stamp);
         self.observed = self.observed.max(stamp);
         self.prove(stamp);
@@ -69,6 +74,7 @@ impl Hybrid {
 
     /// Another board says how far stamps have come; that proves nothing about clocks.
     pub fn hear(&mut self, stamp: Stamp) {
+        let stamp = stamp.min(OBSERVED_MAX);
         self.note_leap(stamp);
         self.observed = self.observed.max(stamp);
     }
