@@ -17,10 +17,11 @@ use tokio::time::Instant;
 
 use super::discovery::first_of;
 use super::discovery::socket::open_multicast;
-use super::interface::InterfaceAddress;
+use super::interface::{self, Interface, InterfaceAddress};
 use roundel_base::time::Time;
 pub use roundel_proto::mdns::Settings;
-use roundel_proto::mdns::{Link, PORT, Responder};
+use roundel_proto::mdns::{Link, PORT, Responder, Subnet};
+use roundel_wire::mdns::PACKET_BYTES_MAX;
 use socket2::SockRef;
 
 /// The groups of multicast DNS.
@@ -28,8 +29,6 @@ const GROUPS: [IpAddr; 2] = [
     IpAddr::V4(Ipv4Addr::new(224, 0, 0, 251)),
     IpAddr::V6(Ipv6Addr::new(0xff02, 0, 0, 0, 0, 0, 0, 0xfb)),
 ];
-/// Packets are no longer (RFC 6762 §17).
-const PACKET_BYTES_MAX: usize = 9_000;
 
 enum Command {
     Addresses(Vec<InterfaceAddress>),
@@ -99,6 +98,7 @@ impl Worker {
             match woken {
                 Woken::Command(Some(Command::Addresses(addresses))) => {
                     let links = self.open(&addresses);
+                    self.responder.handle_subnets(subnets());
                     self.responder.handle_links(now, links);
                 }
                 Woken::Command(Some(Command::Speaks(speaks))) => {
@@ -166,6 +166,19 @@ impl Worker {
             }
         }
     }
+}
+
+/// The subnets of each interface, by its index.
+fn subnets() -> BTreeMap<u32, Vec<Subnet>> {
+    let of = |interface: Interface| {
+        let subnets = interface.addresses.iter().map(|it| (it.address, it.bits));
+        (interface.index, subnets.collect())
+    };
+    interface::list()
+        .unwrap_or_default()
+        .into_iter()
+        .map(of)
+        .collect()
 }
 
 async fn until(due: Option<Instant>) {

@@ -10,6 +10,11 @@ use simple_dns::rdata::{A, AAAA, NSEC, PTR, RData, SRV, TXT};
 use simple_dns::{CLASS, Label, Name, Packet, PacketFlag, QCLASS, QTYPE, Question, TYPE};
 use simple_dns::{ResourceRecord, SimpleDnsError};
 
+/// Bytes of a packet (RFC 6762 §17).
+pub const PACKET_BYTES_MAX: usize = 9_000;
+/// Bytes of one label of a name (RFC 1035 §2.3.4).
+pub const LABEL_BYTES_MAX: usize = 63;
+
 /// What a record says of its name.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Data {
@@ -86,7 +91,7 @@ pub struct Message {
     pub others: Vec<Record>,
 }
 
-/// The bytes are no packet of DNS; the sender is to blame.
+/// The bytes are not a DNS packet, or the message does not fit one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("not a packet of DNS")]
 pub struct MdnsError;
@@ -118,7 +123,8 @@ pub fn is_same(name: &[String], other: &[String]) -> bool {
 }
 
 impl Message {
-    /// Reads a packet; questions and records of other types are left out.
+    /// Reads a packet; questions and records of other types are left out, and so are questions
+    /// whose name is not UTF-8 (RFC 6762 §16).
     ///
     /// # Errors
     /// [`MdnsError`].
@@ -136,11 +142,16 @@ impl Message {
         })
     }
 
+    /// The bytes; empty where [`Message::try_emit`] fails.
+    pub fn emit(&self) -> Vec<u8> {
+        self.try_emit().unwrap_or_default()
+    }
+
     /// The bytes.
     ///
-    /// # Panics
-    /// When a label is empty or has more than 63 bytes.
-    pub fn emit(&self) -> Vec<u8> {
+    /// # Errors
+    /// [`MdnsError`] when a label is empty, or a label, a text or the packet is too long.
+    pub fn try_emit(&self) -> Result<Vec<u8>, MdnsError> {
         let mut packet = match self.is_response {
             true => Packet::new_reply(self.id),
             false => Packet::new_query(self.id),
@@ -148,20 +159,25 @@ impl Message {
         if self.is_response {
             packet.set_flags(PacketFlag::AUTHORITATIVE_ANSWER);
         }
-        let questions = self.questions.iter().map(|it| {
-            let kind = it.kind.asks();
-            Question::new(name(&it.name), kind, QCLASS::CLASS(CLASS::IN), it.unicast)
-        });
-        packet.questions.extend(questions);
-        packet.answers.extend(self.answers.iter().map(resource));
-        let others = self.others.iter().map(resource);
-        match self.is_response {
-            true => packet.additional_records.extend(others),
-            false => packet.name_servers.extend(others),
+        for asked in &self.questions {
+            let (kind, class) = (asked.kind.asks(), QCLASS::CLASS(CLASS::IN));
+            let question = Question::new(name(&asked.name)?, kind, class, asked.unicast);
+            packet.questions.push(question);
         }
-        packet
-            .build_bytes_vec_compressed()
-            .expect("its names fit a packet")
+        packet.answers = self
+            .answers
+            .iter()
+            .map(resource)
+            .collect::<Result<_, _>>()?;
+        let others = self.others.iter().map(resource).collect::<Result<_, _>>()?;
+        match self.is_response {
+            true => packet.additional_records = others,
+            false => packet.name_servers = others,
+        }
+        let bytes = packet.build_bytes_vec_compressed()?;
+        (bytes.len() <= PACKET_BYTES_MAX)
+            .then_some(bytes)
+            .ok_or(MdnsError)
     }
 }
 
@@ -190,13 +206,22 @@ fn labels(name: &Name<'_>) -> Vec<String> {
     name.iter().map(ToString::to_string).collect()
 }
 
-fn name(labels: &[String]) -> Name<'_> {
-    let label =
-        |text: &String| Label::new(text.clone().into_bytes()).expect("a label fits 63 bytes");
-    Name::new_with_labels(&labels.iter().map(label).collect::<Vec<_>>())
+fn name(labels: &[String]) -> Result<Name<'_>, MdnsError> {
+    let labels = labels.iter().map(|text| Label::new(text.as_bytes()));
+    Ok(Name::new_with_labels(
+        &labels.collect::<Result<Vec<_>, _>>()?,
+    ))
 }
 
 fn asked(question: &Question<'_>) -> Option<Asked> {
+    // Replacement characters would change the name and could make a label too long to repeat.
+    if question
+        .qname
+        .iter()
+        .any(|label| str::from_utf8(label.as_ref()).is_err())
+    {
+        return None;
+    }
     let kind = match question.qtype {
         QTYPE::ANY => Kind::Any,
         asks => KINDS.into_iter().find(|kind| kind.asks() == asks)?,
@@ -236,28 +261,25 @@ fn record(record: &ResourceRecord<'_>) -> Option<Record> {
     })
 }
 
-fn resource(record: &Record) -> ResourceRecord<'_> {
+fn resource(record: &Record) -> Result<ResourceRecord<'_>, MdnsError> {
     let data = match &record.data {
         Data::Address(IpAddr::V4(v4)) => RData::A(A::from(*v4)),
         Data::Address(IpAddr::V6(v6)) => RData::AAAA(AAAA::from(*v6)),
-        Data::Pointer(to) => RData::PTR(PTR(name(to))),
+        Data::Pointer(to) => RData::PTR(PTR(name(to)?)),
         Data::Service { host, port } => RData::SRV(SRV {
             priority: 0,
             weight: 0,
             port: *port,
-            target: name(host),
+            target: name(host)?,
         }),
-        Data::Text(text) => {
-            let text = TXT::new().with_string(text);
-            RData::TXT(text.expect("a text fits 255 bytes"))
-        }
+        Data::Text(text) => RData::TXT(TXT::new().with_string(text)?),
         Data::Only(kinds) => {
             let codes: Vec<TYPE> = kinds.iter().map(|kind| kind.code()).collect();
-            RData::NSEC(NSEC::from_types(name(&record.name), &codes))
+            RData::NSEC(NSEC::from_types(name(&record.name)?, &codes))
         }
     };
-    ResourceRecord::new(name(&record.name), CLASS::IN, record.ttl, data)
-        .with_cache_flush(record.unique)
+    let resource = ResourceRecord::new(name(&record.name)?, CLASS::IN, record.ttl, data);
+    Ok(resource.with_cache_flush(record.unique))
 }
 
 #[cfg(test)]

@@ -18,6 +18,7 @@ mod key;
 mod large;
 mod legacy;
 mod lock;
+mod mdns;
 mod owner;
 mod pair;
 mod partial;

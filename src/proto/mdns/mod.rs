@@ -9,15 +9,20 @@
 //! `roundel.local` is a name that boards share: they agree on who answers for it (the live board
 //! with the lowest id), and nobody claims it first.
 //!
+//! Unicast replies go only to addresses on the link of the query, and `limiter` bounds all replies.
+//!
 //! Source: RFC 6762, RFC 6763 (DNS-based service discovery).
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use roundel_base::time::Time;
-use roundel_wire::mdns::{Asked, Data, Kind, Message, Record, is_same};
+use roundel_wire::mdns::{Asked, Data, Kind, LABEL_BYTES_MAX, Message, Record, is_same};
 
+use limiter::Limiter;
+
+mod limiter;
 #[cfg(test)]
 mod tests;
 
@@ -53,6 +58,9 @@ pub struct Settings {
 /// One interface, by its index, with our addresses there.
 pub type Link = (u32, Vec<IpAddr>);
 
+/// A network that an interface reaches without a router: an address in it and the prefix length.
+pub type Subnet = (IpAddr, u8);
+
 /// What to send.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Transmit {
@@ -82,6 +90,9 @@ pub struct Responder {
     /// How many devices had the name before.
     number: u32,
     links: Vec<Link>,
+    /// By interface index.
+    subnets: BTreeMap<u32, Vec<Subnet>>,
+    limiter: Limiter,
     /// It answers for the ring.
     speaks: bool,
     phase: Phase,
@@ -101,6 +112,15 @@ fn below(first: &[&str]) -> Vec<String> {
         .collect()
 }
 
+fn contains((network, bits): Subnet, address: IpAddr) -> bool {
+    let common_bits = match (network, address) {
+        (IpAddr::V4(a), IpAddr::V4(b)) => (a.to_bits() ^ b.to_bits()).leading_zeros(),
+        (IpAddr::V6(a), IpAddr::V6(b)) => (a.to_bits() ^ b.to_bits()).leading_zeros(),
+        _ => return false,
+    };
+    common_bits >= u32::from(bits)
+}
+
 impl Responder {
     /// One that knows of no network.
     pub fn new(settings: Settings) -> Self {
@@ -108,6 +128,8 @@ impl Responder {
             settings,
             number: 1,
             links: Vec::new(),
+            subnets: BTreeMap::new(),
+            limiter: Limiter::default(),
             speaks: false,
             phase: Phase::Waiting,
             due: None,
@@ -115,13 +137,37 @@ impl Responder {
         }
     }
 
-    /// The first label of the board's host name; a dot would make two of it.
+    /// The first label of the board's host name; a dot would make two of it. A long name is cut to
+    /// make room for the number that resolves a conflict.
     pub fn host(&self) -> String {
-        let name = self.settings.name.replace('.', "-");
-        match self.number {
-            1 => name,
-            number => format!("{name}-{number}"),
+        let suffix = match self.number {
+            1 => String::new(),
+            number => format!("-{number}"),
+        };
+        let mut name = self.settings.name.replace('.', "-");
+        while name.len() + suffix.len() > LABEL_BYTES_MAX {
+            name.pop();
         }
+        name + &suffix
+    }
+
+    /// Sets the subnets of each interface. One that is not listed is assumed to have the usual
+    /// prefix lengths around its addresses: 24 bits for IPv4 and 64 for IPv6.
+    pub fn handle_subnets(&mut self, subnets: BTreeMap<u32, Vec<Subnet>>) {
+        self.subnets = subnets;
+    }
+
+    fn is_on_link(&self, link: u32, ours: &[IpAddr], source: IpAddr) -> bool {
+        let is_link_local = match source {
+            IpAddr::V4(v4) => v4.is_link_local(),
+            IpAddr::V6(v6) => v6.is_unicast_link_local(),
+        };
+        let usual = |at: &IpAddr| (*at, if at.is_ipv4() { 24 } else { 64 });
+        is_link_local
+            || match self.subnets.get(&link) {
+                Some(subnets) => subnets.iter().any(|subnet| contains(*subnet, source)),
+                None => ours.iter().any(|at| contains(usual(at), source)),
+            }
     }
 
     /// These are the interfaces from here on.
@@ -228,8 +274,10 @@ impl Responder {
     }
 
     fn send(&mut self, link: u32, to: Option<SocketAddr>, message: &Message) {
-        let bytes = message.emit();
-        self.out.push_back(Transmit { link, to, bytes });
+        match message.try_emit() {
+            Ok(bytes) => self.out.push_back(Transmit { link, to, bytes }),
+            Err(error) => tracing::debug!(%error, link, "mDNS packet not sent"),
+        }
     }
 
     fn addresses_of(&self, name: &[String], addresses: &[IpAddr], ttl: u32) -> Vec<Record> {
@@ -291,7 +339,7 @@ impl Responder {
         }
         match message.is_response {
             true => self.heed(now, &message, &addresses),
-            false => self.answer(link, from, &message, &addresses),
+            false => self.answer(now, link, from, &message, &addresses),
         }
     }
 
@@ -315,48 +363,23 @@ impl Responder {
         }
     }
 
-    fn answer(&mut self, link: u32, from: SocketAddr, asked: &Message, addresses: &[IpAddr]) {
-        if !matches!(self.phase, Phase::Announcing(_) | Phase::Quiet) {
+    fn answer(&mut self, now: Time, link: u32, from: SocketAddr, asked: &Message, ours: &[IpAddr]) {
+        let is_legacy = from.port() != PORT;
+        let is_on_link = self.is_on_link(link, ours, from.ip());
+        // A plain DNS client hears unicast only, and that must not leave the link (§5.5).
+        if !matches!(self.phase, Phase::Announcing(_) | Phase::Quiet) || is_legacy && !is_on_link {
             return;
         }
-        let records = self.records(addresses);
-        let mut answers: Vec<Record> = Vec::new();
-        for question in &asked.questions {
-            let named: Vec<&Record> = records
-                .iter()
-                .filter(|it| is_same(&it.name, &question.name))
-                .collect();
-            let wanted =
-                |it: &&&Record| question.kind == Kind::Any || it.data.kind() == Some(question.kind);
-            let found: Vec<Record> = named
-                .iter()
-                .filter(wanted)
-                .map(|it| (*it).clone())
-                .collect();
-            match (found.is_empty(), named.first()) {
-                // There is no such record, and nobody needs to wait for one.
-                (true, Some(first)) if first.unique => answers.push(Record {
-                    data: Data::Only(named.iter().filter_map(|it| it.data.kind()).collect()),
-                    ..(*first).clone()
-                }),
-                _ => answers.extend(
-                    found
-                        .into_iter()
-                        .filter(|it| !answers.contains(it))
-                        .collect::<Vec<_>>(),
-                ),
-            }
+        // A host in another subnet of the same link hears a multicast reply (§11).
+        let wants_unicast = asked.questions.iter().all(|question| question.unicast);
+        let alone = is_legacy || wants_unicast && is_on_link;
+        let records = self.records(ours);
+        let mut answers = answers_to(asked, &records);
+        if !alone {
+            let is_probe = !asked.others.is_empty();
+            answers.retain(|record| self.limiter.admit_multicast(now, link, record, is_probe));
         }
-        let knows = |record: &Record| {
-            let mut known = asked.answers.iter();
-            known.any(|it| {
-                is_same(&it.name, &record.name)
-                    && it.data == record.data
-                    && it.ttl >= record.ttl / 2
-            })
-        };
-        answers.retain(|record| !knows(record));
-        if answers.is_empty() {
+        if answers.is_empty() || alone && !self.limiter.admit_unicast(now, from.ip()) {
             return;
         }
         let others = records
@@ -369,16 +392,46 @@ impl Responder {
             others,
             ..Message::default()
         };
-        let is_legacy = from.port() != PORT;
         if is_legacy {
             (reply.id, reply.questions) = (asked.id, asked.questions.clone());
             for record in reply.answers.iter_mut().chain(&mut reply.others) {
                 (record.unique, record.ttl) = (false, record.ttl.min(LEGACY_TTL));
             }
         }
-        let alone = is_legacy || asked.questions.iter().all(|question| question.unicast);
         self.send(link, alone.then_some(from), &reply);
     }
+}
+
+/// The records that answer a query, each once, without those that its sender already has.
+fn answers_to(asked: &Message, records: &[Record]) -> Vec<Record> {
+    let mut answers: Vec<Record> = Vec::new();
+    for question in &asked.questions {
+        let named = records
+            .iter()
+            .filter(|it| is_same(&it.name, &question.name));
+        let wanted =
+            |it: &&Record| question.kind == Kind::Any || it.data.kind() == Some(question.kind);
+        let mut found: Vec<Record> = named.clone().filter(wanted).cloned().collect();
+        if let Some(first) = named
+            .clone()
+            .next()
+            .filter(|it| found.is_empty() && it.unique)
+        {
+            // There is no such record, and nobody needs to wait for one.
+            found.push(Record {
+                data: Data::Only(named.filter_map(|it| it.data.kind()).collect()),
+                ..first.clone()
+            });
+        }
+        found.retain(|record| !answers.contains(record));
+        answers.extend(found);
+    }
+    answers.retain(|record| {
+        !asked.answers.iter().any(|it| {
+            is_same(&it.name, &record.name) && it.data == record.data && it.ttl >= record.ttl / 2
+        })
+    });
+    answers
 }
 
 /// Whoever was answered so asks for this next.
