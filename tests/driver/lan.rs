@@ -128,6 +128,8 @@ pub struct World {
     pub due: Vec<(usize, Occasion)>,
     /// Boards whose release knows of no program.
     pub older: BTreeSet<usize>,
+    /// What a service answers to a relayed request; none: the request itself.
+    pub answer_to_relayed: Option<Bytes>,
 }
 
 impl World {
@@ -177,6 +179,7 @@ impl World {
             heard: Vec::new(),
             due: Vec::new(),
             older: BTreeSet::new(),
+            answer_to_relayed: None,
         }
     }
 }
@@ -270,7 +273,7 @@ impl World {
                 Output::Answer(answer) => drop(self.replies.insert(answer.call, answer.result)),
                 Output::Relayed(relayed) => {
                     let now = self.clock_of(index);
-                    let answer = Some(relayed.request);
+                    let answer = self.answer_to_relayed.clone().or(Some(relayed.request));
                     let board = self.board_mut(index);
                     board.handle_relayed(now, relayed.token, answer);
                 }

@@ -19,6 +19,7 @@ mod large;
 mod legacy;
 mod lock;
 mod mdns;
+mod oversize;
 mod owner;
 mod pair;
 mod partial;

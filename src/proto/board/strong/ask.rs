@@ -15,8 +15,8 @@ use roundel_base::strong::request::{Answer, Revision, Standing};
 use roundel_base::time::{Now, Time};
 use roundel_wire::peer::strong::{Ask, Body, Told, Wish};
 
-use super::Strong;
 use super::form::{Form, done, next_for_lock};
+use super::{Strong, size};
 use crate::board::context::{Context, Notice, StrongPage};
 
 /// Nobody has heard of a wish for so long: another voter is asked.
@@ -121,6 +121,9 @@ impl Strong {
         wish: Wish,
         time_max: Duration,
     ) -> Result<(), CallError> {
+        if let Wish::Act(request) = &wish {
+            size::check(request)?;
+        }
         let asks = &mut self.asks;
         asks.begin(cx.settings.boot);
         let heard = asks.heard();

@@ -1,7 +1,6 @@
 //! What clients can ask of strong keys.
 
 use roundel_base::call::{Call, CallError, CallId, Consistency, Reply, StrongCall, StrongReply};
-use roundel_base::item::Value;
 use roundel_base::limit;
 use roundel_base::time::Now;
 use roundel_wire::peer::strong::Wish;
@@ -20,10 +19,7 @@ impl Strong {
         call: &Call,
     ) -> Result<(), CallError> {
         let (form, wish) = match call {
-            Call::Put { key, value, .. } => {
-                check_value(value)?;
-                (Form::Put, form::put(key.clone(), value.clone()))
-            }
+            Call::Put { key, value, .. } => (Form::Put, form::put(key.clone(), value.clone())),
             Call::Remove { key, .. } => (Form::Remove, form::remove(key.clone())),
             Call::Get { key, consistency } => {
                 let may_be_old = *consistency == Consistency::One;
@@ -92,18 +88,5 @@ impl Strong {
     /// who votes.
     pub(in crate::board) fn is_ordinary(&self, cx: &Context, now: Now) -> bool {
         cx.is_partial() || self.search.has_older(now.time)
-    }
-}
-
-/// A strong value is held in the memory of each voter.
-fn check_value(value: &Value) -> Result<(), CallError> {
-    let got = value.bytes().len();
-    match got > limit::VALUE_BYTES_MAX {
-        true => Err(CallError::TooLarge {
-            what: "the value",
-            got,
-            max: limit::VALUE_BYTES_MAX,
-        }),
-        false => Ok(()),
     }
 }

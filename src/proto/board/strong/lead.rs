@@ -10,9 +10,9 @@ use roundel_base::strong::request::{Call, Request, Revision};
 use roundel_base::time::{Now, Time};
 use roundel_wire::peer::strong::{Ask, Body, Figures, Told, Wish};
 
-use super::Strong;
 use super::term::Terms;
 use super::voter::{Ran, Voter};
+use super::{Strong, size};
 use crate::board::context::Context;
 use crate::consensus::state::Term;
 
@@ -149,6 +149,11 @@ impl Strong {
                 );
             }
             if !lead.has_act((board, number)) {
+                // A board of an older release passes requests on unchecked.
+                if let Err(error) = size::check(request) {
+                    let told = Told::Refused(error.to_string());
+                    return self.tell(cx, now, from, (board, number), told);
+                }
                 let call = Call {
                     board,
                     start: asked.ask.start,

@@ -16,6 +16,7 @@
 //! What is on the card is `card`, its log in pieces of `stretch`, and `read` gets it. The log with
 //! its keys is `voter`. What clients can ask is `call` and `form`, what follows from an input
 //! `turn`, and words for people are in `view`. A dry run asks a `rehearsal`, and no voter.
+//! Requests that are too large are refused in `size`.
 
 mod ask;
 mod call;
@@ -31,6 +32,7 @@ mod read;
 mod recovery;
 mod rehearsal;
 mod search;
+mod size;
 mod stretch;
 mod tend;
 mod term;

@@ -1,5 +1,6 @@
-//! Messages between voters that are too long for a frame: all keys, for a voter that has none. They
-//! go in parts. The next one is sent when the one before has come.
+//! Messages between voters that are too long for a frame: all keys, for a voter that has none, or
+//! an oversized log entry that an older release accepted. They go in parts. The next one is sent
+//! when the one before has come.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -8,6 +9,7 @@ use bytes::Bytes;
 
 use roundel_base::id::Id;
 use roundel_base::limit;
+use roundel_base::strong::{Command, Entry};
 use roundel_base::time::{Now, Time};
 use roundel_wire::peer::strong::{Body, Consensus, Part};
 
@@ -49,6 +51,13 @@ impl Parts {
     }
 }
 
+fn act_bytes(entry: &Entry) -> usize {
+    match &entry.command {
+        Command::Act(call) => call.len(),
+        Command::Begin | Command::Voters(_) => 0,
+    }
+}
+
 fn part(number: u64, bytes: &Bytes, from: u32) -> Body {
     let start = bytes.len().min(from as usize);
     let end = bytes.len().min(start + limit::PAGE_BYTES_MAX);
@@ -65,6 +74,9 @@ impl Strong {
     pub(super) fn wrap(&mut self, cx: &mut Context, now: Now, to: Id, message: Consensus) -> Body {
         let length = match &message {
             Consensus::Install { state, .. } => state.len(),
+            Consensus::Append { entries, .. } | Consensus::Vote { tail: entries, .. } => {
+                entries.iter().map(act_bytes).sum()
+            }
             _ => 0,
         };
         if length < WHOLE_BYTES_MAX {

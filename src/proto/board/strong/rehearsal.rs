@@ -20,6 +20,7 @@ use roundel_base::version::Version;
 use roundel_wire::peer::strong::Wish;
 
 use super::form::{self, Form};
+use super::size;
 use crate::consensus::state::State;
 
 /// The last epoch that a revision has room for: a rehearsed lease is higher than any that fenced.
@@ -100,6 +101,9 @@ impl Rehearsal {
             Wish::Renew(lease) => return Some(self.renew(lease)),
             _ => return None,
         };
+        if let Err(error) = size::check(&request) {
+            return Some(Err(error));
+        }
         for lease in leases_of(&request) {
             self.hear_of(lease);
         }

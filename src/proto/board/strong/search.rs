@@ -280,7 +280,7 @@ impl Strong {
     pub(super) fn found(&mut self, cx: &mut Context) {
         self.search.granted = None;
         let kept = Kept::founder(cx.me, &mut cx.rng);
-        let epoch = self.card.note.epoch + 1;
+        let epoch = self.card.note.epoch.saturating_add(1);
         let mut state = State::new(super::revision(epoch, 0));
         // In one commit with the log: the card has them from a ring that has ended.
         if let Some(legacy) = self.take_left() {

@@ -20,6 +20,7 @@ use serde::{Deserialize, Serialize};
 
 use roundel_base::id::Id;
 use roundel_base::item::{Key, Value};
+use roundel_base::limit;
 use roundel_base::strong::LOCKS;
 use roundel_base::strong::request::{
     Answer, Call, Condition, Outcome, Request, Revision, Seen, Step, Tenure, Tie, Transaction,
@@ -37,7 +38,11 @@ const ITEMS_MAX: usize = 16_384;
 /// Bytes of their names and values.
 const BYTES_MAX: usize = 8 * 1024 * 1_024;
 /// Bytes of the values that a transaction reads: its answer is kept until it was heard.
-const READ_BYTES_MAX: usize = 512 * 1_024;
+pub(crate) const READ_BYTES_MAX: usize = 512 * 1_024;
+/// Bytes of the changes of one entry that a watcher is sent: they fit a frame with its envelope.
+const ENTRY_CHANGES_BYTES_MAX: usize = limit::MESSAGE_BYTES_MAX - 1_024;
+/// Bytes that a change takes in a message beside its key and value: lengths, tags and revision.
+const CHANGE_OVERHEAD_BYTES: usize = 16;
 /// Leases, keys with a time to live among them.
 const LEASES_MAX: usize = 4_096;
 
@@ -207,6 +212,9 @@ impl State {
 
     /// What changed below a prefix after a revision. Whoever has seen nothing yet, or nothing for
     /// too long, is told of all keys in their order, as many as fit a page.
+    ///
+    /// A revision is the cursor, so the changes of one entry are never split. If they exceed a
+    /// frame, as when a lease with many keys ends, the watcher gets the list of all keys instead.
     pub fn changes(&self, prefix: &str, since: Option<Revision>, bytes_max: usize) -> Seen {
         let Some(changes) = since.and_then(|since| self.changes.after(since, prefix)) else {
             return self.page(prefix, None, bytes_max);
@@ -214,33 +222,32 @@ impl State {
         let mut changes: Vec<_> = changes.into_iter().collect();
         changes.sort_by_key(|(_, at)| *at);
         let mut items: Vec<(Key, Option<Value>, Revision)> = Vec::new();
-        let mut bytes = 0;
-        for (key, at) in changes {
-            let value = self.items.get(&key).map(|item| item.value.clone());
-            bytes += value.as_ref().map_or(0, |value| size(&key, value));
-            // What one entry did is told whole.
-            if let Some((_, _, last)) = items.last()
-                && bytes > bytes_max
-                && *last < at
-            {
-                let since = *last;
-                return Seen {
-                    items,
-                    ordinary: Vec::new(),
-                    leased: BTreeMap::new(),
-                    whole: false,
-                    since,
-                    next: None,
-                };
+        let (mut bytes, mut since) = (0, self.revision);
+        for entry in changes.chunk_by(|(_, one), (_, other)| one == other) {
+            let value = |key| self.items.get(key).map(|item: &Item| &item.value);
+            let sizes = entry
+                .iter()
+                .map(|(key, _)| value(key).map_or(key.as_str().len(), |value| size(key, value)));
+            bytes += sizes.sum::<usize>();
+            if let Some((_, _, last)) = items.last().filter(|_| bytes > bytes_max) {
+                since = *last;
+                break;
             }
-            items.push((key, value, at));
+            if bytes + entry.len() * CHANGE_OVERHEAD_BYTES > ENTRY_CHANGES_BYTES_MAX {
+                return self.page(prefix, None, bytes_max);
+            }
+            items.extend(
+                entry
+                    .iter()
+                    .map(|(key, at)| (key.clone(), value(key).cloned(), *at)),
+            );
         }
         Seen {
             items,
             ordinary: Vec::new(),
             leased: BTreeMap::new(),
             whole: false,
-            since: self.revision,
+            since,
             next: None,
         }
     }

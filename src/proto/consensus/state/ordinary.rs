@@ -13,6 +13,8 @@ use super::row::Name;
 const NAMES_MAX: usize = 65_536;
 /// Names that are told with a page.
 const PAGE_NAMES_MAX: usize = 1_000;
+/// Bytes of those names: what a frame has left beside a full page of keys and their leases.
+const PAGE_NAMES_BYTES_MAX: usize = 128 * 1_024;
 
 impl State {
     /// Takes values of ordinary keys. Those of keys that are there already are passed over.
@@ -64,12 +66,17 @@ impl State {
         let names = self.ordinary.range::<Key, _>((from, to));
         let names = names.map(|(key, _)| key);
         let names = names.filter(|key| key.as_str().starts_with(prefix));
-        seen.ordinary = names.take(PAGE_NAMES_MAX + 1).cloned().collect();
-        if seen.ordinary.len() > PAGE_NAMES_MAX {
-            seen.ordinary.truncate(PAGE_NAMES_MAX);
-            seen.next = seen.ordinary.last().cloned();
-            let next = seen.next.clone();
-            seen.items.retain(|(key, ..)| Some(key) <= next.as_ref());
+        let mut bytes = 0;
+        for name in names {
+            bytes += name.as_str().len();
+            if seen.ordinary.len() == PAGE_NAMES_MAX || bytes > PAGE_NAMES_BYTES_MAX {
+                let last = seen.ordinary.last().cloned();
+                seen.items.retain(|(key, ..)| Some(key) <= last.as_ref());
+                seen.leased.retain(|key, _| Some(key) <= last.as_ref());
+                seen.next = last;
+                return;
+            }
+            seen.ordinary.push(name.clone());
         }
     }
 }
