@@ -89,7 +89,8 @@ pub const CONNECTIONS_PER_SOURCE_MAX: usize = 32;
 pub const CONNECTIONS_MAX: usize = 256;
 /// TLS handshakes with strangers in a second, in all: each takes some 3 ms of a Pi Zero's CPU.
 pub const TLS_HANDSHAKES_MAX: u32 = 64;
-/// Of these, one source's: a browser opens six connections at once.
+/// Not used: sources take turns at handshakes.
+#[doc(hidden)]
 pub const TLS_HANDSHAKES_PER_SOURCE_MAX: u32 = 8;
 /// Depth of a JSON document.
 pub const JSON_DEPTH_MAX: usize = 64;
@@ -110,11 +111,12 @@ pub const PROBE_TIME_MAX: Duration = Duration::from_secs(1);
 pub const BODIES_BYTES_MAX: usize = 16 * 1_024 * 1_024;
 /// The same of strangers, so that they take nothing from the others.
 pub const STRANGERS_BODIES_BYTES_MAX: usize = 8 * 1_024 * 1_024;
-/// Requests of strangers carried out at the same time: an answer takes a MiB at most. What comes
-/// meanwhile waits.
-pub const STRANGERS_REQUESTS_MAX: usize = 24;
-/// The same of batches and of requests to several boards, whose answers take 4 MiB at most.
-pub const STRANGERS_HEAVY_REQUESTS_MAX: usize = 2;
+/// Requests of unauthenticated clients that run at the same time, 24 of them for one source. An
+/// answer takes 1 MiB at most. Further requests wait for a permit.
+pub const STRANGERS_REQUESTS_MAX: usize = 32;
+/// The same of batches and of requests to several boards, 2 of them for one source. Their answers
+/// take 4 MiB at most.
+pub const STRANGERS_HEAVY_REQUESTS_MAX: usize = 3;
 /// Large answers to strangers held until they have taken them; more are refused with 503.
 pub const STRANGERS_ANSWERS_HELD_BYTES_MAX: usize = 8 * 1_024 * 1_024;
 /// The same to members and loopback.

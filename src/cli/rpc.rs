@@ -32,8 +32,8 @@ use roundel_service::exchange::Seal;
 
 /// A board answers within this: the longest operation and a slow network.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(20);
-/// A connection on a LAN opens within this.
-const CONNECT_TIME_MAX: Duration = Duration::from_secs(3);
+/// A connection opens within this, including the wait for a TLS handshake at a busy board.
+const CONNECT_TIME_MAX: Duration = tls::HANDSHAKE_WAIT_MAX.saturating_add(Duration::from_secs(3));
 /// Where documents are posted.
 pub(super) const RPC: &str = "/rpc";
 /// Where a session begins.

@@ -33,7 +33,7 @@ use std::sync::{Arc, Mutex, RwLock};
 use std::time::Duration;
 
 use tokio::net::TcpListener;
-use tokio::sync::{Semaphore, mpsc, watch};
+use tokio::sync::{mpsc, watch};
 
 use self::strategy::Advisors;
 use roundel_base::call::{Call, Event};
@@ -79,8 +79,6 @@ use process::Process;
 use signal::Signals;
 use start::Start;
 
-/// HTTPU requests answered at the same time; more are lost, as datagrams are.
-const HTTPU_AT_ONCE: usize = 256;
 /// Streams of other boards that wait for the driver.
 const STREAMS_WAITING: usize = 64;
 /// Notices of discovery that wait for the node.
@@ -226,7 +224,6 @@ struct Node {
     speaker: Speaker,
     gate: Arc<Mutex<http::Gate>>,
     on_link: access::OnLink,
-    httpu: Arc<Semaphore>,
     issuer: Issuer,
     /// Tells phones the board's name.
     mdns: Option<Mdns>,
@@ -329,7 +326,6 @@ impl Node {
             on_link,
             members,
             speaker: Speaker::default(),
-            httpu: Arc::new(Semaphore::new(HTTPU_AT_ONCE)),
             issuer,
             _stop_http: stop_http,
             config,

@@ -80,9 +80,8 @@ impl Node {
             Ok(asked) => asked,
             Err(outgoing) => return send_outgoing(&self.udp, outgoing, (from, to)),
         };
-        let Ok(place) = self.httpu.clone().try_acquire_owned() else {
-            return;
-        };
+        // From here on the datagram is charged to its source.
+        drop(share);
         let (service, udp) = (self.service.clone(), self.udp.clone());
         tokio::spawn(async move {
             let mut outgoing = http::answer_datagram(&service, asked).await;
@@ -94,7 +93,6 @@ impl Node {
             {
                 udp.send(&bytes, post.to);
             }
-            drop((place, share));
         });
     }
 

@@ -13,6 +13,7 @@ use hyper::header::{ACCEPT, CONTENT_TYPE, HOST};
 use hyper::{Method, Request};
 use hyper_util::rt::TokioIo;
 use tokio::net::TcpStream;
+use tokio::task::AbortHandle;
 use tokio::time::timeout;
 
 use roundel_base::endpoint::SocketAddr;
@@ -46,7 +47,20 @@ pub enum ClientError {
 pub struct Connection {
     to: SocketAddr,
     answer_bytes_max: usize,
-    sender: Option<http1::SendRequest<Full<Bytes>>>,
+    link: Option<Link>,
+}
+
+/// An open connection. It is closed when this is dropped, even if the other side does not read.
+#[derive(Debug)]
+struct Link {
+    sender: http1::SendRequest<Full<Bytes>>,
+    task: AbortHandle,
+}
+
+impl Drop for Link {
+    fn drop(&mut self) {
+        self.task.abort();
+    }
 }
 
 impl Connection {
@@ -60,7 +74,7 @@ impl Connection {
         Connection {
             to,
             answer_bytes_max,
-            sender: None,
+            link: None,
         }
     }
 
@@ -134,7 +148,7 @@ impl Connection {
             Err(_) => Err(ClientError::Timeout(to, time_max)),
         };
         if outcome.is_err() {
-            self.sender = None;
+            self.link = None;
         }
         outcome
     }
@@ -145,17 +159,17 @@ impl Connection {
     ) -> Result<(u16, Bytes), ClientError> {
         let to = self.to;
         let broken = |error| ClientError::Broken(to, error);
-        let mut kept = self.sender.take();
-        if let Some(sender) = &mut kept
-            && sender.ready().await.is_err()
+        let mut kept = self.link.take();
+        if let Some(link) = &mut kept
+            && link.sender.ready().await.is_err()
         {
             kept = None;
         }
-        let mut sender = match kept {
-            Some(sender) => sender,
+        let mut link = match kept {
+            Some(link) => link,
             None => connect(to).await?,
         };
-        let mut response = sender.send_request(request).await.map_err(broken)?;
+        let mut response = link.sender.send_request(request).await.map_err(broken)?;
         let mut body = BytesMut::new();
         while let Some(frame) = response.body_mut().frame().await {
             if let Ok(data) = frame.map_err(broken)?.into_data() {
@@ -165,12 +179,12 @@ impl Connection {
                 body.extend_from_slice(&data);
             }
         }
-        self.sender = Some(sender);
+        self.link = Some(link);
         Ok((response.status().as_u16(), body.freeze()))
     }
 }
 
-async fn connect(to: SocketAddr) -> Result<http1::SendRequest<Full<Bytes>>, ClientError> {
+async fn connect(to: SocketAddr) -> Result<Link, ClientError> {
     let stream = TcpStream::connect(to)
         .await
         .map_err(|error| ClientError::Connect(to, error))?;
@@ -178,12 +192,13 @@ async fn connect(to: SocketAddr) -> Result<http1::SendRequest<Full<Bytes>>, Clie
     let _ = stream.set_nodelay(true);
     let (sender, connection) = http1::Builder::new()
         .title_case_headers(true)
+        .max_buf_size(limit::HEAD_BYTES_MAX)
         .handshake(TokioIo::new(stream))
         .await
         .map_err(|error| ClientError::Broken(to, error))?;
-    // The task ends with the sender; its error is also the request's.
-    tokio::spawn(connection);
-    Ok(sender)
+    // The task's error is also the request's.
+    let task = tokio::spawn(connection).abort_handle();
+    Ok(Link { sender, task })
 }
 
 /// One POST on a connection of its own.

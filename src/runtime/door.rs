@@ -9,16 +9,17 @@
 //! | 0x01, 0x02 | a link of another board, handed over with nothing read from it |
 //!
 //! Start: [`serve`] is given a bound listener. Steady state: each connection is a task. Distress:
-//! too many connections of one source or in all are told so (503) and closed at once; when the
-//! process has no descriptors left the listener waits and goes on. End: told to stop, it accepts no
-//! more and lets exchanges under way end.
+//! a connection above the limit of its source waits briefly for a slot (`reception/backlog`). One
+//! that gets none is answered with 503 and closed. When the process has no descriptors left, the
+//! listener waits and goes on. End: told to stop, it accepts no more and lets exchanges under way
+//! end.
 
 use std::os::fd::AsRawFd;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use nix::sys::socket::{MsgFlags, send};
+use nix::sys::socket::{MsgFlags, recv, send};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, timeout_at};
@@ -29,7 +30,7 @@ use roundel_service::{Backend, Service};
 use roundel_telemetry as telemetry;
 use roundel_wire::zmtp;
 
-use super::reception::{Client, Options, Reception, Slot, canonical, stopped};
+use super::reception::{Client, Full, Options, Queued, Reception, Slot, canonical, stopped};
 use super::{http, router};
 
 /// A connection that speaks frames, nothing of it read yet.
@@ -70,58 +71,91 @@ pub async fn serve<B: Backend>(
                 continue;
             }
         };
-        let Some(slot) = reception.census.admit(from.ip()) else {
-            telemetry::count_refused_connection();
+        let admitted = match reception.census.admit(from.ip()) {
+            Ok(slot) => Some(Admitted::Now(slot)),
+            Err(Full::Source) => {
+                let queued = reception.census.backlog().enqueue(from.ip());
+                queued.map(Admitted::Later)
+            }
+            Err(Full::Board) => None,
+        };
+        let Some(admitted) = admitted else {
             turn_away(&stream);
             continue;
         };
-        let (reception, frames) = (reception.clone(), frames.clone());
-        let (posts, shutdown) = (posts.clone(), shutdown.clone());
-        tokio::spawn(async move {
-            let deadline = Instant::now() + reception.options.header_time_max;
-            let first = first_byte(&stream, deadline);
-            let first = tokio::select! {
-                first = first => first,
-                () = slot.leave() => return,
-            };
-            match first {
-                None => {}
-                Some(0x01 | 0x02) => hand_over(FrameConnection { stream, from, slot }, &frames),
-                Some(first) => {
-                    let slot = Arc::new(slot);
-                    let client = Client {
-                        stream,
-                        first,
-                        deadline,
-                        from,
-                        slot: slot.clone(),
-                        posts,
-                        shutdown,
-                    };
-                    // Boxed: until it has said what it is, a connection takes little room.
-                    let served: Pin<Box<dyn Future<Output = ()> + Send>> = match first {
-                        zmtp::FIRST_BYTE if reception.options.zmq => {
-                            Box::pin(router::connection(client, reception))
-                        }
-                        _ => Box::pin(http::connection(client, reception)),
-                    };
-                    tokio::select! {
-                        () = served => {}
-                        () = slot.leave() => {}
-                    }
-                }
-            }
-        });
+        let outlets = (frames.clone(), posts.clone());
+        let (reception, shutdown) = (reception.clone(), shutdown.clone());
+        let accepted = (stream, from, admitted);
+        tokio::spawn(connection(accepted, reception, outlets, shutdown));
     }
 }
 
-/// Answers a connection that is one too many without reading from it: best effort, since nothing
-/// may be spent on it. To a board that meant to speak frames it is a foreign version.
+/// How a connection gets its slot.
+enum Admitted {
+    Now(Slot),
+    Later(Queued),
+}
+
+/// Serves one connection by the protocol that its first byte names.
+async fn connection<B: Backend>(
+    (stream, from, admitted): (TcpStream, SocketAddr, Admitted),
+    reception: Arc<Reception<B>>,
+    (frames, posts): (mpsc::Sender<FrameConnection>, Option<mpsc::Sender<Post>>),
+    shutdown: watch::Receiver<bool>,
+) {
+    let slot = match admitted {
+        Admitted::Now(slot) => slot,
+        Admitted::Later(queued) => {
+            let admitted = queued.admitted(|| reception.census.admit(from.ip()));
+            match Box::pin(admitted).await {
+                Some(slot) => slot,
+                None => return turn_away(&stream),
+            }
+        }
+    };
+    let deadline = Instant::now() + reception.options.header_time_max;
+    let first = tokio::select! {
+        first = first_byte(&stream, deadline) => first,
+        () = slot.leave() => return,
+    };
+    let first = match first {
+        None => return,
+        Some(0x01 | 0x02) => return hand_over(FrameConnection { stream, from, slot }, &frames),
+        Some(first) => first,
+    };
+    let slot = Arc::new(slot);
+    let client = Client {
+        stream,
+        first,
+        deadline,
+        from,
+        slot: slot.clone(),
+        posts,
+        shutdown,
+    };
+    // Boxed: until it has said what it is, a connection takes little room.
+    let served: Pin<Box<dyn Future<Output = ()> + Send>> = match first {
+        zmtp::FIRST_BYTE if reception.options.zmq => {
+            Box::pin(router::connection(client, reception))
+        }
+        _ => Box::pin(http::connection(client, reception)),
+    };
+    tokio::select! {
+        () = served => {}
+        () = slot.leave() => {}
+    }
+}
+
+/// Answers a connection that is one too many, without parsing its request: best effort, since
+/// nothing may be spent on it. To a board that meant to speak frames it is a foreign version.
 fn turn_away(stream: &TcpStream) {
     const BODY: &str = concat!(
         r#"{"jsonrpc":"2.0","id":null,"error":{"code":-32003,"message":"Unavailable","data":"#,
         r#"{"reason":"too many connections are open; close some, or try again in a second"}}}"#,
     );
+    telemetry::count_refused_connection();
+    // Closing with unread bytes resets the connection, and the client may lose the answer.
+    let _ = recv(stream.as_raw_fd(), &mut [0; 4_096], MsgFlags::MSG_DONTWAIT);
     let answer = format!(
         "HTTP/1.1 503 Service Unavailable\r\nContent-Type: application/json\r\n\
          Content-Length: {}\r\nRetry-After: 1\r\nConnection: close\r\n\r\n{BODY}",

@@ -99,7 +99,7 @@ pub struct HttpuDatagram {
     pub bytes: Bytes,
     /// The gate let its source pass; it names a key otherwise.
     pub admitted: bool,
-    /// What it holds of the memory for such messages, until it is answered.
+    /// What it holds of the memory for such messages, until it is read.
     pub share: OwnedSemaphorePermit,
 }
 

@@ -11,25 +11,21 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::{Instant, timeout_at};
 
 use roundel_proto::zmtp::{Arrival, Connection};
 use roundel_service::Backend;
 use roundel_service::exchange::{Answer, Request};
+use roundel_service::quota::{Overload, RequestMemory};
 use roundel_telemetry as telemetry;
 use roundel_wire::zmtp::SocketType;
 use roundel_wire::zre::Uuid;
 
 use super::post;
-use super::reception::{
-    Client, Pace, Reception, STRANGERS_ARE_MANY, Slot, canonical, grow, stopped,
-};
+use super::reception::{Client, Pace, Reception, canonical, stopped};
 use super::zmtp::Channel;
 use super::zre::{self, Heard};
 
-/// Why a client is closed whose message found no room.
-const MESSAGES_ARE_MANY: &str = "too many large messages at once; try again in a moment";
 /// Why other sockets than REQ, DEALER and ROUTER are closed.
 const OTHER_SOCKET: &str = "this board answers REQ, DEALER and ROUTER sockets";
 
@@ -55,13 +51,12 @@ pub(crate) async fn connection<B: Backend>(client: Client, reception: Arc<Recept
         handshake_by: deadline,
     };
     loop {
-        let room = &reception.options.memory.share(&slot).bodies;
-        let pace = reception.options.pace();
+        let mut memory = reception.body(&slot, from);
         let asked = tokio::select! {
-            asked = client.next(room, pace) => asked,
+            asked = client.next(&mut memory, reception.options.pace()) => asked,
             () = stopped(&mut shutdown) => return,
         };
-        let Some((frames, _share)) = asked else {
+        let Some(frames) = asked else {
             return;
         };
         let _busy = slot.busy();
@@ -79,33 +74,32 @@ pub(crate) async fn connection<B: Backend>(client: Client, reception: Arc<Recept
             }
             continue;
         }
-        let (request, envelope) = frames.split_last().expect("a message has a frame");
-        let request = Request::of_message(request.clone(), from, local);
-        let answer = reception.answer(request, &slot).await;
+        let mut envelope_memory = reception.body(&slot, from);
+        let Some((envelope, request)) = split(frames, &mut envelope_memory) else {
+            return client.channel.refuse(&Overload::Bodies.to_string()).await;
+        };
+        let request = Request::of_message(request, from, local);
+        let answer = reception.attend(request, memory, &slot).await;
+        if !answer.delay.is_zero() {
+            reception.service.sleep(answer.delay).await;
+        }
         telemetry::count_zmq(answer.status);
         if let Some(post) = answer.post.clone() {
             post::deliver(post, posts.clone());
         }
-        if client.answer(envelope, &answer).await.is_none() {
+        if client.answer(&envelope, &answer).await.is_none() {
             return;
         }
     }
 }
 
-impl<B: Backend> Reception<B> {
-    /// Answers a request, in its turn and after the delay that the answer has.
-    async fn answer(&self, request: Request, slot: &Slot) -> Answer {
-        let memory = &self.options.memory;
-        let answer = match memory.work(slot, &request).await {
-            Some(_work) => self.attend(request).await,
-            None => self.service.refuse_with(503, STRANGERS_ARE_MANY),
-        };
-        if !answer.delay.is_zero() {
-            self.service.sleep(answer.delay).await;
-        }
-        let held = memory.hold(answer, slot);
-        held.unwrap_or_else(|reason| self.service.refuse_with(503, reason))
-    }
+/// Splits a message into its envelope and its request. The envelope outlives the request, so it is
+/// copied and charged to `memory`. None: there is no room for it.
+fn split(mut frames: Vec<Bytes>, memory: &mut RequestMemory) -> Option<(Vec<Bytes>, Bytes)> {
+    let request = frames.pop()?;
+    memory.resize(frames.iter().map(Bytes::len).sum()).ok()?;
+    let envelope = frames.iter().map(|frame| Bytes::copy_from_slice(frame));
+    Some((envelope.collect(), request))
 }
 
 /// A client's socket.
@@ -119,17 +113,16 @@ struct Socket {
 }
 
 impl Socket {
-    /// The next message, and the room that it takes; none: the connection has ended.
-    async fn next<'a>(
-        &mut self,
-        room: &'a Semaphore,
-        pace: Pace,
-    ) -> Option<(Vec<Bytes>, SemaphorePermit<'a>)> {
-        let mut share = room.try_acquire_many(0).ok()?;
+    /// The next message, charged to `memory`; none: the connection has ended.
+    async fn next(&mut self, memory: &mut RequestMemory, pace: Pace) -> Option<Vec<Bytes>> {
         let mut begun = None;
         loop {
             match self.channel.arrived().await {
-                Ok(Some(Arrival::Message(frames))) => return Some((frames, share)),
+                Ok(Some(Arrival::Message(frames))) => {
+                    let bytes: usize = frames.iter().map(Bytes::len).sum();
+                    self.charge(memory, bytes).await?;
+                    return Some(frames);
+                }
                 Ok(Some(Arrival::Open(peer))) => {
                     self.is_lockstep = peer.socket == SocketType::Req;
                     self.peer = Uuid::of_identity(&peer.identity);
@@ -146,10 +139,7 @@ impl Socket {
                 }
             }
             let held = self.channel.held_bytes();
-            if grow(&mut share, room, held).is_err() {
-                self.channel.refuse(MESSAGES_ARE_MANY).await;
-                return None;
-            }
+            self.charge(memory, 0).await?;
             let by = match (self.channel.is_open(), held) {
                 (false, _) => Some(self.handshake_by),
                 (true, 0) => None,
@@ -163,6 +153,16 @@ impl Socket {
                 return None;
             }
         }
+    }
+
+    /// Charges a message of `bytes` bytes and whatever has arrived after it. None: there is no
+    /// room, and the connection has ended.
+    async fn charge(&mut self, memory: &mut RequestMemory, bytes: usize) -> Option<()> {
+        let charged = memory.resize(bytes + self.channel.held_bytes());
+        if let Err(overload) = charged {
+            self.channel.refuse(&overload.to_string()).await;
+        }
+        charged.ok()
     }
 
     /// Sends an answer; none: the connection has ended.

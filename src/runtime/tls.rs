@@ -13,6 +13,7 @@ use std::pin::Pin as Pinned;
 use std::str::FromStr;
 use std::sync::{Arc, PoisonError, RwLock};
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -35,6 +36,13 @@ use super::opening::Opened;
 
 /// The first byte of a TLS record that carries a handshake (RFC 8446 §5.1).
 pub const HANDSHAKE_BYTE: u8 = 0x16;
+
+/// A board that is busy with other handshakes lets a client wait this long at most.
+pub const HANDSHAKE_WAIT_MAX: Duration = Duration::from_secs(10);
+/// A TCP connection on a LAN opens within this.
+const CONNECT_TIME_MAX: Duration = Duration::from_secs(3);
+/// Bytes that TLS buffers for a client that does not read: one record.
+const SEND_BUFFER_BYTES_MAX: usize = 16 * 1_024;
 
 /// The one protocol that is spoken within (RFC 7301).
 const HTTP: &[u8] = b"http/1.1";
@@ -87,7 +95,9 @@ impl Terminator {
     /// # Errors
     /// The client's: it broke off, speaks no TLS 1.3, or no `http/1.1` within.
     pub async fn accept(&self, stream: Opened<TcpStream>) -> io::Result<Shaken> {
-        let stream = self.acceptor.accept(stream).await?;
+        let mut stream = self.acceptor.accept(stream).await?;
+        let (_, connection) = stream.get_mut();
+        connection.set_buffer_limit(Some(SEND_BUFFER_BYTES_MAX));
         Ok(stream.into())
     }
 }
@@ -203,7 +213,9 @@ pub async fn connect_plain(to: SocketAddr) -> Result<Channel, ConnectError> {
 }
 
 async fn open(to: SocketAddr) -> Result<TcpStream, ConnectError> {
-    let stream = TcpStream::connect(to).await.map_err(ConnectError::Tcp)?;
+    let connected = tokio::time::timeout(CONNECT_TIME_MAX, TcpStream::connect(to)).await;
+    let connected = connected.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
+    let stream = connected.map_err(ConnectError::Tcp)?;
     // Without it small requests only wait longer.
     let _ = stream.set_nodelay(true);
     Ok(stream)

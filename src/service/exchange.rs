@@ -143,6 +143,32 @@ pub struct Request {
     pub transport: Transport,
 }
 
+impl Request {
+    /// Bytes of its target and of the header fields that are kept.
+    pub fn head_bytes(&self) -> usize {
+        let fields = self.fields.as_ref().map_or(0, |it| {
+            let all = [
+                &it.host,
+                &it.origin,
+                &it.authorization,
+                &it.content_type,
+                &it.content_encoding,
+                &it.accept,
+                &it.if_none_match,
+                &it.async_location,
+                &it.cookie,
+                &it.soap_action,
+                &it.nt,
+                &it.callback,
+                &it.timeout,
+                &it.sid,
+            ];
+            all.into_iter().flatten().map(String::len).sum()
+        });
+        self.target.len() + fields
+    }
+}
+
 /// A reply to be sent somewhere else than to the client.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Post {

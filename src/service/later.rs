@@ -3,13 +3,19 @@
 //! The place is on the client's own host, whatever its port: otherwise anybody could aim this board
 //! at others. Over UDP a source can be forged, so only a client with a session may name one.
 //!
+//! The request, and then its answer, is charged to the client until the post has ended (`quota`).
+//!
 //! Source: `X-Async-Location` of Round's RPC over HTTP.
+
+use bytes::Bytes;
 
 use roundel_base::endpoint::SocketAddr;
 use roundel_wire::jsonrpc::Code;
 
+use super::charge::is_heavy;
 use super::exchange::{Answer, Post, Request, Transport, Work};
 use super::path::RPC;
+use super::quota::{Class, Overload, Source};
 use super::visitor::Visitor;
 use super::{Backend, Failure, Service};
 
@@ -48,7 +54,7 @@ impl<B: Backend> Service<B> {
     /// Takes a request, and has its answer posted.
     ///
     /// # Errors
-    /// When it may not be posted there.
+    /// When it may not be posted there, or when its source has too many such requests.
     pub(super) fn answer_later(
         &self,
         request: &Request,
@@ -73,29 +79,51 @@ impl<B: Backend> Service<B> {
                  ask over TCP, or use --key FILE",
             ));
         }
-        let (service, mut request) = (self.clone(), request.clone());
+        let source = match &self.ticket {
+            Some(ticket) => ticket.source(),
+            None => Source {
+                address: request.from.ip().to_canonical(),
+                class: Class::Unauthenticated,
+            },
+        };
+        let mut request = request.clone();
         if let Ok(fields) = &mut request.fields {
             fields.async_location = None;
         }
+        let bytes = request.head_bytes() + location.len() + request.body.len();
+        let mut memory = self.quota().post(source, bytes)?;
+        let service = self.charged(source, None, None);
         let visitor = Visitor {
             waits: false,
             ..visitor.clone()
         };
         let work = Work::new(Box::pin(async move {
-            let answer = match service.route(&request, &visitor).await {
-                Ok(answer) => answer,
-                Err(refusal) => service.refuse(&refusal),
-            };
+            // Moves the guard as a whole, so that the ticket stays open until the work ends.
+            let service = service;
+            let mut body = service.0.answer_body(&request, &visitor).await;
+            // The refusal fits the overhead that is charged for every post.
+            if memory.resize(body.len() + place.path.len()).is_err() {
+                body = service.0.overloaded(Overload::Posts).body;
+            }
             Post {
                 to: place.to,
                 transport: place.transport,
                 path: place.path.into(),
-                body: answer.body,
+                body: memory.attach(body),
             }
         }));
         let mut answer = Answer::silent(202);
         answer.later = Some(work);
         Ok(answer)
+    }
+
+    /// Runs the request, once it has a work permit.
+    async fn answer_body(&self, request: &Request, visitor: &Visitor) -> Bytes {
+        if let Err(overload) = self.begin_work(is_heavy(request)).await {
+            return self.overloaded(overload).body;
+        }
+        let routed = self.route(request, visitor).await;
+        routed.unwrap_or_else(|refusal| self.refuse(&refusal)).body
     }
 }
 

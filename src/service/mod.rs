@@ -19,6 +19,8 @@
 //! | `program/`, `registry`, `asker`, `dry` | scripts, their memory; who asks; what would be done |
 //! | `chord`, `address` | ring messages; addresses in them |
 //! | `device/`, `control`, `subscribe` | UPnP: its table of actions, SOAP, GENA |
+//! | `quota/`, `charge` | limits for each source; a request that runs within them |
+//! | `wait`, `watches` | calls that wait; many watches through a few calls |
 //! | `later` | answers that are posted to their client |
 //! | `health`, `metrics`, `journal` | for monitoring; recent events |
 //! | `web/`, `owner`, `update` | the page and its feed; its owner; updates of the image |
@@ -26,6 +28,7 @@
 pub mod address;
 mod asker;
 pub mod caller;
+pub mod charge;
 mod chord;
 pub mod control;
 mod destination;
@@ -44,6 +47,7 @@ mod notation;
 pub mod owner;
 mod path;
 pub mod program;
+pub mod quota;
 mod registry;
 pub mod relay;
 mod retry;
@@ -52,6 +56,8 @@ mod rpc;
 mod subscribe;
 pub mod update;
 mod visitor;
+mod wait;
+mod watches;
 pub mod web;
 mod words;
 pub mod zre;
@@ -179,6 +185,8 @@ pub struct Facts {
 pub struct Service<B> {
     board: B,
     shared: Arc<Shared>,
+    /// The request that this clone works for; none: the board's own work.
+    ticket: Option<Arc<quota::Ticket>>,
 }
 
 struct Shared {
@@ -189,6 +197,8 @@ struct Shared {
     vector: Option<Mutex<Vector>>,
     rng: Mutex<Rng>,
     feed: Feed,
+    quota: Arc<quota::Quota>,
+    watches: watches::Watches,
     admission: Mutex<Admission>,
     retries: Mutex<retry::Retries>,
     desk: program::Desk,
@@ -221,7 +231,10 @@ impl<B: Backend> Service<B> {
                 clock: Mutex::default(),
                 vector,
                 feed: Feed::default(),
+                quota: Arc::default(),
+                watches: Default::default(),
             }),
+            ticket: None,
         }
     }
 

@@ -13,19 +13,21 @@ use tokio::sync::OnceCell;
 use super::rpc::Answered;
 use roundel_base::limit;
 use roundel_base::time::Time;
-use roundel_security::rnd1::Party;
+use roundel_security::rnd1::{Party, body_digest};
 
 /// A session and the ids of a document's requests.
 type Key = (Party, String);
+/// A session and the digest of those ids: an id can be as long as its request.
+type Digested = (Party, [u8; 32]);
 /// The answer to a request, empty until it is there.
 pub(super) type PendingAnswer = Arc<OnceCell<Answered>>;
 
 /// The answers that are kept.
 #[derive(Debug, Default)]
 pub(super) struct Retries {
-    kept: BTreeMap<Key, Kept>,
+    kept: BTreeMap<Digested, Kept>,
     /// In the order they were first asked for.
-    order: VecDeque<(Time, Key)>,
+    order: VecDeque<(Time, Digested)>,
 }
 
 #[derive(Debug)]
@@ -38,6 +40,7 @@ struct Kept {
 impl Retries {
     /// Returns the pending answer to a request: that of the first one when this is a repetition.
     pub(super) fn answer(&mut self, now: Time, key: Key, body: [u8; 32]) -> PendingAnswer {
+        let key = digested(&key);
         while let Some((since, oldest)) = self.order.front()
             && (now.since(*since) > limit::RETRY_TIME_MAX
                 || self.order.len() >= limit::RETRIES_KEPT_MAX)
@@ -56,15 +59,19 @@ impl Retries {
             since: now,
             answer: answer.clone(),
         };
-        self.order.push_back((now, key.clone()));
+        self.order.push_back((now, key));
         self.kept.insert(key, kept);
         answer
     }
 
     /// Forgets an answer that is too large to keep.
     pub(super) fn forget(&mut self, key: &Key) {
-        self.kept.remove(key);
+        self.kept.remove(&digested(key));
     }
+}
+
+fn digested((session, ids): &Key) -> Digested {
+    (*session, body_digest(ids.as_bytes()))
 }
 
 #[cfg(test)]

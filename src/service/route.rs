@@ -2,6 +2,8 @@
 //!
 //! The same table serves HTTP and HTTPU.
 
+use std::borrow::Cow;
+
 use roundel_base::access::Caller;
 use roundel_wire::jsonrpc::{Code, Message, Query};
 
@@ -27,10 +29,10 @@ impl<B: Backend> Service<B> {
     /// The caller carries out the answer's delay and post. Nothing in a request makes this panic.
     pub async fn handle(&self, request: &Request) -> Answer {
         let entry = self.enter(request);
-        self.attend(request, entry).await
+        self.charge_and_attend(request, entry).await
     }
 
-    /// As [`Service::handle`], once the sender is identified.
+    /// As [`Service::handle`], once the sender is identified, and without the limits of its source.
     pub async fn attend(&self, request: &Request, entry: Entry) -> Answer {
         let visitor = match entry.visitor {
             Ok(visitor) => visitor,
@@ -162,6 +164,9 @@ impl<B: Backend> Service<B> {
                     Ok(body) => body,
                     Err(failure) => return Ok(self.fail(failure)),
                 };
+                if let Cow::Owned(converted) = &body {
+                    self.keep(converted.len());
+                }
                 let private = is_private(request);
                 let answered = self.rpc(&body, visitor, private, Manner::Own);
                 Ok(answer(answered.await))

@@ -25,6 +25,7 @@ use roundel_security::rnd1::body_digest;
 use roundel_wire::jsonrpc::{Code, Dest, Invalid, Json, Message, Request, Response, Stamps};
 
 use super::asker::Asker;
+use super::charge::parsed_bytes;
 use super::method::{Args, Method, Outcome, Run};
 use super::relay::{AUDITED, PASS};
 use super::visitor::Visitor;
@@ -142,6 +143,7 @@ impl<B: Backend> Service<B> {
                 location: None,
             };
         }
+        self.keep(requests(&message).iter().flatten().map(parsed_bytes).sum());
         let session = visitor.seal.as_ref().map(|seal| seal.session());
         let Some(key) = session.zip(self.names_of_writes(&message)) else {
             return self.run_message(message, &visitor.into(), manner).await;
@@ -244,8 +246,9 @@ impl<B: Backend> Service<B> {
     ///
     /// Called by the driver when a relayed call arrives on a link, never for a client's bytes.
     pub async fn handle_relayed(&self, request: Bytes) -> Option<Bytes> {
+        let service = self.charged_as_relayed(request.len());
         let done = match Message::parse(&request) {
-            Ok(Message::Single(request)) => self.run_relayed_request(request).await,
+            Ok(Message::Single(request)) => service.0.run_relayed_request(request).await,
             Ok(Message::Batch(_)) => {
                 let reason = "a batch cannot be relayed; send its requests one by one";
                 return Some(self.refusal(Code::InvalidRequest, reason));
@@ -276,11 +279,13 @@ impl<B: Backend> Service<B> {
                 self.run_request(request, client, before.as_deref()).await
             };
             before = done.outcome.as_ref().ok().cloned();
+            self.keep(before.as_ref().map_or(0, |result| result.get().len()));
             if let Some(text) = done.text(manner) {
                 if out.len() > 1 {
                     out.push(',');
                 }
                 out.push_str(&text);
+                self.keep(text.len());
             }
         }
         out.push(']');
@@ -351,9 +356,9 @@ impl<B: Backend> Service<B> {
 
     /// Runs a request on as many boards as it asks for.
     pub(super) async fn ask_boards(&self, request: &Request<'_>, asker: &Asker) -> Outcome {
-        match request.is_for_several() {
-            true => self.several(request, asker).await,
-            false => self.dispatch(request, asker).await,
+        match request.dest == Dest::Here && !request.is_for_several() {
+            true => self.dispatch(request, asker).await,
+            false => Box::pin(self.ask_other_boards(request, asker)).await,
         }
     }
 
@@ -453,10 +458,10 @@ impl<B: Backend> Service<B> {
                     return result(self.facts(), &args, Reply::Overview(self.overview().await?));
                 }
                 if method.scope != Scope::Write || !self.has_triggers() {
-                    let reply = self.board.call(call).await?;
+                    let reply = self.call_board(call).await?;
                     return result(self.facts(), &args, reply);
                 }
-                let reply = self.board.call(call.clone()).await?;
+                let reply = self.call_board(call.clone()).await?;
                 self.tell_triggers(&call, &reply, asker.hops).await;
                 result(self.facts(), &args, reply)
             }

@@ -3,19 +3,12 @@
 use bytes::{Bytes, BytesMut};
 use http_body_util::BodyExt;
 use hyper::body::{Body, Incoming};
-use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::{Instant, timeout_at};
 
 use roundel_base::limit;
+use roundel_service::quota::{Overload, RequestMemory};
 
-use crate::reception::{Pace, grow};
-
-/// A body, and the share of memory it holds until it is dropped.
-pub(super) struct Held<'a> {
-    /// All of it.
-    pub(super) bytes: Bytes,
-    _share: SemaphorePermit<'a>,
-}
+use crate::reception::Pace;
 
 /// Why there is no body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -30,55 +23,42 @@ pub(super) enum BodyError {
     /// The connection broke, or the chunks are malformed.
     #[error("the body ended before its length; send all of it")]
     Broken,
-    /// Other clients' bodies hold all the memory there is for them.
-    #[error("too many large requests at once; try again in a moment")]
-    Busy,
+    /// The bodies of this source, or of all sources, hold all the memory there is for them.
+    #[error(transparent)]
+    Busy(#[from] Overload),
 }
 
-/// Reads a whole body. `memory` counts KiB.
+/// Reads a whole body, and charges it to `memory` as it arrives.
 pub(super) async fn read(
     mut body: Incoming,
-    memory: &Semaphore,
+    memory: &mut RequestMemory,
     pace: Pace,
-) -> Result<Held<'_>, BodyError> {
+) -> Result<Bytes, BodyError> {
     if body.size_hint().lower() > limit::MESSAGE_BYTES_MAX as u64 {
         return Err(BodyError::TooLarge);
     }
     let start = Instant::now();
-    let mut share = memory.try_acquire_many(0).map_err(|_| BodyError::Busy)?;
     let mut bytes = BytesMut::new();
     loop {
         let deadline = start + pace.allows(bytes.len());
         let frame = match timeout_at(deadline, body.frame()).await {
             Err(_) => return Err(BodyError::TooSlow),
-            Ok(None) => break,
+            Ok(None) => return Ok(bytes.freeze()),
             Ok(Some(Err(_))) => return Err(BodyError::Broken),
             Ok(Some(Ok(frame))) => frame,
         };
         let Ok(data) = frame.into_data() else {
             continue;
         };
-        if bytes.len() + data.len() > limit::MESSAGE_BYTES_MAX {
+        let length = bytes.len() + data.len();
+        if length > limit::MESSAGE_BYTES_MAX {
             return Err(BodyError::TooLarge);
         }
+        memory.resize(length)?;
         if bytes.is_empty() && body.is_end_stream() {
             // The usual request came with its head: nothing is copied.
-            return hold(data, share, memory);
+            return Ok(data);
         }
         bytes.extend_from_slice(&data);
-        grow(&mut share, memory, bytes.len()).map_err(|_| BodyError::Busy)?;
     }
-    hold(bytes.freeze(), share, memory)
-}
-
-fn hold<'a>(
-    bytes: Bytes,
-    mut share: SemaphorePermit<'a>,
-    memory: &'a Semaphore,
-) -> Result<Held<'a>, BodyError> {
-    grow(&mut share, memory, bytes.len()).map_err(|_| BodyError::Busy)?;
-    Ok(Held {
-        bytes,
-        _share: share,
-    })
 }

@@ -3,7 +3,8 @@
 //! The socket is the driver's. It must answer each datagram in a task of its own: an answer may
 //! wait for other boards or for the reply delay of ring messages. In a keyed cluster a stranger,
 //! whose address may be forged, is sent no more bytes than it sent: an answer that is larger
-//! becomes 413, then a bare status, then nothing.
+//! becomes 413, then a bare status, then nothing. A datagram that exceeds the quota of its source
+//! is dropped.
 
 use std::time::Duration;
 
@@ -13,7 +14,9 @@ use roundel_base::endpoint::SocketAddr;
 use roundel_base::limit;
 use roundel_security::rnd1::SCHEME;
 use roundel_service::caller::Entry;
+use roundel_service::charge::Arrival;
 use roundel_service::exchange::{Answer, Fields, Post, Request, Transport, Work};
+use roundel_service::quota::{RequestMemory, Source};
 use roundel_service::web::PRESENTATION_PATH;
 use roundel_service::{Backend, Service};
 use roundel_telemetry as telemetry;
@@ -48,6 +51,8 @@ pub struct Asked {
     request: Request,
     entry: Entry,
     form: Form,
+    source: Source,
+    memory: RequestMemory,
 }
 
 /// The datagram names a key, so that it may be a member's: limits for strangers are not for it
@@ -124,14 +129,23 @@ fn take_request<B: Backend>(
             .unwrap_or("/rpc"),
         bytes_max: entry.is_bounded().then_some(length),
     };
-    match service.refused(&entry) {
-        Some(answer) => Err(outgoing(service, answer, &form)),
-        None => Ok(Asked {
-            request,
-            entry,
-            form,
-        }),
+    if let Some(answer) = service.refused(&entry) {
+        return Err(outgoing(service, answer, &form));
     }
+    let source = Source::of(&request, &entry);
+    let Ok(memory) = service
+        .quota()
+        .datagram(source, length + request.head_bytes())
+    else {
+        return Err(Outgoing::default());
+    };
+    Ok(Asked {
+        request,
+        entry,
+        form,
+        source,
+        memory,
+    })
 }
 
 /// Longest time that a question to all boards lets them wait, in seconds, and the usual one.
@@ -169,12 +183,26 @@ pub async fn answer_datagram<B: Backend>(service: &Service<B>, asked: Asked) -> 
         request,
         entry,
         form,
+        source,
+        memory,
     } = asked;
-    let answer = service.attend(&request, entry).await;
-    if !answer.delay.is_zero() {
-        service.sleep(answer.delay).await;
+    let arrival = Arrival {
+        source,
+        memory,
+        connection: None,
+    };
+    let answer = service.attend_charged(&request, entry, arrival).await;
+    let delay = answer.delay;
+    drop(request);
+    let outgoing = outgoing(service, answer, &form);
+    if !delay.is_zero() {
+        let bytes = outgoing.answer.as_ref().map_or(0, Bytes::len);
+        let Ok(_memory) = service.quota().datagram(source, bytes) else {
+            return Outgoing::default();
+        };
+        service.sleep(delay).await;
     }
-    outgoing(service, answer, &form)
+    outgoing
 }
 
 /// Writes an answer as large as it may be: else what says so, else its status alone, else nothing.

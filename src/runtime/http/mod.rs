@@ -13,6 +13,7 @@ mod outgoing;
 use std::convert::Infallible;
 use std::sync::{Arc, LazyLock};
 
+use bytes::Bytes;
 use hyper::body::{Body, Incoming};
 use hyper::header::{CONNECTION, CONTENT_TYPE, HeaderName, HeaderValue};
 use hyper::server::conn::http1;
@@ -31,11 +32,12 @@ pub use gate::Gate;
 use crate::stream::prepare;
 use roundel_base::endpoint::{IpAddr, SocketAddr};
 use roundel_base::limit;
+use roundel_security::rnd1::SCHEME;
 use roundel_service::Backend;
 use roundel_service::exchange::{Answer, Fields, Post, Request, Transport};
 use roundel_telemetry as telemetry;
 
-use super::reception::{Client, Reception, STRANGERS_ARE_MANY, Slot, canonical, stopped};
+use super::reception::{Client, Reception, Slot, canonical, stopped};
 use super::tls::{Channel, HANDSHAKE_BYTE};
 use super::{opening, post};
 
@@ -98,7 +100,7 @@ pub(crate) async fn connection<B: Backend>(client: Client, reception: Arc<Recept
     };
     prepare(&stream, limit::UNREAD_TIME_MAX);
     let opened = match first {
-        HANDSHAKE_BYTE => Box::pin(open_tls(stream, (deadline, from), &reception)).await,
+        HANDSHAKE_BYTE => Box::pin(open_tls(stream, (deadline, from, &slot), &reception)).await,
         byte if byte.is_ascii_alphabetic() => {
             match timeout_at(deadline, opening::head(stream)).await {
                 Ok(Ok(opened)) => Some(Channel::Plain(opened)),
@@ -124,17 +126,20 @@ pub(crate) async fn connection<B: Backend>(client: Client, reception: Arc<Recept
 /// Shakes hands with a client, and waits for the head of its first request.
 async fn open_tls<B: Backend>(
     stream: TcpStream,
-    (deadline, from): (Instant, SocketAddr),
+    (deadline, from, slot): (Instant, SocketAddr, &Slot),
     reception: &Reception<B>,
 ) -> Option<Channel> {
     let tls = reception.options.tls.as_ref()?;
     let too_slow = |_| tracing::debug!(%from, "a TLS client was too slow");
     let opened = timeout_at(deadline, opening::record(stream)).await;
     let opened = opened.map_err(too_slow).ok()?.ok()?;
-    if !reception.census.admit_handshake(Instant::now(), from.ip()) {
+    let queued = Instant::now();
+    if slot.is_counted() && !reception.census.handshakes().admit(from.ip()).await {
         telemetry::count_refused_connection();
         return None;
     }
+    // The time in the queue is not the client's.
+    let deadline = deadline + queued.elapsed();
     let shaken = timeout_at(deadline, tls.accept(opened)).await;
     let refused = |error| tracing::debug!(%from, %error, "a TLS client was refused");
     let shaken = shaken.map_err(too_slow).ok()?.map_err(refused).ok()?;
@@ -165,10 +170,6 @@ async fn http<B: Backend>(
                     None => (reception.service.refuse_with(503, FEED_IS_FULL), None),
                 },
             };
-            let answer = match reception.options.memory.hold(answer, &slot) {
-                Ok(answer) => answer,
-                Err(reason) => reception.service.refuse_with(503, reason),
-            };
             telemetry::count_http(false, answer.status);
             Ok::<_, Infallible>(response(answer, body, whole))
         }
@@ -198,55 +199,43 @@ async fn http<B: Backend>(
 /// One request, its answer, and whether all of the request was read.
 async fn exchange<B: Backend>(
     request: hyper::Request<Incoming>,
-    (ends, slot): (Ends, &Slot),
+    (ends, slot): (Ends, &Arc<Slot>),
     reception: &Reception<B>,
     posts: Option<mpsc::Sender<Post>>,
 ) -> (Answer, bool) {
     let (head, incoming) = request.into_parts();
-    let fields = head.headers.iter();
-    let mut fields = Fields::collect(fields.map(|(name, v)| (name.as_str(), v.as_bytes())));
-    // The absolute form names the host in place of the header (RFC 9112 §3.2.2).
-    if let (Ok(fields), Some(authority)) = (&mut fields, head.uri.authority()) {
-        fields.host = Some(authority.as_str().to_owned());
-    }
     let is_head = head.method == hyper::Method::HEAD;
+    let fields = head.headers.iter();
+    let head_bytes: usize = fields.map(|(name, v)| name.as_str().len() + v.len()).sum();
+    let mut request = request_of(head, ends);
     // A body that cannot be a member's is not worth holding; a short one keeps the connection.
     let large = incoming.size_hint().upper() > Some(UNREAD_BODY_BYTES_MIN)
         || incoming.size_hint().upper().is_none();
-    if let (Ok(fields), true) = (&fields, large)
-        && let Some(refusal) = reception.service.turn_away(fields)
-    {
-        return (refusal, false);
-    }
-    let pace = reception.options.pace();
-    let read = body::read(incoming, &reception.options.memory.share(slot).bodies, pace);
-    let (answer, whole) = match read.await {
-        Ok(held) => {
-            let request = Request {
-                method: head.method.as_str().to_owned(),
-                target: head
-                    .uri
-                    .path_and_query()
-                    .map_or_else(|| head.uri.path().to_owned(), ToString::to_string),
-                minor: u8::from(head.version != hyper::Version::HTTP_10),
-                fields,
-                body: held.bytes.clone(),
-                from: ends.from,
-                local: ends.local,
-                secure: ends.secure,
-                transport: Transport::Tcp,
-            };
-            match reception.options.memory.work(slot, &request).await {
-                Some(_work) => (reception.attend(request).await, true),
-                None => (reception.service.refuse_with(503, STRANGERS_ARE_MANY), true),
-            }
+    if let (Ok(fields), true) = (&request.fields, large) {
+        if let Some(refusal) = reception.service.turn_away(fields) {
+            return (refusal, false);
         }
-        Err(error) => (
-            reception
-                .service
-                .refuse_with(error.status(), &error.to_string()),
-            false,
-        ),
+        // A token or a session is valid whatever the body is, so its share is known already.
+        let is_signed = (fields.authorization.as_ref()).is_some_and(|it| it.starts_with(SCHEME));
+        if !is_signed && reception.service.enter(&request).is_authenticated() {
+            slot.authenticate();
+        }
+    }
+    let mut memory = reception.body(slot, ends.from);
+    let (answer, whole) = match body::read(incoming, &mut memory, reception.options.pace()).await {
+        Ok(body) => {
+            request.body = body;
+            memory.add_head(head_bytes + request.target.len() + request.head_bytes());
+            (reception.attend(request, memory, slot).await, true)
+        }
+        Err(error) => {
+            drop(memory);
+            let reason = error.to_string();
+            (
+                reception.service.refuse_with(error.status(), &reason),
+                false,
+            )
+        }
     };
     if !answer.delay.is_zero() {
         reception.service.sleep(answer.delay).await;
@@ -262,6 +251,28 @@ async fn exchange<B: Backend>(
         false => answer.sealed(is_head),
     };
     (answer, whole)
+}
+
+/// The request of a head, without its body.
+fn request_of(head: hyper::http::request::Parts, ends: Ends) -> Request {
+    let fields = head.headers.iter();
+    let mut fields = Fields::collect(fields.map(|(name, v)| (name.as_str(), v.as_bytes())));
+    // The absolute form names the host in place of the header (RFC 9112 §3.2.2).
+    if let (Ok(fields), Some(authority)) = (&mut fields, head.uri.authority()) {
+        fields.host = Some(authority.as_str().to_owned());
+    }
+    let target = head.uri.path_and_query();
+    Request {
+        method: head.method.as_str().to_owned(),
+        target: target.map_or_else(|| head.uri.path().to_owned(), ToString::to_string),
+        minor: u8::from(head.version != hyper::Version::HTTP_10),
+        fields,
+        body: Bytes::new(),
+        from: ends.from,
+        local: ends.local,
+        secure: ends.secure,
+        transport: Transport::Tcp,
+    }
 }
 
 fn response(answer: Answer, body: Option<Outbound>, whole: bool) -> hyper::Response<Outbound> {
@@ -293,7 +304,7 @@ impl BodyError {
             BodyError::TooLarge => 413,
             BodyError::TooSlow => 408,
             BodyError::Broken => 400,
-            BodyError::Busy => 503,
+            BodyError::Busy(_) => 503,
         }
     }
 }

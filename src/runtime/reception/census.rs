@@ -1,34 +1,48 @@
-//! Counts the connections of each source and of all strangers, and the TLS handshakes of strangers.
-//! A handshake costs more than anything else that a stranger can ask for.
+//! Counts connections, by source address and in total.
 //!
-//! Connections from loopback and from members do not count towards the limits. Each other
-//! connection holds a [`Slot`] until it ends. When all slots are taken, a newcomer takes over the
-//! slot of an idle connection: the oldest one of the source that has the most. Idle is a connection
-//! that has not sent its first request, or nothing since the last answer. So nobody keeps others
-//! out by holding connections open.
+//! Connections from loopback and from members are not counted. Each other connection holds a
+//! [`Slot`] in one of three groups, which have separate limits. It starts as an ordinary
+//! connection, and moves when a call on it waits or when its client authenticates. It stays in its
+//! group between requests, because a watcher asks again as soon as it is answered.
+//!
+//! When a group is full, a newcomer replaces an idle connection: the oldest one of the source that
+//! has the most. A connection is idle before its first request and after each answer. So nobody
+//! keeps others out by holding connections open.
 
 use std::cmp::Reverse;
 use std::collections::hash_map::Entry;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
 
 use tokio::sync::Notify;
-use tokio::time::Instant;
 
 use roundel_base::endpoint::IpAddr;
-use roundel_base::limit;
+use roundel_service::quota::{self, WAITS_MAX, WAITS_PER_SOURCE_MAX};
 
 use super::Options;
+use super::backlog::{Backlog, Full};
+use super::handshake::Handshakes;
+
+/// Connections of authenticated clients: all their waits, and 256 more.
+const AUTHENTICATED_CONNECTIONS_MAX: usize = WAITS_MAX + 256;
+/// Of these, the connections of one source.
+const AUTHENTICATED_CONNECTIONS_PER_SOURCE_MAX: usize = WAITS_PER_SOURCE_MAX + 256;
 
 /// Tells whether an address is that of a member of the ring.
 pub type MemberSource = Arc<dyn Fn(IpAddr) -> bool + Send + Sync>;
 
-/// The strangers that are connected: one count for all listeners of a board.
+/// The connections of other hosts: one count for all listeners of a board.
 #[derive(Clone, Default)]
-pub struct Strangers(Arc<Mutex<Counts>>);
+pub struct Strangers(Arc<Shared>);
 
-/// The limits, and the strangers that are counted.
+#[derive(Default)]
+struct Shared {
+    counts: Mutex<Counts>,
+    backlog: Backlog,
+    handshakes: Handshakes,
+}
+
+/// The limits, and the connections that are counted.
 pub(crate) struct Census {
     is_member: MemberSource,
     loopback_is_exempt: bool,
@@ -39,11 +53,17 @@ pub(crate) struct Census {
 
 #[derive(Default)]
 struct Counts {
-    of: HashMap<IpAddr, usize>,
-    seats: BTreeMap<u64, Seat>,
+    ordinary: Group,
+    waiting: Group,
+    authenticated: Group,
     next: u64,
-    /// When the second began in which handshakes are counted, and how many each source had.
-    handshakes: Option<(Instant, HashMap<IpAddr, u32>)>,
+}
+
+#[derive(Default)]
+struct Group {
+    of: HashMap<IpAddr, usize>,
+    /// By the number of the connection, so the oldest is the first.
+    seats: BTreeMap<u64, Seat>,
 }
 
 /// One counted connection.
@@ -51,26 +71,50 @@ struct Seat {
     source: IpAddr,
     /// Requests of it that are being answered.
     busy: u32,
+    /// A wait on it was refused. When idle, it gives way to a new connection of its own source, so
+    /// that refused watchers do not keep other calls of their host out.
+    was_refused: bool,
     leave: Arc<Notify>,
 }
 
-/// A connection's slot among those of strangers; a connection of an exempt source takes none. The
-/// slot is free again once this is dropped.
+/// A connection's place in the count; a connection of an exempt source takes none. The place is
+/// free again once this is dropped.
 pub struct Slot(Option<Held>);
 
 struct Held {
     strangers: Strangers,
+    source: IpAddr,
     number: u64,
     leave: Arc<Notify>,
 }
 
 impl Strangers {
     fn counts(&self) -> MutexGuard<'_, Counts> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.counts.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 impl Counts {
+    fn group_of(&mut self, number: u64) -> Option<&mut Group> {
+        let groups = [
+            &mut self.ordinary,
+            &mut self.authenticated,
+            &mut self.waiting,
+        ];
+        groups.into_iter().find(|it| it.seats.contains_key(&number))
+    }
+}
+
+impl Group {
+    fn of_source(&self, source: IpAddr) -> usize {
+        self.of.get(&source).copied().unwrap_or_default()
+    }
+
+    fn insert(&mut self, number: u64, seat: Seat) {
+        *self.of.entry(seat.source).or_default() += 1;
+        self.seats.insert(number, seat);
+    }
+
     fn remove(&mut self, number: u64) -> Option<Seat> {
         let seat = self.seats.remove(&number)?;
         if let Entry::Occupied(mut of_source) = self.of.entry(seat.source) {
@@ -82,16 +126,18 @@ impl Counts {
         Some(seat)
     }
 
-    /// Sends one connection away that asks for nothing at the moment: the oldest of the source
-    /// that has the most. False: all of them ask for something.
-    fn make_room(&mut self) -> bool {
-        let of_source = |seat: &Seat| self.of.get(&seat.source).copied().unwrap_or_default();
-        let idle = || self.seats.iter().filter(|(_, seat)| seat.busy == 0);
+    /// Closes the oldest idle connection of `source`, or without one, of the source that has the
+    /// most connections. Returns false if none is idle.
+    fn close_idle(&mut self, source: Option<IpAddr>) -> bool {
+        let is_candidate =
+            |seat: &Seat| seat.busy == 0 && source.is_none_or(|it| it == seat.source);
+        let idle = || self.seats.iter().filter(|(_, seat)| is_candidate(seat));
         // Usually the first that is looked at: under a flood this runs for each connection.
         let most = self.of.values().copied().max().unwrap_or_default();
-        let first = idle().find(|(_, seat)| of_source(seat) == most);
-        let found = first
-            .or_else(|| idle().max_by_key(|(number, seat)| (of_source(seat), Reverse(**number))));
+        let first = idle().find(|(_, seat)| self.of_source(seat.source) == most);
+        let found = first.or_else(|| {
+            idle().max_by_key(|(number, seat)| (self.of_source(seat.source), Reverse(**number)))
+        });
         let Some(number) = found.map(|(number, _)| *number) else {
             return false;
         };
@@ -99,6 +145,24 @@ impl Counts {
             seat.leave.notify_one();
         }
         true
+    }
+
+    /// Closes an idle connection of `source` whose wait was refused, if there is one.
+    fn close_refused(&mut self, source: IpAddr) -> bool {
+        let mut seats = self.seats.iter();
+        let found = seats.find(|(_, it)| it.was_refused && it.busy == 0 && it.source == source);
+        let number = found.map(|(number, _)| *number);
+        let seat = number.and_then(|number| self.remove(number));
+        seat.map(|seat| seat.leave.notify_one()).is_some()
+    }
+
+    /// Returns whether the group can take one more connection of `source`, if necessary in place of
+    /// an idle one.
+    fn make_room(&mut self, source: IpAddr, per_source_max: usize, in_all_max: usize) -> bool {
+        if self.of_source(source) >= per_source_max {
+            return self.close_idle(Some(source));
+        }
+        self.seats.len() < in_all_max || self.close_idle(None)
     }
 }
 
@@ -117,55 +181,42 @@ impl Census {
         (self.loopback_is_exempt && source.is_loopback()) || (self.is_member)(source)
     }
 
-    /// That source may shake hands at `now`: strangers may so many times a second, each and in all.
-    pub(crate) fn admit_handshake(&self, now: Instant, source: IpAddr) -> bool {
-        let source = source.to_canonical();
-        if self.exempts(source) {
-            return true;
-        }
-        let mut counts = self.strangers.counts();
-        let (second, of) = counts
-            .handshakes
-            .get_or_insert_with(|| (now, HashMap::new()));
-        if now.duration_since(*second) >= Duration::from_secs(1) {
-            *second = now;
-            of.clear();
-        }
-        if of.values().sum::<u32>() >= limit::TLS_HANDSHAKES_MAX {
-            return false;
-        }
-        let of_source = of.entry(source).or_default();
-        let admitted = *of_source < limit::TLS_HANDSHAKES_PER_SOURCE_MAX;
-        *of_source += u32::from(admitted);
-        admitted
+    pub(crate) fn backlog(&self) -> &Backlog {
+        &self.strangers.0.backlog
     }
 
-    /// Takes a slot for one more connection of that source, if there may be one.
-    pub(crate) fn admit(&self, source: IpAddr) -> Option<Slot> {
+    pub(crate) fn handshakes(&self) -> &Handshakes {
+        &self.strangers.0.handshakes
+    }
+
+    /// Takes a slot for one more connection of that source.
+    pub(crate) fn admit(&self, source: IpAddr) -> Result<Slot, Full> {
         let source = source.to_canonical();
         if self.exempts(source) {
-            return Some(Slot(None));
+            return Ok(Slot(None));
         }
         let mut counts = self.strangers.counts();
-        let of_source = counts.of.get(&source).copied().unwrap_or_default();
-        if of_source >= self.per_source_max {
-            return None;
+        if counts.ordinary.of_source(source) >= self.per_source_max
+            && !counts.ordinary.close_refused(source)
+        {
+            return Err(Full::Source);
         }
-        if counts.seats.len() >= self.in_all_max && !counts.make_room() {
-            return None;
+        if counts.ordinary.seats.len() >= self.in_all_max && !counts.ordinary.close_idle(None) {
+            return Err(Full::Board);
         }
-        *counts.of.entry(source).or_default() += 1;
         counts.next += 1;
         let (number, leave) = (counts.next, Arc::new(Notify::new()));
         let seat = Seat {
             source,
             busy: 0,
+            was_refused: false,
             leave: leave.clone(),
         };
-        counts.seats.insert(number, seat);
+        counts.ordinary.insert(number, seat);
         let strangers = self.strangers.clone();
-        Some(Slot(Some(Held {
+        Ok(Slot(Some(Held {
             strangers,
+            source,
             number,
             leave,
         })))
@@ -178,9 +229,35 @@ impl Slot {
         Slot(None)
     }
 
-    /// Returns whether the connection is a stranger's and counts.
+    /// Returns whether the connection counts: it is neither from loopback nor from a member.
     pub(crate) fn is_counted(&self) -> bool {
         self.0.is_some()
+    }
+
+    /// Returns whether a request on this connection has had valid credentials.
+    pub(crate) fn is_authenticated(&self) -> bool {
+        self.0.as_ref().is_some_and(|held| {
+            let counts = held.strangers.counts();
+            counts.authenticated.seats.contains_key(&held.number)
+        })
+    }
+
+    /// Moves the connection to those of authenticated clients, if there is room.
+    pub(crate) fn authenticate(&self) {
+        let Some(held) = &self.0 else {
+            return;
+        };
+        let mut counts = held.strangers.counts();
+        if !counts.authenticated.seats.contains_key(&held.number)
+            && counts.authenticated.make_room(
+                held.source,
+                AUTHENTICATED_CONNECTIONS_PER_SOURCE_MAX,
+                AUTHENTICATED_CONNECTIONS_MAX,
+            )
+            && let Some(seat) = held.unseat(&mut counts)
+        {
+            counts.authenticated.insert(held.number, seat);
+        }
     }
 
     /// Returns when the connection has to make room for another.
@@ -199,17 +276,54 @@ impl Slot {
 
     fn add_busy(&self, change: i32) {
         if let Some(held) = &self.0
-            && let Some(seat) = held.strangers.counts().seats.get_mut(&held.number)
+            && let Some(group) = held.strangers.counts().group_of(held.number)
+            && let Some(seat) = group.seats.get_mut(&held.number)
         {
             seat.busy = seat.busy.saturating_add_signed(change);
+            if seat.was_refused && seat.busy == 0 {
+                held.strangers.0.backlog.slot_freed(held.source);
+            }
         }
+    }
+}
+
+impl quota::Connection for Slot {
+    fn refuse_wait(&self) {
+        if let Some(held) = &self.0
+            && let Some(seat) = held.strangers.counts().ordinary.seats.get_mut(&held.number)
+        {
+            seat.was_refused = true;
+        }
+    }
+
+    fn begin_wait(&self) {
+        let Some(held) = &self.0 else {
+            return;
+        };
+        let mut counts = held.strangers.counts();
+        if counts.ordinary.seats.contains_key(&held.number)
+            && counts
+                .waiting
+                .make_room(held.source, WAITS_PER_SOURCE_MAX, WAITS_MAX)
+            && let Some(seat) = held.unseat(&mut counts)
+        {
+            counts.waiting.insert(held.number, seat);
+        }
+    }
+}
+
+impl Held {
+    /// Takes the connection out of its group. None: it was closed to make room.
+    fn unseat(&self, counts: &mut Counts) -> Option<Seat> {
+        self.strangers.0.backlog.slot_freed(self.source);
+        counts.group_of(self.number)?.remove(self.number)
     }
 }
 
 impl Drop for Slot {
     fn drop(&mut self) {
         if let Some(held) = &self.0 {
-            held.strangers.counts().remove(held.number);
+            held.unseat(&mut held.strangers.counts());
         }
     }
 }
@@ -226,20 +340,24 @@ impl Drop for Busy<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use quota::Connection;
     use std::net::Ipv4Addr;
 
     #[test]
-    fn strangers_shake_hands_so_often_a_second_and_members_at_will() {
-        let census = Census::new(&Options::new(|source| source == address(9)));
-        let start = Instant::now();
-        let count = |now, last| {
-            let tries = (0..1_000).filter(|_| census.admit_handshake(now, address(last)));
-            tries.count()
+    fn waiting_and_authenticated_connections_have_limits_of_their_own() {
+        let options = Options::new(|_| false);
+        let census = Census::new(&options);
+        let open = |count, enter: fn(&Slot)| -> Vec<_> {
+            let slots = (0..count).map(|_| census.admit(address(1)).unwrap());
+            slots.inspect(enter).collect()
         };
-        assert_eq!(count(start, 1), 8, "one source leaves room for others");
-        let others: usize = (10..30).map(|last| count(start, last)).sum();
-        assert_eq!((others, count(start, 9)), (64 - 8, 1_000));
-        assert_eq!(count(start + Duration::from_secs(1), 1), 8);
+        let _waiting = open(WAITS_PER_SOURCE_MAX + 1, Slot::begin_wait);
+        let authenticated = open(300, Slot::authenticate);
+        assert!(authenticated.iter().all(Slot::is_authenticated));
+        let _ordinary = open(options.connections_per_source_max, |_| ());
+        assert_eq!(census.admit(address(1)).err(), Some(Full::Source));
+        let waiting = options.strangers.counts().waiting.seats.len();
+        assert_eq!(waiting, WAITS_PER_SOURCE_MAX, "an idle one was replaced");
     }
 
     fn address(last: u8) -> IpAddr {
@@ -254,23 +372,23 @@ mod tests {
         let first = census.admit(address(1)).unwrap();
         let second = census.admit(address(1)).unwrap();
         assert!(
-            census.admit(address(1)).is_none(),
+            census.admit(address(1)).is_err(),
             "two are the most of one source"
         );
         let third = census.admit(address(2)).unwrap();
         let all_ask = (first.busy(), second.busy(), third.busy());
         assert!(
-            census.admit(address(3)).is_none(),
+            census.admit(address(3)).is_err(),
             "three are the most in all"
         );
         drop(all_ask);
-        assert!(census.admit(address(9)).is_some(), "a member is exempt");
-        assert!(census.admit(Ipv4Addr::LOCALHOST.into()).is_some());
+        assert!(census.admit(address(9)).is_ok(), "a member is exempt");
+        assert!(census.admit(Ipv4Addr::LOCALHOST.into()).is_ok());
         drop(first);
-        assert!(census.admit(address(3)).is_some());
+        assert!(census.admit(address(3)).is_ok());
         drop((second, third));
         assert!(
-            census.strangers.counts().of.is_empty(),
+            census.strangers.counts().ordinary.of.is_empty(),
             "sources are forgotten"
         );
     }
@@ -281,11 +399,20 @@ mod tests {
         options.connections_max = 4;
         let listeners = [Census::new(&options), Census::new(&options)];
         let of_honest = listeners[0].admit(address(1)).unwrap();
-        let idle: Vec<_> = (0..3).map(|_| listeners[1].admit(address(2))).collect();
+        let idle: Vec<_> = (0..3)
+            .map(|_| listeners[1].admit(address(2)).ok())
+            .collect();
         let asks = idle[0].as_ref().unwrap().busy();
         let newcomer = listeners[1].admit(address(3)).unwrap();
         let left = |slot: &Slot| {
-            let numbers: Vec<_> = options.strangers.counts().seats.keys().copied().collect();
+            let numbers: Vec<_> = options
+                .strangers
+                .counts()
+                .ordinary
+                .seats
+                .keys()
+                .copied()
+                .collect();
             !numbers.contains(&slot.0.as_ref().unwrap().number)
         };
         let left_of = |slot: &Option<Slot>| left(slot.as_ref().unwrap());
@@ -294,10 +421,10 @@ mod tests {
         drop(idle[1].as_ref().unwrap().busy());
         drop(asks);
         drop(idle);
-        assert_eq!(options.strangers.counts().of[&address(1)], 1);
-        assert_eq!(options.strangers.counts().seats.len(), 2);
+        assert_eq!(options.strangers.counts().ordinary.of[&address(1)], 1);
+        assert_eq!(options.strangers.counts().ordinary.seats.len(), 2);
         drop((of_honest, newcomer));
-        assert!(options.strangers.counts().of.is_empty());
+        assert!(options.strangers.counts().ordinary.of.is_empty());
     }
 
     #[tokio::test]

@@ -1,10 +1,10 @@
-//! What all connections of clients share: the service, the limits, the census of strangers, and the
-//! memory that requests and answers hold.
+//! What all connections of clients share: the service, the limits on connections and handshakes.
 //!
 //! `door` accepts connections; `http` and `router` speak with them.
 
+mod backlog;
 mod census;
-mod memory;
+mod handshake;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,14 +13,15 @@ use tokio::net::TcpStream;
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 
+pub(crate) use backlog::{Full, Queued};
 pub use census::{MemberSource, Slot, Strangers};
-pub use memory::Memory;
-pub(crate) use memory::grow;
 
 use census::Census;
 use roundel_base::endpoint::{IpAddr, SocketAddr};
 use roundel_base::limit;
+use roundel_service::charge::Arrival;
 use roundel_service::exchange::{Answer, Post, Request};
+use roundel_service::quota::{Class, RequestMemory, Source};
 use roundel_service::{Backend, Service};
 
 use super::tls::Terminator;
@@ -51,9 +52,15 @@ pub struct Options {
     pub loopback_is_exempt: bool,
     /// The strangers that are connected; clones of these options count together.
     pub strangers: Strangers,
-    /// What requests and answers hold of the memory; clones share it.
+    /// Not used: the service limits the memory of requests and answers.
+    #[doc(hidden)]
     pub memory: Arc<Memory>,
 }
+
+/// Not used: see [`roundel_service::quota::Quota`].
+#[doc(hidden)]
+#[derive(Debug, Default)]
+pub struct Memory {}
 
 impl Options {
     /// The product's limits.
@@ -100,10 +107,6 @@ impl Pace {
     }
 }
 
-/// Why a request is not carried out.
-pub(crate) const STRANGERS_ARE_MANY: &str =
-    "too many requests of strangers are under way; try again in a moment";
-
 /// What every connection shares.
 pub(crate) struct Reception<B> {
     pub(crate) service: Service<B>,
@@ -120,19 +123,51 @@ impl<B: Backend> Reception<B> {
         }
     }
 
+    /// An empty charge for the next request on a connection.
+    pub(crate) fn body(&self, slot: &Slot, from: SocketAddr) -> RequestMemory {
+        let source = source(slot, from, slot.is_authenticated());
+        self.service.quota().body(source)
+    }
+
     /// Answers a request. What a caller with the key asked for is carried out although it goes away
     /// meanwhile: when it asks again, the answer is there and nothing runs twice.
-    pub(crate) async fn attend(&self, request: Request) -> Answer {
+    pub(crate) async fn attend(
+        &self,
+        request: Request,
+        memory: RequestMemory,
+        slot: &Arc<Slot>,
+    ) -> Answer {
         let entry = self.service.enter(&request);
+        if entry.is_authenticated() {
+            slot.authenticate();
+        }
+        let arrival = Arrival {
+            source: source(slot, request.from, entry.is_authenticated()),
+            memory,
+            connection: Some(slot.clone()),
+        };
         if !entry.is_proved() {
-            return self.service.attend(&request, entry).await;
+            // Boxed, so that a connection between requests takes little memory.
+            return Box::pin(self.service.attend_charged(&request, entry, arrival)).await;
         }
         let service = self.service.clone();
-        let attended = tokio::spawn(async move { service.attend(&request, entry).await });
+        let attended =
+            tokio::spawn(async move { service.attend_charged(&request, entry, arrival).await });
         attended.await.unwrap_or_else(|_| {
             let reason = "the request ended half done; ask again with the same id";
             self.service.refuse_with(500, reason)
         })
+    }
+}
+
+fn source(slot: &Slot, from: SocketAddr, is_authenticated: bool) -> Source {
+    Source {
+        address: from.ip(),
+        class: match (slot.is_counted(), is_authenticated) {
+            (false, _) => Class::Exempt,
+            (true, true) => Class::Authenticated,
+            (true, false) => Class::Unauthenticated,
+        },
     }
 }
 

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use serde_json::value::RawValue;
 
+use roundel_base::call::Call;
 use roundel_script::Later;
 use roundel_wire::jsonrpc::{Json, Request};
 
@@ -11,7 +12,7 @@ use super::alias::merge;
 use super::route::params_of;
 use super::{Callee, Target};
 use crate::asker::Asker;
-use crate::method::Outcome;
+use crate::method::{Args, Outcome, Run};
 use crate::{Backend, Service};
 
 impl<B: Backend> Service<B> {
@@ -38,6 +39,28 @@ impl<B: Backend> Service<B> {
             ..Request::default()
         };
         self.call_target(callee, &request, asker).await
+    }
+
+    /// The call that a request stands for, if its method is one that can wait.
+    pub(crate) fn waiting_call(&self, request: &Request<'_>) -> Option<Call> {
+        let callee = self.resolve(&request.method)?;
+        let Target::BuiltIn(method) = callee.target else {
+            return None;
+        };
+        let (Run::Board { call, .. }, "watch_items" | "take_lock") = (method.run, method.name)
+        else {
+            return None;
+        };
+        let defaults = callee.alias.as_ref().and_then(|it| it.defaults.as_deref());
+        let text = merge(request.params_text, defaults)?;
+        let params = Json::parse(&text).ok()?;
+        let request = Request {
+            params: params_of(params),
+            params_text: Some(params),
+            ..Request::default()
+        };
+        let args = Args::bind(method, &request).ok()?;
+        call(&args).ok()
     }
 
     async fn call_target(&self, callee: &Callee, request: &Request<'_>, asker: &Asker) -> Outcome {

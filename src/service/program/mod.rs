@@ -41,6 +41,7 @@ use roundel_base::strong::request::Revision;
 use roundel_wire::jsonrpc::nearest;
 
 pub use book::Device;
+pub(crate) use route::params_of;
 
 use self::book::{Alias, Book, Script};
 use self::budget::Budgets;

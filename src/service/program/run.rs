@@ -184,7 +184,7 @@ impl<B: Backend> Service<B> {
     /// Runs code, and keeps a record of it.
     pub(super) fn run_work(&self, work: Work, asker: Asker) -> Later<'static, Outcome> {
         let service = self.clone();
-        Box::pin(async move { service.work(work, asker).await })
+        Box::pin(async move { service.without_permit(service.work(work, asker)).await })
     }
 
     /// Waits until a run may begin, and keeps others of the definition waiting as long as it must.

@@ -1,0 +1,161 @@
+//! Connections that wait for a slot because their source has as many as it may.
+//!
+//! A host may start hundreds of watchers at once. Each needs an ordinary slot only until its call
+//! waits, so the slots turn over quickly. A connection in the backlog is not read and takes about
+//! 1 KiB. It is refused as soon as the slots of its source stop turning over.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use tokio::sync::Notify;
+use tokio::time::{Instant, timeout, timeout_at};
+
+use roundel_base::endpoint::IpAddr;
+
+/// Connections in the backlog.
+const BACKLOG_MAX: usize = 512;
+/// Of these, the connections of one source: as many as it may have waits.
+const BACKLOG_PER_SOURCE_MAX: usize = 256;
+/// A connection is refused when its source has got no slot for this long.
+const STALL_TIME_MAX: Duration = Duration::from_secs(2);
+/// A connection stays in the backlog no longer than this.
+const BACKLOG_TIME_MAX: Duration = Duration::from_secs(10);
+
+/// Why a connection gets no slot.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Full {
+    /// Its source has as many connections as it may.
+    Source,
+    /// All slots are taken, and no connection is idle.
+    Board,
+}
+
+/// See the module.
+#[derive(Default)]
+pub(crate) struct Backlog(Arc<Mutex<Lines>>);
+
+#[derive(Default)]
+struct Lines {
+    /// Each line with its length; no line is empty.
+    by_source: HashMap<IpAddr, (Arc<Line>, usize)>,
+    total: usize,
+}
+
+/// The connections of one source, in order of arrival.
+struct Line {
+    /// Locked by the first connection. Holds the time at which the line last advanced.
+    front: tokio::sync::Mutex<Instant>,
+    slot_freed: Notify,
+}
+
+/// A connection is in the backlog until this is dropped.
+pub(crate) struct Queued {
+    lines: Arc<Mutex<Lines>>,
+    line: Arc<Line>,
+    source: IpAddr,
+}
+
+impl Backlog {
+    /// Adds a connection. None: the backlog is full.
+    pub(crate) fn enqueue(&self, source: IpAddr) -> Option<Queued> {
+        let mut lines = lock(&self.0);
+        let length = lines.by_source.get(&source).map_or(0, |line| line.1);
+        if lines.total >= BACKLOG_MAX || length >= BACKLOG_PER_SOURCE_MAX {
+            return None;
+        }
+        lines.total += 1;
+        let (line, length) = lines.by_source.entry(source).or_insert_with(|| {
+            let line = Line {
+                front: Instant::now().into(),
+                slot_freed: Notify::new(),
+            };
+            (Arc::new(line), 0)
+        });
+        *length += 1;
+        Some(Queued {
+            lines: self.0.clone(),
+            line: line.clone(),
+            source,
+        })
+    }
+
+    pub(super) fn slot_freed(&self, source: IpAddr) {
+        if let Some((line, _)) = lock(&self.0).by_source.get(&source) {
+            line.slot_freed.notify_one();
+        }
+    }
+}
+
+impl Queued {
+    /// Waits until `admit` returns a slot. None: the connection is to be refused.
+    pub(crate) async fn admitted<S>(self, admit: impl Fn() -> Result<S, Full>) -> Option<S> {
+        let arrived = Instant::now();
+        let admitted = async {
+            let mut advanced = self.line.front.lock().await;
+            loop {
+                match admit() {
+                    Ok(slot) => {
+                        *advanced = Instant::now();
+                        return Some(slot);
+                    }
+                    Err(Full::Board) => return None,
+                    Err(Full::Source) => {}
+                }
+                let stalled = arrived.max(*advanced) + STALL_TIME_MAX;
+                let freed = self.line.slot_freed.notified();
+                timeout_at(stalled, freed).await.ok()?;
+            }
+        };
+        timeout(BACKLOG_TIME_MAX, admitted).await.ok()?
+    }
+}
+
+impl Drop for Queued {
+    fn drop(&mut self) {
+        let mut lines = lock(&self.lines);
+        lines.total -= 1;
+        if let Some((_, length)) = lines.by_source.get_mut(&self.source) {
+            *length -= 1;
+            if *length == 0 {
+                lines.by_source.remove(&self.source);
+            }
+        }
+    }
+}
+
+fn lock(lines: &Mutex<Lines>) -> MutexGuard<'_, Lines> {
+    lines.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_backlog_is_limited_by_source_and_in_total() {
+        let backlog = Backlog::default();
+        let fill = |last| -> Vec<_> {
+            let enqueue = |_| backlog.enqueue([192, 0, 2, last].into());
+            (0..999).map_while(enqueue).collect()
+        };
+        let lines = [fill(1), fill(2), fill(3)];
+        assert_eq!(lines.each_ref().map(Vec::len), [256, 256, 0]);
+        drop(lines);
+        let lines = lock(&backlog.0);
+        assert_eq!((lines.total, lines.by_source.len()), (0, 0));
+    }
+
+    #[tokio::test]
+    async fn a_connection_gets_the_next_slot_of_its_source() {
+        let (backlog, source) = (Backlog::default(), [192, 0, 2, 1].into());
+        let slot = std::cell::Cell::new(Err(Full::Source));
+        let queued = backlog.enqueue(source).unwrap();
+        let free = async {
+            slot.set(Ok(7));
+            backlog.slot_freed(source);
+        };
+        let (admitted, ()) = tokio::join!(biased; queued.admitted(|| slot.get()), free);
+        assert_eq!(admitted, Some(7));
+    }
+}

@@ -1,0 +1,84 @@
+//! Paces the TLS handshakes of other hosts. A handshake costs more than any request.
+//!
+//! Handshakes above the rate wait, and sources take turns. So a browser that opens a connection for
+//! each script is served quickly on a quiet board, and one host cannot starve another. The limits
+//! on connections bound the number of handshakes that wait.
+
+use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep_until, timeout};
+
+use roundel_base::endpoint::IpAddr;
+use roundel_base::limit;
+use roundel_service::quota::FairQueue;
+
+use crate::tls::HANDSHAKE_WAIT_MAX;
+
+/// The time between two handshakes at the highest rate.
+const INTERVAL: Duration = Duration::from_micros(1_000_000 / limit::TLS_HANDSHAKES_MAX as u64);
+/// Handshakes that may follow each other without a pause: a browser opens six connections at once.
+const BURST: u32 = 8;
+
+/// See the module.
+pub(crate) struct Handshakes {
+    turns: FairQueue,
+    /// When the handshakes so far would have ended at the highest rate.
+    paid_until: Mutex<Option<Instant>>,
+}
+
+impl Default for Handshakes {
+    fn default() -> Self {
+        Handshakes {
+            turns: FairQueue::new(1, 1),
+            paid_until: Mutex::default(),
+        }
+    }
+}
+
+impl Handshakes {
+    /// Waits until `source` may do a handshake. Returns false if that takes too long.
+    pub(crate) async fn admit(&self, source: IpAddr) -> bool {
+        let admitted = async {
+            let _turn = self.turns.acquire(source).await;
+            let now = Instant::now();
+            let delay = self.reserve(now);
+            if !delay.is_zero() {
+                sleep_until(now + delay).await;
+            }
+        };
+        timeout(HANDSHAKE_WAIT_MAX, admitted).await.is_ok()
+    }
+
+    /// Counts a handshake, and returns how long it has to wait.
+    fn reserve(&self, now: Instant) -> Duration {
+        let paid_until = self.paid_until.lock();
+        let mut paid_until = paid_until.unwrap_or_else(PoisonError::into_inner);
+        let end = paid_until.map_or(now, |it| it.max(now)) + INTERVAL;
+        *paid_until = Some(end);
+        (end - now).saturating_sub(INTERVAL * BURST)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::sync::Arc;
+
+    #[tokio::test]
+    async fn handshakes_above_the_rate_wait_and_sources_take_turns() {
+        let handshakes = Arc::new(Handshakes::default());
+        let start = Instant::now();
+        let mut tasks = tokio::task::JoinSet::new();
+        for last in [1; 39].into_iter().chain([2]) {
+            let handshakes = handshakes.clone();
+            tasks.spawn(async move {
+                assert!(handshakes.admit([192, 0, 2, last].into()).await);
+                last
+            });
+        }
+        let order = tasks.join_all().await;
+        assert!(start.elapsed() >= INTERVAL * (40 - BURST));
+        assert_ne!(order.last(), Some(&2), "the latecomer overtakes: {order:?}");
+    }
+}
