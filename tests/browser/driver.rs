@@ -42,6 +42,15 @@ pub const ENTER: &str = "\u{e007}";
 impl Browser {
     /// Starts a browser of 1,280 × 900.
     pub fn start() -> Self {
+        Browser::start_with(true)
+    }
+
+    /// Starts one that warns of a board's certificate, as a person's browser does.
+    pub fn start_checking_certificates() -> Self {
+        Browser::start_with(false)
+    }
+
+    fn start_with(accepts_any_certificate: bool) -> Self {
         let profile = tempfile::tempdir().expect("there is room for a profile");
         let driver = Command::new("setpriv")
             .args(["--pdeathsig", "KILL", "chromedriver"])
@@ -63,7 +72,7 @@ impl Browser {
         let arguments: Vec<&str> = ARGUMENTS.into_iter().chain([directory.as_str()]).collect();
         let capabilities = json!({"capabilities": {"alwaysMatch": {
             // A board's certificate is its own: whoever opens the page accepts it.
-            "acceptInsecureCerts": true,
+            "acceptInsecureCerts": accepts_any_certificate,
             "goog:loggingPrefs": {"browser": "ALL"},
             "goog:chromeOptions": {"args": arguments}}}});
         let session = request("POST", "/session", &capabilities);

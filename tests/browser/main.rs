@@ -20,3 +20,4 @@ mod script;
 mod shape;
 mod update;
 mod voter;
+mod warning;

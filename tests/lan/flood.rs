@@ -25,9 +25,9 @@ use crate::{ring, wait};
 /// Boards of the ring; the first is flooded.
 const RING: usize = 3;
 /// Where the floods come from.
-const ATTACKER: usize = RING;
+pub const ATTACKER: usize = RING;
 /// A laptop of the owner's, which is no member.
-const LAPTOP: usize = RING + 1;
+pub const LAPTOP: usize = RING + 1;
 /// The attacker's addresses: 10.77.8.1 and up.
 const ADDRESSES: u8 = 64;
 const P99_GOAL: Duration = Duration::from_millis(200);
@@ -37,10 +37,10 @@ const SLACK: u32 = 5;
 const GROWTH_GOAL: u64 = 8_000_000;
 /// The test allows so many times as much, for builds that are not optimised.
 const GROWTH_SLACK: u64 = 2;
-const MEMORY_MAX: u64 = 128 * 1_024 * 1_024;
+pub const MEMORY_MAX: u64 = 128 * 1_024 * 1_024;
 
 /// A ring, an attacker with many addresses and a laptop.
-fn lab(test: &str) -> Lab {
+pub fn lab(test: &str) -> Lab {
     let (_, most) = getrlimit(Resource::RLIMIT_NOFILE).expect("a limit");
     setrlimit(Resource::RLIMIT_NOFILE, most, most).expect("it may be raised as far as that");
     let lab = Lab::new(test, RING + 2);
@@ -52,10 +52,10 @@ fn lab(test: &str) -> Lab {
 }
 
 /// A memory cgroup with one node in it; removed when this goes out of scope.
-struct Cage(PathBuf);
+pub struct Cage(PathBuf);
 
 impl Cage {
-    fn around(node: &Node) -> Self {
+    pub fn around(node: &Node) -> Self {
         let name = format!("roundel-lab-{}", node.pid());
         let (root, limit) = match std::fs::exists("/sys/fs/cgroup/memory").unwrap_or(false) {
             true => ("/sys/fs/cgroup/memory", "memory.limit_in_bytes"),
@@ -87,7 +87,7 @@ impl Drop for Cage {
 }
 
 /// Resident bytes at present, and at most since the last call of [`forget_peak`].
-fn resident(node: &Node) -> (u64, u64) {
+pub fn resident(node: &Node) -> (u64, u64) {
     let status = std::fs::read_to_string(format!("/proc/{}/status", node.pid()));
     let status = status.expect("the node runs");
     let field = |name: &str| {
@@ -207,7 +207,7 @@ fn endures(test: &str, flood: impl FnOnce(&Lab, SocketAddr)) {
 }
 
 /// Connects from one of the attacker's addresses; errors are the point.
-fn connect(from: u8, to: SocketAddr) -> Option<TcpStream> {
+pub fn connect(from: u8, to: SocketAddr) -> Option<TcpStream> {
     let socket = Socket::new(Domain::IPV4, Type::STREAM, Some(Protocol::TCP)).ok()?;
     let from = SocketAddr::from((Ipv4Addr::new(10, 77, 8, from), 0));
     socket.bind(&from.into()).ok()?;

@@ -3,6 +3,7 @@
 //! and those that fail once more alone. Figures are asserted at five times the goal, and printed.
 
 mod absence;
+mod caller;
 mod campaign;
 mod card;
 mod damage;
@@ -22,6 +23,7 @@ mod network;
 mod node;
 mod outsider;
 mod partial;
+mod queues;
 mod relay;
 mod ring;
 mod script;
@@ -30,4 +32,5 @@ mod switch;
 mod table;
 mod voters;
 mod wait;
+mod waits;
 mod writer;
