@@ -8,6 +8,7 @@
 //! other.
 
 pub mod frame;
+pub mod queue;
 
 use std::future::Future;
 use std::pin::Pin;
@@ -121,6 +122,11 @@ pub trait Host: Send + Sync {
 
     /// The code has printed a line.
     fn print(&self, line: String);
+
+    /// Who the job is charged to while it waits for the engine.
+    fn source(&self) -> queue::Source {
+        queue::Source::BOARD
+    }
 }
 
 /// The bytes that a printed line counts for. An empty one takes memory and time, too.

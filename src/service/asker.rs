@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
-use roundel_base::access::Caller;
+use roundel_base::access::{Caller, Scope};
 use roundel_base::limit;
 use roundel_script::RunId;
+use roundel_script::queue::Source;
 
 use super::Failure;
 use super::dry::Dry;
@@ -28,14 +29,18 @@ pub(super) struct Asker {
     pub(super) event: Option<Arc<str>>,
     /// Somebody waits for the answer.
     pub(super) is_awaited: bool,
-    /// A timer or a trigger runs, and its writes are counted.
-    pub(super) is_duty: bool,
+    /// The timer, trigger or event that has led here, whose writes are counted.
+    pub(super) duty: Option<Arc<str>>,
+    /// Who its runs of scripts are charged to.
+    pub(super) source: Source,
 }
 
 impl From<&Visitor> for Asker {
     fn from(visitor: &Visitor) -> Self {
+        let is_authenticated = !matches!(visitor.caller, Caller::Stranger { .. });
         Asker {
             is_awaited: visitor.waits,
+            source: Source::new(is_authenticated, visitor.from.to_canonical()),
             ..Asker::from(visitor.caller)
         }
     }
@@ -52,12 +57,53 @@ impl From<Caller> for Asker {
             dry: None,
             event: None,
             is_awaited: true,
-            is_duty: false,
+            duty: None,
+            source: match caller {
+                // Until the relaying board names the source, it may be anybody who may only read.
+                Caller::Relayed(scope) => Source::new(scope > Scope::Read, scope as u8),
+                _ => Source::BOARD,
+            },
         }
     }
 }
 
 impl Asker {
+    /// The timer, trigger or event of that name, which nobody waits for.
+    pub(super) fn of_duty(name: &str, hops: u8, event: String) -> Self {
+        Asker {
+            hops,
+            event: Some(event.into()),
+            is_awaited: false,
+            duty: Some(name.into()),
+            source: Source::new(true, name),
+            ..Asker::from(Caller::Script(Scope::Write))
+        }
+    }
+
+    /// The member `origin` of a relayed request: `AUTHENTICATED:KEY:DUTY`.
+    pub(super) fn origin(&self) -> String {
+        let duty = self.duty.as_deref().unwrap_or_default();
+        let source = self.source;
+        format!("{}:{}:{duty}", source.is_authenticated, source.key)
+    }
+
+    /// Takes source and duty from such a member, if it can be read.
+    pub(super) fn with_origin(mut self, origin: Option<&str>) -> Self {
+        let mut parts = origin.unwrap_or_default().splitn(3, ':');
+        if let (Some(is_authenticated), Some(key), Some(duty)) =
+            (parts.next(), parts.next(), parts.next())
+            && let (Ok(is_authenticated), Ok(key)) = (is_authenticated.parse(), key.parse())
+            && duty.len() <= limit::DEFINED_NAME_BYTES_MAX
+        {
+            self.source = Source {
+                is_authenticated,
+                key,
+            };
+            self.duty = (!duty.is_empty()).then(|| duty.into());
+        }
+        self
+    }
+
     /// One run more has led here.
     ///
     /// # Errors

@@ -156,6 +156,7 @@ impl<B: Backend> Service<B> {
                 caller: Caller::Owner,
                 seal: None,
                 waits: true,
+                from: request.from.ip(),
             }),
             (None, None) => Ok(self.by_address(request)),
             (Some(_), Some(_)) => refuse(
@@ -193,6 +194,7 @@ impl<B: Backend> Service<B> {
             caller,
             seal: None,
             waits: true,
+            from: request.from.ip(),
         }
     }
 
@@ -226,6 +228,7 @@ impl<B: Backend> Service<B> {
                 caller: Caller::Member,
                 seal: Some(Arc::new(Seal { awaited, shown })),
                 waits: true,
+                from: request.from.ip(),
             }),
             Err(_) => refuse(401, NOT_VALID),
         }
@@ -249,6 +252,7 @@ impl<B: Backend> Service<B> {
                 caller: Caller::Token(scope),
                 seal: None,
                 waits: true,
+                from: request.from.ip(),
             }),
             Err(error) => refuse(401, error.to_string()),
         }

@@ -93,9 +93,10 @@ impl EntryOutcome {
 impl<B: Backend> Service<B> {
     /// Runs a request on the boards that its destination names.
     pub(super) async fn dispatch(&self, request: &Request<'_>, asker: &Asker) -> Outcome {
-        if request.granted.is_some() && !matches!(asker.caller, Caller::Relayed(_)) {
+        let is_relayed = request.granted.is_some() || request.origin.is_some();
+        if is_relayed && !matches!(asker.caller, Caller::Relayed(_)) {
             return Err(Failure::params(
-                "member 'granted' is of boards among themselves; leave it out",
+                "member 'granted' or 'origin' is of boards among themselves; leave it out",
             ));
         }
         match &request.dest {
@@ -190,7 +191,7 @@ impl<B: Backend> Service<B> {
                 let asker = Asker {
                     hops: request.hops,
                     dry: request.dry.then(Arc::default),
-                    ..Asker::from(caller)
+                    ..Asker::from(caller).with_origin(request.origin.as_deref())
                 };
                 let result = self.dispatch(request, &asker).await?;
                 match &asker.dry {
@@ -309,7 +310,10 @@ impl<B: Backend> Service<B> {
                 "the request was passed on 8 times and did not arrive; ask the board directly",
             ));
         }
+        // Older boards refuse a member that they do not know.
+        let names_origin = self.has_program() && self.outdated_members().await? == 0;
         let text = Request {
+            origin: names_origin.then(|| asker.origin().into()),
             method: request.method.clone(),
             params_text: request.params_text,
             id: request.id,

@@ -158,7 +158,7 @@ impl<B: Backend> Service<B> {
     ) -> Result<Answer, Refusal> {
         Notation::of_answer(fields)?;
         match method {
-            "GET" | "HEAD" => Ok(self.get(query.unwrap_or_default(), visitor.caller).await),
+            "GET" | "HEAD" => Ok(self.get(query.unwrap_or_default(), visitor).await),
             "POST" | "PUT" => {
                 let body = match admit_document(fields)?.read(&request.body) {
                     Ok(body) => body,
@@ -250,7 +250,7 @@ impl<B: Backend> Service<B> {
     }
 
     /// The GET form, for methods that only read.
-    async fn get(&self, query: &str, caller: Caller) -> Answer {
+    async fn get(&self, query: &str, visitor: &Visitor) -> Answer {
         let query = match Query::parse(query) {
             Ok(query) => query,
             Err(error) => return self.fail(Failure::new(error.code(), error.to_string())),
@@ -262,9 +262,9 @@ impl<B: Backend> Service<B> {
             return self.not_allowed("POST, PUT");
         }
         let visitor = Visitor {
-            caller,
             seal: None,
             waits: true,
+            ..*visitor
         };
         let asked = query.request.as_bytes();
         answer(self.rpc(asked, &visitor, false, Manner::Own).await)

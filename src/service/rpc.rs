@@ -330,9 +330,9 @@ impl<B: Backend> Service<B> {
             dry: request.dry.then(Arc::default),
             ..client.clone()
         };
-        self.note_event("message_received", None, 0).await;
+        self.note_request("message_received", client).await;
         let mut outcome = self.ask_if(&request, before, &asker).await;
-        self.note_event("message_executed", None, 0).await;
+        self.note_request("message_executed", client).await;
         if let (Ok(result), Some(dry)) = (&outcome, &asker.dry) {
             outcome = dry.wrap(result);
         }

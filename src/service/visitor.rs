@@ -17,6 +17,8 @@ pub(super) struct Visitor {
     pub(super) seal: Option<Arc<Seal>>,
     /// It waits for its answer; otherwise that is posted to it.
     pub(super) waits: bool,
+    /// The address that it sent from.
+    pub(super) from: IpAddr,
 }
 
 /// A request that is refused.

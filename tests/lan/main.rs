@@ -27,6 +27,7 @@ mod queues;
 mod relay;
 mod ring;
 mod script;
+mod script_flood;
 mod strong;
 mod switch;
 mod table;

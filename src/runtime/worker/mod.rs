@@ -26,6 +26,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep_until};
 
 use process::Process;
+use roundel_script::queue::Queue;
 use roundel_script::{Engine, Fault, Host, Job, Later, Ran, Realm, RunId};
 use run::Runs;
 use start::Start;
@@ -35,7 +36,7 @@ const NAME: &str = "roundel worker";
 
 /// Processes at a time.
 pub const WORKERS_MAX: usize = 4;
-/// Jobs that wait for a process.
+/// Jobs that wait for a process. Beyond this, those of the heaviest source are refused.
 pub const WAITING_MAX: usize = 64;
 /// A process without work is ended after this.
 pub const IDLE_TIME_MAX: Duration = Duration::from_secs(60);
@@ -46,10 +47,12 @@ pub const REALMS_MAX: usize = 16;
 
 /// Memory of a process beyond the program itself: some realms that keep little, and one that works.
 pub const PROCESS_BYTES_MAX: usize = 96 << 20;
-/// Memory of a realm.
+/// Memory of a run, together with the runs that are nested in it.
 pub const HEAP_BYTES_MAX: usize = 16 << 20;
 /// A realm that keeps more is made anew for its next run.
 pub const IDLE_HEAP_BYTES_MAX: usize = 2 << 20;
+/// What all idle realms of a process keep.
+const IDLE_HEAPS_BYTES_MAX: usize = 6 << 20;
 /// What nested calls of a realm may take.
 pub const STACK_BYTES_MAX: usize = 256 << 10;
 /// Questions of a run to its board.
@@ -78,7 +81,7 @@ struct State {
     /// Some of these, which have not taken a job yet.
     setting_out: usize,
     /// Jobs that wait for one of these.
-    waiting: VecDeque<Start>,
+    waiting: Queue<Start>,
     /// The one that worked last stands last.
     idle: Vec<Idle>,
     /// Somebody ends those that are idle for long.
@@ -178,13 +181,15 @@ impl Shared {
     /// Has a job begin in a process of its own, once there is one.
     fn begin(self: &Arc<Self>, start: Start) {
         let mut state = self.state();
-        if state.waiting.len() >= WAITING_MAX + state.setting_out && state.working == WORKERS_MAX {
-            drop(state);
-            let _ = start.reply.send(failed(Fault::Busy));
-            return;
-        }
-        state.waiting.push_back(start);
+        let (source, bytes) = (start.host.source(), start.bytes());
+        state.waiting.push(source, bytes, start);
         self.set_out(&mut state);
+        let places = WAITING_MAX + state.setting_out;
+        let refused = state.waiting.shed(places, |it| it.reply.is_closed());
+        drop(state);
+        for start in refused {
+            let _ = start.reply.send(failed(Fault::Busy));
+        }
     }
 
     /// Has another process work, if there may be one.
@@ -209,7 +214,7 @@ impl Shared {
     /// The next job for a process that works; none: it is idle now.
     fn next(self: &Arc<Self>, runs: &mut Option<Runs>) -> Option<Start> {
         let mut state = self.state();
-        while let Some(start) = state.waiting.pop_front() {
+        while let Some(start) = state.waiting.pop(|_, _| true) {
             // Else whoever asked for it has gone.
             if !start.reply.is_closed() {
                 return Some(start);
@@ -232,8 +237,8 @@ impl Shared {
         };
         let most = most.min(state.waiting.len() / (state.setting_out + 1));
         let mut taken = Vec::new();
-        while taken.len() < most && state.waiting.front().is_some_and(is_next) {
-            taken.extend(state.waiting.pop_front());
+        while taken.len() < most && state.waiting.peek().is_some_and(is_next) {
+            taken.extend(state.waiting.pop(|_, _| true));
         }
         taken
     }
@@ -242,7 +247,8 @@ impl Shared {
     fn begin_again(self: &Arc<Self>, starts: VecDeque<Start>) {
         let mut state = self.state();
         for start in starts.into_iter().rev() {
-            state.waiting.push_front(start);
+            let (source, bytes) = (start.host.source(), start.bytes());
+            state.waiting.push_front(source, bytes, start);
         }
         for _ in 0..state.waiting.len().min(WORKERS_MAX) {
             self.set_out(&mut state);

@@ -374,7 +374,11 @@ impl Runs {
         }
         let was_short = run.was_short();
         let _ = run.reply.send(Ran { result, cpu });
+        // A host may hold its definition's turn, and so may those of nested jobs that never began.
+        drop(run.host);
         if self.runs.is_empty() {
+            self.waiting.clear();
+            while self.arrivals.try_recv().is_ok() {}
             self.go_ahead(was_short.then_some(run.realm)).await?;
         }
         match forgotten.is_empty() {

@@ -18,6 +18,11 @@ pub struct Start {
 }
 
 impl Start {
+    /// The memory that it holds while it waits.
+    pub fn bytes(&self) -> usize {
+        self.job.code.len() + self.job.params.len() + self.job.event.len()
+    }
+
     /// That of the job, or one of its own.
     pub fn realm(&self) -> Realm {
         let realm = self.job.realm.clone();

@@ -6,7 +6,6 @@ use std::time::Duration;
 use serde_json::value::RawValue;
 use serde_json::{Value as Tree, json};
 
-use roundel_base::access::{Caller, Scope};
 use roundel_base::call::{Call, Consistency, Reply, StrongCall, StrongReply};
 use roundel_base::id::Id;
 use roundel_base::item::{Key, Value};
@@ -14,6 +13,7 @@ use roundel_base::program::Split;
 use roundel_base::program::occasion::{Cause, Ended, Incident, Mishap, Occasion};
 use roundel_base::strong::request::{Answer, Outcome as StepOutcome, Step};
 use roundel_base::version::Version;
+use roundel_script::queue::Source;
 use roundel_wire::jsonrpc::{Code, Json, Request};
 
 use super::book::Job;
@@ -112,13 +112,7 @@ impl<B: Backend> Service<B> {
 
     async fn carry_out(&self, job: &Job, occasion: &Occasion) -> Ended {
         let event = self.event(job, occasion).await;
-        let asker = Asker {
-            hops: occasion.hops,
-            event: Some(event.to_string().into()),
-            is_awaited: false,
-            is_duty: true,
-            ..Asker::from(Caller::Script(Scope::Write))
-        };
+        let asker = Asker::of_duty(&job.name, occasion.hops, event.to_string());
         let (is_script, began) = (self.is_script(job), self.now());
         let outcome = match self.run_job(job, &event, &asker).await {
             Ok(result) => self.routes_of(job, result, &asker).await,
@@ -169,6 +163,7 @@ impl<B: Backend> Service<B> {
             let event = RawValue::from_string(event.to_string());
             return Ok(event.unwrap_or_else(|_| RawValue::NULL.to_owned()));
         };
+        self.count_direct_write(method, asker)?;
         let given = job.params.as_ref().map(|params| Json::from_raw(params));
         let request = Request {
             method: Cow::Borrowed(method),
@@ -245,7 +240,15 @@ impl<B: Backend> Service<B> {
     pub async fn note_event(&self, event: &str, board: Option<Id>, hops: u8) {
         if self.is_awaited(event) {
             let told = json!({"cause": event, "node": board});
-            self.raise(event, board, hops, told).await;
+            self.raise(event, board, hops, told, None).await;
+        }
+    }
+
+    /// Raises an event of a client's request. The routes on it are charged to that client.
+    pub(crate) async fn note_request(&self, event: &str, client: &Asker) {
+        if self.is_awaited(event) {
+            let told = json!({"cause": event, "node": null});
+            self.raise(event, None, 0, told, Some(client.source)).await;
         }
     }
 
@@ -255,7 +258,7 @@ impl<B: Backend> Service<B> {
         let is_awaited = self.is_awaited(event);
         if is_awaited {
             let told = json!({"cause": event, "node": me, "text": line});
-            self.raise(event, Some(me), 0, told).await;
+            self.raise(event, Some(me), 0, told, None).await;
         }
         is_awaited
     }
@@ -266,20 +269,22 @@ impl<B: Backend> Service<B> {
         book.is_some_and(|book| book.events.iter().any(|wanted| wanted == event))
     }
 
-    async fn raise(&self, event: &str, board: Option<Id>, hops: u8, told: Tree) {
+    async fn raise(
+        &self,
+        event: &str,
+        board: Option<Id>,
+        hops: u8,
+        told: Tree,
+        source: Option<Source>,
+    ) {
         let raised = Call::Raised {
             event: event.to_owned(),
             board,
             hops,
         };
         let _ = self.board.call(raised).await;
-        let asker = Asker {
-            hops,
-            event: Some(told.to_string().into()),
-            is_awaited: false,
-            is_duty: true,
-            ..Asker::from(Caller::Script(Scope::Write))
-        };
+        let mut asker = Asker::of_duty(event, hops, told.to_string());
+        asker.source = source.unwrap_or(asker.source);
         let result = RawValue::from_string(told.to_string());
         let result = result.expect("a tree is written as JSON");
         if let Err(failure) = self.follow_routes(event, None, result, &asker).await {

@@ -5,11 +5,13 @@ use std::sync::atomic::Ordering;
 
 use roundel_base::access::{Caller, Scope};
 use roundel_base::limit;
+use roundel_script::queue::Source;
 use roundel_script::{Answered, Asked, Later, RunId};
 use roundel_wire::jsonrpc::{Code, Message};
 
 use super::lock;
 use super::running::Running;
+use super::turn::Turn;
 use crate::asker::Asker;
 use crate::method::Outcome;
 use crate::{Backend, Failure, Service};
@@ -18,6 +20,8 @@ use crate::{Backend, Failure, Service};
 pub(super) struct Host<B> {
     pub(super) service: Service<B>,
     pub(super) running: Arc<Running>,
+    /// The engine keeps the host until the run has ended, even if its caller has hung up.
+    pub(super) _turn: Option<Turn>,
 }
 
 impl<B: Backend> roundel_script::Host for Host<B> {
@@ -37,6 +41,10 @@ impl<B: Backend> roundel_script::Host for Host<B> {
     fn print(&self, line: String) {
         let log = &self.service.desk().log;
         log.print(self.running.number, line);
+    }
+
+    fn source(&self) -> Source {
+        self.running.asker.source
     }
 }
 
@@ -64,6 +72,33 @@ fn request(asked: &Asked) -> String {
 }
 
 impl<B: Backend> Service<B> {
+    /// Counts a call by a timer, a trigger, an event or one of their routes, if it is a built-in
+    /// method that writes. A script's writes are counted as it makes them.
+    ///
+    /// # Errors
+    /// -32003 if there were too many.
+    pub(super) fn count_direct_write(&self, method: &str, asker: &Asker) -> Result<(), Failure> {
+        let is_write = || {
+            self.resolve(method)
+                .is_some_and(|it| it.is_built_in_write())
+        };
+        match &asker.duty {
+            Some(duty) if asker.dry.is_none() && is_write() => self.count_write(duty),
+            _ => Ok(()),
+        }
+    }
+
+    fn count_write(&self, name: &str) -> Result<(), Failure> {
+        match lock(&self.desk().budgets).write(self.now().time, name) {
+            true => Ok(()),
+            false => Err(Failure::new(
+                Code::Unavailable,
+                "timers and triggers write 60 times a minute at most, for the card's sake; write \
+                 less often",
+            )),
+        }
+    }
+
     async fn serve(&self, run: RunId, asked: &Asked, running: &Running) -> Outcome {
         if running.calls.fetch_add(1, Ordering::Relaxed) >= limit::SCRIPT_CALLS_MAX {
             return Err(Failure::new(
@@ -86,15 +121,8 @@ impl<B: Backend> Service<B> {
         let writes = self.resolve(&request.method);
         let writes = writes.is_some_and(|callee| callee.scope() > Scope::Read);
         let is_dry = running.asker.dry.is_some();
-        if writes && running.is_duty && !is_dry {
-            let now = self.now().time;
-            if !lock(&self.desk().budgets).write(now, &running.name) {
-                return Err(Failure::new(
-                    Code::Unavailable,
-                    "timers and triggers write 60 times a minute at most, for the card's sake; \
-                     write less often",
-                ));
-            }
+        if writes && running.asker.duty.is_some() && !is_dry {
+            self.count_write(&running.name)?;
         }
         let mut waiting = running.asker.waiting.clone();
         waiting.push(running.name.clone());
@@ -106,7 +134,8 @@ impl<B: Backend> Service<B> {
             dry: running.asker.dry.clone(),
             event: None,
             is_awaited: running.asker.is_awaited,
-            is_duty: running.is_duty,
+            duty: running.asker.duty.clone(),
+            source: running.asker.source,
         };
         let outcome = self.ask_boards(&request, &asker).await;
         if writes && !is_dry && outcome.is_ok() {

@@ -29,10 +29,10 @@ mod rehearse;
 mod route;
 mod run;
 mod running;
+mod turn;
 mod verb;
 
 use std::collections::BTreeMap;
-use std::sync::atomic::AtomicUsize;
 use std::sync::{Arc, Mutex};
 
 use roundel_base::access::Scope;
@@ -48,7 +48,7 @@ use self::budget::Budgets;
 use self::define::REPLACEABLE;
 use super::method::Method;
 use super::registry::Registry;
-use super::{Backend, Service, lock};
+use super::{Backend, Failure, Service, lock};
 
 /// What a service keeps of scripts.
 #[derive(Default)]
@@ -58,9 +58,7 @@ pub(super) struct Desk {
     budgets: Mutex<Budgets>,
     log: log::Log,
     registry: Mutex<Registry>,
-    /// Whose turn it is, for definitions that run one call at a time.
-    turns: Mutex<BTreeMap<Arc<str>, Arc<tokio::sync::Mutex<()>>>>,
-    waiting: AtomicUsize,
+    turns: turn::Turns,
     /// The claim that stood when this board last tried a timer or trigger of that name.
     claims: Mutex<BTreeMap<String, Revision>>,
 }
@@ -88,6 +86,11 @@ impl Callee {
         }
     }
 
+    /// It is a built-in method that changes something.
+    fn is_built_in_write(&self) -> bool {
+        matches!(&self.target, Target::BuiltIn(method) if method.changes())
+    }
+
     /// GET may ask it. A script may write, and any page can have a browser ask by GET.
     pub(super) fn reads(&self) -> bool {
         matches!(&self.target, Target::BuiltIn(method) if method.reads)
@@ -113,6 +116,18 @@ impl Callee {
 impl<B: Backend> Service<B> {
     fn desk(&self) -> &Desk {
         &self.shared.desk
+    }
+
+    /// Whether anything was ever defined.
+    pub(super) fn has_program(&self) -> bool {
+        !self.facts().program.borrow().entries.is_empty()
+    }
+
+    /// The number of members that are not known to list protocol 5.
+    pub(super) async fn outdated_members(&self) -> Result<usize, Failure> {
+        let overview = self.overview().await?;
+        let members = overview.members.iter();
+        Ok(members.filter(|it| it.id != self.facts().id).count())
     }
 
     /// The program as it is now; none: nothing is defined.

@@ -72,6 +72,7 @@ impl<B: Backend> Service<B> {
         if !shaped.goes {
             return Ok(None);
         }
+        self.count_direct_write(&way.method, asker)?;
         let text = Json::from_raw(shaped.params.as_deref().unwrap_or(result));
         let request = Request {
             method: Cow::Borrowed(&way.method),

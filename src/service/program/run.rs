@@ -7,7 +7,6 @@ use std::time::Duration;
 use serde::Serialize;
 use serde_json::Value;
 use serde_json::value::RawValue;
-use tokio::sync::OwnedMutexGuard;
 
 use roundel_base::access::{Caller, Scope};
 use roundel_base::limit;
@@ -18,9 +17,10 @@ use roundel_wire::jsonrpc::{Code, Json};
 use super::book::Script;
 use super::define::function;
 use super::host::Host;
+use super::lock;
 use super::log::End;
 use super::running::Running;
-use super::{Desk, lock};
+use super::turn::{Need, Turn};
 use crate::asker::Asker;
 use crate::destination::race;
 use crate::method::Outcome;
@@ -31,6 +31,10 @@ pub(super) const JOB: &str = "job";
 
 /// A strategy that has not answered by then is not waited for.
 const ADVICE_TIME: Duration = Duration::from_millis(100);
+
+/// A call waits for its turn this much longer than a run may take, so that the next in line
+/// outlasts the run in progress.
+const TURN_MARGIN: Duration = Duration::from_millis(500);
 
 /// Code that is to run.
 pub(super) struct Work {
@@ -88,40 +92,6 @@ pub(super) fn failure(fault: &Fault, run: Option<(u64, u32)>) -> Failure {
             error: error.and_then(|text| serde_json::from_str(text).ok()),
         },
     )
-}
-
-impl Desk {
-    /// Waits until no other call of the definition runs. None: too many wait.
-    async fn turn(&self, name: &Arc<str>) -> Option<OwnedMutexGuard<()>> {
-        let turn = {
-            let mut turns = lock(&self.turns);
-            if turns.len() > limit::DEFINITIONS_MAX {
-                turns.retain(|_, turn| Arc::strong_count(turn) > 1);
-            }
-            turns.entry(name.clone()).or_default().clone()
-        };
-        let waiting = Waiting::begin(self)?;
-        let guard = turn.lock_owned().await;
-        drop(waiting);
-        Some(guard)
-    }
-}
-
-/// A call that waits for its turn, and is counted as long as it does.
-struct Waiting<'a>(&'a Desk);
-
-impl<'a> Waiting<'a> {
-    fn begin(desk: &'a Desk) -> Option<Self> {
-        let before = desk.waiting.fetch_add(1, Ordering::Relaxed);
-        let waiting = Waiting(desk);
-        (before < limit::SCRIPTS_WAITING_MAX).then_some(waiting)
-    }
-}
-
-impl Drop for Waiting<'_> {
-    fn drop(&mut self) {
-        self.0.waiting.fetch_sub(1, Ordering::Relaxed);
-    }
 }
 
 /// A run that began then. If it is not waited for to its end, it is recorded and paid for anyway.
@@ -187,47 +157,63 @@ impl<B: Backend> Service<B> {
         Box::pin(async move { service.without_permit(service.work(work, asker)).await })
     }
 
-    /// Waits until a run may begin, and keeps others of the definition waiting as long as it must.
+    fn check_processor_time(&self, work: &Work, account: &str) -> Result<(), Failure> {
+        if lock(&self.desk().budgets).may_run(self.now().time, account) {
+            return Ok(());
+        }
+        Err(Failure::new(
+            Code::Unavailable,
+            format!(
+                "'{}' has used its 6 seconds of processor time a minute; try again in some \
+                 seconds, or have it do less",
+                work.name
+            ),
+        ))
+    }
+
+    /// Waits until a run may begin. Others wait for as long as the turn is kept.
     async fn admit(
         &self,
         work: &Work,
         asker: &Asker,
+        account: &str,
         time_max: Duration,
-    ) -> Result<Option<OwnedMutexGuard<()>>, Failure> {
-        if !lock(&self.desk().budgets).may_run(self.now().time, &work.name) {
-            return Err(Failure::new(
-                Code::Unavailable,
-                format!(
-                    "'{}' has used its 6 seconds of processor time a minute; try again in some \
-                     seconds, or have it do less",
-                    work.name
-                ),
-            ));
-        }
-        // A run that has led to this one waits for it: it is the same turn.
-        if work.parallel || asker.waiting.contains(&work.name) {
+    ) -> Result<Option<Turn>, Failure> {
+        self.check_processor_time(work, account)?;
+        // A run that has led to this one waits for it: it is the same turn, in the same process.
+        let is_serial = !work.parallel && !asker.waiting.contains(&work.name);
+        let need = Need {
+            definition: is_serial.then(|| work.name.clone()),
+            is_unauthenticated: !asker.source.is_authenticated && asker.within.is_none(),
+        };
+        if !is_serial && !need.is_unauthenticated {
             return Ok(None);
         }
-        let turn = self.desk().turn(&work.name);
-        match race(turn, self.sleep(time_max)).await.flatten() {
-            Some(turn) => Ok(Some(turn)),
-            None => Err(failure(&Fault::Busy, None)),
-        }
+        let bytes = work.code.len() + work.params.len();
+        let turn = self.desk().turns.take(need, asker.source, bytes);
+        let turn = race(turn, self.sleep(time_max + TURN_MARGIN)).await;
+        let turn = turn.flatten().ok_or_else(|| failure(&Fault::Busy, None))?;
+        self.check_processor_time(work, account)?;
+        Ok(Some(turn))
     }
 
     async fn work(&self, work: Work, asker: Asker) -> Outcome {
         let hops = asker.next_hop()?;
-        let is_duty = asker.is_duty;
+        // Unauthenticated clients cannot use up what the owner's calls and timers need.
+        let account = match asker.source.is_authenticated {
+            true => work.name.clone(),
+            false => format!("{} unauthenticated", work.name).into(),
+        };
         let time_max = match asker.is_awaited {
             true => work.time_max.min(limit::SCRIPT_TIME_WAITED_MAX),
             false => work.time_max,
         };
         let told = asker.event.as_deref().and_then(cause_of);
         let (cause, via) = told.unwrap_or_else(|| ("call".to_owned(), None));
-        let admitted = self.admit(&work, &asker, time_max).await;
-        let _turn = admitted.inspect_err(|failure| {
+        let admitted = self.admit(&work, &asker, &account, time_max).await;
+        let turn = admitted.inspect_err(|failure| {
             // Whoever calls is told; of what runs by itself the record tells.
-            if is_duty {
+            if asker.duty.is_some() {
                 let log = &self.desk().log;
                 let why = (cause.as_str(), via.clone());
                 log.note(self.now(), &work.name, why, "skipped", &failure.reason());
@@ -243,7 +229,7 @@ impl<B: Backend> Service<B> {
             number,
             name: work.name.clone(),
             rights: work.rights,
-            is_duty,
+            account,
             hops,
             calls: AtomicU32::new(0),
             wrote: AtomicU32::new(0),
@@ -262,6 +248,7 @@ impl<B: Backend> Service<B> {
         let host = Arc::new(Host {
             service: self.clone(),
             running: running.clone(),
+            _turn: turn,
         });
         let unfinished = Unfinished(self, &running, began.time);
         let ran = self.facts().engine.run(job, host).await;
@@ -272,7 +259,7 @@ impl<B: Backend> Service<B> {
     fn ran(&self, running: &Running, ran: Ran) -> Outcome {
         let wrote = running.wrote.load(Ordering::Relaxed);
         let now = self.now();
-        lock(&self.desk().budgets).ran(now.time, &running.name, ran.cpu);
+        lock(&self.desk().budgets).ran(now.time, &running.account, ran.cpu);
         let result = ran.result.and_then(|text| {
             let reason = "the engine answered no JSON; please report this".to_owned();
             RawValue::from_string(text).map_err(|_| Fault::Engine(reason))

@@ -14,8 +14,8 @@ pub(super) struct Running {
     pub(super) number: u64,
     pub(super) name: Arc<str>,
     pub(super) rights: Scope,
-    /// Nobody waits for it: its writes are counted.
-    pub(super) is_duty: bool,
+    /// The name under which its processor time and its requests to devices are counted.
+    pub(super) account: Arc<str>,
     /// Who asked for it.
     pub(super) asker: Asker,
     pub(super) hops: u8,

@@ -6,7 +6,7 @@
 //! ([`digest_member`](super::digest_member)); a batch has no place for it.
 //!
 //! Source: JSON-RPC 2.0 §4 and §6; `dest`, `digest`, `ts`, `vts`, `cond` and `quorum` are Round's;
-//! `forward`, `hops`, `granted` and `dry` are ours.
+//! `forward`, `hops`, `granted`, `origin` and `dry` are ours.
 
 use std::borrow::Cow;
 use std::fmt::Write;
@@ -134,6 +134,8 @@ pub struct Request<'a> {
     pub hops: u8,
     /// What its caller may do, found by the board that passes it on; never of a client.
     pub granted: Option<Scope>,
+    /// Who its scripts are charged to, found by the board that passes it on; since protocol 5.
+    pub origin: Option<Cow<'a, str>>,
     /// JavaScript: only if this is true.
     pub cond: Option<Cow<'a, str>>,
     /// So many boards run it.
@@ -234,6 +236,10 @@ impl<'a> Request<'a> {
             out.push_str(r#","granted":"#);
             push_string(&mut out, scope.as_str());
         }
+        if let Some(origin) = &self.origin {
+            out.push_str(r#","origin":"#);
+            push_string(&mut out, origin);
+        }
         if let Some(cond) = &self.cond {
             out.push_str(r#","cond":"#);
             push_string(&mut out, cond);
@@ -286,6 +292,7 @@ struct Envelope<'a> {
     forward: Option<Json<'a>>,
     hops: Option<Json<'a>>,
     granted: Option<Json<'a>>,
+    origin: Option<Json<'a>>,
     digest: Option<Json<'a>>,
     cond: Option<Json<'a>>,
     quorum: Option<Json<'a>>,
@@ -320,6 +327,7 @@ fn element<'a>(
             "forward" => envelope.forward = Some(value),
             "hops" => envelope.hops = Some(value),
             "granted" => envelope.granted = Some(value),
+            "origin" => envelope.origin = Some(value),
             "digest" => envelope.digest = Some(value),
             "cond" => envelope.cond = Some(value),
             "quorum" => envelope.quorum = Some(value),
@@ -405,6 +413,8 @@ impl<'a> Envelope<'a> {
                 .unwrap_or(0),
             granted: read(self.granted, |it| Scope::from_word(&it.as_string()?))
                 .map_err(|()| wrong("granted is \"read\", \"write\" or \"admin\""))?,
+            origin: read(self.origin, |origin| origin.as_string())
+                .map_err(|()| wrong("origin is for boards among themselves; leave it out"))?,
             cond: read(self.cond, |cond| cond.as_string())
                 .map_err(|()| wrong("cond is a string: an expression in JavaScript"))?,
             quorum: read(self.quorum, |quorum| usize::try_from(quorum.as_u64()?).ok())
@@ -494,7 +504,7 @@ mod tests {
                 any::<[u8; 32]>().prop_map(Id::from_bytes), 0..=TS_MAX, 0..9,
             ).prop_map(Box::new)),
             cond in prop::option::of(".{0,9}"), quorum in prop::option::of(1usize..9),
-            is_majority: bool, dry: bool,
+            is_majority: bool, dry: bool, origin in prop::option::of(".{0,9}"),
         ) {
             let Ok(id) = id.as_deref().map(Json::parse).transpose() else { return Ok(()); };
             let params_text = params.map(|p| Json::parse(p).unwrap());
@@ -510,6 +520,7 @@ mod tests {
             let request = Request {
                 method: method.into(), params, params_text, id, ts, vts, dest, forward, hops,
                 granted, cond: cond.map(Cow::Owned), quorum, is_majority, dry,
+                origin: origin.map(Cow::Owned),
             };
             let text = request.emit();
             prop_assert_eq!(single(&text).unwrap(), request);
