@@ -21,6 +21,7 @@ mod process;
 mod program;
 mod request;
 mod script;
+mod script_limit;
 mod start;
 mod stop;
 mod strong;

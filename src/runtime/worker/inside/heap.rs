@@ -5,6 +5,15 @@ use std::rc::Rc;
 
 use rquickjs::allocator::{Allocator, RustAllocator};
 
+thread_local! {
+    static TOTAL_BYTES: Cell<usize> = const { Cell::new(0) };
+}
+
+/// Bytes in use by all realms of this thread.
+pub fn total_bytes() -> usize {
+    TOTAL_BYTES.get()
+}
+
 /// Rust's allocator, and how much of it is in use.
 #[derive(Clone, Debug, Default)]
 pub struct Heap(Rc<Cell<usize>>);
@@ -20,6 +29,7 @@ impl Heap {
             // SAFETY: the block was made by this allocator just now.
             let bytes = unsafe { RustAllocator::usable_size(block) };
             self.0.set(self.0.get() + bytes);
+            TOTAL_BYTES.set(TOTAL_BYTES.get() + bytes);
         }
         block
     }
@@ -29,7 +39,12 @@ impl Heap {
     unsafe fn gives_back(&self, block: *mut u8) {
         // SAFETY: as the caller promises.
         let bytes = unsafe { RustAllocator::usable_size(block) };
+        self.freed(bytes);
+    }
+
+    fn freed(&self, bytes: usize) {
         self.0.set(self.0.get() - bytes);
+        TOTAL_BYTES.set(TOTAL_BYTES.get() - bytes);
     }
 }
 
@@ -57,7 +72,7 @@ unsafe impl Allocator for Heap {
         // SAFETY: likewise. Where there is no room the old block stays as it is.
         let new = unsafe { RustAllocator.realloc(block, new_size) };
         if !new.is_null() {
-            self.0.set(self.0.get() - before);
+            self.freed(before);
         }
         self.took(new)
     }

@@ -8,7 +8,7 @@ mod heap;
 mod realm;
 pub(super) mod sandbox;
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
 use std::fs::File;
 use std::io::{BufReader, Read, Write};
@@ -23,7 +23,7 @@ use realm::{Board, Instance, Progress, Source};
 use roundel_script::frame::{self, Order, Report};
 use roundel_script::{Answered, Asked, Fault, Realm, RunId};
 
-use super::NAME;
+use super::{IDLE_HEAPS_BYTES_MAX, NAME};
 use crate::allocator;
 
 /// Serves a board and never returns, if a board has started this program for that.
@@ -45,6 +45,7 @@ pub(super) fn serve() -> ! {
         reports,
         realms: RefCell::default(),
         later: RefCell::default(),
+        given_bytes: Cell::new(0),
     });
     // A key pressed in the board's terminal, or the end of its service, is for the board: it has a
     // last word to say, and its worker ends with it.
@@ -74,6 +75,8 @@ struct Worker {
     realms: RefCell<BTreeMap<Realm, Loaded>>,
     /// Runs that came while another waited for its answer, and are no part of that.
     later: RefCell<VecDeque<Order>>,
+    /// Parameters and events of the runs in progress, which lie outside their heaps.
+    given_bytes: Cell<usize>,
 }
 
 struct Loaded {
@@ -134,7 +137,19 @@ impl Worker {
         given: Option<(String, String)>,
         time_ms: u64,
     ) {
+        // Every realm that is not idle belongs to a run that waits for this one.
+        let outer_given = self.given_bytes.get();
+        let outer_bytes = heap::total_bytes().saturating_sub(self.idle_bytes()) + outer_given;
         let progress = Progress::new(run, Duration::from_millis(time_ms));
+        let progress = match progress.within(outer_bytes) {
+            Ok(progress) => progress,
+            Err(fault) => {
+                let result = Err(fault);
+                return self.report(&Report::Done { run, result });
+            }
+        };
+        let own = given.as_ref().map(|it| it.0.len() + it.1.len());
+        self.given_bytes.set(outer_given + own.unwrap_or(0));
         let mut realms = self.realms.borrow_mut();
         let Some(loaded) = realms.get_mut(&realm) else {
             leave(1)
@@ -159,7 +174,14 @@ impl Worker {
             self.keep(&realm, &source, instance, &result);
             result
         });
+        self.given_bytes.set(outer_given);
         self.report(&Report::Done { run, result });
+    }
+
+    fn idle_bytes(&self) -> usize {
+        let realms = self.realms.borrow();
+        let idle = realms.values().filter_map(|it| it.idle.as_ref());
+        idle.map(Instance::bytes).sum()
     }
 
     /// Keeps an instance for the next run, if it is in order and small.
@@ -171,7 +193,8 @@ impl Worker {
         result: &Result<String, Fault>,
     ) {
         let is_spoilt = matches!(result, Err(Fault::Late(_) | Fault::Room(_)));
-        if is_spoilt || instance.is_large() {
+        let is_full = self.idle_bytes() + instance.bytes() > IDLE_HEAPS_BYTES_MAX;
+        if is_spoilt || is_full || instance.is_large() {
             drop(instance);
             return allocator::give_back_pages();
         }

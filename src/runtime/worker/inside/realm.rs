@@ -35,6 +35,9 @@ const EVENT_BYTES_KEPT_MAX: usize = 256;
 /// Of what a script says when it fails.
 const REASON_BYTES_MAX: usize = 1_024;
 
+/// A run does not start with less memory than this: an empty realm needs a part of it.
+const HEAP_BYTES_MIN: usize = 512 << 10;
+
 /// What a realm is made of.
 #[derive(Clone, Debug)]
 pub struct Source {
@@ -62,6 +65,8 @@ pub struct Progress {
     end: Instant,
     calls: usize,
     line_bytes: usize,
+    /// The memory that its realm may have.
+    heap_bytes: usize,
     /// It was ended, or an answer came, after its time.
     is_late: bool,
 }
@@ -75,7 +80,19 @@ impl Progress {
             end: Instant::now() + time,
             calls: CALLS_MAX,
             line_bytes: LINE_BYTES_MAX,
+            heap_bytes: HEAP_BYTES_MAX,
             is_late: false,
+        }
+    }
+
+    /// The same, nested in runs that hold `outer_bytes` of the memory that all of them share.
+    ///
+    /// # Errors
+    /// [`Fault::Room`] if too little is left.
+    pub fn within(self, outer_bytes: usize) -> Result<Progress, Fault> {
+        match HEAP_BYTES_MAX.saturating_sub(outer_bytes) {
+            heap_bytes @ HEAP_BYTES_MIN.. => Ok(Progress { heap_bytes, ..self }),
+            _ => Err(no_memory()),
         }
     }
 }
@@ -110,7 +127,7 @@ impl Instance {
     ) -> Result<Instance, Fault> {
         let heap = Heap::default();
         let runtime = Runtime::new_with_alloc(heap.clone()).map_err(|_| no_memory())?;
-        runtime.set_memory_limit(HEAP_BYTES_MAX);
+        runtime.set_memory_limit(progress.heap_bytes);
         runtime.set_max_stack_size(STACK_BYTES_MAX);
         let progress = Rc::new(Cell::new(progress));
         let watched = progress.clone();
@@ -158,6 +175,7 @@ impl Instance {
         whole: Option<&str>,
     ) -> Result<String, Fault> {
         self.progress.set(progress);
+        self.context.runtime().set_memory_limit(progress.heap_bytes);
         self.context.with(|ctx| {
             let call = || {
                 let (params, event) = (ctx.json_parse(params)?, self.event(&ctx, event)?);
@@ -201,6 +219,11 @@ impl Instance {
         make.call(())
     }
 
+    /// The memory that it uses.
+    pub fn bytes(&self) -> usize {
+        self.heap.bytes()
+    }
+
     /// It keeps more than it may between its runs.
     pub fn is_large(&self) -> bool {
         self.heap.bytes() > IDLE_HEAP_BYTES_MAX
@@ -217,7 +240,7 @@ fn is_late(progress: &Cell<Progress>) -> bool {
 fn no_memory() -> Fault {
     let most = HEAP_BYTES_MAX >> 20;
     Fault::Room(format!(
-        "it wanted more memory than the {most} MiB it may have"
+        "it wanted more memory than the {most} MiB it may have, with the scripts that called it"
     ))
 }
 

@@ -1,0 +1,53 @@
+//! The limits on writes and memory hold however a script or a built-in method is reached.
+
+use serde_json::json;
+
+use crate::keyed::{ask, keyed, reason};
+use crate::process::{DEADLINE, until};
+
+#[test]
+fn timers_and_routes_that_call_put_are_limited_like_scripts() {
+    keyed(|board| {
+        let timer = |name| json!({"name": name, "duration": 100, "loop": true});
+        let mut direct = timer("direct");
+        direct["method"] = "put".into();
+        direct["params"] = json!({"key": "a", "value": 1});
+        let mut routed = timer("routed");
+        routed["method"] = "echo".into();
+        routed["params"] = json!({"key": "b", "value": 1});
+        let program = json!({
+            "timers": [direct, routed],
+            "routes": [{"src": "routed", "dest": "put"}],
+        });
+        ask(board, "set_program", program).unwrap();
+        for name in ["direct", "routed"] {
+            until("a write is refused", 4 * DEADLINE, || {
+                let log = ask(board, "get_script_log", json!({"name": name})).unwrap();
+                let is_refused = log.to_string().contains("60 times a minute");
+                is_refused.then_some(()).ok_or(log.to_string())
+            });
+        }
+        ask(board, "put", json!({"key": "a", "value": 2})).unwrap();
+    });
+}
+
+#[test]
+fn nested_jobs_share_the_memory_of_one() {
+    keyed(|board| {
+        let code = "const held = new Uint8Array(params.mib << 20).fill(1); \
+                    const inner = {...params, depth: params.depth - 1}; \
+                    (inner.depth ? ring.call('post_job', \
+                      {code: params.code, params: inner, timeout: 5000}) : 0) + held[0]";
+        let nest = |depth: u32, mib: u32| {
+            let params = json!({"code": code, "depth": depth, "mib": mib});
+            let job = json!({"code": code, "params": params, "timeout": 5_000});
+            ask(board, "post_job", job)
+        };
+        for (depth, mib) in [(5, 12), (5, 4), (2, 9)] {
+            let error = nest(depth, mib).unwrap_err();
+            assert!(reason(&error).contains("16 MiB"), "{error}");
+        }
+        assert_eq!(nest(5, 2).unwrap(), 5);
+        assert_eq!(nest(1, 14).unwrap(), 1);
+    });
+}
