@@ -7,6 +7,7 @@
 mod access;
 mod client;
 mod datagram;
+mod device;
 mod disk;
 mod dry;
 mod hello;

@@ -7,6 +7,7 @@ mod upnp;
 mod web;
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -32,7 +33,7 @@ const BODY_BYTES_MAX: usize = 64 * 1_024;
 pub struct Devices {
     interfaces: Vec<String>,
     /// Where UPnP devices were found last.
-    places: Arc<Mutex<BTreeMap<String, Place>>>,
+    places: Arc<Places>,
 }
 
 impl Devices {
@@ -64,6 +65,20 @@ impl Speaker for Devices {
             }
         })
     }
+
+    fn locate(&self, usns: Vec<String>) -> Later<'static, Vec<Result<IpAddr, Failure>>> {
+        let (interfaces, places) = (self.interfaces.clone(), self.places.clone());
+        Box::pin(async move {
+            let found = upnp::locate(&usns, &interfaces).await;
+            let mut known = places.lock().unwrap_or_else(PoisonError::into_inner);
+            let remember = |(usn, found): (String, Result<(IpAddr, Place), String>)| {
+                let (host, place) = found.map_err(|why| Failure::new(Code::Unavailable, why))?;
+                known.insert((usn, Some(host)), place);
+                Ok(host)
+            };
+            usns.into_iter().zip(found).map(remember).collect()
+        })
+    }
 }
 
 fn silent(device: &str, why: &str) -> Failure {
@@ -82,7 +97,8 @@ fn failed(device: &Device, error: &WebError) -> Failure {
     }
 }
 
-type Places = Mutex<BTreeMap<String, Place>>;
+/// By USN, and by the address that a device is tied to.
+type Places = Mutex<BTreeMap<(String, Option<IpAddr>), Place>>;
 
 /// Where a device is: as it is listed, or as it says by UPnP.
 async fn place(
@@ -96,17 +112,18 @@ async fn place(
         let url = Url::parse(url).map_err(|error| failed(device, &error))?;
         return Ok(Place::at(url));
     };
+    let key = (usn.clone(), device.address);
     let known = {
         let known = places.lock().unwrap_or_else(PoisonError::into_inner);
-        known.get(usn).cloned()
+        known.get(&key).cloned()
     };
     if let Some(place) = known.filter(|_| !anew) {
         return Ok(place);
     }
-    let found = upnp::find(usn, interfaces).await;
+    let found = upnp::find(usn, device.address, interfaces).await;
     let place = found.map_err(|why| silent(&device.name, &why))?;
     let mut known = places.lock().unwrap_or_else(PoisonError::into_inner);
-    known.insert(usn.clone(), place.clone());
+    known.insert(key, place.clone());
     Ok(place)
 }
 

@@ -1,10 +1,12 @@
 //! UPnP devices: found by their name on the LAN, and called.
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::time::Duration;
 
 use super::web::{self, Asked, Url, WebError};
-use crate::discovery::search_devices;
+use crate::discovery::FoundDevice;
+use crate::discovery::search::search_announcers;
 use roundel_wire::control::{self, Answer, Offered};
 
 /// Answers to a search are collected for this.
@@ -46,15 +48,61 @@ fn udn(usn: &str) -> &str {
     usn.split("::").next().unwrap_or(usn)
 }
 
-/// Looks for a device.
-pub(super) async fn find(usn: &str, interfaces: &[String]) -> Result<Place, String> {
-    let found = search_devices(interfaces, SEARCH_TIME).await;
-    let found = found.map_err(|error| format!("the LAN cannot be searched: {error}"))?;
-    let device = found
-        .into_iter()
-        .find(|device| device.udn.eq_ignore_ascii_case(udn(usn)));
-    let device = device.ok_or("no UPnP device of that name answers on the LAN")?;
-    let (address, path) = device.description.map_err(|why| why.to_string())?;
+const NOT_FOUND: &str = "no UPnP device of that name answers on the LAN";
+
+async fn search(
+    interfaces: &[String],
+    is_wanted: impl Fn(&str, IpAddr) -> bool + Sync,
+) -> Result<Vec<FoundDevice>, String> {
+    let found = search_announcers(interfaces, SEARCH_TIME, is_wanted).await;
+    found.map_err(|error| format!("the LAN cannot be searched: {error}"))
+}
+
+/// Looks for a device: on the host `pinned` alone, if there is one.
+pub(super) async fn find(
+    usn: &str,
+    pinned: Option<IpAddr>,
+    interfaces: &[String],
+) -> Result<Place, String> {
+    let is_wanted = |found: &str, host| {
+        found.eq_ignore_ascii_case(udn(usn)) && pinned.is_none_or(|pinned| pinned == host)
+    };
+    match (search(interfaces, is_wanted).await?.first(), pinned) {
+        (Some(device), _) => place_of(device),
+        (None, None) => Err(NOT_FOUND.into()),
+        (None, Some(pinned)) => Err(format!(
+            "it does not answer at {pinned}, the only address that its headers are sent to; if it \
+             has moved, give set_device the values of its headers again"
+        )),
+    }
+}
+
+/// Returns for each USN the only host that announces it, and the device's place there.
+pub(super) async fn locate(
+    usns: &[String],
+    interfaces: &[String],
+) -> Vec<Result<(IpAddr, Place), String>> {
+    let is_wanted = |found: &str, _| usns.iter().any(|it| found.eq_ignore_ascii_case(udn(it)));
+    let found = search(interfaces, is_wanted).await;
+    let only = |usn: &String| {
+        let found = found.as_ref().map_err(String::clone)?.iter();
+        let found = found.filter(|device| device.udn.eq_ignore_ascii_case(udn(usn)));
+        let mut hosts = found.filter_map(|it| Some((it.description.as_ref().ok()?.0.ip(), it)));
+        let (host, device) = hosts.next().ok_or(NOT_FOUND)?;
+        // One device may answer by both IPv4, which is listed first, and IPv6.
+        match hosts.find(|(other, _)| *other != host && other.is_ipv4() == host.is_ipv4()) {
+            None => Ok((host, place_of(device)?)),
+            Some((other, _)) => Err(format!(
+                "both {host} and {other} announce its usn, so its headers are sent to neither; \
+                 list it by its url"
+            )),
+        }
+    };
+    usns.iter().map(only).collect()
+}
+
+fn place_of(device: &FoundDevice) -> Result<Place, String> {
+    let (address, path) = device.description.clone().map_err(|why| why.to_string())?;
     Ok(Place::at(Url {
         secure: false,
         host: match address.is_ipv6() {

@@ -51,7 +51,8 @@ pub(super) struct Url {
 impl Url {
     /// Reads `http://HOST[:PORT][/PATH][?QUERY]`, or https.
     pub(super) fn parse(text: &str) -> Result<Self, WebError> {
-        let wrong = || WebError::Url(format!("'{text}' is no URL like http://192.168.1.20/"));
+        // The text is not quoted: it may hold a secret.
+        let wrong = || WebError::Url("its 'url' is no URL like http://192.168.1.20/".into());
         let uri: Uri = text.parse().map_err(|_| wrong())?;
         let secure = match uri.scheme_str() {
             Some("http") => false,

@@ -150,6 +150,33 @@ pub async fn search_devices(interfaces: &[String], wait: Duration) -> io::Result
     Ok(found.into_values().collect())
 }
 
+/// Searches as [`search_devices`] does, and lists a device once for each host that announces it.
+///
+/// Only answers that `is_wanted` accepts by UDN and host are kept, so others cannot displace them.
+///
+/// # Errors
+/// As for [`search`].
+pub(crate) async fn search_announcers(
+    interfaces: &[String],
+    wait: Duration,
+    is_wanted: impl Fn(&str, IpAddr) -> bool + Sync,
+) -> io::Result<Vec<FoundDevice>> {
+    let mut found = BTreeMap::new();
+    let mut take = |from: SocketAddr, bytes: &[u8]| {
+        if let Ok(seen) = DeviceAnswer::parse(bytes)
+            && is_wanted(&seen.udn, from.ip())
+            && found.len() < limit::SSDP_FOUND_MAX
+        {
+            let device = found_device(from, seen);
+            let key = (device.description.is_err(), from.ip(), device.udn.clone());
+            found.entry(key).or_insert(device);
+        }
+    };
+    let deadline = Instant::now() + wait;
+    search_links(interfaces, &Target::ROOT_DEVICE, deadline, &mut take).await?;
+    Ok(found.into_values().collect())
+}
+
 fn found_device(from: SocketAddr, seen: DeviceAnswer) -> FoundDevice {
     let description = match seen.location.parse::<Location>() {
         Ok(location) if location.address().ip() == from.ip() => {

@@ -4,6 +4,7 @@
 //! the program has changed, and not for each call.
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::sync::{Arc, OnceLock};
 
 use serde::{Deserialize, Serialize};
@@ -148,6 +149,9 @@ pub struct Device {
     /// Of a UPnP device, which says where.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub usn: Option<String>,
+    /// The only host that may answer for `usn`. Older releases ignore it, and it is never shown.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub address: Option<IpAddr>,
     /// Sent with each request; there may be a secret in them.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub headers: BTreeMap<String, String>,

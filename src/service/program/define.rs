@@ -32,7 +32,7 @@ const TIMEOUT_MS: usize = 1_000;
 pub(super) const REPLACEABLE: [&str; 4] =
     ["echo", "set_registry", "get_registry", "remove_registry"];
 
-/// Stands for the value of a device's header, which is never shown.
+/// Stands for a header's value or a part of a URL of a device, which is not shown.
 pub(super) const HIDDEN: &str = "…";
 
 /// What is to be defined, and what an engine has to find good before.
@@ -492,6 +492,7 @@ fn device(args: &Args<'_>) -> Result<Made, Failure> {
     let device = Device {
         url,
         usn,
+        address: None,
         headers: headers.transpose()?.unwrap_or_default(),
         paused: flag(args, "paused")?,
         name: name.clone(),

@@ -1,6 +1,11 @@
 //! Devices in the home that scripts speak to, as far as an administrator has listed them.
 
+pub(super) mod mask;
+mod pin;
+mod secret;
+
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use serde::Deserialize;
@@ -60,6 +65,12 @@ pub struct Action {
 pub trait Speaker: Send + Sync {
     /// Does it.
     fn speak(&self, device: Arc<Device>, order: Order) -> Later<'static, Outcome>;
+
+    /// Searches the LAN once, and returns for each USN the only host that announces it. The
+    /// default does not search, and returns nothing.
+    fn locate(&self, _usns: Vec<String>) -> Later<'static, Vec<Result<IpAddr, Failure>>> {
+        Box::pin(async { Vec::new() })
+    }
 }
 
 /// Nobody speaks to any.
@@ -114,7 +125,7 @@ impl<B: Backend> Service<B> {
     ) -> Option<Later<'a, Outcome>> {
         let order = order(asked)?;
         Some(Box::pin(async move {
-            let (name, order) = order?;
+            let (name, mut order) = order?;
             let book = self.book().unwrap_or_default();
             let Some(device) = book.devices.get(name.as_str()).cloned() else {
                 let known: Vec<&str> = book.devices.keys().map(AsRef::as_ref).collect();
@@ -127,6 +138,14 @@ impl<B: Backend> Service<B> {
                      set_device"
                 )));
             };
+            let secrets = secret::Secrets::of(&device);
+            if let Order::Request(exchange) = &mut order {
+                secret::check(exchange)?;
+                // A secret could not be found in a compressed response.
+                if let Some(headers) = exchange.headers.as_mut().filter(|_| !secrets.is_empty()) {
+                    headers.retain(|name, _| !name.eq_ignore_ascii_case("accept-encoding"));
+                }
+            }
             if running.rights == Scope::Read && !is_harmless(&order) {
                 return Err(Failure::params(
                     "this run may only read, and so not change a device; its method can have \
@@ -143,13 +162,14 @@ impl<B: Backend> Service<B> {
                 return RawValue::from_string(answer.to_owned())
                     .map_err(|error| Failure::params(error.to_string()));
             }
-            let mark = format!("{} devices", running.name);
+            let mark = format!("{} devices", running.account);
             if !lock(&self.desk().budgets).write(self.now().time, &mark) {
                 return Err(Failure::params(
                     "a definition speaks to devices 60 times a minute at most; ask less often",
                 ));
             }
-            self.facts().devices.speak(device, order).await
+            let device = self.pinned(device, running.asker.dry.is_some()).await?;
+            secrets.redact(self.facts().devices.speak(device, order).await)
         }))
     }
 }

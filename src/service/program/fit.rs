@@ -1,8 +1,8 @@
 //! Fits new definitions into the program that is there, and shows those that are.
 //!
 //! A definition that is set as it was shown changes nothing: `script push`, `script pause` and the
-//! page rely on that. So the parts that are not shown are taken from the program: the headers of a
-//! device, and the rank of a route.
+//! page rely on that. So the parts that are not shown are taken from the program: the headers, the
+//! address and parts of the URL of a device, and the rank of a route.
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -13,6 +13,7 @@ use roundel_base::program::{Definition, Kind, Program};
 
 use super::book::{Device, Route};
 use super::define::{HIDDEN, Made, Way};
+use super::device::mask;
 use crate::Failure;
 
 /// Completes definitions, given in their author's order. `replace`: they are the whole program.
@@ -41,7 +42,7 @@ pub(super) fn fit(
             made.text = text(&route);
         }
         if let Some(mut device) = read::<Device>(made.kind == Kind::Device, &made.text) {
-            keep_headers(&mut device, there.and_then(device_of))?;
+            keep_secrets(&mut device, there.and_then(device_of))?;
             made.text = text(&device);
         }
         // Pausing must work where no engine does, or all workers are busy.
@@ -52,8 +53,8 @@ pub(super) fn fit(
     Ok(())
 }
 
-/// A definition as it is shown.
-pub(super) fn shown(definition: &Definition) -> String {
+/// A definition as it is shown. `masks_urls`: no board of the ring would store a masked URL.
+pub(super) fn shown(definition: &Definition, masks_urls: bool) -> String {
     if let Some(route) = route_of(definition) {
         return text(&Route { rank: 0, ..route });
     }
@@ -65,6 +66,10 @@ pub(super) fn shown(definition: &Definition) -> String {
     };
     for value in device.headers.values_mut() {
         HIDDEN.clone_into(value);
+    }
+    device.address = None;
+    if masks_urls {
+        device.url = device.url.as_deref().map(mask::url);
     }
     text(&device)
 }
@@ -97,9 +102,14 @@ fn ranks(made: &[Made], program: &Program) -> Vec<u64> {
 }
 
 /// A secret stays with the address that it was given for.
-fn keep_headers(device: &mut Device, there: Option<Device>) -> Result<(), Failure> {
+fn keep_secrets(device: &mut Device, there: Option<Device>) -> Result<(), Failure> {
+    if let Some(url) = &mut device.url {
+        let stored = there.as_ref().and_then(|it| it.url.as_deref());
+        *url = mask::restore_url(&device.name, url, stored)?;
+    }
     let there = there.filter(|it| (&it.url, &it.usn) == (&device.url, &device.usn));
     for (name, value) in device.headers.iter_mut().filter(|(_, it)| *it == HIDDEN) {
+        device.address = there.as_ref().and_then(|it| it.address);
         let kept = there.as_ref().and_then(|it| it.headers.get(name));
         *value = kept.cloned().ok_or_else(|| {
             Failure::params(format!(

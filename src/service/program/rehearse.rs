@@ -4,8 +4,9 @@ use serde_json::value::RawValue;
 
 use roundel_base::call::{Call, CallError, Consistency, Reply};
 use roundel_script::Later;
-use roundel_wire::jsonrpc::Request;
+use roundel_wire::jsonrpc::{Json, Request};
 
+use super::device::mask;
 use crate::asker::Asker;
 use crate::dry::Dry;
 use crate::method::{Args, Method, Outcome, Run};
@@ -22,9 +23,10 @@ impl<B: Backend> Service<B> {
     ) -> Later<'a, Outcome> {
         Box::pin(async move {
             let args = Args::bind(method, request)?;
-            let change = method
-                .changes()
-                .then(|| dry.admit(method.name, request.params_text));
+            let given = request.params_text;
+            let masked = given.and_then(|params| mask::params(method.name, params.text()));
+            let listed = masked.as_deref().map_or(given, |it| Json::parse(it).ok());
+            let change = method.changes().then(|| dry.admit(method.name, listed));
             let change = change.transpose()?;
             let result = match method.run {
                 Run::Board { call, result } => {

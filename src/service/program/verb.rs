@@ -300,6 +300,7 @@ impl<B: Backend> Service<B> {
         let program = self.facts().program.borrow().clone();
         let cluster = &self.facts().cluster_name;
         fit(std::slice::from_mut(&mut made), &program, cluster, false)?;
+        self.pin_devices(std::slice::from_mut(&mut made)).await;
         for check in &made.check {
             self.check(check).await?;
         }
@@ -357,6 +358,7 @@ impl<B: Backend> Service<B> {
         let (replace, dry) = (flag(args, "replace")?, flag(args, "dry")?);
         let program = self.facts().program.borrow().clone();
         fit(&mut made, &program, &self.facts().cluster_name, replace)?;
+        self.pin_devices(&mut made).await;
         let (told, changes) = compare(&program, made, replace);
         for (_, made) in changes
             .iter()
@@ -388,6 +390,9 @@ impl<B: Backend> Service<B> {
             },
             false => Vec::new(),
         };
+        let has_devices = program.definitions().any(|it| it.1.kind == Kind::Device);
+        // An older board would store a masked URL that is pushed back to it.
+        let masks_urls = has_devices && self.outdated_members().await? == 0;
         let mut text = String::from("{");
         for (kind, list, _) in LISTS {
             text.push_str(&format!("\"{list}\":["));
@@ -398,7 +403,7 @@ impl<B: Backend> Service<B> {
                 if index > 0 {
                     text.push(',');
                 }
-                let shown = shown(definition);
+                let shown = shown(definition, masks_urls);
                 text.push_str(shown.strip_suffix('}').unwrap_or(&shown));
                 let duty = duties.iter().find(|duty| duty.name == slot.name);
                 let more = serde_json::json!({

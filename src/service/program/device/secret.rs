@@ -1,0 +1,237 @@
+//! Keeps a device's secrets from the scripts that use it.
+//!
+//! Requests that ask a server to reflect or forward them are refused. A server may still quote a
+//! request, in a redirect or an error page, so the secrets are also replaced in every response.
+
+use serde_json::Value;
+use serde_json::value::{RawValue, to_raw_value};
+
+use super::Exchange;
+use super::mask::Parts;
+use crate::Failure;
+use crate::method::Outcome;
+use crate::program::Device;
+use crate::program::define::HIDDEN;
+
+/// Methods that return the request itself, or open a tunnel (RFC 9110 §9.3.6, §9.3.8).
+const REFLECTING_METHODS: [&str; 3] = ["TRACE", "TRACK", "CONNECT"];
+/// Beginnings of the names of headers that change where a request goes or how it is framed.
+const ROUTING_HEADERS: [&str; 11] = [
+    "forwarded",
+    "x-forwarded-",
+    "x-original-",
+    "x-rewrite-",
+    "x-host",
+    "x-http-host",
+    "x-http-destination",
+    "proxy",
+    "max-forwards",
+    "transfer-encoding",
+    "upgrade",
+];
+/// Beginnings of the names of headers that hold no secret.
+const PUBLIC_HEADERS: [&str; 5] = ["accept", "content-", "user-agent", "cache-", "connection"];
+/// Parts of the names of parameters that hold a secret.
+const SECRET_NAMES: [&str; 7] = ["auth", "token", "key", "secret", "pass", "pw", "sig"];
+/// Shorter text occurs in responses by chance, and is not replaced.
+const SECRET_BYTES_MIN: usize = 4;
+
+/// Refuses a request that could make the device reveal its headers or send them elsewhere.
+///
+/// # Errors
+/// -32602, with the method or the header.
+pub(super) fn check(exchange: &Exchange) -> Result<(), Failure> {
+    let refuse = |what: String| {
+        Err(Failure::params(format!(
+            "{what} is not sent to devices, since it could reveal their secrets; leave it out"
+        )))
+    };
+    // Web frameworks also take the method from a header or a parameter.
+    let mut methods: Vec<String> = exchange.method.iter().cloned().collect();
+    for (name, value) in exchange.headers.iter().flatten() {
+        let name = name.to_ascii_lowercase().replace('_', "-");
+        if let Some(start) = ROUTING_HEADERS.iter().find(|it| name.starts_with(**it)) {
+            return refuse(format!("a header that starts with '{start}'"));
+        }
+        methods.extend(name.contains("method").then(|| value.clone()));
+    }
+    let parameter = exchange.query.as_ref().and_then(|it| it.get("_method"));
+    methods.extend(parameter.and_then(Value::as_str).map(str::to_owned));
+    let path = percent_decoded(exchange.path.as_deref().unwrap_or_default());
+    methods.extend(path.split("_method=").skip(1).map(str::to_owned));
+    for method in methods {
+        let method = method.trim().to_ascii_uppercase();
+        if let Some(it) = REFLECTING_METHODS
+            .iter()
+            .find(|it| method.starts_with(**it))
+        {
+            return refuse(format!("the method {it}"));
+        }
+    }
+    Ok(())
+}
+
+/// Returns the values of a device's headers that may be secret.
+pub(super) fn secret_headers(device: &Device) -> impl Iterator<Item = &str> {
+    device.headers.iter().filter_map(|(name, value)| {
+        let name = name.to_ascii_lowercase();
+        let is_public = PUBLIC_HEADERS.iter().any(|it| name.starts_with(it));
+        (!is_public).then_some(value.as_str())
+    })
+}
+
+/// The text that no response of a device may show, longest first.
+pub(super) struct Secrets(Vec<String>);
+
+impl Secrets {
+    pub(super) fn of(device: &Device) -> Self {
+        let mut all = Vec::new();
+        for value in secret_headers(device) {
+            all.push(value);
+            // The credentials after their scheme, and each cookie.
+            all.extend(value.strip_prefix("Bearer "));
+            all.extend(value.split([' ', ';', ',', '=']).filter(|it| is_token(it)));
+        }
+        let url = Parts::of(device.url.as_deref().unwrap_or_default());
+        let path = url.path.trim_end_matches('/');
+        // A short path like `/api` is a part of the links that the device returns.
+        all.extend((path.len() >= 2 * SECRET_BYTES_MIN).then_some(path));
+        all.extend(path.split('/').filter(|it| is_token(it)));
+        for pair in url.query.split(['?', '&', '#']) {
+            all.push(pair);
+            let (name, value) = pair.split_once('=').unwrap_or_default();
+            let name = name.to_ascii_lowercase();
+            let is_named = SECRET_NAMES.iter().any(|it| name.contains(it));
+            all.extend((is_named || is_token(value)).then_some(value));
+        }
+        let all = all
+            .into_iter()
+            .flat_map(|it| [it.into(), percent_decoded(it)]);
+        let mut all: Vec<String> = all.filter(|it| it.len() >= SECRET_BYTES_MIN).collect();
+        all.sort_by(|a, b| (b.len(), b).cmp(&(a.len(), a)));
+        all.dedup();
+        Secrets(all)
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Replaces the secrets in a device's response, or in the failure of a request.
+    pub(super) fn redact(&self, outcome: Outcome) -> Outcome {
+        if self.is_empty() {
+            return outcome;
+        }
+        let json = |json: Box<RawValue>| {
+            let mut value = serde_json::from_str(json.get()).unwrap_or_default();
+            self.redact_value(&mut value);
+            to_raw_value(&value).unwrap_or_default()
+        };
+        outcome.map(json).map_err(|failure| Failure {
+            data: failure.data.map(json),
+            ..failure
+        })
+    }
+
+    fn redact_value(&self, value: &mut Value) {
+        match value {
+            Value::String(text) => *text = self.redact_text(text),
+            Value::Object(members) => members.values_mut().for_each(|it| self.redact_value(it)),
+            _ => {}
+        }
+    }
+
+    fn redact_text(&self, mut rest: &str) -> String {
+        let mut out = String::with_capacity(rest.len());
+        while let Some(first) = rest.chars().next() {
+            let strip = |secret: &String| secret.chars().try_fold(rest, strip_char);
+            let after = self.0.iter().find_map(strip);
+            let (plain, after_plain) = rest.split_at(first.len_utf8());
+            out.push_str(if after.is_some() { HIDDEN } else { plain });
+            rest = after.unwrap_or(after_plain);
+        }
+        out
+    }
+}
+
+/// Returns the text after its first character if that is `wanted`: plain, or escaped as URLs, JSON
+/// and HTML do it.
+fn strip_char(text: &str, wanted: char) -> Option<&str> {
+    if wanted.is_ascii_alphanumeric() || !text.starts_with(['%', '\\', '&']) {
+        return text.strip_prefix(wanted);
+    }
+    let code = u32::from(wanted);
+    let escapes = [
+        format!("%25{code:02x}"),
+        format!("%{code:02x}"),
+        format!("\\u{code:04x}"),
+        format!("\\{wanted}"),
+        format!("&#{code};"),
+        format!("&#x{code:x};"),
+        (if wanted == '&' { "&amp;" } else { "&quot;" }).to_owned(),
+    ];
+    let escaped = escapes.iter().find_map(|escape| {
+        let (start, rest) = text.split_at_checked(escape.len())?;
+        start.eq_ignore_ascii_case(escape).then_some(rest)
+    });
+    escaped.or_else(|| text.strip_prefix(wanted))
+}
+
+/// Whether text looks generated, unlike the words that responses also use.
+fn is_token(text: &str) -> bool {
+    text.split(|c: char| !c.is_ascii_alphanumeric()).any(|run| {
+        let is_word = run.bytes().skip(1).all(|byte| byte.is_ascii_lowercase());
+        run.len() >= if is_word { 20 } else { 8 }
+    })
+}
+
+fn percent_decoded(text: &str) -> String {
+    let mut parts = text.split('%');
+    let mut bytes = parts.next().unwrap_or_default().as_bytes().to_vec();
+    for part in parts {
+        let decode = |(hex, rest)| Some((u8::from_str_radix(hex, 16).ok()?, rest));
+        let decoded = part.split_at_checked(2).and_then(decode);
+        let (byte, rest): (u8, &str) = decoded.unwrap_or((b'%', part));
+        bytes.push(byte);
+        bytes.extend(rest.bytes());
+    }
+    String::from_utf8_lossy(&bytes).into_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn secrets() -> Secrets {
+        let device = r#"{"name": "d", "url": "http://hub/bot12:aB3dE5fG/?token=a%2Bb/c&city=Bonn",
+            "headers": {"Authorization": "Bearer se/same", "Accept": "text/plain"}}"#;
+        Secrets::of(&serde_json::from_str(device).unwrap())
+    }
+
+    #[test]
+    fn secrets_are_replaced_however_they_are_escaped_and_other_text_stays() {
+        for (text, expected) in [
+            ("no /bot12:aB3dE5fG/x", "no …/x"),
+            ("bot12%3AaB3dE5fG", "…"),
+            ("a+b/c a%2bb%2Fc a%252Bb/c a&#43;b\\/c", "… … … …"),
+            ("bad token se\\u002fsame", "bad token …"),
+            ("Bonn has text/plain, ü%", "Bonn has text/plain, ü%"),
+        ] {
+            assert_eq!(secrets().redact_text(text), expected);
+        }
+    }
+
+    #[test]
+    fn a_secret_is_replaced_beside_broken_escapes() {
+        let pieces = [
+            "", "%", "%2", "%ü", "%ff", "\\", "\\u00ü", "&", "&#ü;", "se/", "…",
+        ];
+        for before in pieces {
+            for after in pieces {
+                let text = format!("{before}se/same{after}");
+                assert_eq!(secrets().redact_text(&text), format!("{before}…{after}"));
+                assert!(percent_decoded(&text).contains("se/same"));
+            }
+        }
+    }
+}
