@@ -115,7 +115,8 @@ impl Connection {
 
     /// Bytes to be sent, in order; empty when there are none.
     pub fn take_output(&mut self) -> Bytes {
-        self.out.split().freeze()
+        // Taken whole: an idle connection must not keep the buffer of its largest message.
+        std::mem::take(&mut self.out).freeze()
     }
 
     /// Writes a message; its frames must be at least one. Call it once the connection is open.
@@ -206,7 +207,8 @@ impl Connection {
             return Err(ZmtpError::Frames { max });
         }
         self.frames_bytes += frame.body.len();
-        self.frames.push(frame.body);
+        // A copy: a small frame would keep the whole read buffer alive.
+        self.frames.push(Bytes::copy_from_slice(&frame.body));
         if frame.more {
             return Ok(None);
         }

@@ -1,22 +1,21 @@
-//! Messages to ZeroMQ sockets elsewhere, as a DEALER: one by itself, or over a connection that is
-//! kept.
+//! Messages to ZeroMQ sockets elsewhere, as a DEALER.
 
 use std::time::Duration;
 
 use bytes::Bytes;
+use socket2::SockRef;
 use tokio::net::TcpStream;
-use tokio::sync::mpsc;
 use tokio::time::timeout;
 
 use roundel_base::endpoint::{IpAddr, SocketAddr};
-use roundel_base::limit;
 use roundel_proto::zmtp::{Arrival, Connection};
 use roundel_wire::zmtp::{SocketType, ZmtpError};
 
 use super::zmtp::{Channel, ChannelError};
 
-/// Messages that wait for a connection to take them.
-const MESSAGES_WAITING: usize = 256;
+/// Bytes that the kernel buffers for a kept connection, in each direction. Its default grows to
+/// several MiB for a peer that does not read.
+const SOCKET_BUFFER_BYTES: usize = 32 * 1_024;
 
 /// Sends one message; true: the other end has taken the bytes.
 ///
@@ -51,37 +50,17 @@ async fn send_soon(to: SocketAddr, body: &Bytes) -> Result<bool, ChannelError> {
     }
 }
 
-/// What becomes of a connection that is kept.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Event {
-    /// It is open; this is our address on it.
-    Opened(IpAddr),
-    /// It could not be opened, or has ended.
-    Closed,
-}
-
-/// Opens a connection that is kept until what is returned is dropped. Messages go into that; a full
-/// one says that the other end takes too little.
-pub(crate) fn open<K: Copy + Send + 'static>(
-    key: K,
+/// Opens a connection that is to be kept. Returns it with this board's address on it.
+///
+/// # Errors
+/// [`ChannelError`].
+pub(crate) async fn connect(
     to: SocketAddr,
     identity: Bytes,
-    events: mpsc::UnboundedSender<(K, Event)>,
-) -> mpsc::Sender<Vec<Bytes>> {
-    let (queue, queued) = mpsc::channel(MESSAGES_WAITING);
-    tokio::spawn(async move {
-        let opened = timeout(limit::LINK_OPEN_TIME_MAX, connect(to, identity)).await;
-        if let Ok(Ok((channel, local))) = opened {
-            let _ = events.send((key, Event::Opened(local)));
-            keep(channel, queued).await;
-        }
-        let _ = events.send((key, Event::Closed));
-    });
-    queue
-}
-
-async fn connect(to: SocketAddr, identity: Bytes) -> Result<(Channel, IpAddr), ChannelError> {
+) -> Result<(Channel, IpAddr), ChannelError> {
     let stream = TcpStream::connect(to).await?;
+    SockRef::from(&stream).set_send_buffer_size(SOCKET_BUFFER_BYTES)?;
+    SockRef::from(&stream).set_recv_buffer_size(SOCKET_BUFFER_BYTES)?;
     let local = stream.local_addr()?.ip();
     let machine = Connection::new(SocketType::Dealer, identity);
     let mut channel = Channel::new(stream, machine);
@@ -91,34 +70,6 @@ async fn connect(to: SocketAddr, identity: Bytes) -> Result<(Channel, IpAddr), C
         }
         if !channel.read().await? {
             return Err(ZmtpError::Greeting.into());
-        }
-    }
-}
-
-/// Sends what is queued until the queue or the connection ends. What comes back says nothing: peers
-/// answer over connections of their own.
-async fn keep(mut channel: Channel, mut queued: mpsc::Receiver<Vec<Bytes>>) {
-    loop {
-        tokio::select! {
-            frames = queued.recv() => {
-                let Some(frames) = frames else {
-                    let _ = channel.end().await;
-                    return;
-                };
-                if channel.send(frames.iter().map(|frame| &frame[..])).await.is_err() {
-                    return;
-                }
-            }
-            read = channel.read() => {
-                if !matches!(read, Ok(true)) {
-                    return;
-                }
-                while let Ok(arrival) = channel.arrived().await {
-                    if arrival.is_none() {
-                        break;
-                    }
-                }
-            }
         }
     }
 }

@@ -5,7 +5,7 @@
 use std::io;
 use std::time::Duration;
 
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
 use socket2::{SockRef, TcpKeepalive};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -16,7 +16,7 @@ use roundel_wire::zmtp::ZmtpError;
 
 /// Bytes read at a time; most messages are smaller.
 const READ_BYTES: usize = 512;
-/// A buffer that grew beyond this is given back once it is empty.
+/// A buffer that grew beyond this is given back once its message was taken.
 const BUFFER_KEPT_BYTES: usize = 16 * 1_024;
 /// Clients may be silent for as long as they like. Whether one is still there is asked this often.
 const KEEP_ALIVE_TIME: Duration = Duration::from_secs(60);
@@ -37,6 +37,8 @@ pub(crate) struct Channel {
     stream: TcpStream,
     machine: Connection,
     buffer: BytesMut,
+    /// The allocation behind the buffer is large, though what is left of it may be small.
+    is_grown: bool,
 }
 
 impl Channel {
@@ -52,6 +54,7 @@ impl Channel {
             stream,
             machine,
             buffer: BytesMut::new(),
+            is_grown: false,
         }
     }
 
@@ -61,6 +64,9 @@ impl Channel {
     /// [`ChannelError`]; the other end was told why.
     pub(crate) async fn arrived(&mut self) -> Result<Option<Arrival>, ChannelError> {
         let arrival = self.machine.next(&mut self.buffer);
+        if self.is_grown && self.buffer.len() < BUFFER_KEPT_BYTES / 2 {
+            (self.buffer, self.is_grown) = (BytesMut::from(&self.buffer[..]), false);
+        }
         if let Err(error) = &arrival {
             self.machine.refuse(&error.to_string());
         }
@@ -73,10 +79,8 @@ impl Channel {
     /// # Errors
     /// The socket's.
     pub(crate) async fn read(&mut self) -> io::Result<bool> {
-        if self.buffer.is_empty() && self.buffer.capacity() > BUFFER_KEPT_BYTES {
-            self.buffer = BytesMut::new();
-        }
         self.buffer.reserve(READ_BYTES.max(self.buffer.len()));
+        self.is_grown |= self.buffer.capacity() > BUFFER_KEPT_BYTES;
         Ok(self.stream.read_buf(&mut self.buffer).await? > 0)
     }
 
@@ -102,6 +106,23 @@ impl Channel {
         self.flush().await
     }
 
+    /// Sends a message without copying its frames, which other connections may be sending too.
+    ///
+    /// # Errors
+    /// The socket's.
+    pub(crate) async fn send_shared(&mut self, frames: &[Bytes]) -> io::Result<()> {
+        if frames.iter().map(Bytes::len).sum::<usize>() <= BUFFER_KEPT_BYTES {
+            return self.send(frames.iter().map(|frame| &frame[..])).await;
+        }
+        self.flush().await?;
+        for (index, frame) in frames.iter().enumerate() {
+            let head = long_head(frame.len(), index + 1 < frames.len());
+            self.stream.write_all(&head).await?;
+            self.stream.write_all(frame).await?;
+        }
+        Ok(())
+    }
+
     /// Tells the other end why the connection ends.
     pub(crate) async fn refuse(&mut self, reason: &str) {
         self.machine.refuse(reason);
@@ -124,4 +145,12 @@ impl Channel {
             false => self.stream.write_all(&bytes).await,
         }
     }
+}
+
+/// The head of a frame in its long form, which is valid for any length (ZeroMQ RFC 37).
+fn long_head(length: usize, more: bool) -> [u8; 9] {
+    const LONG: u8 = 2;
+    let mut head = [LONG | u8::from(more); 9];
+    head[1..].copy_from_slice(&(length as u64).to_be_bytes());
+    head
 }

@@ -35,3 +35,5 @@ mod voters;
 mod wait;
 mod waits;
 mod writer;
+mod zre;
+mod zre_load;

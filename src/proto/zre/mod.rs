@@ -15,6 +15,9 @@
 //! beacon begins it anew. A HELLO of a peer that said one already is that of its next start. End:
 //! [`Network::farewell`].
 //!
+//! The table of peers is bounded in bytes, in total and for each source address. When it is full,
+//! a HELLO evicts a peer of the heaviest address. A beacon evicts nobody: its source can be forged.
+//!
 //! Only the address that a beacon or a HELLO comes from is dialled: what a stranger writes into it
 //! aims this board at nobody. Source: ZeroMQ RFC 36, and the programs pyre and libzyre.
 
@@ -23,7 +26,7 @@ pub mod once;
 #[cfg(test)]
 mod tests;
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -46,6 +49,16 @@ const REFUSED_TIME: Duration = Duration::from_secs(10);
 const SEQUENCE_MAX: u16 = 60_000;
 /// Messages that wait for a connection.
 const WAITING_MAX: usize = 64;
+/// Bytes of the endpoint, name, groups and headers of one peer. A larger HELLO is refused.
+pub const HELLO_BYTES_MAX: usize = 16 * 1_024;
+/// A peer counts as at least this many bytes of the table.
+const PEER_BYTES_MIN: usize = 1_024;
+/// Bytes of the table of peers.
+pub const TABLE_BYTES_MAX: usize = limit::ZRE_PEERS_MAX * PEER_BYTES_MIN;
+/// Of these, the peers of one source address.
+pub const TABLE_BYTES_PER_SOURCE_MAX: usize = TABLE_BYTES_MAX / 4;
+/// Peers of one address that are being dialled because of a beacon.
+const DIALLED_PER_SOURCE_MAX: usize = limit::ZRE_DIALLED_MAX / 4;
 
 /// This peer.
 #[derive(Clone, Debug)]
@@ -106,6 +119,8 @@ pub struct View<'a> {
 struct Peer {
     /// Where it was dialled.
     endpoint: SocketAddr,
+    /// Where its HELLO came from; until then, its beacon. It is charged to this address.
+    source: IpAddr,
     is_open: bool,
     /// Messages for it until then.
     waiting: Vec<(Body, Vec<Bytes>)>,
@@ -118,6 +133,12 @@ struct Peer {
     hello: Hello,
     heard: Time,
     asked: Time,
+}
+
+impl Peer {
+    fn bytes(&self) -> usize {
+        table_bytes(&self.hello)
+    }
 }
 
 /// The machine.
@@ -165,6 +186,11 @@ impl Network {
         })
     }
 
+    /// The address that a peer's messages come from.
+    pub fn source(&self, id: &Uuid) -> Option<IpAddr> {
+        self.peers.get(id).map(|peer| peer.source)
+    }
+
     /// The peer was dialled, or has said HELLO.
     pub fn knows(&self, id: &Uuid) -> bool {
         self.peers.contains_key(id)
@@ -179,6 +205,7 @@ impl Network {
         match (beacon.port, known) {
             (0, Some(address)) if address == from => self.forget(&beacon.peer),
             (0, _) | (_, Some(_)) => {}
+            (_, None) if !self.has_room_for_beacon(from) => {}
             (port, None) => self.dial(now, beacon.peer, SocketAddr::new(from, port), false),
         }
     }
@@ -229,7 +256,8 @@ impl Network {
         if let Body::Hello(hello) = message.body {
             return self.greet(now, id, from, hello, message.sequence);
         }
-        let Some(peer) = self.peers.get_mut(id) else {
+        // Any host can claim an id: beacons publish it.
+        let Some(peer) = self.peers.get_mut(id).filter(|peer| peer.source == from) else {
             return;
         };
         let Some(last) = peer.received else {
@@ -249,12 +277,7 @@ impl Network {
                 let shout = Event::Shout(*id, group, content.to_vec());
                 self.events.push_back(shout);
             }
-            Body::Join(group, _) => {
-                let groups = &mut peer.hello.groups;
-                if !groups.contains(&group) && groups.len() < limit::ZRE_LIST_MAX {
-                    groups.push(group);
-                }
-            }
+            Body::Join(group, _) => self.join(id, from, group),
             Body::Leave(group, _) => peer.hello.groups.retain(|it| *it != group),
             Body::Hello(_) | Body::Whisper | Body::Shout(_) | Body::PingOk => {}
         }
@@ -271,13 +294,26 @@ impl Network {
 
     /// Shouts in a group; returns how many hear it.
     pub fn shout(&mut self, now: Time, group: &str, content: &[Bytes]) -> usize {
+        self.shout_each(now, group, |_| Some(content.to_vec()))
+    }
+
+    /// Shouts in a group, with the content that `content` gives for each peer; none skips the peer.
+    /// Returns the number of peers that it was sent to.
+    pub fn shout_each(
+        &mut self,
+        now: Time,
+        group: &str,
+        content: impl Fn(&Uuid) -> Option<Vec<Bytes>>,
+    ) -> usize {
         let is_in = |view: &View<'_>| view.hello.groups.iter().any(|it| it == group);
         let peers = self.peers().into_iter().filter(is_in);
-        let ids: BTreeSet<Uuid> = peers.map(|view| view.id).collect();
-        for id in &ids {
-            self.send(now, id, Body::Shout(group.to_owned()), content.to_vec());
+        let shouts = peers.filter_map(|view| Some((view.id, content(&view.id)?)));
+        let shouts: Vec<_> = shouts.collect();
+        let count = shouts.len();
+        for (id, content) in shouts {
+            self.send(now, &id, Body::Shout(group.to_owned()), content);
         }
-        ids.len()
+        count
     }
 
     /// This peer goes: the others are told at once.
@@ -335,17 +371,73 @@ impl Network {
         self.events.pop_front()
     }
 
+    fn has_room_for_beacon(&self, from: IpAddr) -> bool {
+        let dialling = self.peers.values().filter(|peer| !peer.is_open);
+        let of_source = dialling.clone().filter(|peer| peer.source == from);
+        if dialling.count() >= limit::ZRE_DIALLED_MAX || of_source.count() >= DIALLED_PER_SOURCE_MAX
+        {
+            return false;
+        }
+        let used = self.bytes_by_source(None);
+        used.values().sum::<usize>() + PEER_BYTES_MIN <= TABLE_BYTES_MAX
+            && used.get(&from).unwrap_or(&0) + PEER_BYTES_MIN <= TABLE_BYTES_PER_SOURCE_MAX
+    }
+
+    fn bytes_by_source(&self, except: Option<&Uuid>) -> BTreeMap<IpAddr, usize> {
+        let mut used = BTreeMap::new();
+        for (_, peer) in self.peers.iter().filter(|(id, _)| Some(*id) != except) {
+            *used.entry(peer.source).or_default() += peer.bytes();
+        }
+        used
+    }
+
+    /// Makes room for the peer `id` to take `bytes` bytes of the table, at the cost of heavier
+    /// sources. Returns false if there is none.
+    fn make_room(&mut self, id: &Uuid, from: IpAddr, bytes: usize) -> bool {
+        loop {
+            let used = self.bytes_by_source(Some(id));
+            let wanted = used.get(&from).unwrap_or(&0) + bytes;
+            if bytes > HELLO_BYTES_MAX || wanted > TABLE_BYTES_PER_SOURCE_MAX {
+                return false;
+            }
+            if used.values().sum::<usize>() + bytes <= TABLE_BYTES_MAX {
+                return true;
+            }
+            let weight = |peer: &Peer| used.get(&peer.source).copied().unwrap_or_default();
+            let others = self.peers.iter().filter(|(other, _)| *other != id);
+            let heavier = others.filter(|(_, peer)| weight(peer) > wanted);
+            let heaviest = heavier.max_by_key(|(_, peer)| (weight(peer), peer.bytes()));
+            let Some(victim) = heaviest.map(|(id, _)| *id) else {
+                return false;
+            };
+            self.forget(&victim);
+        }
+    }
+
+    /// Adds a group to a peer's list, if the list and the table have room.
+    fn join(&mut self, id: &Uuid, from: IpAddr, group: String) {
+        let Some(mut hello) = self.peers.get(id).map(|peer| peer.hello.clone()) else {
+            return;
+        };
+        if hello.groups.contains(&group) || hello.groups.len() >= limit::ZRE_LIST_MAX {
+            return;
+        }
+        hello.groups.push(group);
+        if self.make_room(id, from, table_bytes(&hello))
+            && let Some(peer) = self.peers.get_mut(id)
+        {
+            peer.hello = hello;
+        }
+    }
+
     fn dial(&mut self, now: Time, id: Uuid, endpoint: SocketAddr, is_answered: bool) {
         let refused = self.refused.get(&endpoint);
-        let dialling = self.peers.iter().filter(|(_, peer)| !peer.is_open).count();
-        if self.peers.len() >= limit::ZRE_PEERS_MAX
-            || dialling >= limit::ZRE_DIALLED_MAX
-            || refused.is_some_and(|at| now.since(*at) < REFUSED_TIME)
-        {
+        if refused.is_some_and(|at| now.since(*at) < REFUSED_TIME) {
             return;
         }
         let peer = Peer {
             endpoint,
+            source: endpoint.ip(),
             is_open: false,
             waiting: Vec::new(),
             sent: 0,
@@ -371,6 +463,11 @@ impl Network {
         else {
             return;
         };
+        let known = self.peers.get(id);
+        let is_taken = known.is_some_and(|peer| peer.received.is_some() && peer.source != from);
+        if is_taken || !self.make_room(id, from, table_bytes(&hello)) {
+            return;
+        }
         if self.peers.get(id).is_some_and(|peer| peer.is_answered) {
             self.forget(id);
         }
@@ -381,6 +478,7 @@ impl Network {
             return;
         };
         let is_new = peer.received.is_none();
+        peer.source = from;
         peer.is_answered = true;
         peer.received = Some(sequence);
         peer.heard = now;
@@ -436,6 +534,15 @@ impl Network {
             self.events.push_back(Event::Exit(*id, peer.hello.name));
         }
     }
+}
+
+/// The bytes of the table that a peer with this HELLO takes.
+fn table_bytes(hello: &Hello) -> usize {
+    let headers = hello.headers.iter().flat_map(|(name, value)| [name, value]);
+    let texts = headers.chain(&hello.groups);
+    let texts = texts.chain([&hello.endpoint, &hello.name]);
+    let bytes: usize = texts.map(|text| size_of::<String>() + text.len()).sum();
+    bytes.max(PEER_BYTES_MIN)
 }
 
 /// One program counts up to 65,534 and another up to 65,535 before it begins again with 0.

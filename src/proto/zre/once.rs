@@ -6,14 +6,19 @@
 //! A server tells each bridge where the others are. A bridge tells other bridges who is on its
 //! local network, tells that network who is on theirs, and carries what is said in some groups.
 //!
+//! A bridge takes lists of hosts from its configured servers only. A list expires, so the bridge
+//! asks for it again periodically.
+//!
 //! Distress: everything here is plain text and proves nothing, as in the program at-once. It is for
 //! a LAN or a VPN. Nothing that is said here is taken for an order.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Bytes;
 
 use roundel_base::endpoint::SocketAddr;
+use roundel_base::limit;
 use roundel_base::table::Table;
 use roundel_base::time::Time;
 use roundel_wire::zre::Uuid;
@@ -21,6 +26,10 @@ use roundel_wire::zre::once::Message;
 
 /// Clients of the reference ask nothing before they were challenged. They are after this.
 const CHALLENGE_TIME: Duration = Duration::from_secs(1);
+/// A listed host is invited for this long after the last list that named it.
+pub const LISTED_TIME: Duration = Duration::from_secs(90);
+/// A bridge asks its servers for their lists this often.
+const REFRESH_PERIOD: Duration = Duration::from_secs(30);
 /// The mechanism that everybody has.
 const MECHANISM: &str = "SIMPLE";
 /// Bridges tell their local network of remote peers in this group.
@@ -35,7 +44,7 @@ pub enum Action {
     Shout(String, Bytes),
     /// A peer of the local network, by its id as text.
     Whisper(String, Bytes),
-    /// Send beacons to this host until it says HELLO.
+    /// Send beacons to this host until it says HELLO, for [`LISTED_TIME`] at most.
     Invite(String),
 }
 
@@ -45,6 +54,11 @@ struct Guest {
     since: Time,
     /// It has asked something, or was challenged.
     has_spoken: bool,
+    /// It is one of this bridge's configured servers.
+    is_server: bool,
+    /// The token that this server gave, with which its list is requested.
+    token: Option<String>,
+    refresh_at: Time,
 }
 
 /// The roles of this board.
@@ -87,6 +101,9 @@ impl Once {
             endpoint,
             since: now,
             has_spoken: !self.roles.server,
+            is_server: false,
+            token: None,
+            refresh_at: now + REFRESH_PERIOD,
         };
         self.guests.insert(id, guest);
         let secret = self.secret.clone();
@@ -94,6 +111,13 @@ impl Once {
         ask.map(|ask| Action::Answer(id, ask.emit()))
             .into_iter()
             .collect()
+    }
+
+    /// Marks a peer that has entered as one of this bridge's configured servers.
+    pub fn handle_server(&mut self, id: &Uuid) {
+        if let Some(guest) = self.guests.get_mut(id) {
+            guest.is_server = self.roles.bridge;
+        }
     }
 
     /// It has gone.
@@ -111,12 +135,14 @@ impl Once {
         let Ok(message) = Message::read(frame) else {
             return Vec::new();
         };
-        // What bridges ask of each other is no answer to a server.
-        if !matches!(message, Message::GetPeers { .. })
-            && let Some(guest) = self.guests.get_mut(from)
-        {
-            guest.has_spoken = true;
-        }
+        let Some(guest) = self.guests.get_mut(from) else {
+            return Vec::new();
+        };
+        // What bridges and servers send unasked is no request to this server.
+        guest.has_spoken |= !matches!(
+            message,
+            Message::GetPeers { .. } | Message::Challenge { .. }
+        );
         let answer = |message: Message| vec![Action::Answer(*from, message.emit())];
         match message {
             Message::Ask if self.roles.server => {
@@ -128,18 +154,19 @@ impl Once {
                 secret: self.name.clone(),
             }),
             Message::GetEndpoints { token } if self.roles.server => {
-                let hosts = self.others(from).map(|it| it.ip().to_string()).collect();
+                let hosts = self.other_hosts(from);
                 answer(Message::ListEndpoints { token, hosts })
             }
-            Message::Challenge { .. } if self.roles.bridge => answer(Message::Authenticate {
+            Message::Challenge { .. } if guest.is_server => answer(Message::Authenticate {
                 mechanism: MECHANISM.to_owned(),
                 data: String::new(),
             }),
-            Message::Ok { token, secret } if self.roles.bridge => {
+            Message::Ok { token, secret } if guest.is_server => {
                 self.secret = secret;
+                guest.token = Some(token.clone());
                 answer(Message::GetEndpoints { token })
             }
-            Message::ListEndpoints { hosts, .. } if self.roles.bridge => {
+            Message::ListEndpoints { hosts, .. } if guest.is_server => {
                 hosts.into_iter().map(Action::Invite).collect()
             }
             Message::GetPeers { secret } if self.roles.bridge => answer(Message::ListPeers {
@@ -197,7 +224,7 @@ impl Once {
         })
     }
 
-    /// Challenges those that wait for it.
+    /// Challenges those that wait for it, and asks servers for their lists again.
     pub fn handle_timeout(&mut self, now: Time) -> Vec<Action> {
         let challenge = Message::Challenge {
             mechanisms: vec![MECHANISM.to_owned()],
@@ -209,6 +236,11 @@ impl Once {
                 guest.has_spoken = true;
                 told.push(Action::Answer(*id, challenge.emit()));
             }
+            if let Some(token) = guest.token.as_ref().filter(|_| guest.refresh_at <= now) {
+                let token = token.clone();
+                guest.refresh_at = now + REFRESH_PERIOD;
+                told.push(Action::Answer(*id, Message::GetEndpoints { token }.emit()));
+            }
         }
         told
     }
@@ -216,7 +248,16 @@ impl Once {
     /// When [`Once::handle_timeout`] is due next.
     pub fn poll_timeout(&self) -> Option<Time> {
         let waiting = self.guests.values().filter(|guest| !guest.has_spoken);
-        waiting.map(|guest| guest.since + CHALLENGE_TIME).min()
+        let challenges = waiting.map(|guest| guest.since + CHALLENGE_TIME);
+        let servers = self.guests.values().filter(|guest| guest.token.is_some());
+        challenges.chain(servers.map(|it| it.refresh_at)).min()
+    }
+
+    /// Each host once, and no more than a list may hold: a bridge refuses a longer one.
+    fn other_hosts(&self, but: &Uuid) -> Vec<String> {
+        let hosts: BTreeSet<_> = self.others(but).map(|it| it.ip()).collect();
+        let hosts = hosts.iter().take(limit::ZRE_LIST_MAX);
+        hosts.map(ToString::to_string).collect()
     }
 
     fn others(&self, but: &Uuid) -> impl Iterator<Item = SocketAddr> {
@@ -300,6 +341,7 @@ mod tests {
     #[test]
     fn bridge_answers_the_challenge_and_looks_for_the_others() {
         let (mut once, [a, _]) = with_two(BRIDGE);
+        once.handle_server(&a);
         let challenge = Message::Challenge {
             mechanisms: vec!["SIMPLE".into()],
             data: String::new(),
@@ -316,6 +358,28 @@ mod tests {
         let list = Message::ListEndpoints { token, hosts }.emit();
         let invited = Action::Invite("10.0.0.7".into());
         assert_eq!(once.handle_whisper(&a, &list, &[]), [invited]);
+    }
+
+    #[test]
+    fn lists_are_taken_from_configured_servers_only_and_are_requested_again() {
+        let (mut once, [server, other]) = with_two(BRIDGE);
+        once.handle_server(&server);
+        let [token, secret] = ["t", "s"].map(str::to_owned);
+        let ask = Message::GetEndpoints {
+            token: token.clone(),
+        };
+        let list = Message::ListEndpoints {
+            token: token.clone(),
+            hosts: vec!["10.0.0.7".into()],
+        };
+        for message in [list, Message::Ok { token, secret }] {
+            assert!(once.handle_whisper(&other, &message.emit(), &[]).is_empty());
+            assert_eq!(once.handle_whisper(&server, &message.emit(), &[]).len(), 1);
+        }
+        let due = once.poll_timeout().expect("the list is requested again");
+        assert!(due.since(Time::ZERO) * 2 < LISTED_TIME);
+        let asked = once.handle_timeout(due);
+        assert_eq!(asked, [Action::Answer(server, ask.emit())]);
     }
 
     #[test]

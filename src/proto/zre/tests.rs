@@ -209,8 +209,9 @@ fn flood_of_beacons_is_bounded() {
             peer: Uuid(id),
             port: 1,
         };
-        board.handle_beacon(Time::ZERO, ip(7), &beacon.emit());
+        board.handle_beacon(Time::ZERO, ip((number / 100) as u8), &beacon.emit());
     }
+    assert_eq!(board.bytes_by_source(None).len(), 4, "one has a quarter");
     let mut dialled = 0;
     while let Some(output) = board.poll_output() {
         dialled += usize::from(matches!(output, Output::Dial(..)));
@@ -246,4 +247,55 @@ fn peer_that_begins_anew_is_met_anew() {
     let other = Uuid([2; 16]);
     let exit = Event::Exit(other, "board2".into());
     assert_eq!(lan.heard[..2], [(1, exit), (1, Event::Enter(other))]);
+}
+
+/// Sends a HELLO with a header of that size; returns whether the peer is present afterwards.
+fn enters(board: &mut Network, (source, number): (u8, u8), header_bytes: usize) -> bool {
+    let hello = Hello {
+        endpoint: "tcp://x:80".into(),
+        headers: vec![("X".into(), "x".repeat(header_bytes))],
+        ..Hello::default()
+    };
+    let first = Message {
+        sequence: 1,
+        body: Body::Hello(hello),
+    };
+    let mut id = Uuid([source; 16]);
+    id.0[0] = number;
+    board.handle_message(Time::ZERO, &id, ip(source), &[first.emit()]);
+    board.peer(&id).is_some()
+}
+
+#[test]
+fn table_of_peers_is_bounded_in_bytes_and_the_heaviest_source_gives_way() {
+    let mut board = network(1);
+    assert!(!enters(&mut board, (9, 0), HELLO_BYTES_MAX));
+    let mut count = |source, bytes| {
+        let entered = (0..100).filter(|number| enters(&mut board, (source, *number), bytes));
+        entered.count()
+    };
+    assert_eq!(count(10, 16_000), 4);
+    assert_eq!([11, 12, 13].map(|source| count(source, 0)), [64; 3]);
+    assert!((20..60).all(|source| count(source, 0) > 0));
+    let used = board.bytes_by_source(None);
+    assert!(used.values().sum::<usize>() <= TABLE_BYTES_MAX);
+}
+
+#[test]
+fn another_host_cannot_speak_for_a_peer_or_take_its_place() {
+    let mut lan = Lan::new(2);
+    lan.run(SECOND * 2);
+    let (board, peer) = (&mut lan.peers[0], Uuid([2; 16]));
+    let hello = Hello {
+        endpoint: "tcp://x:80".into(),
+        ..Hello::default()
+    };
+    for (sequence, body) in [(2, Body::Whisper), (1, Body::Hello(hello))] {
+        let frames = [Message { sequence, body }.emit(), Bytes::from_static(b"x")];
+        board.handle_message(lan.now, &peer, ip(9), &frames);
+    }
+    assert_eq!(
+        (board.poll_event(), board.source(&peer)),
+        (None, Some(ip(2)))
+    );
 }

@@ -6,41 +6,58 @@
 //! A whisper that is a request is answered by a whisper. Its sender may do what it may do over
 //! HTTP.
 //!
+//! What a peer can fill is charged to its address: the message that arrives (`router`), its entry
+//! in the table of peers (`proto/zre`), its calls and its lines of the log (`talk`), and what is
+//! queued for it (`link`).
+//!
 //! Nothing of this exists on a board where it is off.
 
 mod beacon;
+mod invitation;
+mod link;
 mod output;
 mod talk;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::io;
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use tokio::net::UdpSocket;
-use tokio::sync::{Semaphore, mpsc, oneshot};
+use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
 use roundel_base::time::Time;
 use roundel_proto::zre::once::{Once, Roles};
-use roundel_proto::zre::{Network, View};
+use roundel_proto::zre::{Event, Network, View};
 use roundel_service::zre::{Answering, Ask, Peer, Peers, Told};
 use roundel_service::{Backend, Failure, Service};
 use roundel_wire::jsonrpc::Code;
 use roundel_wire::zre::{SIGNATURE, Uuid};
 
-use super::dealer;
+use super::share::Shares;
 use beacon::{receive, socket};
+use invitation::Invitations;
+use link::{Link, Sending};
+use talk::Chatter;
 
 /// The port of the wide network's beacons.
 pub const PORT_WIDE: u16 = 5_671;
-/// Messages of peers that wait for this task.
+/// Calls of methods that wait for this task.
 const WAITING_MAX: usize = 64;
-/// Requests in whispers that are answered at the same time.
-const REQUESTS_MAX: usize = 8;
+/// Messages of peers that wait for this task. Further ones stay charged to their connections.
+const INBOX_MAX: usize = 1;
+/// Bytes that are queued for all peers.
+pub const QUEUED_BYTES_MAX: usize = 8 * 1_024 * 1_024;
+/// Of these, the bytes for one address: room for the largest answer.
+pub const QUEUED_BYTES_PER_SOURCE_MAX: usize = 5 * 1_024 * 1_024;
+/// Bytes of whispered calls that run or wait.
+pub const CALLS_BYTES_MAX: usize = 4 * 1_024 * 1_024;
+/// Of these, the bytes of one address: room for the largest request.
+pub const CALLS_BYTES_PER_SOURCE_MAX: usize = 2 * 1_024 * 1_024;
 /// Between two beacons to a host that was invited.
 const INVITE_PERIOD: Duration = Duration::from_secs(1);
 
@@ -94,7 +111,7 @@ pub struct Ends {
 impl Default for Ends {
     fn default() -> Self {
         let (asks, asked) = mpsc::channel(WAITING_MAX);
-        let (heard, inbox) = mpsc::channel(WAITING_MAX);
+        let (heard, inbox) = mpsc::channel(INBOX_MAX);
         let ask = move |ask| -> Answering {
             let asks = asks.clone();
             Box::pin(async move {
@@ -120,8 +137,6 @@ enum Kind {
     Wide,
 }
 
-/// A connection's number, and its messages.
-type Writer = (u64, mpsc::Sender<Vec<Bytes>>);
 /// A connection: its network, its peer, and a number, since one may follow another.
 type Key = (Kind, Uuid, u64);
 
@@ -130,14 +145,19 @@ struct Task<B> {
     settings: Settings,
     networks: BTreeMap<Kind, (Network, UdpSocket)>,
     once: Once,
-    /// Hosts that get beacons until a peer is there, with the addresses that they had last.
-    invited: BTreeMap<String, BTreeSet<IpAddr>>,
+    invited: Invitations,
     invite_at: Option<Instant>,
-    writers: BTreeMap<(Kind, Uuid), Writer>,
+    links: BTreeMap<(Kind, Uuid), Link>,
+    /// The connection that was hung up last, which may still send its queue. Only one is kept, so
+    /// that a peer cannot pile them up by repeating its HELLO.
+    closing: Option<Sending>,
     opened: u64,
-    dealers: mpsc::UnboundedSender<(Key, dealer::Event)>,
+    dealers: mpsc::UnboundedSender<(Key, link::Event)>,
+    /// Bounded by `queued`, to which each answer is charged.
     answers: mpsc::UnboundedSender<(Kind, Uuid, Bytes)>,
-    requests: Arc<Semaphore>,
+    queued: Shares,
+    calls: Shares,
+    chatter: Chatter,
     start: Instant,
 }
 
@@ -183,21 +203,19 @@ pub fn start<B: Backend>(
     let (answers, answered) = mpsc::unbounded_channel();
     let task = Task {
         once: Once::new(settings.roles, settings.carry.clone(), me),
-        invited: settings
-            .join
-            .iter()
-            .cloned()
-            .map(|it| (it, BTreeSet::new()))
-            .collect(),
+        invited: Invitations::new(&settings.join),
+        chatter: Chatter::start(service.facts().log.clone()),
         invite_at: (!settings.join.is_empty()).then(Instant::now),
         service,
         settings,
         networks,
-        writers: BTreeMap::new(),
+        links: BTreeMap::new(),
+        closing: None,
         opened: 0,
         dealers,
         answers,
-        requests: Arc::new(Semaphore::new(REQUESTS_MAX)),
+        queued: Shares::new(QUEUED_BYTES_PER_SOURCE_MAX, QUEUED_BYTES_MAX),
+        calls: Shares::new(CALLS_BYTES_PER_SOURCE_MAX, CALLS_BYTES_MAX),
         start: Instant::now(),
     };
     let (stop, stopped) = oneshot::channel();
@@ -212,7 +230,7 @@ impl<B: Backend> Task<B> {
         mut self,
         ends: Ends,
         mut stopped: oneshot::Receiver<()>,
-        mut dealt: mpsc::UnboundedReceiver<(Key, dealer::Event)>,
+        mut dealt: mpsc::UnboundedReceiver<(Key, link::Event)>,
         mut answered: mpsc::UnboundedReceiver<(Kind, Uuid, Bytes)>,
     ) {
         let Ends {
@@ -228,10 +246,10 @@ impl<B: Backend> Task<B> {
                     let told = self.ask(ask);
                     let _ = answer.send(told);
                 }
-                Some(heard) = inbox.recv() => self.hear(heard),
+                Some(heard) = inbox.recv() => self.hear(heard).await,
                 Some((key, event)) = dealt.recv() => self.dealt(key, event),
                 Some((kind, peer, content)) = answered.recv() => {
-                    self.whisper(kind, &peer, content);
+                    self.pass_answer(kind, &peer, content);
                 }
                 (kind, from, bytes) = datagram(&self.networks) => self.beacon(kind, from, &bytes),
                 () = until(due) => {}
@@ -260,7 +278,6 @@ impl<B: Backend> Task<B> {
     }
 
     fn ask(&mut self, ask: Ask) -> Result<Told, Failure> {
-        let now = self.now();
         let missing = |reason: String| Err(Failure::new(Code::NotFound, reason));
         match ask {
             Ask::Peers => {
@@ -273,15 +290,18 @@ impl<B: Backend> Task<B> {
                     let id = view.id.to_string();
                     view.hello.name == called || (called.len() >= 4 && id.starts_with(&called))
                 };
-                for (network, _) in self.networks.values_mut() {
-                    let ids = network.peers().into_iter().filter(fits).map(|view| view.id);
-                    let ids: Vec<Uuid> = ids.collect();
-                    if let [id] = ids[..] {
-                        return match network.whisper(now, &id, vec![content]) {
-                            true => Ok(Told::Heard(1)),
-                            false => missing("the peer has gone".into()),
-                        };
-                    }
+                let found = self.networks.iter().find_map(|(kind, (network, _))| {
+                    let peers: Vec<_> = network.peers().into_iter().filter(fits).collect();
+                    (peers.len() == 1).then(|| (*kind, peers[0].id))
+                });
+                if let Some((kind, id)) = found {
+                    return match self.whisper(kind, &id, content) {
+                        true => Ok(Told::Heard(1)),
+                        false => Err(Failure::new(
+                            Code::Unavailable,
+                            "the peer has not read earlier messages; try again in a moment",
+                        )),
+                    };
                 }
                 let shown: String = called.chars().take(64).collect();
                 missing(format!(
@@ -289,19 +309,39 @@ impl<B: Backend> Task<B> {
                 ))
             }
             Ask::Shout(group, content) => {
-                let networks = self.networks.values_mut();
-                let heard =
-                    networks.map(|(it, _)| it.shout(now, &group, std::slice::from_ref(&content)));
-                Ok(Told::Heard(heard.sum()))
+                let heard = [Kind::Lan, Kind::Wide].map(|kind| self.shout(kind, &group, &content));
+                Ok(Told::Heard(heard.iter().sum()))
             }
         }
     }
 
-    fn whisper(&mut self, kind: Kind, to: &Uuid, content: Bytes) {
+    /// Returns false if the peer is not there, or its address has no room for the content.
+    fn whisper(&mut self, kind: Kind, to: &Uuid, content: Bytes) -> bool {
+        let now = self.now();
+        let link = self.links.get(&(kind, *to));
+        let content = link.and_then(|link| link.holder.hold(content));
+        let both = self.network(kind).zip(content);
+        both.is_some_and(|(network, content)| network.whisper(now, to, vec![content]))
+    }
+
+    /// Whispers an answer that is charged already.
+    fn pass_answer(&mut self, kind: Kind, to: &Uuid, content: Bytes) {
         let now = self.now();
         if let Some(network) = self.network(kind) {
             network.whisper(now, to, vec![content]);
         }
+    }
+
+    /// Returns the number of peers in the group whose addresses had room for the content.
+    fn shout(&mut self, kind: Kind, group: &str, content: &Bytes) -> usize {
+        let now = self.now();
+        let Some((network, _)) = self.networks.get_mut(&kind) else {
+            return 0;
+        };
+        network.shout_each(now, group, |id| {
+            let link = self.links.get(&(kind, *id))?;
+            Some(vec![link.holder.hold(content.clone())?])
+        })
     }
 
     /// Beacons count only from a LAN of this board, or on the wide network.
@@ -316,13 +356,10 @@ impl<B: Backend> Task<B> {
         }
     }
 
-    fn dealt(&mut self, (kind, peer, number): Key, event: dealer::Event) {
+    fn dealt(&mut self, (kind, peer, number): Key, event: link::Event) {
         let now = self.now();
-        if self
-            .writers
-            .get(&(kind, peer))
-            .is_none_or(|(it, _)| *it != number)
-        {
+        let link = self.links.get(&(kind, peer));
+        if link.is_none_or(|link| link.number != number) {
             // Another one has taken its place.
             return;
         }
@@ -330,26 +367,23 @@ impl<B: Backend> Task<B> {
             return;
         };
         match event {
-            dealer::Event::Opened(local) => network.handle_open(now, &peer, local),
-            dealer::Event::Closed => {
-                self.writers.remove(&(kind, peer));
+            link::Event::Opened(local) => network.handle_open(now, &peer, local),
+            link::Event::Closed => {
+                self.links.remove(&(kind, peer));
                 network.handle_closed(now, &peer);
             }
         }
     }
 
     /// A message of a peer. Whom it knows here tells the network that it means.
-    fn hear(&mut self, heard: Heard) {
+    async fn hear(&mut self, heard: Heard) {
         let now = self.now();
         let from = heard.from.ip().to_canonical();
         let knows = |kind| {
             let network = self.networks.get(&kind);
             network.is_some_and(|(network, _)| network.knows(&heard.peer))
         };
-        let invited = self
-            .invited
-            .values()
-            .any(|addresses| addresses.contains(&from));
+        let invited = self.invited.contains(from);
         let is_wide = knows(Kind::Wide) || (!knows(Kind::Lan) && invited);
         let kind = match is_wide || !self.networks.contains_key(&Kind::Lan) {
             true => Kind::Wide,
@@ -359,6 +393,8 @@ impl<B: Backend> Task<B> {
             return;
         };
         network.handle_message(now, &heard.peer, from, &heard.frames);
+        // A peer that has just entered needs its link before anything is whispered to it.
+        self.carry_out_all(kind).await;
         while let Some(event) = self.network(kind).and_then(Network::poll_event) {
             self.happened(kind, event, Some((heard.from, heard.local)));
         }
@@ -376,14 +412,18 @@ impl<B: Backend> Task<B> {
         if self.invite_at.is_some_and(|at| at <= Instant::now()) {
             self.invite().await;
         }
-        for kind in [Kind::Lan, Kind::Wide] {
-            while let Some(event) = self.network(kind).and_then(Network::poll_event) {
-                self.happened(kind, event, None);
-            }
-            while let Some(output) = self.network(kind).and_then(Network::poll_output) {
-                self.carry_out(kind, output).await;
-            }
+        // An event of one network may send on the other, and sending may end a peer.
+        while let Some((kind, event)) = self.next_event().await {
+            self.happened(kind, event, None);
         }
+    }
+
+    /// Carries out all outputs, and returns the next event of either network.
+    async fn next_event(&mut self) -> Option<(Kind, Event)> {
+        self.carry_out_all(Kind::Lan).await;
+        self.carry_out_all(Kind::Wide).await;
+        let mut networks = self.networks.iter_mut();
+        networks.find_map(|(kind, (network, _))| Some((*kind, network.poll_event()?)))
     }
 }
 

@@ -1,7 +1,7 @@
 //! What the networks ask for, done on sockets: beacons, connections, invitations.
 
 use std::collections::BTreeSet;
-use std::net::{IpAddr, SocketAddr};
+use std::net::IpAddr;
 
 use tokio::time::Instant;
 
@@ -10,32 +10,42 @@ use roundel_service::Backend;
 use roundel_wire::zre::Beacon;
 
 use super::beacon::broadcasts;
+use super::link::Link;
 use super::{INVITE_PERIOD, Kind, PORT_WIDE, Task};
-use crate::{dealer, interface};
+use crate::interface;
 
 impl<B: Backend> Task<B> {
-    pub(super) async fn carry_out(&mut self, kind: Kind, output: Output) {
+    pub(super) async fn carry_out_all(&mut self, kind: Kind) {
+        while let Some(output) = self.network(kind).and_then(Network::poll_output) {
+            self.carry_out(kind, output).await;
+        }
+    }
+
+    async fn carry_out(&mut self, kind: Kind, output: Output) {
         match output {
             Output::Beacon(beacon) => self.broadcast(kind, &beacon).await,
             Output::Dial(peer, to) => {
                 self.opened += 1;
                 let identity = self.networks[&kind].0.me().identity();
                 let key = (kind, peer, self.opened);
-                let writer = dealer::open(key, to, identity, self.dealers.clone());
-                self.writers.insert((kind, peer), (self.opened, writer));
+                let holder = self.queued.holder(to.ip());
+                let link = Link::open(key, (to, identity), holder, self.dealers.clone());
+                self.links.insert((kind, peer), link);
             }
             Output::Send(peer, frames) => {
-                let writer = self.writers.get(&(kind, peer));
-                if writer.is_some_and(|(_, queue)| queue.try_send(frames).is_err()) {
-                    // It takes nothing, or its connection has just ended.
-                    self.writers.remove(&(kind, peer));
+                let link = self.links.get(&(kind, peer));
+                if link.is_some_and(|link| !link.send(frames)) {
+                    // The peer does not read, or its connection has just ended.
+                    self.links.remove(&(kind, peer));
                     let now = self.now();
                     if let Some(network) = self.network(kind) {
                         network.handle_closed(now, &peer);
                     }
                 }
             }
-            Output::HangUp(peer) => drop(self.writers.remove(&(kind, peer))),
+            Output::HangUp(peer) => {
+                self.closing = self.links.remove(&(kind, peer)).map(Link::finish)
+            }
         }
     }
 
@@ -57,7 +67,7 @@ impl<B: Backend> Task<B> {
         }
     }
 
-    /// Hosts that were named get a beacon each until a peer is there. Names are looked up anew.
+    /// Sends a beacon to each invited host that has no peer yet.
     pub(super) async fn invite(&mut self) {
         let Some((network, socket)) = self.networks.get(&Kind::Wide) else {
             self.invite_at = None;
@@ -69,20 +79,8 @@ impl<B: Backend> Task<B> {
             peer: network.me(),
             port,
         };
-        for (host, addresses) in &mut self.invited {
-            if !addresses.is_disjoint(&there) {
-                continue;
-            }
-            let found = tokio::net::lookup_host((host.as_str(), PORT_WIDE)).await;
-            let found: Vec<_> = found
-                .into_iter()
-                .flatten()
-                .filter(SocketAddr::is_ipv4)
-                .collect();
-            *addresses = found.iter().map(SocketAddr::ip).collect();
-            for address in found {
-                let _ = socket.send_to(&beacon.emit(), address).await;
-            }
+        for address in self.invited.absent(Instant::now(), &there) {
+            let _ = socket.send_to(&beacon.emit(), (address, PORT_WIDE)).await;
         }
         self.invite_at = Some(Instant::now() + INVITE_PERIOD);
     }

@@ -1,9 +1,11 @@
 //! What peers say and do: requests are answered, @Once is told, and the rest goes to the message
 //! log.
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
 
 use bytes::Bytes;
+use tokio::sync::mpsc;
 use tokio::time::Instant;
 
 use roundel_base::limit;
@@ -11,9 +13,49 @@ use roundel_proto::zre::Event;
 use roundel_proto::zre::once::Action;
 use roundel_service::Backend;
 use roundel_service::exchange::Request;
+use roundel_service::relay::Log;
 use roundel_wire::zre::Uuid;
 
 use super::{Kind, Task};
+use crate::rate::Rate;
+
+/// Bytes charged for a whispered call besides its text: its task.
+const CALL_OVERHEAD_BYTES: usize = 16 * 1_024;
+/// Lines that wait for the message log.
+const LINES_WAITING_MAX: usize = 256;
+/// Lines that one address may log at once, before its rate applies.
+const LINES_BURST: u32 = 50;
+const CALLS_ARE_MANY: &str = "too many whispered requests at once; try again in a moment";
+const ANSWERS_ARE_MANY: &str =
+    "too many answers wait to be read at this address; read them, or ask for less";
+
+/// The way to the message log for what peers say. Lines beyond an address's rate are dropped.
+pub(super) struct Chatter {
+    rate: Rate,
+    lines: mpsc::Sender<String>,
+}
+
+impl Chatter {
+    pub(super) fn start(log: Log) -> Self {
+        let (lines, mut waiting) = mpsc::channel(LINES_WAITING_MAX);
+        tokio::spawn(async move {
+            while let Some(line) = waiting.recv().await {
+                log.note(line).await;
+            }
+        });
+        let interval = Duration::from_secs(1) / limit::LOG_MESSAGES_PER_SECOND_MAX;
+        let rate = Rate::new(LINES_BURST, interval);
+        Chatter { rate, lines }
+    }
+
+    fn log(&mut self, source: Option<IpAddr>, line: impl FnOnce() -> String) {
+        if self.rate.admit(Instant::now(), source).is_ok() {
+            let line = line();
+            tracing::debug!(?line, "a ZRE peer said");
+            let _ = self.lines.try_send(line);
+        }
+    }
+}
 
 impl<B: Backend> Task<B> {
     pub(super) fn happened(
@@ -22,14 +64,8 @@ impl<B: Backend> Task<B> {
         event: Event,
         ends: Option<(SocketAddr, SocketAddr)>,
     ) {
-        let now = self.now();
         let actions = match (kind, event) {
-            (Kind::Wide, Event::Enter(id)) => {
-                let endpoint = self
-                    .network(kind)
-                    .and_then(|it| Some(it.peer(&id)?.endpoint));
-                endpoint.map_or_else(Vec::new, |it| self.once.handle_enter(now, id, it))
-            }
+            (Kind::Wide, Event::Enter(id)) => self.enter_wide(id).unwrap_or_default(),
             (Kind::Wide, Event::Exit(id, _)) => {
                 self.once.handle_exit(&id);
                 Vec::new()
@@ -64,14 +100,25 @@ impl<B: Backend> Task<B> {
         }
     }
 
-    pub(super) fn act(&mut self, action: Action) {
+    fn enter_wide(&mut self, id: Uuid) -> Option<Vec<Action>> {
         let now = self.now();
+        let network = self.network(Kind::Wide)?;
+        // The address of its HELLO: the one of its beacon can be forged.
+        let endpoint = SocketAddr::new(network.source(&id)?, network.peer(&id)?.endpoint.port());
+        let actions = self.once.handle_enter(now, id, endpoint);
+        if self.invited.is_server(endpoint.ip()) {
+            self.once.handle_server(&id);
+        }
+        Some(actions)
+    }
+
+    pub(super) fn act(&mut self, action: Action) {
         match action {
-            Action::Answer(to, content) => self.whisper(Kind::Wide, &to, content),
+            Action::Answer(to, content) => {
+                self.whisper(Kind::Wide, &to, content);
+            }
             Action::Shout(group, content) => {
-                if let Some(network) = self.network(Kind::Lan) {
-                    network.shout(now, &group, &[content]);
-                }
+                self.shout(Kind::Lan, &group, &content);
             }
             Action::Whisper(to, content) => {
                 let network = self.network(Kind::Lan);
@@ -85,12 +132,7 @@ impl<B: Backend> Task<B> {
                     self.whisper(Kind::Lan, &to, content);
                 }
             }
-            Action::Invite(host) => {
-                if self.invited.len() < limit::ZRE_LIST_MAX {
-                    self.invited.entry(host).or_default();
-                    self.invite_at.get_or_insert_with(Instant::now);
-                }
-            }
+            Action::Invite(host) => self.invited.add(Instant::now(), host),
         }
     }
 
@@ -105,44 +147,62 @@ impl<B: Backend> Task<B> {
 
     /// What was said and is no request goes to the message log.
     fn tell(&mut self, kind: Kind, from: &Uuid, group: Option<&str>, content: &[Bytes]) {
-        let name = self
-            .network(kind)
-            .and_then(|it| Some(it.peer(from)?.hello.name.clone()));
-        let name = name.unwrap_or_default();
-        let said: Vec<_> = content
-            .iter()
-            .map(|it| String::from_utf8_lossy(it))
-            .collect();
-        let said = said.join(" ");
-        tracing::debug!(%name, group, said, "a ZRE peer said");
-        let text = match group {
-            Some(group) => format!("{name} in {group}: {said}"),
-            None => format!("{name} to this board: {said}"),
+        let Some((network, _)) = self.networks.get(&kind) else {
+            return;
         };
-        let log = self.service.facts().log.clone();
-        tokio::spawn(async move { log.note(text).await });
+        let name = network.peer(from).map_or("", |peer| &peer.hello.name);
+        self.chatter.log(network.source(from), || match group {
+            Some(group) => format!("{name} in {group}: {}", excerpt(content)),
+            None => format!("{name} to this board: {}", excerpt(content)),
+        });
     }
 
-    /// Has the service answer a request; the answer is whispered.
+    /// Has the service answer a request; the answer is whispered. The service limits the calls
+    /// that run at the same time, and a call that waits holds only its own address's memory.
     fn answer(&mut self, (kind, peer): (Kind, Uuid), body: Bytes, ends: (SocketAddr, SocketAddr)) {
-        let Ok(place) = self.requests.clone().try_acquire_owned() else {
-            let reason = "too many whispered requests at once; try again in a moment";
-            let refused = self.service.refuse_with(503, reason);
-            return self.whisper(kind, &peer, refused.body);
+        let Some(queue) = self.links.get(&(kind, peer)).map(|it| it.holder.clone()) else {
+            return;
+        };
+        let call = self.calls.holder(ends.0.ip());
+        let Some(charge) = call.charge(CALL_OVERHEAD_BYTES + body.len()) else {
+            let refused = self.service.refuse_with(503, CALLS_ARE_MANY);
+            self.whisper(kind, &peer, refused.body);
+            return;
         };
         let (service, answers) = (self.service.clone(), self.answers.clone());
         tokio::spawn(async move {
             let request = Request::of_message(body, ends.0, ends.1);
-            let answer = service.handle(&request).await;
-            if !answer.delay.is_zero() {
-                service.sleep(answer.delay).await;
+            let refusal = |reason| service.refuse_with(503, reason).body;
+            let run = async {
+                let answer = service.handle(&request).await;
+                if !answer.delay.is_zero() {
+                    service.sleep(answer.delay).await;
+                }
+                answer.body
+            };
+            let body = tokio::select! {
+                body = run => body,
+                () = call.evicted() => refusal(CALLS_ARE_MANY),
+            };
+            drop(charge);
+            if body.is_empty() {
+                return;
             }
-            if !answer.body.is_empty() {
-                let _ = answers.send((kind, peer, answer.body));
+            let held = queue.hold(body);
+            if let Some(body) = held.or_else(|| queue.hold(refusal(ANSWERS_ARE_MANY))) {
+                let _ = answers.send((kind, peer, body));
             }
-            drop(place);
         });
     }
+}
+
+/// The frames of a message as text, cut to the length of a line of the log.
+fn excerpt(content: &[Bytes]) -> String {
+    let spaced = content.iter().flat_map(|frame| b" ".iter().chain(frame));
+    let mut bytes = spaced.skip(1).copied();
+    let shown: Vec<u8> = bytes.by_ref().take(limit::LOG_LINE_BYTES_MAX).collect();
+    let more = if bytes.next().is_some() { "…" } else { "" };
+    format!("{}{more}", String::from_utf8_lossy(&shown))
 }
 
 /// JSON that could be a request; the service says what is wrong with it.

@@ -1,0 +1,70 @@
+//! Limits how often each source address may do something: a token bucket for each.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+/// Sources that have a bucket of their own; further ones share one.
+const SOURCES_MAX: usize = 256;
+
+/// The buckets.
+#[derive(Debug)]
+pub(crate) struct Rate {
+    burst: u32,
+    interval: Duration,
+    /// When each bucket is full again. The key `None` is the shared bucket.
+    full_at: BTreeMap<Option<IpAddr>, Instant>,
+}
+
+impl Rate {
+    /// Allows `burst` events at once, and then one in each `interval`.
+    pub(crate) fn new(burst: u32, interval: Duration) -> Self {
+        Rate {
+            burst,
+            interval,
+            full_at: BTreeMap::new(),
+        }
+    }
+
+    /// Counts an event, unless its source is over its rate. An unknown source is `None`.
+    ///
+    /// # Errors
+    /// The time at which the source may try again.
+    pub(crate) fn admit(&mut self, now: Instant, source: Option<IpAddr>) -> Result<(), Instant> {
+        if !self.full_at.contains_key(&source) {
+            self.full_at.retain(|_, at| *at > now);
+        }
+        let has_room = self.full_at.len() < SOURCES_MAX || self.full_at.contains_key(&source);
+        let bucket = self.full_at.entry(source.filter(|_| has_room));
+        let full_at = bucket.or_insert(now);
+        let next = now.max(*full_at) + self.interval;
+        let excess = (next - now).saturating_sub(self.interval * self.burst);
+        if !excess.is_zero() {
+            return Err(now + excess);
+        }
+        *full_at = next;
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_source_has_its_own_rate_and_the_table_is_bounded() {
+        let (second, start) = (Duration::from_secs(1), Instant::now());
+        let mut rate = Rate::new(3, second);
+        let mut count = |now, number: u32| {
+            let source = Some(IpAddr::from(number.to_be_bytes()));
+            (0..9).filter(|_| rate.admit(now, source).is_ok()).count()
+        };
+        assert_eq!([count(start, 1), count(start, 2)], [3, 3]);
+        assert_eq!(count(start + second, 1), 1);
+        let later = start + second * 9;
+        let all: usize = (0..1_000).map(|number| count(later, number)).sum();
+        assert_eq!(all, 3 * (SOURCES_MAX + 1));
+    }
+}

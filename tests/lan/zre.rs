@@ -1,0 +1,131 @@
+//! What a ZRE peer on another host can and cannot do to a board.
+
+use std::net::{IpAddr, UdpSocket};
+use std::time::Duration;
+
+use roundel::wire::zre::once::Message;
+use serde_json::{Value, json};
+
+use crate::lab::Lab;
+use crate::node::Node;
+use crate::zre_load::{self, Peer};
+use crate::{ring, wait};
+
+const PATIENCE: Duration = Duration::from_secs(20);
+/// What the three loads together may add to a board's peak memory.
+const GROWTH_BYTES_MAX: u64 = 64_000_000;
+
+/// Starts a board with this configuration on the lab's first host.
+pub fn board<'a>(lab: &'a Lab, settings: &str) -> Node<'a> {
+    std::fs::write(lab.directory().join("n1.toml"), settings).expect("the lab's directory");
+    ring::form(lab, 0..1).remove(0)
+}
+
+/// A peer on one of the lab's hosts that has entered.
+pub fn peer(lab: &Lab, host: usize, node: &Node, name: &'static str) -> Peer {
+    let (from, to) = (lab.board(host).address().into(), node.endpoint());
+    let entered = lab
+        .board(host)
+        .agent()
+        .run(move || Peer::enter(from, to, name));
+    entered.expect("the board connects to the peer")
+}
+
+fn answer(peer: &mut Peer) -> Value {
+    serde_json::from_slice(&peer.receive().expect("an answer comes")).expect("it is JSON")
+}
+
+fn peak_bytes(node: &Node) -> u64 {
+    let status = std::fs::read_to_string(format!("/proc/{}/status", node.pid())).unwrap();
+    let line = status.lines().find_map(|it| it.strip_prefix("VmHWM:"));
+    let kib = line.and_then(|it| it.split_whitespace().next()?.parse::<u64>().ok());
+    1_024 * kib.expect("the board runs")
+}
+
+#[test]
+fn zre_peers_exhaust_neither_memory_nor_the_log_file() {
+    let lab = Lab::new("zre-load", 3);
+    let mut node = board(&lab, zre_load::SETTINGS);
+    let value = "v".repeat(500_000);
+    node.put("large", &value).unwrap();
+    let before = peak_bytes(&node);
+    let (from, to) = (lab.board(1).address().into(), node.endpoint());
+    let _loads = lab.board(1).agent().run(move || {
+        let whispers = zre_load::large_whispers(from, to).expect("whispers are taken");
+        let gets = zre_load::unread_gets(from, to, "large").expect("gets are taken");
+        (whispers, gets, zre_load::huge_hellos(from, to))
+    });
+    let mut other = peer(&lab, 2, &node, "other");
+    other.ask("get", json!({"key": "large"})).unwrap();
+    assert!(answer(&mut other)["result"]["value"] == value.as_str());
+    let growth = peak_bytes(&node) - before;
+    println!("the peak of memory grew by {growth} bytes");
+    assert!(growth < GROWTH_BYTES_MAX, "{growth} bytes");
+    let peers = node.call("get_peers", json!({})).unwrap().to_string();
+    assert!(peers.contains("other") && !peers.contains("huge"));
+    assert!(node.terminate().success());
+    let log = std::fs::read_to_string(lab.directory().join("data1/access.log")).unwrap();
+    assert!(log.contains("loud to this board: www") && log.len() < 150 * 1_024);
+}
+
+#[test]
+fn zre_calls_that_wait_delay_no_other_call() {
+    let lab = Lab::new("zre-wait", 3);
+    let node = board(&lab, zre_load::SETTINGS);
+    node.put("lamp", "on").unwrap();
+    let lock = |wait_s| json!({"name": "door", "ttl_s": 60, "wait_s": wait_s});
+    wait::until("the lock is taken", PATIENCE, || {
+        let taken = node.call("take_lock", lock(0));
+        taken.map_err(|error| error.message)
+    });
+    let [mut waiter, mut other] = [1, 2].map(|host| peer(&lab, host, &node, "peer"));
+    for _ in 0..40 {
+        waiter.ask("take_lock", lock(30)).unwrap();
+    }
+    for peer in [&mut waiter, &mut other] {
+        peer.ask("get", json!({"key": "lamp"})).unwrap();
+        let answer = answer(peer);
+        assert_eq!(answer["result"]["value"], "on", "{answer}");
+    }
+}
+
+#[test]
+fn zre_bridge_takes_lists_from_its_configured_server_only() {
+    let lab = Lab::new("zre-list", 5);
+    let address = |host| IpAddr::from(lab.board(host).address());
+    let [server, named_by_server, named_by_other] = [1, 3, 4].map(|host| {
+        let socket = lab
+            .board(host)
+            .agent()
+            .run(|| UdpSocket::bind("0.0.0.0:5671"));
+        let socket = socket.expect("the port is free");
+        socket.set_read_timeout(Some(PATIENCE)).unwrap();
+        socket
+    });
+    let node = board(
+        &lab,
+        &format!("[zre]\non = true\njoin = [\"{}\"]\n", address(1)),
+    );
+    let beacon = |socket: &UdpSocket| socket.recv(&mut [0; 64]);
+    beacon(&server).expect("the server is invited");
+    // A beacon to the bridge's port makes the other host a peer of the wide network, too.
+    let _peers = [(2, 4), (1, 3)].map(|(host, named)| {
+        let (from, to) = (address(host), node.endpoint());
+        let entered = lab
+            .board(host)
+            .agent()
+            .run(move || Peer::enter_wide(from, to));
+        let mut peer = entered.expect("the bridge connects to the peer");
+        let question = Message::read(&peer.receive().unwrap());
+        assert!(matches!(question, Ok(Message::GetPeers { .. })));
+        let (token, hosts) = (String::new(), vec![address(named).to_string()]);
+        peer.whisper(&Message::ListEndpoints { token, hosts }.emit())
+            .unwrap();
+        peer
+    });
+    for _ in 0..2 {
+        beacon(&named_by_server).expect("the server's list is taken");
+    }
+    named_by_other.set_nonblocking(true).unwrap();
+    assert!(beacon(&named_by_other).is_err(), "another list was taken");
+}
