@@ -48,6 +48,9 @@ enum What {
         /// So many of the latest.
         #[arg(short = 'n', long, default_value_t = 100, value_name = "COUNT")]
         lines: usize,
+        /// Only messages of clients, audit lines, or refused administrative calls.
+        #[arg(long, value_parser = ["message", "audit", "refusal"])]
+        kind: Option<String>,
         #[command(flatten)]
         client: ClientArgs,
     },
@@ -88,6 +91,8 @@ struct Message {
     number: u64,
     time: Option<String>,
     board: String,
+    /// Older boards do not tell it.
+    kind: Option<String>,
     text: String,
 }
 
@@ -110,7 +115,12 @@ impl Args {
 /// [`Failure`] of the target or the call; of kind unavailable when a board keeps no log.
 pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
     match &args.what {
-        What::Log { follow, lines, .. } => log(args.client(), (*follow, *lines), out).await,
+        What::Log {
+            follow,
+            lines,
+            kind,
+            client,
+        } => log(client, (*follow, *lines), kind.as_deref(), out).await,
         What::Send(send) => self::send(send, out).await,
     }
 }
@@ -118,10 +128,14 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
 async fn log(
     args: &ClientArgs,
     (follow, lines): (bool, usize),
+    kind: Option<&str>,
     out: &mut Out,
 ) -> Result<(), Failure> {
     let mut client = target::connect(args).await?;
     let mut params = json!({"limit": lines.clamp(1, 1_000)});
+    if let Some(kind) = kind {
+        params["kind"] = kind.into();
+    }
     loop {
         let told: Messages = client.call_as("get_messages", &params).await?;
         for message in &told.messages {
@@ -132,7 +146,8 @@ async fn log(
         }
         out.flush()?;
         if let Some(last) = told.messages.last() {
-            params = json!({"after": last.number, "limit": 1_000});
+            params["after"] = last.number.into();
+            params["limit"] = 1_000.into();
         }
         sleep(FOLLOW_PERIOD).await;
     }
@@ -143,15 +158,27 @@ fn print(message: &Message, json: bool, out: &mut Out) -> Result<(), Failure> {
         number,
         time,
         board,
+        kind,
         text,
     } = message;
     if json {
-        let line = json!({"number": number, "time": time, "board": board, "text": text});
+        let line =
+            json!({"number": number, "time": time, "board": board, "kind": kind, "text": text});
         return Ok(writeln!(out, "{line}")?);
     }
     let time = time.as_deref().unwrap_or("no clock");
-    let (time, board, text) = (shown(time), short(board), shown(text));
-    Ok(writeln!(out, "{time}  {board}  {text}")?)
+    // The mark stands in a column that no client can write to.
+    let origin = match kind.as_deref() {
+        Some("audit") => "AUDIT".to_owned(),
+        Some("refusal") => "REFUSAL".to_owned(),
+        _ => short(board).to_string(),
+    };
+    Ok(writeln!(
+        out,
+        "{}  {origin:8}  {}",
+        shown(time),
+        shown(text)
+    )?)
 }
 
 async fn send(args: &Send, out: &mut Out) -> Result<(), Failure> {

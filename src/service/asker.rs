@@ -1,5 +1,6 @@
 //! Who asks, and what has led to it: a client, or a run of a script.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use roundel_base::access::{Caller, Scope};
@@ -17,6 +18,8 @@ use roundel_wire::jsonrpc::Code;
 pub(super) struct Asker {
     /// With its rights.
     pub(super) caller: Caller,
+    /// The client's address; none for a relayed call, a timer or a trigger.
+    pub(super) from: Option<IpAddr>,
     /// So many runs of scripts have led here.
     pub(super) hops: u8,
     /// The run on this board that waits for the answer.
@@ -39,6 +42,7 @@ impl From<&Visitor> for Asker {
     fn from(visitor: &Visitor) -> Self {
         let is_authenticated = !matches!(visitor.caller, Caller::Stranger { .. });
         Asker {
+            from: Some(visitor.from.to_canonical()),
             is_awaited: visitor.waits,
             source: Source::new(is_authenticated, visitor.from.to_canonical()),
             ..Asker::from(visitor.caller)
@@ -51,6 +55,7 @@ impl From<Caller> for Asker {
     fn from(caller: Caller) -> Self {
         Asker {
             caller,
+            from: None,
             hops: 0,
             within: None,
             waiting: Vec::new(),

@@ -22,6 +22,7 @@ use roundel_base::rng::RngExt;
 use roundel_wire::jsonrpc::{Code, Json, Params, Request as RpcRequest};
 
 use super::address::Address;
+use super::asker::Asker;
 use super::exchange::{Answer, Post, Request, Transport};
 use super::method::Outcome;
 use super::path::CHORD;
@@ -91,7 +92,10 @@ impl<B: Backend> Service<B> {
                     params_text: ask.data,
                     ..RpcRequest::default()
                 },
-                &caller.into(),
+                &Asker {
+                    from: Some(request.from.ip().to_canonical()),
+                    ..caller.into()
+                },
             )
             .await;
         let mut answer = self.chord_answer(&ask, &outcome);

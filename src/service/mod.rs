@@ -27,6 +27,7 @@
 
 pub mod address;
 mod asker;
+mod audit;
 pub mod caller;
 pub mod charge;
 mod chord;

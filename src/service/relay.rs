@@ -1,6 +1,7 @@
 //! The message log of the ring, as methods need it. `runtime/relay` keeps it.
 
 use std::future::Future;
+use std::net::IpAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 
@@ -8,7 +9,6 @@ use bytes::Bytes;
 use serde::Serialize;
 use serde_json::json;
 
-use roundel_base::access::{Caller, Scope};
 use roundel_base::id::Id;
 use roundel_base::time::WallTime;
 use roundel_proto::relay::Message;
@@ -30,6 +30,35 @@ pub enum Ask {
     Note(String),
     /// Messages after this number, so many at most; the latest ones when no number is given.
     Read(Option<u64>, usize),
+    /// The same, of one kind only.
+    ReadKind(EntryKind, Option<u64>, usize),
+    /// Record an administrative call on this board. The keeper queues the line at once, unless its
+    /// queue is full: the answer need not be awaited.
+    Audit(Audit),
+}
+
+/// What an entry is. This is the mark of audit lines: it is never taken from a client's text or
+/// from another board.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub enum EntryKind {
+    /// Text of a client, a script, a ZRE peer or another board.
+    Message,
+    /// This board's record of an administrative call that was permitted.
+    Audit,
+    /// This board's record of an administrative call that its caller may not make.
+    Refusal,
+}
+
+/// The record of an administrative call.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Audit {
+    /// [`EntryKind::Audit`] or [`EntryKind::Refusal`].
+    pub kind: EntryKind,
+    /// The caller's address, if it is known.
+    pub source: Option<IpAddr>,
+    /// The line. No part of it is chosen by the caller.
+    pub text: String,
 }
 
 /// A message that was logged.
@@ -41,6 +70,8 @@ pub struct Entry {
     pub time: Option<WallTime>,
     /// The board that was given it.
     pub board: Id,
+    /// A client's message, or a record of this board.
+    pub kind: EntryKind,
     /// What it says.
     pub text: String,
 }
@@ -51,6 +82,7 @@ pub(super) struct EntryRow<'a> {
     number: u64,
     time: Option<String>,
     board: Id,
+    kind: EntryKind,
     text: &'a str,
 }
 
@@ -60,6 +92,7 @@ impl<'a> From<&'a Entry> for EntryRow<'a> {
             number: entry.number,
             time: entry.time.map(|time| time.to_string()),
             board: entry.board,
+            kind: entry.kind,
             text: &entry.text,
         }
     }
@@ -100,27 +133,6 @@ impl Log {
                       configuration and restart it";
         Box::pin(async move { Err(Failure::new(Code::Unavailable, reason)) })
     }
-
-    /// Writes down what an administrator has asked for, and who that was.
-    pub(super) async fn audit(&self, method: &str, caller: Caller, code: i64) {
-        if self.keeper.is_none() {
-            return;
-        }
-        let who = match caller {
-            Caller::Loopback(_) => "a process on this board",
-            Caller::Member => "a holder of the key",
-            Caller::Token(_) => "a token",
-            Caller::Owner => "the owner",
-            Caller::Relayed(_) => "another board",
-            Caller::Script(_) => "a script",
-            Caller::Stranger { .. } => "a stranger",
-        };
-        let how = match code {
-            0 => "done".to_owned(),
-            code => format!("refused ({code})"),
-        };
-        self.note(format!("{method} by {who}: {how}")).await;
-    }
 }
 
 /// A message as boards pass it on: a call without an answer, in the name of the board.
@@ -132,6 +144,3 @@ pub fn request(message: &Message) -> Bytes {
     let text = json!({"jsonrpc": "2.0", "method": PASS, "params": params, "granted": "admin"});
     text.to_string().into()
 }
-
-/// Calls of this scope are written down.
-pub(super) const AUDITED: Scope = Scope::Admin;

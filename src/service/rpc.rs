@@ -27,7 +27,6 @@ use roundel_wire::jsonrpc::{Code, Dest, Invalid, Json, Message, Request, Respons
 use super::asker::Asker;
 use super::charge::parsed_bytes;
 use super::method::{Args, Method, Outcome, Run};
-use super::relay::{AUDITED, PASS};
 use super::visitor::Visitor;
 use super::{Backend, Failure, Service};
 
@@ -429,14 +428,13 @@ impl<B: Backend> Service<B> {
         };
         let outcome = match self.permit(asker.caller, callee.scope()) {
             Ok(()) => self.call_name(&callee, request, asker).await,
-            Err(refused) => Err(refused),
+            Err(refused) => {
+                self.audit_refusal(&callee, asker, &refused);
+                Err(refused)
+            }
         };
         let code = outcome.as_ref().err().map_or(0, |failure| failure.code);
-        let name = callee.label();
-        roundel_telemetry::count_request(name, code);
-        if callee.scope() == AUDITED && name != PASS {
-            self.facts().log.audit(name, asker.caller, code).await;
-        }
+        roundel_telemetry::count_request(callee.label(), code);
         outcome
     }
 
@@ -448,22 +446,31 @@ impl<B: Backend> Service<B> {
         asker: &Asker,
     ) -> Outcome {
         let args = Args::bind(method, request)?;
+        let audit = self.begin_audit(method, &args, asker);
+        let outcome = self.run_bound(method, &args, asker).await;
+        if let Some(audit) = audit {
+            Box::pin(audit.finish(&outcome)).await;
+        }
+        outcome
+    }
+
+    async fn run_bound(&self, method: &Method, args: &Args<'_>, asker: &Asker) -> Outcome {
         match method.run {
-            Run::Program(verb) => self.run_verb(verb, &args, asker).await,
-            Run::Here(answer) => answer(self.facts(), &args),
-            Run::Later(begin) => begin(self.facts(), &args)?.await,
+            Run::Program(verb) => self.run_verb(verb, args, asker).await,
+            Run::Here(answer) => answer(self.facts(), args),
+            Run::Later(begin) => begin(self.facts(), args)?.await,
             Run::Board { call, result } => {
-                let call = call(&args)?;
+                let call = call(args)?;
                 if matches!(call, Call::Overview) {
-                    return result(self.facts(), &args, Reply::Overview(self.overview().await?));
+                    return result(self.facts(), args, Reply::Overview(self.overview().await?));
                 }
                 if method.scope != Scope::Write || !self.has_triggers() {
                     let reply = self.call_board(call).await?;
-                    return result(self.facts(), &args, reply);
+                    return result(self.facts(), args, reply);
                 }
                 let reply = self.call_board(call.clone()).await?;
                 self.tell_triggers(&call, &reply, asker.hops).await;
-                result(self.facts(), &args, reply)
+                result(self.facts(), args, reply)
             }
         }
     }

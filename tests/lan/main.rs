@@ -3,6 +3,7 @@
 //! and those that fail once more alone. Figures are asserted at five times the goal, and printed.
 
 mod absence;
+mod audit;
 mod caller;
 mod campaign;
 mod card;

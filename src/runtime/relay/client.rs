@@ -1,8 +1,10 @@
 //! Connections of the message log: clients on one port, daemons of other makes on another.
 //!
 //! Each is a task that reads lines. A client is answered once its message was taken, so that a busy
-//! board slows it down. Whoever sends more than ten messages in a second waits.
+//! board slows it down. Messages beyond the rate of a connection, or of its address, wait. A
+//! connection that is evicted for a newcomer ends the next time it waits for its client.
 
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::BytesMut;
@@ -14,6 +16,9 @@ use tokio::time::{Instant, sleep_until, timeout};
 use roundel_base::endpoint::SocketAddr;
 use roundel_base::limit;
 use roundel_wire::relay::{ACK, Line, LineError, OK, read, read_daemon};
+
+use crate::rate::Rate;
+use crate::share::{Charge, Holder};
 
 /// A connection that says nothing for so long is closed.
 const SILENCE_MAX: Duration = Duration::from_secs(300);
@@ -44,12 +49,40 @@ pub(super) enum Kind {
     Daemon,
 }
 
-/// Serves a connection until it ends.
-pub(super) async fn serve(
-    mut stream: TcpStream,
-    (kind, from): (Kind, SocketAddr),
-    said: mpsc::Sender<Said>,
-) {
+/// A connection that was accepted, with its share of the port.
+pub(super) struct Admitted {
+    pub(super) kind: Kind,
+    pub(super) from: SocketAddr,
+    pub(super) holder: Holder,
+    pub(super) charge: Charge,
+    /// Common to all connections, so that opening more of them gains a client nothing.
+    pub(super) rate: Arc<Mutex<Rate>>,
+}
+
+impl Admitted {
+    /// Waits until the address may log another line.
+    async fn turn(&self) {
+        let admit = || {
+            let mut rate = self.rate.lock().unwrap_or_else(PoisonError::into_inner);
+            rate.admit(Instant::now(), Some(self.from.ip()))
+        };
+        while let Err(later) = admit() {
+            sleep_until(later).await;
+        }
+    }
+}
+
+/// Serves a connection until it ends or is evicted.
+pub(super) async fn serve(stream: TcpStream, admitted: Admitted, said: mpsc::Sender<Said>) {
+    tokio::select! {
+        biased;
+        () = converse(stream, &admitted, said) => {}
+        () = admitted.holder.evicted() => {}
+    }
+}
+
+async fn converse(mut stream: TcpStream, admitted: &Admitted, said: mpsc::Sender<Said>) {
+    let Admitted { kind, from, .. } = *admitted;
     let mut buffer = BytesMut::with_capacity(limit::LOG_LINE_BYTES_MAX);
     let mut second = (Instant::now(), 0);
     loop {
@@ -59,6 +92,7 @@ pub(super) async fn serve(
         if line.is_empty() {
             return;
         }
+        admitted.charge.touch();
         let read = match kind {
             Kind::Client => read(&line),
             Kind::Daemon => read_daemon(&line),
@@ -82,10 +116,11 @@ pub(super) async fn serve(
                 (Some(Said::Wrong(from, text)), &b""[..], true)
             }
         };
-        if let Some(told) = told
-            && said.send(told).await.is_err()
-        {
-            return;
+        if let Some(told) = told {
+            admitted.turn().await;
+            if said.send(told).await.is_err() {
+                return;
+            }
         }
         if stream.write_all(answer).await.is_err() || ends {
             let _ = stream.shutdown().await;

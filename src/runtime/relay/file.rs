@@ -1,5 +1,4 @@
-//! `access.log` and `error.log`: lines that go to flash in groups, in files that do not grow for
-//! ever.
+//! The files of the message log: lines go to disk in groups, and each file has a bounded size.
 //!
 //! A line waits for others for a few seconds, and nothing is synced: flash is spared, and a power
 //! cut takes the last lines.
@@ -11,7 +10,10 @@ use std::path::{Path, PathBuf};
 /// A file that is larger is put aside, in place of the one before.
 const FILE_BYTES_MAX: u64 = 1_024 * 1_024;
 
-/// One of the two.
+/// Lines are written early once this many bytes of them wait.
+const WAITING_BYTES_MAX: usize = 64 * 1_024;
+
+/// One file.
 #[derive(Debug)]
 pub(super) struct LogFile {
     path: PathBuf,
@@ -31,6 +33,11 @@ impl LogFile {
     pub(super) fn add(&mut self, line: &str) {
         self.waiting.push_str(line);
         self.waiting.push('\n');
+    }
+
+    /// Returns whether the waiting lines must be written before more are added.
+    pub(super) fn is_full(&self) -> bool {
+        self.waiting.len() >= WAITING_BYTES_MAX
     }
 
     /// What is to be written, and where.

@@ -1,21 +1,21 @@
 //! The message log: its ports, its files, and its messages on their way to other boards.
 //!
-//! Messages travel as calls over the ring's own links, so that a keyed ring's log is read by nobody
-//! on the way. How they spread is `proto/relay`; lines are `wire/relay`. Nothing of this exists on
+//! Messages travel as calls over the ring's own links. Audit lines stay on the board that wrote
+//! them. How they spread is `proto/relay`; lines are `wire/relay`. Nothing of this exists on
 //! a board where it is off.
 
 mod client;
 mod file;
+mod history;
+mod port;
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::BTreeSet;
 use std::io;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::net::IpAddr;
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use socket2::{Domain, Protocol, Socket, Type};
-use tokio::net::TcpListener;
 use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::Instant;
@@ -23,16 +23,18 @@ use tokio::time::Instant;
 use roundel_base::call::{Call, Reply};
 use roundel_base::endpoint::SocketAddr;
 use roundel_base::id::Id;
-use roundel_base::limit;
 use roundel_proto::relay::{Message, Output, Relay};
 use roundel_service::caller::Entrance;
-use roundel_service::relay::{Answering, Ask, Entry, Log, request};
+use roundel_service::relay::{Answering, Ask, Audit, Entry, EntryKind, Log, request};
 use roundel_service::{Backend, Failure};
 use roundel_wire::jsonrpc::Code;
 use roundel_wire::relay::{plain, to_daemon};
 
+use crate::rate::Rate;
 use client::{Kind, Said};
 use file::LogFile;
+use history::History;
+use port::listen;
 
 /// Where clients send their messages.
 pub const PORT_CLIENTS: u16 = 55_552;
@@ -46,6 +48,16 @@ const LOOK_DELAY: Duration = Duration::from_millis(300);
 const WAITING_MAX: usize = 64;
 /// Messages on their way to other boards.
 const SENT_MAX: usize = 256;
+/// The same with those that wait for their turn. Beyond it, clients wait or are refused.
+const BACKLOG_MAX: usize = 1_024;
+/// Audit lines that wait for this task. Refusals may take half of the room.
+const AUDITS_WAITING_MAX: usize = 256;
+/// Refused calls of one address that are logged at once.
+pub const REFUSALS_BURST: u32 = 5;
+/// After that, one more is logged in this time.
+pub const REFUSAL_INTERVAL: Duration = Duration::from_secs(60);
+/// Bytes of a line's text once its control characters are escaped.
+const TEXT_BYTES_MAX: usize = 1_024;
 
 /// What the log is told at its start.
 pub struct Settings {
@@ -61,32 +73,57 @@ pub struct Settings {
     pub entrance: Entrance,
 }
 
-type Asked = (Ask, oneshot::Sender<Vec<Entry>>);
+type Asked = (Ask, oneshot::Sender<Result<Vec<Entry>, Failure>>);
 
 /// The ends that exist before the task runs.
 pub struct Ends {
     /// For the service.
     pub log: Log,
     asked: mpsc::Receiver<Asked>,
+    audits: mpsc::Receiver<Audit>,
 }
 
 impl Default for Ends {
     fn default() -> Self {
         let (asks, asked) = mpsc::channel::<Asked>(WAITING_MAX);
+        let (auditor, audits) = mpsc::channel(AUDITS_WAITING_MAX);
+        let refusals = Mutex::new(Rate::new(REFUSALS_BURST, REFUSAL_INTERVAL));
         let keeper = move |ask| -> Answering {
+            let ask = match ask {
+                Ask::Audit(audit) => match submit(audit, &auditor, &refusals) {
+                    Ok(()) => return Box::pin(std::future::ready(Ok(Vec::new()))),
+                    Err(audit) => Ask::Audit(audit),
+                },
+                other => other,
+            };
             let asks = asks.clone();
             Box::pin(async move {
                 let stopping = || Failure::new(Code::Unavailable, "the board is stopping");
                 let (answer, told) = oneshot::channel();
                 asks.send((ask, answer)).await.map_err(|_| stopping())?;
-                told.await.map_err(|_| stopping())
+                told.await.map_err(|_| stopping())?
             })
         };
         let log = Log {
             keeper: Some(Arc::new(keeper)),
         };
-        Ends { log, asked }
+        Ends { log, asked, audits }
     }
+}
+
+/// Queues an audit line without waiting. A refusal beyond the rate of its address is dropped.
+///
+/// # Errors
+/// The line, if it is no refusal and the queue is full.
+fn submit(audit: Audit, queue: &mpsc::Sender<Audit>, refusals: &Mutex<Rate>) -> Result<(), Audit> {
+    if audit.kind == EntryKind::Refusal {
+        let mut rate = refusals.lock().unwrap_or_else(PoisonError::into_inner);
+        let has_room = queue.capacity() > AUDITS_WAITING_MAX / 2;
+        if !has_room || rate.admit(Instant::now(), audit.source).is_err() {
+            return Ok(());
+        }
+    }
+    queue.try_send(audit).map_err(|full| full.into_inner())
 }
 
 /// A task that runs.
@@ -109,14 +146,16 @@ struct Task<B> {
     relay: Relay,
     access: LogFile,
     error: LogFile,
+    audit: LogFile,
+    refused: LogFile,
     write_at: Option<Instant>,
-    entries: VecDeque<Entry>,
-    logged: u64,
+    history: History,
     daemons: Vec<mpsc::Sender<Vec<u8>>>,
     /// Messages that daemons know already.
     from_daemons: BTreeSet<String>,
     sent: Arc<Semaphore>,
-    passed: mpsc::UnboundedSender<Message>,
+    /// Each task passes a message on, and returns it if it is to be logged then.
+    forwarding: JoinSet<Option<Message>>,
     start: Instant,
 }
 
@@ -147,83 +186,28 @@ pub fn start<B: Backend>(
         ));
         lines
     });
-    let (passed, arrived) = mpsc::unbounded_channel();
     let task = Task {
         board,
         relay: Relay::new(settings.me, settings.boot),
         access: LogFile::new(&settings.directory, "access.log"),
         error: LogFile::new(&settings.directory, "error.log"),
+        audit: LogFile::new(&settings.directory, "audit.log"),
+        refused: LogFile::new(&settings.directory, "refused.log"),
         write_at: None,
-        entries: VecDeque::new(),
-        logged: 0,
+        history: History::default(),
         daemons: daemons.collect(),
         from_daemons: BTreeSet::new(),
         sent: Arc::new(Semaphore::new(SENT_MAX)),
-        passed,
+        forwarding: JoinSet::new(),
         start: Instant::now(),
         settings,
     };
     let (stop, stopped) = oneshot::channel();
-    let run = task.run(ends, (stopped, changes), heard, arrived);
+    let run = task.run(ends, (stopped, changes), heard);
     Ok(Running {
         stop,
         task: tokio::spawn(run),
     })
-}
-
-/// Serves a port, over IPv4 and IPv6. It ends with the task that hears what is said.
-fn listen(
-    port: u16,
-    kind: Kind,
-    admits: Arc<dyn Fn(IpAddr) -> bool + Send + Sync>,
-    said: &mpsc::Sender<Said>,
-) -> io::Result<()> {
-    let places = Arc::new(Semaphore::new(limit::LOG_CLIENTS_MAX));
-    let v4 = listener((Ipv4Addr::UNSPECIFIED, port).into())?;
-    // A machine may have no IPv6.
-    let v6 = listener((Ipv6Addr::UNSPECIFIED, port).into()).ok();
-    for listener in [Some(v4), v6].into_iter().flatten() {
-        let (places, admits, said) = (places.clone(), admits.clone(), said.clone());
-        tokio::spawn(async move {
-            loop {
-                let accepted = tokio::select! {
-                    accepted = listener.accept() => accepted,
-                    () = said.closed() => return,
-                };
-                let Ok((stream, from)) = accepted else {
-                    tokio::time::sleep(Duration::from_millis(50)).await;
-                    continue;
-                };
-                let from = SocketAddr::new(from.ip().to_canonical(), from.port());
-                let Ok(place) = places.clone().try_acquire_owned() else {
-                    continue;
-                };
-                if !admits(from.ip()) {
-                    tracing::debug!(%from, port, "a stranger was turned away from the message log");
-                    continue;
-                }
-                let said = said.clone();
-                tokio::spawn(async move {
-                    client::serve(stream, (kind, from), said).await;
-                    drop(place);
-                });
-            }
-        });
-    }
-    Ok(())
-}
-
-fn listener(address: SocketAddr) -> io::Result<TcpListener> {
-    let domain = Domain::for_address(address);
-    let socket = Socket::new(domain, Type::STREAM, Some(Protocol::TCP))?;
-    socket.set_reuse_address(true)?;
-    if address.is_ipv6() {
-        socket.set_only_v6(true)?;
-    }
-    socket.set_nonblocking(true)?;
-    socket.bind(&address.into())?;
-    socket.listen(limit::LOG_CLIENTS_MAX as i32)?;
-    TcpListener::from_std(socket.into())
 }
 
 impl<B: Backend> Task<B> {
@@ -232,7 +216,6 @@ impl<B: Backend> Task<B> {
         mut ends: Ends,
         (mut stopped, mut changes): (oneshot::Receiver<()>, watch::Receiver<()>),
         mut heard: mpsc::Receiver<Said>,
-        mut arrived: mpsc::UnboundedReceiver<Message>,
     ) {
         self.look().await;
         let mut look_at = None;
@@ -241,11 +224,18 @@ impl<B: Backend> Task<B> {
             tokio::select! {
                 _ = &mut stopped => break,
                 Some((ask, answer)) = ends.asked.recv() => {
+                    // A reader sees the audit lines of all calls that were answered before.
+                    self.take_audits(&mut ends.audits);
                     // Whoever asked may have gone.
                     let _ = answer.send(self.ask(ask));
                 }
-                Some(said) = heard.recv() => self.hear(said),
-                Some(message) = arrived.recv() => self.write(&message),
+                Some(audit) = ends.audits.recv() => self.keep_audit(&audit),
+                Some(said) = heard.recv(), if !self.is_backlogged() => self.hear(said),
+                Some(passed) = self.forwarding.join_next() => {
+                    if let Ok(Some(message)) = passed {
+                        self.write(&message);
+                    }
+                }
                 Ok(()) = changes.changed() => {
                     look_at.get_or_insert_with(|| Instant::now() + LOOK_DELAY);
                 }
@@ -255,10 +245,12 @@ impl<B: Backend> Task<B> {
                 self.look().await;
             }
             self.spread();
-            if self.write_at.is_some_and(|at| at <= Instant::now()) {
+            let is_full = self.files().iter().any(|file| file.is_full());
+            if is_full || self.write_at.is_some_and(|at| at <= Instant::now()) {
                 self.flush().await;
             }
         }
+        self.take_audits(&mut ends.audits);
         self.flush().await;
     }
 
@@ -275,25 +267,42 @@ impl<B: Backend> Task<B> {
         }
     }
 
-    fn ask(&mut self, ask: Ask) -> Vec<Entry> {
+    fn is_backlogged(&self) -> bool {
+        self.forwarding.len() >= BACKLOG_MAX
+    }
+
+    fn ask(&mut self, ask: Ask) -> Result<Vec<Entry>, Failure> {
         let now = self.now();
         match ask {
+            Ask::Log(_) if self.is_backlogged() => {
+                let reason = "too many messages wait for other boards; try again in a moment";
+                return Err(Failure::new(Code::Unavailable, reason));
+            }
             Ask::Log(text) => self.relay.handle_text(now, text),
+            Ask::Pass(message) if self.is_backlogged() => {
+                self.relay.handle_message(Message { wrap: 0, ..message });
+            }
             Ask::Pass(message) => self.relay.handle_message(message),
-            Ask::Note(text) => self.keep(self.settings.me, text),
-            Ask::Read(after, max) => {
-                let entries = self.entries.iter();
-                let later = entries.filter(|entry| after.is_none_or(|after| entry.number > after));
-                let count = later.clone().count();
-                let skipped = match after {
-                    // Whoever follows the log misses none.
-                    Some(_) => 0,
-                    None => count.saturating_sub(max),
-                };
-                return later.skip(skipped).take(max).cloned().collect();
+            Ask::Note(text) => self.keep(EntryKind::Message, self.settings.me, &text),
+            Ask::Audit(audit) => self.keep_audit(&audit),
+            Ask::Read(after, max) => return Ok(self.history.read(None, after, max)),
+            Ask::ReadKind(kind, after, max) => {
+                return Ok(self.history.read(Some(kind), after, max));
             }
         }
-        Vec::new()
+        Ok(Vec::new())
+    }
+
+    fn take_audits(&mut self, audits: &mut mpsc::Receiver<Audit>) {
+        for _ in 0..audits.len() {
+            if let Ok(audit) = audits.try_recv() {
+                self.keep_audit(&audit);
+            }
+        }
+    }
+
+    fn keep_audit(&mut self, audit: &Audit) {
+        self.keep(audit.kind, self.settings.me, &audit.text);
     }
 
     fn hear(&mut self, said: Said) {
@@ -330,12 +339,10 @@ impl<B: Backend> Task<B> {
         }
     }
 
-    fn tell(&self, sends: Vec<(Id, Message)>, then: Option<Message>) {
-        let (board, passed, sent) = (self.board.clone(), self.passed.clone(), self.sent.clone());
-        tokio::spawn(async move {
-            let Ok(_place) = sent.acquire().await else {
-                return;
-            };
+    fn tell(&mut self, sends: Vec<(Id, Message)>, then: Option<Message>) {
+        let (board, sent) = (self.board.clone(), self.sent.clone());
+        self.forwarding.spawn(async move {
+            let _place = sent.acquire().await.ok()?;
             // At the same time: one that has just died must not hold up the others.
             let mut calls = JoinSet::new();
             for (to, message) in sends {
@@ -347,10 +354,7 @@ impl<B: Backend> Task<B> {
                 });
             }
             while calls.join_next().await.is_some() {}
-            if let Some(message) = then {
-                // The task may have ended.
-                let _ = passed.send(message);
-            }
+            then
         });
     }
 
@@ -363,26 +367,35 @@ impl<B: Backend> Task<B> {
                 let _ = daemon.try_send(to_daemon(&message.text));
             }
         }
-        self.keep(message.origin, message.text.clone());
+        self.keep(EntryKind::Message, message.origin, &message.text);
     }
 
-    fn keep(&mut self, board: Id, text: String) {
-        let text = plain(&text);
+    fn keep(&mut self, kind: EntryKind, board: Id, text: &str) {
+        let mut text = plain(text);
+        if text.len() > TEXT_BYTES_MAX {
+            let end = (0..=TEXT_BYTES_MAX).rfind(|end| text.is_char_boundary(*end));
+            text = format!("{}…", &text[..end.unwrap_or_default()]);
+        }
         let line = format!("{} {text}", self.stamp());
-        self.access.add(&line);
+        match kind {
+            EntryKind::Message => self.access.add(&line),
+            EntryKind::Audit => self.audit.add(&line),
+            EntryKind::Refusal => self.refused.add(&line),
+        }
         self.write_at
             .get_or_insert_with(|| Instant::now() + GATHER_TIME);
-        self.logged += 1;
-        if self.entries.len() >= limit::LOG_MESSAGES_MAX {
-            self.entries.pop_front();
-        }
         let entrance = &self.settings.entrance;
-        self.entries.push_back(Entry {
-            number: self.logged,
-            time: (entrance.is_clock_set)().then(|| (entrance.now)().wall),
-            board,
-            text,
-        });
+        let time = (entrance.is_clock_set)().then(|| (entrance.now)().wall);
+        self.history.add(kind, time, board, text);
+    }
+
+    fn files(&mut self) -> [&mut LogFile; 4] {
+        [
+            &mut self.audit,
+            &mut self.refused,
+            &mut self.access,
+            &mut self.error,
+        ]
     }
 
     /// The time, or how long the board has run where its clock is not set.
@@ -401,10 +414,7 @@ impl<B: Backend> Task<B> {
 
     async fn flush(&mut self) {
         self.write_at = None;
-        let lines: Vec<_> = [&mut self.access, &mut self.error]
-            .into_iter()
-            .filter_map(LogFile::take)
-            .collect();
+        let lines: Vec<_> = self.files().into_iter().filter_map(LogFile::take).collect();
         let written = tokio::task::spawn_blocking(move || {
             lines
                 .iter()

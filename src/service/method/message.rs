@@ -2,7 +2,7 @@
 
 use serde::Serialize;
 
-use crate::relay::{Ask, EntryRow, PASS};
+use crate::relay::{Ask, EntryKind, EntryRow, PASS};
 use crate::{Facts, Failure};
 use roundel_base::limit;
 use roundel_proto::relay::Message;
@@ -38,8 +38,9 @@ pub(super) const METHODS: &[Method] = &[
         takes: Takes::Params(&[
             Param::optional("after", "the number of a message"),
             Param::optional("limit", "at most so many, 100 without it"),
+            Param::optional("kind", "only \"message\", \"audit\" or \"refusal\""),
         ]),
-        result: "{messages: [{number, time, board, text}]}",
+        result: "{messages: [{number, time, board, kind, text}]}",
         doc: "Shows what this board has logged since its start, the latest last.",
         run: Run::Later(|facts, args| {
             #[derive(Serialize)]
@@ -50,7 +51,10 @@ pub(super) const METHODS: &[Method] = &[
             let max = args
                 .number("limit", 1, limit::LOG_MESSAGES_MAX)?
                 .unwrap_or(100);
-            let read = facts.log.ask(Ask::Read(after, max));
+            let read = facts.log.ask(match args.text_of("kind")? {
+                Some(word) => Ask::ReadKind(kind(&word)?, after, max),
+                None => Ask::Read(after, max),
+            });
             Ok(Box::pin(async move {
                 let entries = read.await?;
                 let messages = entries.iter().map(EntryRow::from).collect();
@@ -82,6 +86,12 @@ pub(super) const METHODS: &[Method] = &[
                 wrap: args.number("wrap", 0, 2)?.unwrap_or_default() as u8,
                 text: args.text_of("text")?.unwrap_or_default().into_owned(),
             };
+            if message.text.len() > limit::LOG_LINE_BYTES_MAX {
+                return Err(Failure::params(format!(
+                    "parameter 'text' has {} bytes at most; send a shorter one",
+                    limit::LOG_LINE_BYTES_MAX
+                )));
+            }
             Ok(told(facts, Ask::Pass(message)))
         }),
     },
@@ -89,6 +99,17 @@ pub(super) const METHODS: &[Method] = &[
 
 /// Bytes of a message: with its digit and its end it is a line.
 const TEXT_BYTES_MAX: usize = 500;
+
+fn kind(word: &str) -> Result<EntryKind, Failure> {
+    match word {
+        "message" => Ok(EntryKind::Message),
+        "audit" => Ok(EntryKind::Audit),
+        "refusal" => Ok(EntryKind::Refusal),
+        _ => Err(Failure::params(
+            "parameter 'kind' is \"message\", \"audit\" or \"refusal\"; leave it out for all",
+        )),
+    }
+}
 
 fn told(facts: &Facts, ask: Ask) -> Later {
     #[derive(Serialize)]

@@ -128,6 +128,7 @@ impl<B: Backend> Service<B> {
         waiting.push(running.name.clone());
         let asker = Asker {
             caller: Caller::Script(running.rights),
+            from: running.asker.from,
             hops: running.hops,
             within: Some(run),
             waiting,

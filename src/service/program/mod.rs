@@ -96,6 +96,14 @@ impl Callee {
         matches!(&self.target, Target::BuiltIn(method) if method.reads)
     }
 
+    /// The built-in method; none for a script.
+    pub(super) fn built_in(&self) -> Option<&'static Method> {
+        match &self.target {
+            Target::BuiltIn(method) => Some(method),
+            Target::Script(_) => None,
+        }
+    }
+
     /// The method, if it takes or tells a secret.
     pub(super) fn secret(&self) -> Option<&'static str> {
         match &self.target {

@@ -24,7 +24,9 @@ async function look() {
   find('message-log').hidden = false;
   for (const message of told.messages) {
     last = message.number;
-    list.prepend(make('li', {},
+    // The mark stands before the time, where the text of a message cannot appear.
+    const mark = message.kind === 'message' ? [] : [make('strong', {}, message.kind), ' '];
+    list.prepend(make('li', {}, ...mark,
       make('span', { class: 'when' }, message.time ?? 'no clock'), ' ', message.text));
   }
   while (list.children.length > SHOWN_MAX) list.lastElementChild.remove();
