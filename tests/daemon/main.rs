@@ -5,6 +5,7 @@
 //! and says so. Rings of several boards are the lab's (`tests/lan`).
 
 mod access;
+mod boundary;
 mod client;
 mod datagram;
 mod device;
