@@ -4,6 +4,8 @@
 //! beside this file and the replay of the corpora (`tests/corpus`) share it. Service descriptions
 //! are no target: the product only writes them.
 
+pub mod board;
+pub mod machine;
 pub mod secret;
 pub mod session;
 pub mod store;
@@ -62,6 +64,9 @@ pub const TARGETS: &[Target] = &[
     ("session", session::session),
     ("swim", secret::swim),
     ("store", store::recover),
+    ("discovery", machine::discovery),
+    ("messaging", machine::messaging),
+    ("board", board::board),
 ];
 
 /// Beacons, messages and whispers of ZRE peers.

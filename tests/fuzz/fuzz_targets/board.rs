@@ -1,0 +1,5 @@
+//! Fuzzes `board` of `board.rs`.
+
+#![no_main]
+
+libfuzzer_sys::fuzz_target!(|bytes: &[u8]| roundel_fuzz::board::board(bytes));

@@ -1,0 +1,5 @@
+//! Fuzzes `discovery` of `machine.rs`.
+
+#![no_main]
+
+libfuzzer_sys::fuzz_target!(|bytes: &[u8]| roundel_fuzz::machine::discovery(bytes));

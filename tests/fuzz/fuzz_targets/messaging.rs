@@ -1,0 +1,5 @@
+//! Fuzzes `messaging` of `machine.rs`.
+
+#![no_main]
+
+libfuzzer_sys::fuzz_target!(|bytes: &[u8]| roundel_fuzz::machine::messaging(bytes));
