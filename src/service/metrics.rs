@@ -124,6 +124,10 @@ const COUNTERS: &[(&str, &str)] = &[
     ("members_down", "Times that a board was found absent."),
     ("merges_refused", "Rings met that differ in name or mode."),
     (
+        "messages_too_large",
+        "Messages to other boards that exceeded a frame and were refused.",
+    ),
+    (
         "owners_malformed",
         "Owners' records of other boards that could not be read.",
     ),
