@@ -96,7 +96,7 @@
 //!            description  scpd  soap  gena  jsonrpc/ (and its BSON)  update (heads of images)
 //!            zmtp/ (ZeroMQ)  zre/ (Zyre's peers, @Once)  relay (message log)
 //! security/  identity  certificate  password  key  hmac  hkdf  seal  spake2 (codes)  token
-//!            rnd1 (signed calls)  window  hex
+//!            rnd1 (signed calls)  window  hex  cipher (encrypted links)
 //! telemetry/ counters  operation                    config/  file  check  valid  salvage
 //!            spoken
 //! proto/
@@ -108,7 +108,7 @@
 //!                 Each is handed the context/ (who is there, clock, timers, notices). The board
 //!                 itself: mod (inputs and outputs)  message (who is told what)  hello  key  code
 //!                 rotation  owner  fingerprint  routing  pointers  walk  overview (what it says of
-//!                 itself)  outbox
+//!                 itself)  outbox  privacy (the ring's setting)
 //!   ssdp/         advertiser  searcher  cache         session/      hello, links, datagrams
 //!   mdns/         NAME.local, the page for phones
 //!   keyring/      which keys, whose; code/ joins      owner/        claim, sessions, attempts
@@ -132,6 +132,7 @@
 //!            update (of the image)  web/ (the page: document, feed, assets/)  message (ZeroMQ)
 //!            zre  relay (peers and message log)  words (troubles, for people)
 //!            program/ (scripts: define, run, record)  registry  asker  dry
+//!            privacy (rules of a private ring)  quota/, charge (limits of each source)
 //! runtime/   driver/  stream  udp  door (first byte → protocol)  reception/ (who is connected)
 //!            http/  router (ZeroMQ's clients)  dealer (its servers)  zmtp  post (replies)  zre
 //!            relay/ (message log)  tls  certificate  owner (its file)  discovery/  gena (events)
@@ -172,6 +173,8 @@
 //! - Discovery only hints: nothing is believed of a board whose signed hello was not verified.
 //! - No payload of a link or datagram is parsed before its tag has been checked, and none is
 //!   accepted twice. A cluster's key leaves a board sealed for another, or by its owner's hand.
+//! - Boards that both list protocol 5 send each other no key or value in clear text.
+//! - A board that takes another ring's key brings no password or session with it.
 //! - A value leaves as the bytes it came in.
 //! - No input from the network makes a board panic, grow without bound or fall silent.
 //! - With nothing asked and nobody coming or going nothing is written to flash.

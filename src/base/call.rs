@@ -136,6 +136,8 @@ pub enum Call {
         /// A board that does not get it, and is struck from the roster.
         without: Option<Id>,
     },
+    /// Makes the ring private, or public again. Answered by [`Reply::Keys`].
+    SetPrivate(bool),
     /// Everything the board knows about itself and its ring. Answered by [`Reply::Overview`].
     Overview,
     /// Changes the program of the ring, all or nothing; none: what stands there is removed.

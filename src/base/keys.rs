@@ -3,6 +3,8 @@
 use std::fmt;
 use std::time::Duration;
 
+use serde::{Deserialize, Serialize};
+
 use super::access::Access;
 use super::endpoint::{Name, SocketAddr};
 use super::id::Id;
@@ -104,11 +106,23 @@ impl Fingerprint {
     }
 }
 
+/// The ring-wide setting "private". Of two values the greater one wins: the higher version, and
+/// for equal versions the one that is on.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Privacy {
+    /// Increases with each change.
+    pub version: u64,
+    /// The ring serves only authenticated clients, and only over TLS or loopback.
+    pub is_on: bool,
+}
+
 /// How a board stands with its keys.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KeyView {
     /// How far the cluster keeps strangers out.
     pub access: Access,
+    /// The ring is private.
+    pub is_private: bool,
     /// What is signed with.
     pub current: KeyName,
     /// What it replaced and is accepted still.
@@ -127,7 +141,7 @@ pub struct KeyView {
     pub code: Option<CodeView>,
     /// Boards that are not let in again.
     pub revoked: Vec<Id>,
-    /// Boards that have not said yet that they hold the next key.
+    /// Boards that have not yet acknowledged the next key, or a change of [`Privacy`].
     pub waiting: Vec<Id>,
 }
 

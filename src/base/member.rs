@@ -101,9 +101,29 @@ pub struct Contact {
     pub renewal: u32,
     /// Its HTTP, HTTPU and frame address.
     pub endpoint: SocketAddr,
-    /// Its software version; at most [`limit::VERSION_BYTES_MAX`].
+    /// Its software version; at most [`limit::VERSION_BYTES_MAX`]. From protocol 5 on, the version
+    /// is followed by [`Contact::PROTOCOLS_MARK`] and protocol numbers separated by dots, as in
+    /// `0.1.0+p5`. Older boards store and forward this text, so every board knows the protocols of
+    /// members that are offline or that it has no link to.
     #[serde(deserialize_with = "read_version")]
     pub version: String,
+}
+
+impl Contact {
+    /// Separates the release from the protocols in [`Contact::version`].
+    pub const PROTOCOLS_MARK: &str = "+p";
+
+    /// The software version as it is shown to people.
+    pub fn release(&self) -> &str {
+        let parts = self.version.rsplit_once(Contact::PROTOCOLS_MARK);
+        parts.map_or(&self.version, |(release, _)| release)
+    }
+
+    /// Returns whether the board's software lists this protocol; 2 and 3 are never listed.
+    pub fn lists_protocol(&self, protocol: u8) -> bool {
+        let parts = self.version.rsplit_once(Contact::PROTOCOLS_MARK);
+        parts.is_some_and(|(_, list)| list.split('.').any(|it| it.parse() == Ok(protocol)))
+    }
 }
 
 /// Others keep it and tell it on: without a bound one board could fill everybody's roster.

@@ -41,6 +41,15 @@ pub struct Challenge {
     /// None: the board has no key.
     kid: Option<String>,
     nonce: String,
+    /// The ring is private, and this challenge came in clear text.
+    #[serde(default)]
+    needs_tls: bool,
+}
+
+/// Returns the id that the board gave for itself, if its challenge says that it needs TLS.
+pub(super) fn board_that_needs_tls(challenge: &[u8]) -> Option<Id> {
+    let challenge: Challenge = serde_json::from_slice(challenge).ok()?;
+    challenge.needs_tls.then_some(challenge.to)
 }
 
 /// Why no session can begin.

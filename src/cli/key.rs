@@ -8,6 +8,7 @@ use super::out::Out;
 pub mod file;
 pub mod join_code;
 pub mod owner_code;
+pub mod private;
 pub mod ring;
 pub mod token;
 
@@ -41,6 +42,8 @@ enum Verb {
     /// End pairing, once every board shows the same fingerprint: the boards of the ring get a key
     /// that nobody else has seen, and strangers only read from then on.
     Confirm(ring::PlainArgs),
+    /// Show or change whether the ring serves only authenticated clients, over TLS.
+    Private(private::Args),
     /// Put a key where a board takes it at its next start.
     Import(file::ImportArgs),
     /// Write the current key of a board to a file.
@@ -57,6 +60,7 @@ impl Args {
             Verb::Token(args) => args.json,
             Verb::Show(args) | Verb::Rotate(args) | Verb::Confirm(args) => args.client.json,
             Verb::Revoke(args) | Verb::Accept(args) => args.client.json,
+            Verb::Private(args) => args.client.json,
             Verb::Code(args) => args.client.json,
             Verb::Enter(args) => args.client.json,
             Verb::New(_) | Verb::Import(_) | Verb::Export(_) => false,
@@ -76,6 +80,7 @@ pub async fn run(args: &Args, out: &mut Out) -> Result<(), Failure> {
         Verb::OwnerCode(args) => return owner_code::run(args, out).await,
         Verb::Code(args) => return join_code::make(args, out).await,
         Verb::Enter(args) => return join_code::enter(args, out).await,
+        Verb::Private(args) => return private::run(args, out).await,
         Verb::Token(args) => return token::run(args, out),
         Verb::Show(args) => Ask::Show(args),
         Verb::Rotate(args) => Ask::Rotate(args),

@@ -23,8 +23,9 @@ use serde_json::value::RawValue;
 
 pub use error::{Answer, RpcError};
 
-use super::credential::{Credential, Session};
+use super::credential::{Credential, Session, board_that_needs_tls};
 use super::tls::Tls;
+use roundel_base::id::Id;
 use roundel_base::limit;
 use roundel_runtime::tls::{self, Channel, ConnectError};
 use roundel_security::rnd1::client::Received;
@@ -36,6 +37,8 @@ const ANSWER_TIME_MAX: Duration = Duration::from_secs(20);
 const CONNECT_TIME_MAX: Duration = tls::HANDSHAKE_WAIT_MAX.saturating_add(Duration::from_secs(3));
 /// Where documents are posted.
 pub(super) const RPC: &str = "/rpc";
+/// A call that discloses and changes nothing.
+const ECHO: &[u8] = br#"{"jsonrpc":"2.0","id":0,"method":"echo"}"#;
 /// Where a session begins.
 pub(super) const CHALLENGE: &str = "/rnd1";
 /// Statuses of refusals that a board may send before it has looked at the key: whoever forges one
@@ -157,6 +160,15 @@ impl Client {
         }
     }
 
+    /// A client of another board of the ring. It keeps the cluster key. A token is dropped, because
+    /// the other board's id is not pinned.
+    pub fn of_member(&self, address: SocketAddr) -> Self {
+        match self.credential {
+            Credential::Key(_) => Client::new(address).with_credential(self.credential.clone()),
+            Credential::Token(_) | Credential::None => Client::new(address),
+        }
+    }
+
     /// Waits up to `time` for each answer.
     pub fn with_answer_time_max(mut self, time: Duration) -> Self {
         self.answer_time_max = time;
@@ -173,6 +185,11 @@ impl Client {
     pub fn with_credential(mut self, credential: Credential) -> Self {
         self.credential = credential;
         self
+    }
+
+    /// The TLS setting in use. With the cluster key, the first call to a private ring turns it on.
+    pub fn tls(&self) -> Tls {
+        self.tls
     }
 
     /// The board's address.
@@ -300,7 +317,6 @@ impl Client {
 
     async fn post_proved(&mut self, body: Bytes) -> Result<(u16, Bytes), RpcError> {
         let address = self.address;
-        let host = address.to_string();
         if let (Credential::Key(key), None) = (&self.credential, &self.session) {
             let key = key.clone();
             let answer = self
@@ -308,7 +324,33 @@ impl Client {
                 .await?;
             let session = Session::begin(&key, &answer.body);
             self.session = Some(session.map_err(|source| RpcError::Challenge { address, source })?);
+            if let Some(id) = board_that_needs_tls(&answer.body)
+                && let Some(refusal) = self.switch_to_tls(id).await?
+            {
+                return Ok(refusal);
+            }
         }
+        self.post_in_session(body).await
+    }
+
+    /// Continues over TLS with the board of a private ring, or returns its refusal.
+    ///
+    /// Anybody could have sent `id`. The signed answer to an empty call proves that the board with
+    /// this id has the cluster key, before any key or value is sent to it.
+    async fn switch_to_tls(&mut self, id: Id) -> Result<Option<(u16, Bytes)>, RpcError> {
+        let mut pinned = self.another().with_tls(Tls::Pinned(tls::Pin(id)));
+        pinned.session = self.session.take();
+        let answer = pinned.post_in_session(Bytes::from_static(ECHO)).await?;
+        if answer.0 != 200 {
+            return Ok(Some(answer));
+        }
+        (self.tls, self.session, self.connection) = (pinned.tls, pinned.session, pinned.connection);
+        Ok(None)
+    }
+
+    async fn post_in_session(&mut self, body: Bytes) -> Result<(u16, Bytes), RpcError> {
+        let address = self.address;
+        let host = address.to_string();
         let (shown, seq) = match (&self.credential, &mut self.session) {
             (Credential::Token(token), _) => (Some(token.clone()), 0),
             (Credential::Key(_), Some(session)) => {

@@ -163,6 +163,9 @@ pub struct Cluster {
     /// How far strangers are kept out: "keyed", "provisional" or "open".
     #[serde(default)]
     pub access: Option<String>,
+    /// The ring is private.
+    #[serde(default)]
+    pub private: bool,
     /// Every board of the roster.
     pub nodes: Vec<Node>,
 }

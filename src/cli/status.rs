@@ -160,6 +160,7 @@ fn image(node: &NodeState, paint: Paint) -> impl Iterator<Item = (&'static str, 
 /// How far the cluster keeps strangers out, and what its owner can do.
 fn access(state: &ClusterState, paint: Paint) -> Option<String> {
     Some(match state.cluster.access.as_deref()? {
+        _ if state.cluster.private => paint.good(crate::key::private::PRIVATE),
         "keyed" => paint.good("keyed: strangers may read, and nothing else"),
         "provisional" => paint.warn(
             "provisional: whoever is on this LAN may read and write until you confirm it: `roundel \

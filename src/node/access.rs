@@ -8,6 +8,7 @@
 //! has what its owner has confirmed and the other files say; without that the key is withheld: it
 //! is in a ring of its own that nobody else can enter, never in one that trusts the LAN.
 
+use std::io::Read;
 use std::net::IpAddr;
 use std::path::Path;
 use std::sync::{Arc, PoisonError, RwLock};
@@ -18,6 +19,8 @@ use tokio::sync::watch;
 use super::RunError;
 use super::key_file::{KeyFileError, read_key};
 
+use roundel_base::keys::Privacy;
+use roundel_base::limit;
 use roundel_base::problem::Problem;
 use roundel_base::time::UNSET_BELOW_MS;
 use roundel_config::Config;
@@ -76,11 +79,13 @@ pub(super) fn origin(
             }
         }
     }
+    let mut salvaged_privacy = Privacy::default();
     let mut kept = match kept(directory) {
         Ok(kept) => kept,
         Err(error) => {
             suffer(config, &mut problems, error)?;
             withheld = true;
+            salvaged_privacy = salvage_privacy(directory);
             None
         }
     };
@@ -103,6 +108,7 @@ pub(super) fn origin(
             .and_then(|_| age(config, &keyring::path(directory))),
         kept,
         given,
+        salvaged_privacy,
     };
     Ok((origin, problems))
 }
@@ -130,6 +136,16 @@ fn kept(directory: &DataDir) -> Result<Option<Kept>, RunError> {
         path: keyring::path(directory).display().to_string(),
         source,
     })
+}
+
+/// Reads the setting "private" from a damaged keyring, so that the board does not become public.
+fn salvage_privacy(directory: &DataDir) -> Privacy {
+    let mut bytes = Vec::new();
+    if let Ok(file) = std::fs::File::open(keyring::path(directory)) {
+        // Whatever was read before an error is used.
+        let _ = file.take(limit::KEYRING_BYTES_MAX).read_to_end(&mut bytes);
+    }
+    Kept::privacy_in(&String::from_utf8_lossy(&bytes))
 }
 
 /// Goes on with a problem where the configuration is tolerant of it.
@@ -190,7 +206,6 @@ pub(super) fn entrance(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use roundel_base::limit;
     use roundel_security::key::{ClusterKey, Keyring};
 
     /// What a tolerant board finds in its data directory with these files.
@@ -224,6 +239,7 @@ mod tests {
             confirmed,
             revoked: vec![],
             lineage: None,
+            privacy: Privacy::default(),
         };
         kept.to_text().to_string()
     }
@@ -287,6 +303,15 @@ mod tests {
         assert!(origin.withheld && problems[0].to_string().contains("keyring"));
         let (origin, _) = found(&files[1..], |_| ());
         assert!(origin.withheld && origin.given.is_none() && origin.window.is_zero());
+    }
+
+    #[test]
+    fn a_private_board_with_a_damaged_keyring_stays_private() {
+        let damaged = "roundel-keyring-1\nconfirmed private 3 on\nconfirmed yes\ncurrent 3 07";
+        let (origin, problems) = found(&[("keyring", damaged)], |_| ());
+        assert_eq!(problems.len(), 1);
+        let start = roundel_base::time::Time::ZERO;
+        assert!(roundel_proto::keyring::Keys::new(origin, start, [[1; 32]; 2]).is_private());
     }
 
     #[test]

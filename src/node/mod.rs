@@ -44,6 +44,7 @@ use roundel_base::rng::seeded;
 use roundel_config::{Config, spoken_name};
 use roundel_proto::board::{Board, Settings};
 use roundel_proto::keyring::Origin;
+use roundel_proto::session;
 use roundel_runtime::alarm::Alarm;
 use roundel_runtime::certificate::Issuer;
 use roundel_runtime::counters::{self, Counters};
@@ -62,6 +63,7 @@ use roundel_runtime::reception;
 use roundel_runtime::store::{Options, Store};
 use roundel_runtime::udp::Udp;
 use roundel_runtime::update::Images;
+use roundel_security::cipher::has_aes_instructions;
 use roundel_security::identity::{Identity, Signer};
 use roundel_service::update::Installer;
 use roundel_service::web::PRESENTATION_PATH;
@@ -148,16 +150,15 @@ fn board(
         keys,
     };
     let rng = seeded(who.seed, 1);
-    Ok((
-        Board::new(settings, Box::new(identity), clock.now(), rng),
-        clock,
-    ))
+    let board = Board::new(settings, Box::new(identity), clock.now(), rng);
+    let protocols = session::protocols(has_aes_instructions());
+    Ok((board.with_protocols(protocols), clock))
 }
 
 /// Its driver, with the store opening.
 fn drive(
     (board, clock): (Board, Clock),
-    (store_path, options, keyring): (&Path, Options, PathBuf),
+    (store_path, options, keyring, owner): (&Path, Options, PathBuf, Arc<Keeper>),
     udp: Arc<Udp>,
     (accepted, gate): (mpsc::Receiver<FrameConnection>, Arc<Mutex<http::Gate>>),
     reports: mpsc::UnboundedSender<Report>,
@@ -176,6 +177,7 @@ fn drive(
         gate,
         reports,
         keyring,
+        owner,
     }))
 }
 
@@ -274,7 +276,9 @@ impl Node {
         let board = board(&config, &who, origin, &advisors)?;
         let clock = board.1;
         let keyring = keyring::path(&start.directory);
-        let store = (store_path.as_path(), options, keyring);
+        let owner = Keeper::new(start.directory.path(), config.owner_code.as_deref())
+            .map_err(|_| RunError::NoEntropy)?;
+        let store = (store_path.as_path(), options, keyring, owner.clone());
         let accepting = (accepted, gate.clone());
         let (driver, handle) = drive(board, store, udp.clone(), accepting, reports_in)?;
         let driver = tokio::spawn(driver.run());
@@ -282,8 +286,6 @@ impl Node {
         let publisher = gena::start(handle.clone(), handle.changes(), seeded(seed, 2));
         let on_link = access::OnLink::default();
         let entrance = access::entrance(&config, handle.keys(), &on_link, clock);
-        let owner = Keeper::new(start.directory.path(), config.owner_code.as_deref())
-            .map_err(|_| RunError::NoEntropy)?;
         let others = (&discovery, publisher, owner.clone(), images);
         let mut facts = facts::gather(&config, &who, others, handle.program(), entrance, medium);
         let ends = part::Ends::new(&config);

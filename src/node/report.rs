@@ -50,14 +50,6 @@ impl Node {
             } => {
                 return Some(RunError::ClonedCard { endpoint });
             }
-            Event::OwnerChanged(credential) => {
-                let owner = self.owner.clone();
-                tokio::task::spawn_blocking(move || {
-                    if let Err(error) = owner.adopt(credential) {
-                        tracing::warn!(%error, "the ring's owner cannot be kept here");
-                    }
-                });
-            }
             Event::NodeUp(_) | Event::NodeRemoved(..) | Event::Merged { .. } => {
                 self.members.refresh(self.handle.clone());
             }

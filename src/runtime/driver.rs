@@ -8,6 +8,7 @@
 //!
 //! Everybody else reaches the board by its [`Handle`].
 
+mod credential;
 mod handle;
 mod health;
 
@@ -23,17 +24,18 @@ use zeroize::Zeroizing;
 
 pub use handle::Handle;
 
+use credential::keys_of;
 use handle::Order;
 
 use super::alarm::Alarm;
 use super::door::FrameConnection;
 use super::http::{self, Gate};
 use super::keyring;
+use super::owner::Keeper;
 use super::reception::Slot;
 use super::store::{Store, StoreReply};
 use super::stream::{self, StreamEvent};
 use super::udp::{Received, Udp};
-use roundel_base::access::Access;
 use roundel_base::call::{Call, CallError, CallId, Event, Reply};
 use roundel_base::endpoint::{IpAddr, SocketAddr};
 use roundel_base::hint::Hint;
@@ -50,18 +52,6 @@ use roundel_telemetry::operation::{self, Operation};
 const INPUTS_PER_TURN: usize = 64;
 /// Calls that wait for the driver's loop.
 const CALLS_WAITING_MAX: usize = limit::OPERATIONS_MAX;
-
-/// The cluster's keys as this board holds them.
-fn keys_of(board: &Board) -> Arc<Keys> {
-    let keys = board.keys();
-    let access = match (keys.is_open(), keys.is_confirmed()) {
-        (true, _) => Access::Open,
-        (false, true) => Access::Keyed,
-        (false, false) => Access::Provisional,
-    };
-    let keyring = (!keys.is_open()).then(|| keys.callers());
-    Arc::new(Keys { access, keyring })
-}
 
 /// What the driver tells the node.
 #[derive(Debug)]
@@ -150,6 +140,7 @@ pub struct Driver {
     reports: mpsc::UnboundedSender<Report>,
     changed: watch::Sender<()>,
     keys: watch::Sender<Arc<Keys>>,
+    owner: Arc<Keeper>,
     program: watch::Sender<Arc<Program>>,
     keyrings: mpsc::UnboundedSender<Zeroizing<String>>,
     keyrings_written: mpsc::UnboundedReceiver<Result<(), String>>,
@@ -220,6 +211,8 @@ pub struct Parts {
     pub reports: mpsc::UnboundedSender<Report>,
     /// Where the keyring is kept.
     pub keyring: PathBuf,
+    /// The owner's password and sessions.
+    pub owner: Arc<Keeper>,
 }
 
 impl Driver {
@@ -232,7 +225,10 @@ impl Driver {
         let (changed, changes) = watch::channel(());
         let (keys_in, keys) = watch::channel(keys_of(&parts.board));
         let (program_in, program) = watch::channel(Arc::default());
-        let (keyrings, keyrings_written) = keyring::writer(parts.keyring);
+        let owner = parts.owner;
+        owner.set_generation(parts.board.keys().generation());
+        let (keyrings, keyrings_written) =
+            keyring::writer_with_owner(parts.keyring, Some(owner.clone()));
         let driver = Driver {
             board: parts.board,
             clock: parts.clock,
@@ -249,6 +245,7 @@ impl Driver {
             reports: parts.reports,
             changed,
             keys: keys_in,
+            owner,
             program: program_in,
             keyrings,
             keyrings_written,
@@ -408,6 +405,8 @@ impl Driver {
         let now = self.clock.now();
         match order {
             Order::Endpoint(endpoint) => self.board.handle_endpoint(now, endpoint),
+            // The credential may have become void while the order was queued.
+            Order::Owner(credential) if !self.owner.holds(&credential) => {}
             Order::Owner(credential) => self.board.handle_owner(now, credential),
             Order::Relayed(token, answer) => self.board.handle_relayed(now, token, answer),
             Order::Stop(time_max) => self.board.handle_stop(now, time_max),
@@ -491,12 +490,7 @@ impl Driver {
             }
             // What was said on them before is sent first.
             closing.into_iter().for_each(|command| self.link(command));
-            while let Some(kept) = self.board.poll_keyring() {
-                // A writer that is gone has been told everything before.
-                let _ = self.keyrings.send(kept.to_text());
-                self.keys.send_replace(keys_of(&self.board));
-                idle = false;
-            }
+            idle &= !self.publish_keys();
             while let Some(answer) = self.board.poll_reply() {
                 let mut result = answer.result;
                 if let Ok(Reply::Overview(overview)) = &mut result {
@@ -516,8 +510,7 @@ impl Driver {
                 idle = false;
             }
             while let Some(event) = self.board.poll_event() {
-                self.changed.send_replace(());
-                let _ = self.reports.send(Report::Event(event));
+                self.report_event(event);
                 idle = false;
             }
             if idle && !self.tell_program() {

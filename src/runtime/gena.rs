@@ -162,6 +162,9 @@ impl<B: Backend> Task<B> {
         self.looked = Some(Instant::now());
         match self.board.call(Call::Overview).await {
             Ok(Reply::Overview(overview)) => {
+                if overview.is_private {
+                    self.publisher.cancel_remote();
+                }
                 let now = self.now();
                 self.publisher.handle_values(now, device::values(&overview));
             }

@@ -10,12 +10,14 @@ use std::fs;
 use std::io;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::mpsc;
 use zeroize::Zeroizing;
 
 use super::datadir::{DataDir, write_atomically};
+use super::owner::Keeper;
 use roundel_base::limit;
 
 /// Why the files cannot be used; they are as they were.
@@ -123,12 +125,18 @@ fn this_boot() -> io::Result<(String, u64)> {
 
 /// Writes keyrings one after the other, off the event loop: texts in, results out. Of several
 /// that wait the last is written; each is answered.
-pub fn writer(
-    path: PathBuf,
-) -> (
+pub fn writer(path: PathBuf) -> Writer {
+    writer_with_owner(path, None)
+}
+
+/// The ends of a [`writer`]: texts in, results out.
+pub type Writer = (
     mpsc::UnboundedSender<Zeroizing<String>>,
     mpsc::UnboundedReceiver<Result<(), String>>,
-) {
+);
+
+/// As [`writer`]. A password that has become void is deleted before each keyring is written.
+pub(crate) fn writer_with_owner(path: PathBuf, owner: Option<Arc<Keeper>>) -> Writer {
     let (texts, mut waiting) = mpsc::unbounded_channel::<Zeroizing<String>>();
     let (results_in, results) = mpsc::unbounded_channel();
     tokio::spawn(async move {
@@ -138,8 +146,11 @@ pub fn writer(
                 text = later;
                 count += 1;
             }
-            let path = path.clone();
-            let write = move || write_atomically(&path, text.as_bytes());
+            let (path, owner) = (path.clone(), owner.clone());
+            let write = move || {
+                owner.map_or(Ok(()), |owner| owner.remove_void_file())?;
+                write_atomically(&path, text.as_bytes())
+            };
             let result = match tokio::task::spawn_blocking(write).await {
                 Ok(written) => written.map_err(|error| error.to_string()),
                 Err(_) => Err("the write was abandoned".to_owned()),
@@ -226,6 +237,7 @@ mod tests {
             confirmed: epoch == 2,
             revoked: vec![],
             lineage: None,
+            privacy: Default::default(),
         });
         let texts = [old.to_text(), new.to_text()];
         for before in [None, Some(&old)] {

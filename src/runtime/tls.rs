@@ -31,6 +31,7 @@ use tokio_rustls::{TlsAcceptor, TlsConnector, TlsStream};
 
 use roundel_base::endpoint::SocketAddr;
 use roundel_base::id::Id;
+use roundel_security::cipher::has_aes_instructions;
 
 use super::opening::Opened;
 
@@ -78,7 +79,7 @@ impl Terminator {
             key,
         });
         Ok(Terminator {
-            acceptor: TlsAcceptor::from(Arc::new(answering(own.clone(), has_aes())?)),
+            acceptor: TlsAcceptor::from(Arc::new(answering(own.clone(), has_aes_instructions())?)),
             own,
         })
     }
@@ -137,17 +138,6 @@ fn provider(has_aes: bool) -> CryptoProvider {
         provider.cipher_suites.sort_by_key(|suite| *suite != chacha);
     }
     provider
-}
-
-/// The CPU computes AES by itself.
-fn has_aes() -> bool {
-    #[cfg(any(target_arch = "x86", target_arch = "x86_64"))]
-    let has = std::arch::is_x86_feature_detected!("aes");
-    #[cfg(target_arch = "aarch64")]
-    let has = std::arch::is_aarch64_feature_detected!("aes");
-    #[cfg(not(any(target_arch = "x86", target_arch = "x86_64", target_arch = "aarch64")))]
-    let has = false;
-    has
 }
 
 /// Which board a client means: the one whose id is the SHA-256 of its public key.
@@ -226,7 +216,7 @@ async fn open(to: SocketAddr) -> Result<TcpStream, ConnectError> {
 /// # Errors
 /// [`ConnectError`]; without a pin always an error. Nothing was sent but the handshake.
 pub async fn connect(to: SocketAddr, pin: Option<Pin>) -> Result<Channel, ConnectError> {
-    let provider = Arc::new(provider(has_aes()));
+    let provider = Arc::new(provider(has_aes_instructions()));
     let verifier = Arc::new(PinnedKey {
         pin,
         found: RwLock::default(),

@@ -14,7 +14,7 @@
 
 use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, Nonce, UnboundKey};
 use x25519_dalek::{PublicKey, StaticSecret};
-use zeroize::Zeroize;
+use zeroize::{Zeroize, Zeroizing};
 
 use super::hkdf;
 
@@ -23,6 +23,7 @@ const DOMAIN: &[u8] = b"roundel seal 1";
 pub const SHARE_BYTES: usize = 32;
 
 /// A board's secret of this start.
+#[derive(Clone)]
 pub struct Secret {
     secret: StaticSecret,
     share: [u8; SHARE_BYTES],
@@ -39,6 +40,13 @@ impl Secret {
     /// What the others need to seal for this board.
     pub fn share(&self) -> [u8; SHARE_BYTES] {
         self.share
+    }
+
+    /// The X25519 secret shared with the board that has the other share. None for a share of low
+    /// order, for which anybody could compute the result.
+    pub fn agree(&self, other: &[u8; SHARE_BYTES]) -> Option<Zeroizing<[u8; 32]>> {
+        let shared = self.secret.diffie_hellman(&PublicKey::from(*other));
+        (shared.was_contributory()).then(|| Zeroizing::new(shared.to_bytes()))
     }
 
     /// Seals `plain` for the board with the other share. `nonce` is never repeated with the same
@@ -81,11 +89,8 @@ impl Secret {
         context: &[u8],
         (from, to): (&[u8; SHARE_BYTES], &[u8; SHARE_BYTES]),
     ) -> Option<LessSafeKey> {
-        let shared = self.secret.diffie_hellman(&PublicKey::from(*other));
-        if !shared.was_contributory() {
-            return None;
-        }
-        let mut key = hkdf::derive(shared.as_bytes(), context, &[DOMAIN, from, to]);
+        let shared = self.agree(other)?;
+        let mut key = hkdf::derive(&*shared, context, &[DOMAIN, from, to]);
         let unbound = UnboundKey::new(&CHACHA20_POLY1305, &key).ok()?;
         key.zeroize();
         Some(LessSafeKey::new(unbound))

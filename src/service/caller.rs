@@ -42,6 +42,10 @@ pub struct Keys {
     pub access: Access,
     /// The keys; none in an open cluster, or before there are any.
     pub keyring: Option<Keyring>,
+    /// The ring serves only authenticated clients, and only over TLS or loopback.
+    pub is_private: bool,
+    /// Increases when the credentials that this board accepted so far have become void.
+    pub generation: u64,
 }
 
 /// Tells whether an address is on one of this board's links.
@@ -102,6 +106,7 @@ impl<B: Backend> Service<B> {
         let keys = self.keys();
         let visitor =
             admit(self.facts(), request).and_then(|fields| self.visitor(request, fields, &keys));
+        let visitor = visitor.and_then(|it| self.admit_private(request, it.caller).map(|()| it));
         let proved = matches!(&visitor,
             Ok(visitor) if !matches!(visitor.caller, Caller::Stranger { .. }));
         let is_bounded = request.transport == Transport::Udp
@@ -122,6 +127,29 @@ impl<B: Backend> Service<B> {
     /// Returns whether the answer to an unreadable datagram from there must not be larger than it.
     pub fn is_bounded(&self, from: IpAddr) -> bool {
         self.keys().access == Access::Keyed && !from.is_loopback()
+    }
+
+    /// Returns whether the ring is private.
+    pub fn is_private(&self) -> bool {
+        self.facts().entrance.keys.borrow().is_private
+    }
+
+    /// Returns [`Keys::generation`].
+    pub(super) fn generation(&self) -> u64 {
+        self.facts().entrance.keys.borrow().generation
+    }
+
+    /// Checks that credentials which were accepted in `generation` are still valid. A request can
+    /// wait while its board joins another ring.
+    ///
+    /// # Errors
+    /// -32002 with the next step.
+    pub(super) fn check_generation(&self, generation: u64) -> Result<(), Failure> {
+        let reason = "this board took another cluster key while the request waited; send it again";
+        match self.generation() == generation {
+            true => Ok(()),
+            false => Err(Failure::new(Code::Unauthorized, reason)),
+        }
     }
 
     /// Returns the present keys.
@@ -273,13 +301,13 @@ impl<B: Backend> Service<B> {
     }
 
     /// Answers with a challenge.
-    pub(super) fn challenge(&self) -> Answer {
-        let text = self.challenge_data().get().to_owned();
+    pub(super) fn challenge(&self, request: &Request) -> Answer {
+        let text = self.challenge_data(request).get().to_owned();
         Answer::json(200, text).with("Cache-Control", "no-store")
     }
 
     /// Makes a challenge, which opens one session.
-    pub(super) fn challenge_data(&self) -> Box<RawValue> {
+    pub(super) fn challenge_data(&self, request: &Request) -> Box<RawValue> {
         #[derive(Serialize)]
         struct Challenge {
             scheme: &'static str,
@@ -287,6 +315,9 @@ impl<B: Backend> Service<B> {
             boot: u64,
             kid: Option<String>,
             nonce: String,
+            /// The ring is private and will refuse signed requests that come this way.
+            #[serde(skip_serializing_if = "std::ops::Not::not")]
+            needs_tls: bool,
         }
         let facts = self.facts();
         let now = (facts.entrance.now)().time;
@@ -301,6 +332,7 @@ impl<B: Backend> Service<B> {
             boot: facts.boot,
             kid: kid.map(|kid| kid.to_string()),
             nonce: roundel_security::hex::encode(&nonce),
+            needs_tls: self.is_locked_for(request, Caller::Member),
         };
         to_raw_value(&challenge).expect("a challenge can be written as JSON")
     }

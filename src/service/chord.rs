@@ -70,7 +70,7 @@ impl<B: Backend> Service<B> {
             Err(failure) => return self.chord_answer(&Ask::default(), &Err(failure)),
         };
         if ask.method == CHALLENGE_METHOD {
-            let challenge = self.challenge_data();
+            let challenge = self.challenge_data(request);
             return self.chord_answer(&ask, &Ok(challenge));
         }
         if let Err(refused) = self.refuse_secret(&ask.method) {
@@ -134,7 +134,10 @@ impl<B: Backend> Service<B> {
         let own = request.transport != Transport::Udp
             && address.endpoint.ip().to_canonical() == request.from.ip().to_canonical();
         if own {
-            return Ok(Some(address));
+            return self.admit_post(request).map(|()| Some(address));
+        }
+        if self.is_private() {
+            return Err(super::privacy::not_posted());
         }
         if matches!(caller, Caller::Stranger { .. }) && self.keys().access == Access::Keyed {
             return Err(Failure::new(

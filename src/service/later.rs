@@ -61,6 +61,7 @@ impl<B: Backend> Service<B> {
         visitor: &Visitor,
         location: &str,
     ) -> Result<Answer, Failure> {
+        self.admit_post(request)?;
         let place = Place::parse(location).ok_or_else(|| {
             Failure::params(
                 "header X-Async-Location is http://ADDRESS:PORT/PATH or httpu://ADDRESS:PORT",

@@ -94,6 +94,10 @@ const COUNTERS: &[(&str, &str)] = &[
     ("frames_misplaced", "Messages that belong elsewhere."),
     ("frames_refused", "Messages on links with a wrong tag."),
     (
+        "links_unencrypted_refused",
+        "Links that a private ring refused because the other board cannot encrypt.",
+    ),
+    (
         "hellos_refused",
         "Boards turned away as they introduced themselves.",
     ),

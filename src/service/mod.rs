@@ -13,6 +13,7 @@
 //! | Module | |
 //! |---|---|
 //! | `caller`, `guard`, `visitor` | who asks; checks before the body is read; their results |
+//! | `privacy` | the rules of a private ring |
 //! | `route`, `path` | each path to its handler; the JSON-RPC paths |
 //! | `rpc`, `notation`, `retry` | one document; JSON or BSON; answers kept for repeated requests |
 //! | `destination`, `method/`, `failure` | other boards; the table of methods; errors as codes |
@@ -47,6 +48,7 @@ mod metrics;
 mod notation;
 pub mod owner;
 mod path;
+mod privacy;
 pub mod program;
 pub mod quota;
 mod registry;

@@ -122,12 +122,16 @@ struct SessionView {
     claimed: bool,
     /// It is the reader.
     owner: bool,
-    /// The scope of what the reader may call: `read`, `write` or `admin`.
+    /// The scope of what the reader may call: `read`, `write`, `admin` or `nothing`.
     may: &'static str,
     /// How far the cluster keeps strangers out: `keyed`, `provisional` or `open`.
     access: &'static str,
     /// Secrets may be sent here.
     private: bool,
+    /// The ring is private.
+    private_ring: bool,
+    /// The ring is private, and the reader must log in to see anything.
+    locked: bool,
     /// Where the page is private.
     https: String,
     /// The board's id: the SHA-256 of its key, also of its certificate's.
@@ -289,12 +293,19 @@ impl<B: Backend> Service<B> {
             true => Caller::Owner,
             false => self.by_address(request).caller,
         };
+        let locked = self.is_locked_for(request, caller);
         let view = SessionView {
             claimed: self.facts().owner.is_claimed(),
             owner,
-            may: self.granted(caller).as_str(),
+            may: if locked {
+                "nothing"
+            } else {
+                self.granted(caller).as_str()
+            },
             access: self.keys().access.as_str(),
             private: is_private(request),
+            private_ring: self.is_private(),
+            locked,
             https: https(request, fields),
             fingerprint: self.facts().id,
             claimed_by: self.claimed_by(),

@@ -2,6 +2,7 @@
 
 use super::exchange::{Fields, Request, Transport};
 use super::notation::Notation;
+use roundel_wire::description::PRESENTATION_PATH;
 
 /// The JSON-RPC endpoint.
 pub(super) const RPC: &str = "/rpc";
@@ -27,6 +28,13 @@ pub(super) fn answer_notation(target: &str, fields: &Fields) -> Notation {
     }
 }
 
-fn path(target: &str) -> &str {
+/// Returns a request target without its query.
+pub(super) fn path(target: &str) -> &str {
     target.split_once('?').map_or(target, |(path, _)| path)
+}
+
+/// Returns whether a path is the page's, or below it, or the root, which leads there.
+pub(super) fn is_page(path: &str) -> bool {
+    let below = path.strip_prefix(PRESENTATION_PATH);
+    path == "/" || below.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
 }

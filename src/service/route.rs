@@ -12,10 +12,9 @@ use super::control::XML;
 use super::exchange::{Answer, Fields, Request, Transport};
 use super::guard::{admit_document, admit_json, without_port};
 use super::notation::Notation;
-use super::path::{CHALLENGE, CHORD, JSON_RPC, RPC};
+use super::path::{CHALLENGE, CHORD, JSON_RPC, RPC, is_page};
 use super::rpc::{Answered, Manner};
 use super::visitor::{Refusal, Visitor, is_private, refuse};
-use super::web::PRESENTATION_PATH;
 use super::{Backend, Failure, Service, device};
 
 /// The port that browsers ask when none is named.
@@ -88,6 +87,12 @@ impl<B: Backend> Service<B> {
         request: &Request,
         visitor: &Visitor,
     ) -> Result<Answer, Refusal> {
+        let answer = self.route_by_path(request, visitor).await?;
+        self.admit_result(request, visitor.caller)?;
+        Ok(answer)
+    }
+
+    async fn route_by_path(&self, request: &Request, visitor: &Visitor) -> Result<Answer, Refusal> {
         let fields = match &request.fields {
             Ok(fields) => fields,
             Err(error) => return refuse(400, error.to_string()),
@@ -124,7 +129,7 @@ impl<B: Backend> Service<B> {
                 Ok(self.chord(request, caller).await)
             }
             CHORD => Ok(self.not_allowed("POST, PUT")),
-            CHALLENGE if reads => Ok(self.challenge()),
+            CHALLENGE if reads => Ok(self.challenge(request)),
             "/healthz" if reads => Ok(self.health().await),
             "/metrics" if reads => Ok(self.metrics().await),
             "/description.xml" if reads => {
@@ -278,12 +283,6 @@ impl<B: Backend> Service<B> {
     fn fail(&self, failure: Failure) -> Answer {
         answer(Answered::whole(&failure, self.clock().now(), Manner::Own))
     }
-}
-
-/// Returns whether a path is the page's, or below it, or the root, which leads there.
-fn is_page(path: &str) -> bool {
-    let below = path.strip_prefix(PRESENTATION_PATH);
-    path == "/" || below.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
 }
 
 pub(super) fn answer(answered: Answered) -> Answer {

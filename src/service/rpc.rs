@@ -271,9 +271,14 @@ impl<B: Backend> Service<B> {
     ) -> Option<String> {
         let mut out = String::from("[");
         let mut before = None::<Box<RawValue>>;
+        let generation = self.generation();
         for request in requests {
             let done = if out.len() > limit::ANSWERS_BYTES_MAX {
-                self.unanswered(request)
+                let reason =
+                    "the batch's answer is full, this request was not run; send fewer at a time";
+                self.unanswered(request, Failure::new(Code::TooLarge, reason))
+            } else if let Err(failure) = self.check_generation(generation) {
+                self.unanswered(request, failure)
             } else {
                 self.run_request(request, client, before.as_deref()).await
             };
@@ -291,8 +296,12 @@ impl<B: Backend> Service<B> {
         (out.len() > 2).then_some(out)
     }
 
-    /// A request of a batch whose answer is full already: it is not run.
-    fn unanswered<'a>(&self, request: Result<Request<'a>, Invalid<'a>>) -> Done<'a> {
+    /// Answers a request of a batch that is not run.
+    fn unanswered<'a>(
+        &self,
+        request: Result<Request<'a>, Invalid<'a>>,
+        failure: Failure,
+    ) -> Done<'a> {
         Done {
             id: match request {
                 Ok(request) => request.id,
@@ -301,10 +310,7 @@ impl<B: Backend> Service<B> {
             ts: self.clock().now(),
             asks_ts: false,
             vts: None,
-            outcome: Err(Failure::new(
-                Code::TooLarge,
-                "the batch's answer is full, this request was not run; send fewer at a time",
-            )),
+            outcome: Err(failure),
         }
     }
 
@@ -347,8 +353,10 @@ impl<B: Backend> Service<B> {
     ) -> Outcome {
         if let Some(condition) = &request.cond {
             let params = request.params_text;
+            let generation = self.generation();
             let met = self.check_condition(condition, params, before, asker);
             met.await?;
+            self.check_generation(generation)?;
         }
         self.ask_boards(request, asker).await
     }

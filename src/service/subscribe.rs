@@ -16,6 +16,11 @@ impl<B: Backend> Service<B> {
         request: &Request,
         fields: &Fields,
     ) -> Answer {
+        if self.is_private() && !request.from.ip().to_canonical().is_loopback() {
+            let reason = "this ring is private, and UPnP events travel in clear text; read \
+                          /presentation/events over https:// instead";
+            return self.refuse_with(403, reason);
+        }
         let given = gena::Fields {
             nt: fields.nt.as_deref(),
             callback: fields.callback.as_deref(),

@@ -96,6 +96,11 @@ pub(super) fn trouble(trouble: &Trouble) -> String {
             id.short(),
             endpoint.port()
         ),
+        Trouble::Unencrypted(name) => format!(
+            "{name} runs older software that cannot encrypt its links, so this private ring \
+             refuses it. That board does not protect the values it still has. Update it, or run \
+             `roundel key private off`."
+        ),
         Trouble::Clone(endpoint) => format!(
             "Another board with this board's identity answered at {endpoint}: its card is a clone \
              of this one, and it ended. Remove identity.pk8 and the rest of its data directory, so \

@@ -34,6 +34,7 @@ pub use ring::{Goal, Operate, Operated, RingCall, RingReply, RosterState, Suspic
 
 use super::frame::Frame;
 use roundel_base::item::Key;
+use roundel_base::keys::Privacy;
 use roundel_base::limit;
 use roundel_base::member::{Cluster, RingMode};
 
@@ -42,6 +43,7 @@ const SYNC_RESPONSE: u8 = 0x03;
 const STRONG: u8 = 0x04;
 const PROGRAM: u8 = 0x07;
 const READ_HEAD: u8 = 0x08;
+const PRIVACY: u8 = 0x09;
 const HELLO: u8 = 0x10;
 const HELLO_ACK: u8 = 0x11;
 const SWIM: u8 = 0x12;
@@ -84,6 +86,13 @@ pub enum Message {
     Strong(strong::Strong),
     /// 0x07: about the program. A release that knows of none answers with an error.
     Program(program::Program),
+    /// 0x09, from protocol 5 on: the sender's value of the setting "private".
+    Privacy {
+        /// The value.
+        privacy: Privacy,
+        /// The sender has it on stable storage.
+        is_stored: bool,
+    },
     /// 0x10, the first frame of each side of a link.
     Hello(Hello),
     /// 0x11, the second: an ECDSA signature over both hellos, and a MAC under the cluster's key.
@@ -243,6 +252,10 @@ impl Message {
             }
             STRONG => Message::Strong(read(payload, kind)?),
             PROGRAM => Message::Program(read(payload, kind)?),
+            PRIVACY => {
+                let (privacy, is_stored) = read(payload, kind)?;
+                Message::Privacy { privacy, is_stored }
+            }
             HELLO => Message::Hello(read(payload, kind)?),
             HELLO_ACK => {
                 let (signature, mac) = read(payload, kind)?;
@@ -340,6 +353,7 @@ impl Message {
             Message::SyncResponse { operation, body } => (SYNC_RESPONSE, write(&(operation, body))),
             Message::Strong(strong) => (STRONG, write(strong)),
             Message::Program(program) => (PROGRAM, write(program)),
+            Message::Privacy { privacy, is_stored } => (PRIVACY, write(&(privacy, is_stored))),
             Message::Hello(hello) => (HELLO, write(hello)),
             Message::HelloAck { signature, mac } => (HELLO_ACK, write(&(signature, mac))),
             Message::Rekey { number, sealed } => (REKEY, write(&(number, sealed))),

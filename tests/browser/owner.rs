@@ -155,6 +155,42 @@ fn a_stranger_reads_and_the_owner_claims_logs_out_and_in_over_https() {
     });
 }
 
+#[test]
+fn the_owner_makes_the_ring_private_and_others_see_only_the_login() {
+    alone(|| {
+        lan();
+        let mut ring = Ring::reached_by("lan0", "attic", Some(KEY));
+        let browser = Browser::start();
+        browser.open("https://10.0.0.1:38400/presentation");
+        browser.wait("a visitor", &reader("read only"));
+        claim(&browser, &mut ring);
+        browser.click("#private-switch");
+        browser.view("private-question");
+        browser.click("#sure-go");
+        browser.shows("#private-state", "yes");
+        assert!(put(&browser)["result"].is_object());
+        browser.picture("private", Some(700));
+
+        browser.click("#reader-act");
+        browser.wait("the account", DOOR);
+        browser.click("#door-other");
+        let locked = "document.getElementById('locked')?.checkVisibility() && \
+                      document.getElementById('reader-act').checkVisibility()";
+        browser.wait("the login page", locked);
+        assert!(!browser.text("body").contains("lamp"));
+        browser.picture("private-locked", Some(400));
+        browser.click("#reader-act");
+        browser.wait("the login", DOOR);
+        browser.write("#door-password", PASSWORD);
+        browser.click("#door-go");
+        let lamp = "document.getElementById('items')?.innerText.includes('lamp')";
+        browser.wait("the items", lamp);
+        browser.click("#private-switch");
+        browser.click("#sure-go");
+        browser.shows("#private-state", "anybody can read");
+    });
+}
+
 /// Claims a board from its own machine, as the page does.
 fn claim_here(ring: &mut Ring) {
     let body = json!({"code": code_of(ring), "password": PASSWORD}).to_string();

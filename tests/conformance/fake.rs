@@ -233,6 +233,7 @@ impl State {
     fn keys(&self) -> KeyView {
         KeyView {
             access: Access::Keyed,
+            is_private: false,
             current: KeyName {
                 kid: "0011223344556677".into(),
                 epoch: 3,
@@ -269,6 +270,8 @@ impl State {
             boot: 4,
             uptime: Duration::from_millis(1_500),
             members: self.members.clone(),
+            is_private: false,
+            outdated: vec![],
             fingerprint: Fingerprint::Complete(Digits::of(&[1; 32])),
             settled: true,
             successors: vec![self.id],
@@ -428,6 +431,8 @@ pub fn alone(setup: Setup, at: SocketAddr) -> Alone {
         journal: Arc::default(),
         entrance: Entrance {
             keys: watch::Sender::new(Arc::new(Keys {
+                is_private: false,
+                generation: 0,
                 access: Access::Provisional,
                 keyring: None,
             }))

@@ -61,7 +61,8 @@ impl Mirror {
         let sender = UdpSocket::bind((host, 0)).unwrap();
         let answer = format!(
             "HTTP/1.1 200 OK\r\nCACHE-CONTROL: max-age=1800\r\nEXT:\r\nLOCATION: {}/d.xml\r\n\
-             SERVER: a/1 UPnP/1.0 b/1\r\nST: upnp:rootdevice\r\nUSN: {USN}::upnp:rootdevice\r\n\r\n",
+             SERVER: a/1 UPnP/1.0 b/1\r\nST: upnp:rootdevice\r\n\
+             USN: {USN}::upnp:rootdevice\r\n\r\n",
             self.url
         );
         let is_on = Arc::new(AtomicBool::new(true));

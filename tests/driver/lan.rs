@@ -262,6 +262,9 @@ impl World {
                 Output::Link(LinkCommand::Close(id)) => self.close(index, id),
                 Output::Transmit(transmit) => self.transmit(index, &transmit),
                 Output::Keyring(kept) => {
+                    let board = &node.process.as_ref().expect("it runs").board;
+                    let before = std::mem::replace(&mut node.generation, board.keys().generation());
+                    node.medium.owner.take_if(|_| node.generation != before);
                     let is_written = self.keyrings_fail != Some(index);
                     if is_written {
                         node.medium.keyring = Some(kept);

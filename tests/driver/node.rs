@@ -38,6 +38,10 @@ pub struct Node {
     /// It has nothing to keep copies on.
     pub diskless: bool,
     pub election: Election,
+    /// It does not list protocol 5.
+    pub is_outdated: bool,
+    /// The generation of its board's authority that its medium has followed.
+    pub(super) generation: u64,
     /// A commit takes this long.
     pub store_delay: Duration,
     /// Bytes a second its medium writes, one batch after the other; none: all at once.
@@ -75,6 +79,8 @@ impl Node {
             full: false,
             diskless: false,
             election: Election::default(),
+            is_outdated: false,
+            generation: 0,
             store_delay: Duration::from_millis(1),
             store_rate: None,
             store_free: Time::ZERO,
@@ -142,6 +148,11 @@ impl World {
         let signer = Identity::from_pkcs8(&node.pkcs8).expect("it is a key");
         let rng = seeded([index as u8; 32], node.life);
         let mut board = Board::new(settings, Box::new(signer), now, rng);
+        if node.is_outdated {
+            board = board.with_protocols(roundel_proto::session::VERSIONS.to_vec());
+        }
+        node.generation = board.keys().generation();
+        node.medium.owner.take_if(|_| node.generation > 0);
         board.handle_opened(now, node.medium.metas_kept(), node.medium.high_water);
         if let Some(owner) = node.medium.owner.clone() {
             board.handle_owner(now, owner);

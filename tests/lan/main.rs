@@ -24,6 +24,7 @@ mod network;
 mod node;
 mod outsider;
 mod partial;
+mod private;
 mod queues;
 mod relay;
 mod ring;

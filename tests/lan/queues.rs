@@ -7,11 +7,11 @@ use serde_json::{Value, json};
 use crate::caller::{PATIENCE, Pending, post, request, watch, zeromq};
 use crate::flood::{ATTACKER, Cage, LAPTOP, MEMORY_MAX, lab, resident};
 use crate::node::call;
+use crate::zre_load::{self, LOG_PORT};
 use crate::{ring, wait};
 
 /// Where the attacker accepts connections and never reads.
 const SINK_PORT: u16 = 9_000;
-const LOG_PORT: u16 = 55_552;
 
 /// Watches of all forms, more than a board takes.
 fn fill_waits(to: SocketAddr, watch: &Value) -> Vec<Pending> {
@@ -67,7 +67,7 @@ fn fill_transfers(to: SocketAddr, from: u8, watch: &Value) -> Vec<Pending> {
 #[test]
 fn all_queues_of_unauthenticated_clients_filled_at_once_fit_a_board_of_128_mb() {
     let lab = lab("queues");
-    let settings = "[relay]\non = true\n[zre]\non = true\n";
+    let settings = zre_load::SETTINGS;
     std::fs::write(lab.directory().join("n1.toml"), settings).expect("the lab's directory");
     let mut nodes = ring::form(&lab, 0..2);
     let _cage = Cage::around(&nodes[0]);
@@ -75,12 +75,16 @@ fn all_queues_of_unauthenticated_clients_filled_at_once_fit_a_board_of_128_mb() 
     nodes[0].put("large", &"x".repeat(400_000)).expect("a put");
     nodes[0].put("strong/other", "0").expect("a put");
     let watch = watch(&nodes[0], "strong/lamp");
-    let (_sink, mut held) = lab.board(ATTACKER).agent().run(move || {
+    let (_open, mut held) = lab.board(ATTACKER).agent().run(move || {
         let sink = TcpListener::bind(("0.0.0.0", SINK_PORT)).expect("a free port");
+        let from = |last: u8| std::net::IpAddr::from([10, 77, 8, last]);
+        let deaf = zre_load::unread_gets(from(34), to, "large");
+        let peers = (deaf, zre_load::huge_hellos(from(35), to));
         let mut held = fill_waits(to, &watch);
         held.extend((9..33).flat_map(|from| fill_transfers(to, from, &watch)));
         held.extend((0..300).map(|_| Pending::send(33, to, b"GET ")));
-        (sink, held)
+        let loud = zre_load::large_whispers(from(36), to);
+        ((sink, peers, loud), held)
     });
     wait::until("the waits are full", PATIENCE, || {
         let is_refused = |it: &mut Pending| it.has("too many calls") || it.has("too much memory");

@@ -38,6 +38,19 @@ owner           admin  admin   read   admin    admin      admin       read
 foreign-host    -      -       -      -        -          -           -
 foreign-origin  -      -       -      -        -          -           -
 ";
+/// The same in a private ring. `public`: no method, and of the documents all but `/metrics`.
+const GRANTS_PRIVATE: &str = "
+caller          board  strict  lan    lan-tls  board-udp  strict-udp  lan-udp
+nobody          admin  read    public public   admin      read        public
+token-read      read   read    -      read     read       read        -
+token-write     write  write   -      write    write      write       -
+token-admin     admin  admin   -      admin    admin      admin       -
+key             admin  admin   public admin    admin      admin       public
+other-key       -      -       -      -        -          -           -
+owner           admin  admin   public admin    admin      admin       public
+foreign-host    -      -       -      -        -          -           -
+foreign-origin  -      -       -      -        -          -           -
+";
 
 /// What each method needs.
 const NEEDS: [(Scope, &str); 3] = [
@@ -56,7 +69,7 @@ const NEEDS: [(Scope, &str); 3] = [
     (
         Scope::Admin,
         "accept_node refuse_node ask_to_join make_join_code enter_join_code confirm_cluster \
-         rotate_key revoke_node \
+         rotate_key revoke_node set_private \
          join_ring leave_ring stabilize_ring init_ring_fingers fix_ring_fingers ring_notify \
          remove_node begin_update write_update finish_update pass_message \
          set_method remove_method set_timer remove_timer set_trigger remove_trigger set_route \
@@ -151,8 +164,6 @@ fn send(from: &Agent, way: &Way, head: &Head, body: &str) -> String {
                 &body,
             ]);
             curl.args(["-H", "Content-Type: application/json"]);
-            // One source shakes hands so often a second.
-            curl.args(["--retry", "20", "--retry-delay", "1", "--retry-all-errors"]);
             curl.args(["-H", &format!("Host: {}", head.host)]);
             for (name, value) in &head.fields {
                 curl.args(["-H", &format!("{name}: {value}")]);
@@ -314,12 +325,12 @@ impl Caller<'_> {
 }
 
 /// The cells of [`GRANTS`]: caller, column, scope.
-fn grants() -> Vec<(&'static str, BTreeMap<&'static str, Option<Scope>>)> {
-    let mut lines = GRANTS.trim().lines().map(str::split_whitespace);
+fn grants(table: &'static str) -> Vec<(&'static str, BTreeMap<&'static str, &'static str>)> {
+    let mut lines = table.trim().lines().map(str::split_whitespace);
     let columns: Vec<&str> = lines.next().expect("a head").skip(1).collect();
     let line = |mut words: std::str::SplitWhitespace<'static>| {
         let caller = words.next().expect("a caller");
-        let cells = columns.iter().copied().zip(words.map(Scope::from_word));
+        let cells = columns.iter().copied().zip(words);
         (caller, cells.collect())
     };
     lines.map(line).collect()
@@ -407,10 +418,10 @@ fn ways(lab: &Lab, port: u16) -> Vec<(usize, Way)> {
 /// Asks for everything; how many cells that were, and what differs from the table.
 fn compare(
     caller: &mut Caller<'_>,
-    granted: Option<Scope>,
+    cell: &str,
     needs: &BTreeMap<&str, Scope>,
 ) -> (usize, Vec<String>) {
-    let way = caller.way;
+    let (way, granted) = (caller.way, Scope::from_word(cell));
     let is_secret = |name: &&str| SECRET.contains(name);
     let (secret, plain): (Vec<&str>, Vec<&str>) = needs.keys().partition(|name| is_secret(name));
     let mut allowed = caller.allowed(&plain);
@@ -428,7 +439,9 @@ fn compare(
     for target in DOCUMENTS {
         let (status, _) = caller.ask("GET", target, "");
         // Not every document fits a datagram, which is said once it may be read.
-        if matches!(status, 200 | 413) != granted.is_some() {
+        if matches!(status, 200 | 413)
+            != (granted.is_some() || cell == "public" && target != "/metrics")
+        {
             wrong.push(format!("{status} for {target}"));
         }
     }
@@ -459,7 +472,10 @@ fn every_caller_may_what_the_table_says_by_every_way_in() {
     let cookies = own(&lab, SocketAddr::from(([127, 0, 0, 1], port)));
     let ways = ways(&lab, port);
     let (mut cells, mut wrong) = (0, Vec::new());
-    for (name, grants) in grants() {
+    let rows = [(false, GRANTS), (true, GRANTS_PRIVATE)].into_iter();
+    for (on, (name, grants)) in rows.flat_map(|(on, it)| std::iter::repeat(on).zip(grants(it))) {
+        let set = nodes[0].call("set_private", json!({"on": on}));
+        assert_eq!(set.expect("the ring is keyed")["waiting"], json!([]));
         for (from, way) in &ways {
             let mut caller = Caller {
                 name,
@@ -473,7 +489,7 @@ fn every_caller_may_what_the_table_says_by_every_way_in() {
             }
             let (asked, differs) = compare(&mut caller, grants[way.column], &needs);
             cells += asked;
-            let place = format!("{name} by {} at {}", way.column, way.to);
+            let place = format!("private {on}: {name} by {} at {}", way.column, way.to);
             wrong.extend(differs.into_iter().map(|it| format!("{place}: {it}")));
         }
     }

@@ -24,6 +24,7 @@ mod owner;
 mod pair;
 mod partial;
 mod past;
+mod privacy;
 mod program;
 mod random;
 mod recovery;

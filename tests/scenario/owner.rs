@@ -241,11 +241,7 @@ fn whoever_lets_a_board_in_keeps_the_ring_and_its_owner() {
                 assert!(world.get(at, removed).is_err(), "{pair}");
             }
         }
-        let expected = match (host.is_claimed, guest.is_claimed) {
-            (true, _) => Some("host"),
-            (false, true) => Some("guest"),
-            _ => None,
-        };
+        let expected = host.is_claimed.then_some("host");
         for at in [0, 1] {
             let known = owner(&world, at).map(|it| it.phc.as_str());
             assert_eq!(known, expected, "{pair}, at {at}: {hosts:?} {guests:?}");
@@ -268,4 +264,83 @@ fn a_new_board_lets_in_one_that_asks() {
     world.converge(&[0, 1], SECOND * 30);
     assert_eq!(crate::key::current(&world, 1), kid);
     assert_eq!(world.get(0, "guest").unwrap(), "\"1\"");
+}
+
+/// A keyed ring of board 0, and fresh cards that have paired with each other out of its reach.
+fn ring_and_fresh_cards(count: usize) -> World {
+    let mut world = World::new(count);
+    world.start(0);
+    world.key = None;
+    world.partition(&[&[0], &(1..count).collect::<Vec<_>>()]);
+    (1..count).for_each(|index| world.start(index));
+    world.run_for(SECOND * 10);
+    world
+}
+
+fn accept(world: &mut World, card: usize) {
+    world.heal();
+    world.announce(card);
+    world.run_for(SECOND * 2);
+    let id = world.nodes[card].id;
+    world.ask(0, Call::Accept { id }).unwrap();
+    for _ in 0..6 {
+        world.run_for(SECOND * 10);
+        (0..world.nodes.len()).for_each(|index| world.announce(index));
+    }
+}
+
+/// Which of the two rings survives the merge depends on ids that are drawn for each round.
+#[test]
+fn paired_cards_that_somebody_claimed_bring_no_password_into_a_keyed_ring() {
+    for round in 0..16 {
+        let mut world = ring_and_fresh_cards(3);
+        let ours = (round % 2 == 0).then(|| credential(1, "owner"));
+        ours.iter().for_each(|ours| world.set_owner(0, ours));
+        world.set_owner(2, &credential(7, "stranger"));
+        world.run_for(SECOND);
+        assert!(all_know(&world, 1..3, &credential(7, "stranger")));
+        accept(&mut world, 1);
+        for at in 0..3 {
+            let key = crate::key::current(&world, at);
+            assert_eq!(key, crate::key::current(&world, 0), "round {round}");
+            let known = owner(&world, at).map(|it| &it.phc);
+            assert_eq!(
+                known,
+                ours.as_ref().map(|it| &it.phc),
+                "round {round}, {at}"
+            );
+        }
+    }
+}
+
+#[test]
+fn an_accepted_card_brings_no_invitation_join_code_or_former_key() {
+    let mut world = ring_and_fresh_cards(2);
+    let id = roundel_base::id::Id::of(b"a stranger's board");
+    let former = crate::key::current(&world, 1);
+    world.ask(1, Call::Accept { id }).unwrap();
+    world.ask(1, Call::MakeCode).unwrap();
+    accept(&mut world, 1);
+    assert_eq!(world.overview(0).members.len(), 2);
+    let keys = world.board(1).keys();
+    assert!(!keys.is_accepted(&id) && !keys.codes.is_open());
+    assert!(keys.callers().find(&former).is_none());
+}
+
+#[test]
+fn a_key_file_voids_the_password_once_and_a_rotation_keeps_it() {
+    let mut world = World::new(1);
+    let key = world.key.take();
+    world.start(0);
+    world.set_owner(0, &credential(7, "stranger"));
+    world.kill(0);
+    world.key = key;
+    world.start(0);
+    world.run_for(SECOND * 5);
+    assert_eq!(owner(&world, 0), None);
+    world.set_owner(0, &credential(1, "owner"));
+    world.ask(0, Call::Rotate { without: None }).unwrap();
+    world.kill(0);
+    world.start(0);
+    assert!(all_know(&world, [0], &credential(1, "owner")));
 }

@@ -66,6 +66,7 @@ impl World {
                     let (board, answer) = (&mut running.process.board, relayed.request);
                     board.handle_relayed(now, relayed.token, Some(answer));
                 }
+                Output::Event(Event::OwnerChanged(owner)) => self.password_taken(index, &owner),
                 Output::Event(event) => self.event(index, event),
                 Output::Program(program) => running.program = program,
                 // Only methods are defined here; `proto/duty` has a world of its own.

@@ -82,6 +82,7 @@ pub struct Deeds {
     pub thieves: usize,
     pub sleepers: usize,
     pub replayed: usize,
+    pub claims: usize,
 }
 
 impl Deeds {
@@ -97,6 +98,7 @@ impl Deeds {
         self.thieves += other.thieves;
         self.sleepers += other.sleepers;
         self.replayed += other.replayed;
+        self.claims += other.claims;
     }
 }
 
@@ -292,6 +294,11 @@ impl World {
             .collect();
         for id in asking.into_iter().filter(|id| own.contains(id)) {
             self.keying.deeds.accepted += 1;
+            let card = self
+                .up()
+                .into_iter()
+                .find(|up| self.nodes[*up].card.id() == id);
+            card.into_iter().for_each(|card| self.intruder_claims(card));
             self.call(node, Call::Accept { id }, None);
         }
     }
@@ -354,6 +361,10 @@ impl World {
         let now = self.clock_of(index);
         let node = &mut self.nodes[index];
         let running = node.running.as_mut().expect("it runs");
+        let generation = running.process.board.keys().generation();
+        if std::mem::replace(&mut running.generation, generation) != generation {
+            node.card.owner = None;
+        }
         if self.keying.plan.is_none() {
             node.card.keyring.write(kept, false);
             running.process.board.handle_keyring(now, Ok(()));

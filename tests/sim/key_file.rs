@@ -32,7 +32,7 @@ impl KeyFile {
     /// `roundel key import`.
     pub fn import(&mut self, key: Option<&ClusterKey>) {
         if let (Some(kept), Some(key)) = (self.kept.take(), key) {
-            self.write(Kept::given(key.clone(), kept.revoked), false);
+            self.write(kept.imported(key.clone()), false);
         }
     }
 

@@ -102,6 +102,8 @@ impl World {
             self.keying.deeds.given += 1;
             self.apply(Fault::Kill(node));
             self.nodes[node].card.given.clone_from(&key);
+            self.nodes[node].card.owner = None;
+            self.nodes[node].card.forbidden.clear();
             self.nodes[node].card.keyring.import(key.as_ref());
             self.apply(Fault::Start(node));
             self.replace_unreadable(node);

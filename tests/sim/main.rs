@@ -19,6 +19,7 @@
 
 mod campaign;
 mod checker;
+mod claim;
 mod client;
 mod copied;
 mod dice;

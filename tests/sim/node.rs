@@ -88,6 +88,9 @@ pub struct Card {
     /// It came for a card that was lost, or its board has left: it may have missed a rotation and
     /// be in no roster.
     pub may_lack_key: bool,
+    /// The password of its page, and the intruders' passwords that it must never take.
+    pub owner: Option<roundel_base::owner::Credential>,
+    pub forbidden: Vec<String>,
     boot: u64,
 }
 
@@ -101,6 +104,8 @@ impl Card {
             given: Some(ClusterKey::new(0, IMAGE_KEY)),
             window_until: None,
             may_lack_key: false,
+            owner: None,
+            forbidden: Vec::new(),
             boot: 0,
         }
     }
@@ -117,6 +122,8 @@ pub struct Running {
     pub batches: VecDeque<(StoreId, Batch)>,
     /// Keyrings that wait to be written, and the one being written with how many it stands for.
     pub keyrings: Vec<Kept>,
+    /// The generation of the board's authority that the card has followed.
+    pub generation: u64,
     pub keyring_under_way: Option<(Kept, usize)>,
     pub waiting: BTreeMap<CallId, OperationId>,
     /// When the machine wants to be woken, and when it will be.
@@ -243,11 +250,17 @@ impl Node {
             (None, Err(error)) => board.handle_open_failed(error.to_string()),
             (None, Ok(_)) => unreachable!("an open store was opened"),
         }
+        let generation = board.keys().generation();
+        self.card.owner.take_if(|_| generation > 0);
+        if let Some(owner) = self.card.owner.clone() {
+            board.handle_owner(now, owner);
+        }
         let cluster = self.roster().map(|roster| roster.cluster().id);
         self.running = Some(Running {
             process: Process::new(board),
             batches: VecDeque::new(),
             keyrings: Vec::new(),
+            generation,
             keyring_under_way: None,
             waiting: BTreeMap::new(),
             due: None,

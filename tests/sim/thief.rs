@@ -151,6 +151,7 @@ impl World {
         if !self.nodes[spare].is_up() {
             return self.start(spare);
         }
+        self.thief_claims(spare);
         if self.keying.sleeper.is_some() {
             // What it does to items would be the sleeper's as well.
             self.call(spare, Call::Rotate { without: None }, None);
@@ -254,6 +255,7 @@ impl World {
         campaign::wait(self, healed + OUT_WITHIN, |world| {
             check_outside(world)?;
             checker::check_one_ring(world)?;
+            world.check_no_thief_password()?;
             key::check_keys(world)
         });
         self.keying.sleeper = None;

@@ -69,6 +69,10 @@ pub struct Overview {
     pub uptime: Duration,
     /// Every board that belongs, this one included, in id order.
     pub members: Vec<MemberView>,
+    /// The ring is private.
+    pub is_private: bool,
+    /// Members, online or not, that are not known to list protocol 5.
+    pub outdated: Vec<Name>,
     /// The fingerprint that all members show, if they paired by themselves.
     pub fingerprint: Fingerprint,
     /// The roster is settled: nobody is joining or leaving.

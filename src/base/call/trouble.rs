@@ -85,6 +85,8 @@ pub enum Trouble {
         /// Its address.
         endpoint: SocketAddr,
     },
+    /// The ring is private and refuses this board, whose software cannot encrypt links.
+    Unencrypted(Name),
     /// A board with this board's identity answered there, and ended.
     Clone(SocketAddr),
     /// The roster could not be stored.

@@ -95,7 +95,7 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
         .await?;
     let way = Way {
         address: asked.address(),
-        tls: args.client.tls,
+        tls: asked.tls(),
         credential: Credential::of(&args.client)?,
     };
     let plan = plan(&args)?;

@@ -12,6 +12,7 @@ use crate::path::data_default;
 use roundel_proto::keyring::Kept;
 use roundel_runtime::datadir::{make, write_atomically};
 use roundel_runtime::keyring::read_text;
+use roundel_runtime::owner::remove_password;
 use roundel_security::key::ClusterKey;
 
 /// Arguments of `roundel key new`.
@@ -29,7 +30,8 @@ pub struct NewArgs {
 /// Arguments of `roundel key import`.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-The board takes the key at its next start, and then belongs to the cluster of that key alone.")]
+The board takes the key at its next start, and then belongs to the cluster of that key alone. \
+If the key is new to the board, the board forgets the password of its web page.")]
 pub struct ImportArgs {
     /// The file with the key.
     #[arg(value_name = "FILE")]
@@ -112,8 +114,14 @@ pub fn import(args: &ImportArgs, out: &mut Out) -> Result<(), Failure> {
     let kept = read_text(&data.join("keyring")).ok().flatten();
     let kept = kept.and_then(|text| Kept::from_text(&text).ok());
     if let Some(kept) = kept.filter(|kept| kept.keyring.current != key) {
-        let given = Kept::given(key.clone(), kept.revoked);
-        write(&data, "keyring", given.to_text().as_bytes())?;
+        remove_password(&data).map_err(|error| {
+            Failure::failed(format!(
+                "the old password in {} cannot be deleted: {error}; run this as the board's user",
+                data.display()
+            ))
+        })?;
+        let imported = kept.imported(key.clone());
+        write(&data, "keyring", imported.to_text().as_bytes())?;
     }
     let kid = key.kid();
     writeln!(

@@ -80,6 +80,8 @@ impl Code {
 #[derive(Deserialize)]
 struct State {
     access: String,
+    #[serde(default)]
+    private: bool,
     kid: String,
     epoch: u32,
     previous: Option<Named>,
@@ -220,6 +222,14 @@ fn show(state: &State, out: &mut Out) -> std::io::Result<()> {
              one: roundel key export FILE on a board there, roundel key import FILE here, and \
              start this board anew"
         )?;
+    }
+    show_details(state, out)
+}
+
+fn show_details(state: &State, out: &mut Out) -> std::io::Result<()> {
+    let boards = boards(state.members);
+    if state.private {
+        writeln!(out, "{}", super::private::PRIVATE)?;
     }
     match (&state.fingerprint, &state.fingerprint_note) {
         (Some(digits), _) => writeln!(out, "fingerprint: {}, {boards}", shown(digits))?,

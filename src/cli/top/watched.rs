@@ -75,7 +75,10 @@ impl Watched {
             // Each in turn, also over several looks.
             self.others.rotate_left(1);
             let to = *self.others.last().expect("it was counted");
-            let mut client = Client::new(to).with_answer_time_max(OTHER_TIME_MAX);
+            let mut client = self
+                .client
+                .of_member(to)
+                .with_answer_time_max(OTHER_TIME_MAX);
             let Ok(poll) = ask(&mut client, false).await else {
                 continue;
             };

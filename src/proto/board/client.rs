@@ -74,6 +74,7 @@ impl Board {
             Call::EnterCode { code } => self.enter_code(now, id, code),
             Call::Confirm { seen } => self.confirm(now, id, seen),
             Call::Rotate { without } => self.rotate(now, id, without),
+            Call::SetPrivate(is_on) => self.set_private(now, id, is_on),
             Call::Define(changes) => {
                 let defined = self.program.define(&mut self.cx, now, id, changes);
                 defined.map(|()| None)

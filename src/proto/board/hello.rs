@@ -10,12 +10,13 @@ use super::link::{Heard, LinkEvent, State};
 use super::outbox::LinkId;
 use crate::keyring::Admission;
 use crate::session::link::LinkKeys;
-use crate::session::{Believed, Handshake, HandshakeError, Step, Terms, VERSIONS};
+use crate::session::{Believed, Handshake, HandshakeError, Step, Terms, VERSION_ENCRYPTED};
 use roundel_base::call::Event;
 use roundel_base::endpoint::SocketAddr;
 use roundel_base::id::Id;
 use roundel_base::rng::RngExt;
 use roundel_base::time::{Now, WallTime};
+use roundel_security::key::Kid;
 use roundel_wire::frame::Frame;
 use roundel_wire::peer::{Door, Hello, Message};
 
@@ -43,7 +44,7 @@ impl Board {
 
     fn hello(&mut self, now: Now, wanted: Option<&Id>) -> Handshake {
         Handshake::new(Hello {
-            versions: VERSIONS.to_vec(),
+            versions: self.cx.protocols.clone(),
             nonce: self.cx.rng.random(),
             public_key: self.signer.public_key().to_vec(),
             cluster_name: self.cx.settings.cluster_name.clone(),
@@ -65,6 +66,7 @@ impl Board {
             door: self.door_to(now, wanted),
             contact: self.cx.my_contact(),
         })
+        .with_secret(self.keys.secret().clone())
     }
 
     fn greet_on(&mut self, now: Now, id: LinkId) {
@@ -89,6 +91,9 @@ impl Board {
                     Message::Rekey { number, sealed } => self.rekeyed(now, id, number, &sealed),
                     Message::Owner { number, sealed } => {
                         self.owner_heard(now, id, peer, (number, &sealed));
+                    }
+                    Message::Privacy { privacy, is_stored } => {
+                        self.privacy_received(now, (id, peer), privacy, is_stored);
                     }
                     Message::Rekeyed { kid } => self.rekey_held(now, peer, kid),
                     message => self.handle_message(now, peer, message),
@@ -129,14 +134,18 @@ impl Board {
         if proving.get() {
             self.note_code_link(id);
         }
-        if let (Err(HandshakeError::Key), Some(hello)) = (&step, hello) {
+        if let (Err(HandshakeError::Key), Some(hello)) = (&step, &hello) {
             let endpoint = SocketAddr::new(remote.ip(), hello.contact.endpoint.port());
-            self.keys.note_asking(now.time, &hello, endpoint);
+            self.keys.note_asking(now.time, hello, endpoint);
         }
         if let Some(link) = self.links.links.get_mut(&id) {
             link.state = State::Hello(handshake);
         }
-        self.hello_step(now, id, step);
+        // Without our acknowledgement an older board sends no values in the clear. Its own
+        // acknowledgement still arrives and proves who it is.
+        if step.is_err() || !hello.is_some_and(|hello| self.refuses_as_unencrypted(&hello)) {
+            self.hello_step(now, id, step);
+        }
     }
 
     fn hello_step(&mut self, now: Now, id: LinkId, step: Result<Step, HandshakeError>) {
@@ -173,6 +182,7 @@ impl Board {
         };
         let endpoint = SocketAddr::new(link.remote.ip(), hello.contact.endpoint.port());
         let door = handshake.mine().door;
+        let can_encrypt = handshake.is_common(&hello, VERSION_ENCRYPTED);
         let kid = keys.as_ref().map(LinkKeys::kid);
         let key = kid.and_then(|kid| self.keys.keyring().find(&kid));
         let member = self.cx.is_member(&peer);
@@ -180,6 +190,10 @@ impl Board {
             // The keys have changed since its hello.
             return self.links.drop_link(&mut self.cx, id, true);
         };
+        if self.refuses_as_unencrypted(&hello) {
+            self.note_unencrypted(now, &hello);
+            return self.links.drop_link(&mut self.cx, id, true);
+        }
         let up = keys.is_some();
         if let Some(link) = self.links.links.get_mut(&id) {
             link.talk = Some(Talk {
@@ -196,23 +210,30 @@ impl Board {
                 revoked: 0,
                 endpoint,
                 owner: None,
+                can_encrypt,
+                is_untrusted: kid.is_some_and(|kid| self.keys.is_compromised(&kid)),
+                privacy_sent: None,
             });
             if !up {
                 link.state = State::Pairing(peer);
             }
         }
-        let unconfirmed = hello.door != Door::Shut;
-        if up {
-            self.keys
-                .came_in(&peer, &kid.expect("a link that is up has a key"));
-            self.link_up(now, id, hello);
-        }
-        self.tell_key(id, unconfirmed);
-        if up {
-            self.tell_owner(id, &peer);
-            self.program.met(&mut self.cx, now, &peer);
-        }
+        self.start_link(now, id, hello, kid);
         self.begin_code(id, door);
+    }
+
+    /// Sends the first messages after the hello. `kid` names the key that both boards have proved.
+    fn start_link(&mut self, now: Now, id: LinkId, hello: Hello, kid: Option<Kid>) {
+        let (peer, unconfirmed) = (hello.contact.id, hello.door != Door::Shut);
+        let Some(kid) = kid else {
+            return self.tell_key(id, unconfirmed);
+        };
+        self.keys.came_in(&peer, &kid);
+        self.send_privacy(id);
+        self.link_up(now, id, hello);
+        self.tell_key(id, unconfirmed);
+        self.tell_owner(id, &peer);
+        self.program.met(&mut self.cx, now, &peer);
     }
 
     fn link_up(&mut self, now: Now, id: LinkId, hello: Hello) {

@@ -11,15 +11,15 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 
-use super::link::State;
 use super::link::talk::Talk;
+use super::link::{Link, State};
 use super::outbox::{LinkCommand, LinkId, Route, Transmit};
 use super::{Board, Phase, Timer};
 use crate::keyring::{Admission, Giver, Kept, Keys, hint_mac};
 use crate::session::SessionError;
 use crate::session::datagram::{Datagrams, Party};
 use crate::session::link::LinkKeys;
-use roundel_base::call::{CallError, CallId};
+use roundel_base::call::{CallError, CallId, Reply};
 use roundel_base::endpoint::SocketAddr;
 use roundel_base::hint::{Hint, HintMac};
 use roundel_base::id::Id;
@@ -83,6 +83,7 @@ impl Board {
             self.say_held();
             self.rekey_held(now, self.cx.me, [0; 8]);
             self.answer_kept(now);
+            self.privacy_written(now);
         }
         self.settle(now);
     }
@@ -105,18 +106,28 @@ impl Board {
     }
 
     fn answer_kept(&mut self, now: Now) {
-        if !self.key_store.is_idle() || self.keys.is_unkept() {
+        if !self.is_keyring_settled() {
             return;
         }
         for call in std::mem::take(&mut self.key_store.calls) {
-            let result = match self.key_store.problem() {
-                None => Ok(self.key_state(now)),
-                Some(problem) => Err(CallError::unavailable(format!(
-                    "it is in force, but this board could not keep it and forgets it at its next \
-                     start: {problem}; put that right and ask again"
-                ))),
-            };
+            let result = self.stored_key_state(now);
             self.cx.out.answer(call, result);
+        }
+    }
+
+    /// Returns whether no write of the keyring's file is due or under way.
+    pub(super) fn is_keyring_settled(&self) -> bool {
+        self.key_store.is_idle() && !self.keys.is_unkept()
+    }
+
+    /// The answer to a call that changed the keyring, after the write has returned.
+    pub(super) fn stored_key_state(&self, now: Now) -> Result<Reply, CallError> {
+        match self.key_store.problem() {
+            None => Ok(self.key_state(now)),
+            Some(problem) => Err(CallError::unavailable(format!(
+                "it is in force, but this board could not keep it and forgets it at its next \
+                 start: {problem}; put that right and ask again"
+            ))),
         }
     }
 
@@ -284,6 +295,7 @@ impl Board {
             settled,
             is_member: &|id| roster.is_some_and(|roster| roster.has(id)),
         };
+        let generation = self.keys.generation();
         let Some(taken) = self.keys.take(now.time, &offer, &giver) else {
             self.cx.counters.count("keys_malformed");
             return self.links.drop_link(&mut self.cx, id, true);
@@ -292,15 +304,11 @@ impl Board {
         if let Some(talk) = self.links.links.get_mut(&id).and_then(|l| l.talk.as_mut()) {
             talk.note_key(&taken);
         }
+        if self.keys.generation() != generation {
+            self.forget_owner(now, id);
+        }
         if taken.revokes && !taken.is_next {
-            let by = self
-                .links
-                .links
-                .get(&id)
-                .and_then(|link| match &link.state {
-                    State::Up(peer) | State::Pairing(peer) => Some(*peer),
-                    _ => None,
-                });
+            let by = self.links.links.get(&id).and_then(Link::peer);
             self.question_unknown(now, by);
         }
         if taken.is_news {

@@ -102,9 +102,7 @@ impl Board {
             Notice::NeighbourhoodChanged => self.watch_neighbourhood(now),
             Notice::OwnerJoined => self.owner_joined(),
             Notice::TellOwner(id) => {
-                if let Some(link) = self.cx.link_to(&id) {
-                    self.tell_owner(link, &id);
-                }
+                self.remind_of_owner(now, &id);
                 self.program.remind(&mut self.cx, now, &id);
             }
             Notice::Learnt(contact) => self.routing.learn(*contact),
@@ -220,6 +218,7 @@ impl Board {
             | Message::Rekey { .. }
             | Message::Rekeyed { .. }
             | Message::Code(_)
+            | Message::Privacy { .. }
             | Message::Owner { .. } => {
                 self.cx.counters.count("frames_misplaced");
             }

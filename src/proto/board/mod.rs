@@ -21,7 +21,7 @@
 //! A part never calls another. It reads in the [`context::Context`] what the board knows, and
 //! leaves a [`context::Notice`] for the others. The files beside the parts are the board itself:
 //! `client` and `medium` hand on calls and what the store answers, `message` says who is told what,
-//! `hello`, `key`, `code`, `rotation`, `owner` and `fingerprint` tend the cluster's keys,
+//! `hello`, `key`, `code`, `rotation`, `owner`, `privacy` and `fingerprint` tend the cluster's keys,
 //! `routing`, `pointers` and `walk` the ring's pointers.
 //!
 //! Start: [`Board::new`], then [`Board::handle_opened`] with what the store holds. With a roster on
@@ -56,6 +56,7 @@ mod outbox;
 mod overview;
 mod owner;
 mod pointers;
+mod privacy;
 mod rotation;
 mod routing;
 mod walk;
@@ -112,6 +113,7 @@ pub struct Board {
     /// The owner's credential, as far as this board knows.
     owner: Option<Credential>,
     key_store: key::KeyStore,
+    privacy: privacy::PrivacySync,
     rotation: Option<rotation::Rotation>,
     join_code: code::Joining,
     fingerprint: Fingerprint,
@@ -146,6 +148,7 @@ impl Board {
             cx: Context::new(settings, me, now, rng, detector_seed),
             signer,
             owner: None,
+            privacy: privacy::PrivacySync::new(keys.privacy()),
             keys,
             key_store: key::KeyStore::default(),
             rotation: None,
@@ -165,6 +168,16 @@ impl Board {
             routing: routing::Routing::new(me),
             finger_next: 0,
         }
+    }
+
+    /// Sets the numbers that the board lists in its hello; see [`protocols`]. The default is that
+    /// of a processor without AES instructions.
+    ///
+    /// [`protocols`]: crate::session::protocols
+    #[must_use]
+    pub fn with_protocols(mut self, protocols: Vec<u8>) -> Self {
+        self.cx.protocols = protocols;
+        self
     }
 
     /// The store is open: these are the metas and the high-water stamp it holds.
@@ -326,6 +339,7 @@ impl Board {
                 Timer::Keys => self.keys_due(now),
                 Timer::Keep => self.keep_due(),
                 Timer::Rotation => self.rotation_due(now),
+                Timer::Privacy => self.answer_privacy_calls(now),
                 Timer::Unknown => self.unknown_due(now),
                 Timer::CallBack => self.links.call_back_due(&mut self.cx, now),
                 Timer::Code => self.code_due(now),

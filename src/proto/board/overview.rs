@@ -45,6 +45,8 @@ impl Board {
             boot: self.cx.settings.boot,
             uptime: now.time.since(self.cx.started),
             members,
+            is_private: self.keys.is_private(),
+            outdated: self.outdated(),
             fingerprint: self.fingerprint_view(),
             settled,
             successors,
@@ -73,7 +75,7 @@ impl Board {
             id: *id,
             name: node.name,
             endpoint: node.endpoint,
-            version: contact.map(|contact| contact.version.clone()),
+            version: contact.map(|contact| contact.release().to_owned()),
             standing,
             alive: node.alive,
             suspect: self.cx.detector.is_suspect(id),
@@ -141,6 +143,7 @@ impl Board {
         troubles.extend(self.duty.troubles(now));
         troubles.extend(self.member.diskless_troubles(&self.cx, members));
         troubles.extend(self.links.unreached_troubles(&self.cx, now));
+        troubles.extend(self.unencrypted_trouble(now));
         let refused = self.member.membership.refused_lately(now.time);
         let refused = refused.filter(|_| !self.cx.is_diskless());
         troubles.extend(refused.map(|reason| Trouble::NotAdmitted(reason.to_owned())));

@@ -3,16 +3,19 @@
 //!
 //! The newer credential stands, on every board alike. Who has one tells it to a member when their
 //! link comes up, when it changes, and in a round of gossip to the member that the round is with;
-//! on one link the same credential is told once. A board that joins a ring counts its own for less
-//! than any that the ring has: whoever lets a board in does not let its owner in.
+//! on one link the same credential is told once. A board that takes another ring's key forgets its
+//! credential (`keyring/authority.rs`). When two rings with the same key merge, the credential of
+//! the surviving ring takes precedence.
 //!
 //! A credential that came from elsewhere goes out as [`Event::OwnerChanged`]; whoever keeps it says
 //! what it holds with [`Board::handle_owner`]. Nothing is kept here.
 
+use super::link::State;
 use super::outbox::{LinkId, Route, Transmit};
 use super::{Board, Phase};
 use roundel_base::call::Event;
 use roundel_base::id::Id;
+use roundel_base::keys::Privacy;
 use roundel_base::owner::Credential;
 use roundel_base::time::Now;
 use roundel_wire::peer::Message;
@@ -25,6 +28,41 @@ impl Board {
             self.tell_owner_to_all(now);
         }
         self.settle(now);
+    }
+
+    /// Forgets the credential after this board's authority has become void. `giver` is the link
+    /// that brought the new key.
+    pub(super) fn forget_owner(&mut self, now: Now, giver: LinkId) {
+        self.owner = None;
+        let events = &mut self.cx.out.events;
+        events.retain(|event| !matches!(event, Event::OwnerChanged(_)));
+        for link in self.links.links.values_mut() {
+            if let Some(talk) = &mut link.talk {
+                talk.is_untrusted = true;
+                talk.owner = None;
+            }
+        }
+        // The ring's credential needs a link under the new key. A pairing link is reopened anyway.
+        let state = self.links.links.get(&giver).map(|link| &link.state);
+        if let Some(&State::Up(peer)) = state {
+            self.connect(now, &peer);
+        }
+    }
+
+    /// The link to a board, if it may carry the owner's credential and the setting "private".
+    pub(super) fn trusted_link_to(&mut self, peer: &Id) -> Option<LinkId> {
+        let id = self.cx.link_to(peer)?;
+        (!self.links.talk(id)?.is_untrusted).then_some(id)
+    }
+
+    /// Brings a member up to date in a round of gossip.
+    pub(super) fn remind_of_owner(&mut self, now: Now, peer: &Id) {
+        let has_settings = self.owner.is_some() || self.keys.privacy() != Privacy::default();
+        match self.trusted_link_to(peer) {
+            Some(id) => self.tell_owner(id, peer),
+            None if has_settings && self.cx.is_linked(peer) => self.connect(now, peer),
+            None => {}
+        }
     }
 
     /// This board came into a ring that has, or may have, an owner of its own.
@@ -57,7 +95,7 @@ impl Board {
 
     fn tell_owner_to_all(&mut self, now: Now) {
         for member in self.cx.present_others() {
-            match self.cx.link_to(&member) {
+            match self.trusted_link_to(&member) {
                 Some(id) => self.tell_owner(id, &member),
                 // The link tells it when it comes up.
                 None => self.connect(now, &member),
@@ -76,7 +114,7 @@ impl Board {
         let Some(talk) = self.links.talk(id) else {
             return;
         };
-        if talk.owner.as_ref() == Some(credential) {
+        if talk.is_untrusted || talk.owner.as_ref() == Some(credential) {
             return;
         }
         talk.owner = Some(credential.clone());
@@ -109,6 +147,9 @@ impl Board {
             self.cx.counters.count("owners_malformed");
             return self.links.drop_link(&mut self.cx, id, true);
         };
+        if talk.is_untrusted {
+            return;
+        }
         talk.owner = Some(theirs.clone());
         if self.cx.phase != Phase::Joined || !self.cx.is_member(&peer) {
             return;

@@ -91,6 +91,7 @@ impl Board {
                 (false, true) => Access::Keyed,
                 (false, false) => Access::Provisional,
             },
+            is_private: self.keys.is_private(),
             current: name(&keyring.current),
             previous: keyring.previous.as_ref().map(name),
             next: keyring.next.as_ref().map(name),

@@ -417,6 +417,12 @@ impl Publisher {
         }
     }
 
+    /// Cancels all subscriptions that were not made over loopback.
+    pub fn cancel_remote(&mut self) {
+        self.subscriptions
+            .retain(|_, it| it.source.to_canonical().is_loopback());
+    }
+
     fn expire(&mut self, now: Time) {
         self.subscriptions
             .retain(|_, subscription| subscription.expires > now);

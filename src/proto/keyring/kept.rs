@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! roundel-keyring-1
+//! confirmed private 3 on     version and value of the setting "private", if it was ever set
 //! confirmed lineage          from here on: where the keys come from
 //! confirmed drawn <16 hex> <public key> <signature>
 //! confirmed past <64 hex>    traces of replaced keys
@@ -13,7 +14,8 @@
 //! ```
 //!
 //! Programs before lineages take the last line that begins with `confirmed` for the answer, and
-//! pass over the others: they open this file as well.
+//! pass over the others. Programs before protocol 5 pass over such lines above
+//! `confirmed lineage`. Both therefore open this file.
 
 use std::collections::BTreeSet;
 use std::fmt::Write;
@@ -22,11 +24,13 @@ use zeroize::Zeroizing;
 
 use super::lineage::{Drawn, Lineage};
 use roundel_base::id::Id;
+use roundel_base::keys::Privacy;
 use roundel_base::limit;
 use roundel_security::hex;
 use roundel_security::key::{ClusterKey, Keyring};
 
 const MARK: &str = "roundel-keyring-1";
+const PRIVACY_PREFIX: &str = "confirmed private ";
 
 /// What a board keeps of its keys.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -39,6 +43,8 @@ pub struct Kept {
     pub revoked: Vec<Id>,
     /// Where the keys come from; none in a file of a program that did not know.
     pub lineage: Option<Lineage>,
+    /// The ring's setting "private".
+    pub privacy: Privacy,
 }
 
 /// Why a file is not a keyring; the medium or whoever wrote to it is to blame.
@@ -66,6 +72,33 @@ impl Kept {
             confirmed: true,
             revoked,
             lineage: None,
+            privacy: Privacy::default(),
+        }
+    }
+
+    /// Replaces the keys by one that the owner imports. A private board stays private, but any
+    /// value that the key's ring has set takes precedence.
+    #[must_use]
+    pub fn imported(self, key: ClusterKey) -> Kept {
+        Kept {
+            privacy: Privacy {
+                version: 0,
+                ..self.privacy
+            },
+            ..Kept::given(key, self.revoked)
+        }
+    }
+
+    /// Reads the setting "private" alone, even from a file that is damaged elsewhere.
+    pub fn privacy_in(text: &str) -> Privacy {
+        let mut lines = text.lines();
+        let Some(rest) = lines.find_map(|line| line.strip_prefix(PRIVACY_PREFIX)) else {
+            return Privacy::default();
+        };
+        let (version, value) = rest.split_once(' ').unwrap_or_default();
+        Privacy {
+            version: version.parse().unwrap_or_default(),
+            is_on: value != "off",
         }
     }
 
@@ -75,6 +108,10 @@ impl Kept {
         let mut text = Zeroizing::new(String::with_capacity(512 + 80 * self.revoked.len()));
         let confirmed = if self.confirmed { "yes" } else { "no" };
         let _ = writeln!(text, "{MARK}");
+        if self.privacy != Privacy::default() {
+            let value = if self.privacy.is_on { "on" } else { "off" };
+            let _ = writeln!(text, "{PRIVACY_PREFIX}{} {value}", self.privacy.version);
+        }
         if let Some(lineage) = &self.lineage {
             push_lineage(&mut text, lineage);
         }
@@ -147,6 +184,7 @@ impl Kept {
             confirmed,
             revoked,
             lineage,
+            privacy: Kept::privacy_in(text),
         })
     }
 }
@@ -204,6 +242,7 @@ mod tests {
             confirmed: true,
             revoked: vec![Id::of(b"a"), Id::of(b"b")],
             lineage: None,
+            privacy: Privacy::default(),
         }
     }
 
@@ -225,6 +264,21 @@ mod tests {
             known: Some([Id::of(b"a"), Id::of(b"b")].into()),
         });
         assert_eq!(Kept::from_text(&one.to_text()), Ok(one));
+    }
+
+    #[test]
+    fn privacy_is_read_back_even_from_a_damaged_file() {
+        for (version, is_on) in [(0, true), (1, true), (u64::MAX, false)] {
+            let mut kept = kept();
+            kept.lineage = Some(Lineage::default());
+            kept.privacy = Privacy { version, is_on };
+            let text = kept.to_text();
+            assert_eq!(Kept::from_text(&text), Ok(kept.clone()));
+            assert_eq!(text.lines().nth(2), Some("confirmed lineage"));
+            let damaged = text.replace("current", "curr\0nt");
+            assert!(Kept::from_text(&damaged).is_err());
+            assert_eq!(Kept::privacy_in(&damaged), kept.privacy);
+        }
     }
 
     /// A card that falls back to its old program must open the file: that program knows these words

@@ -21,8 +21,10 @@
 //! given the key once a member let it in; it takes it if it is alone and unconfirmed. Nothing is
 //! persisted here: [`Keys::poll_kept`] says what to keep.
 //!
-//! `door` decides who comes in, `offer` which key takes precedence; rotations are here.
+//! `door` decides who comes in, `offer` which key takes precedence, and `authority` what a board
+//! loses with its key. Rotations are here.
 
+mod authority;
 pub mod code;
 mod door;
 mod kept;
@@ -42,6 +44,7 @@ pub use self::offer::{Giver, Offer, Taken};
 use roundel_base::endpoint::Name;
 use roundel_base::hint::HintMac;
 use roundel_base::id::Id;
+use roundel_base::keys::Privacy;
 use roundel_base::limit;
 use roundel_base::table::Table;
 use roundel_base::time::Time;
@@ -72,6 +75,29 @@ pub struct Origin {
     /// A key was meant to be there and cannot be read. Without another the board draws one that no
     /// other gets; whatever it has, it keeps none, so that the file counts once it is mended.
     pub withheld: bool,
+    /// The setting "private" from a keyring file that is otherwise unusable.
+    pub salvaged_privacy: Privacy,
+}
+
+impl Origin {
+    /// The keyring that the board starts with; `random` is its key if it has no other.
+    fn initial(&self, random: [u8; 32]) -> Kept {
+        let fresh = |key| Kept {
+            privacy: self.salvaged_privacy,
+            ..Kept::given(key, vec![])
+        };
+        match (self.open, self.kept.clone(), self.given.clone()) {
+            (true, _, _) => Kept::given(ClusterKey::new(0, *Id::of(OPEN).as_bytes()), vec![]),
+            (false, Some(kept), Some(given)) => import(kept, given),
+            (false, Some(kept), None) => kept,
+            (false, None, Some(given)) => fresh(given),
+            (false, None, None) => Kept {
+                // Whoever's key is withheld trusts nobody instead of everybody.
+                confirmed: self.withheld,
+                ..fresh(ClusterKey::new(0, random))
+            },
+        }
+    }
 }
 
 /// The keys of one board.
@@ -100,39 +126,28 @@ pub struct Keys {
     refused: BTreeSet<Id>,
     /// One-time codes, made and entered.
     pub codes: Codes,
+    privacy: Privacy,
+    /// See [`Keys::generation`].
+    generation: u64,
     unkept: bool,
 }
 
 impl Keys {
     /// The keys at a start; two draws of 32 random bytes.
     pub fn new(origin: Origin, now: Time, drawn: [[u8; 32]; 2]) -> Self {
+        let before = origin.kept.clone();
+        let mut kept = origin.initial(drawn[0]);
         let Origin {
             open,
-            kept,
             kept_ago,
             given,
             window,
             withheld,
+            ..
         } = origin;
         let is_given = given.is_some();
-        let before = kept.clone();
-        let mut kept = match (open, kept, given) {
-            (true, _, _) => Kept {
-                keyring: Keyring::new(ClusterKey::new(0, *Id::of(OPEN).as_bytes())),
-                confirmed: true,
-                revoked: vec![],
-                lineage: None,
-            },
-            (false, kept, Some(given)) => import(kept, given),
-            (false, Some(kept), None) => kept,
-            (false, None, None) => Kept {
-                keyring: Keyring::new(ClusterKey::new(0, drawn[0])),
-                // Whoever's key is withheld trusts nobody instead of everybody.
-                confirmed: withheld,
-                revoked: vec![],
-                lineage: None,
-            },
-        };
+        let had_key = before.as_ref().map(|kept| &kept.keyring.current);
+        let is_imported = is_given && !withheld && had_key != Some(&kept.keyring.current);
         let previous_left = kept_ago.map_or(Duration::ZERO, |ago| {
             limit::PREVIOUS_KEY_TIME.saturating_sub(ago)
         });
@@ -162,6 +177,8 @@ impl Keys {
             accepted: BTreeSet::new(),
             refused: BTreeSet::new(),
             codes: Codes::default(),
+            privacy: kept.privacy,
+            generation: u64::from(is_imported),
         }
     }
 
@@ -196,6 +213,33 @@ impl Keys {
     /// The owner gave the key, or has confirmed it.
     pub fn is_confirmed(&self) -> bool {
         self.confirmed && !self.open
+    }
+
+    /// The ring's setting "private", as far as this board knows.
+    pub fn privacy(&self) -> Privacy {
+        self.privacy
+    }
+
+    /// Returns whether the ring is private.
+    pub fn is_private(&self) -> bool {
+        self.privacy.is_on
+    }
+
+    /// Changes the setting "private" at the owner's request.
+    pub fn set_private(&mut self, is_on: bool) {
+        let version = self.privacy.version.saturating_add(1);
+        self.privacy = Privacy { version, is_on };
+        self.unkept = true;
+    }
+
+    /// Takes another board's value of the setting if it is newer. Returns whether it was.
+    pub fn merge_privacy(&mut self, theirs: Privacy) -> bool {
+        let is_newer = !self.open && theirs > self.privacy;
+        if is_newer {
+            self.privacy = theirs;
+            self.unkept = true;
+        }
+        is_newer
     }
 
     /// The secret that others seal for.
@@ -334,6 +378,7 @@ impl Keys {
             keyring: self.callers(),
             confirmed: self.confirmed,
             revoked: self.revoked.iter().copied().collect(),
+            privacy: self.privacy,
         }
     }
 
@@ -365,13 +410,13 @@ pub fn hint_mac(key: &ClusterKey, node: &Id, cluster: &Name) -> HintMac {
 
 /// A key from a file is the cluster's, unless it was replaced since: files stay where they are
 /// while keys are rotated.
-fn import(kept: Option<Kept>, given: ClusterKey) -> Kept {
+fn import(kept: Kept, given: ClusterKey) -> Kept {
     match kept {
-        Some(kept) if kept.confirmed && kept.keyring.current.epoch() > given.epoch() => kept,
-        Some(kept) if kept.keyring.current == given => Kept {
+        kept if kept.confirmed && kept.keyring.current.epoch() > given.epoch() => kept,
+        kept if kept.keyring.current == given => Kept {
             confirmed: true,
             ..kept
         },
-        kept => Kept::given(given, kept.map(|kept| kept.revoked).unwrap_or_default()),
+        kept => kept.imported(given),
     }
 }

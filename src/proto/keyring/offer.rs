@@ -138,6 +138,10 @@ impl Keys {
                 self.unkept |= self.keyring.next.take().is_some();
             }
         }
+        if knows_more && !knows_less && !offer.next && key != self.keyring.current {
+            // The revoked board may have administered this one in the meantime.
+            self.void_authority();
+        }
         if offer.next {
             let news = member && self.note_next(&key);
             if news {
@@ -167,13 +171,21 @@ impl Keys {
             Admission::Accepted | Admission::Code => false,
         };
         if takes {
-            self.adopt(now, key, offer, lineage);
+            self.adopt(now, key, offer, lineage, giver);
         }
         takes
     }
 
     /// Replaces this board's key by that of another board.
-    fn adopt(&mut self, now: Time, key: ClusterKey, offer: &Offer, lineage: &Lineage) {
+    fn adopt(
+        &mut self,
+        now: Time,
+        key: ClusterKey,
+        offer: &Offer,
+        lineage: &Lineage,
+        giver: &Giver<'_>,
+    ) {
+        let is_foreign = self.is_foreign(&key, lineage, giver);
         // Whoever was there while boards paired may hold the key.
         let closes = offer.confirmed && !self.confirmed;
         let leaves_out = self.revoking || closes;
@@ -189,6 +201,9 @@ impl Keys {
         // replaced here, so nobody would be let in by it.
         let goes_back = is_above(&replaced, &self.keyring.current);
         self.replaced(now, replaced, leaves_out || goes_back);
+        if is_foreign {
+            self.leave_former_ring(giver.how);
+        }
     }
 
     /// Adds boards that a member knows to be revoked.

@@ -80,6 +80,9 @@ pub enum Refused {
     /// There is no such session.
     #[error("nobody is logged in here, or not any more; log in first")]
     NoSession,
+    /// The board took another ring's key while the request was being checked.
+    #[error("this board has just joined another ring; log in with that ring's password")]
+    OtherRing,
 }
 
 /// The machine.
@@ -199,6 +202,14 @@ impl Owner {
     /// The password has changed and its hash is kept: the code is used up, every session is over.
     pub fn handle_kept(&mut self, credential: Credential) {
         self.credential = Some(credential);
+        self.code = None;
+        self.code_until = None;
+        self.sessions.clear();
+    }
+
+    /// Forgets the password, the console's code and all sessions.
+    pub fn reset(&mut self) {
+        self.credential = None;
         self.code = None;
         self.code_until = None;
         self.sessions.clear();

@@ -1,143 +1,135 @@
-//! What comes after the hello of a link: every frame carries its place in the stream and a tag.
+//! Protection of the frames that follow the hello of a link.
+//!
+//! If both boards list protocol 5, every payload is encrypted and followed by the cipher's tag:
 //!
 //! ```text
-//! [frame header][payload][sequence u64][tag 32]
-//! tag = HMAC(K, version ‖ type ‖ sequence ‖ payload)
+//! [frame header][encrypted payload][tag 16]      additional data = version ‖ type
+//! K(a→b) = HKDF-SHA256(cluster key ‖ X25519(a, b), no salt,
+//!                      info = "roundel link 5" ‖ digest of a's hello ‖ digest of b's hello)
 //! ```
 //!
-//! A stream neither loses nor reorders, so the sequence must be exactly the next one; the first
-//! frame after the hello has 0. Each direction has a key of its own (see [`LinkKeys::new`]),
-//! derived once a link. The payload is not looked at before its tag has been checked.
+//! The X25519 secrets are drawn at each start of a board and never stored. A recording of a link
+//! therefore cannot be decrypted with a cluster key that is stolen later. The type and length of a
+//! frame stay visible.
 //!
-//! Whoever is on the LAN can read what boards tell each other, as they can read the items. The
-//! program alone is hidden: what it sends to devices may have their passwords. Its payloads are
-//! sealed by another key of the direction before they are tagged.
+//! Links to older boards are authenticated only (`tagged.rs`). On both kinds of link a payload is
+//! not parsed before its tag has been checked.
 
 use bytes::Bytes;
-
-use super::SessionError;
-use roundel_base::id::Id;
-use roundel_security::hkdf;
-use roundel_security::hmac::{MacKey, TAG_BYTES};
-use roundel_security::key::{ClusterKey, Kid};
-use roundel_security::seal::{open_with, seal_with};
-use roundel_wire::frame::{self, Frame};
-use roundel_wire::peer::{Hello, Message};
 use zeroize::Zeroizing;
 
-const DOMAIN: &[u8] = b"roundel link 1";
-const HIDDEN_DOMAIN: &[u8] = b"roundel link hidden 1";
-const TRAILER_BYTES: usize = 8 + TAG_BYTES;
-/// Types of frames that are hidden.
-const HIDDEN: [u8; 1] = [Message::PROGRAM];
+use super::SessionError;
+use super::tagged::Tagged;
+use roundel_base::id::Id;
+use roundel_security::cipher::{Algorithm, Cipher};
+use roundel_security::hkdf;
+use roundel_security::key::{ClusterKey, Kid};
+use roundel_wire::frame::{self, Frame};
+use roundel_wire::peer::Hello;
 
-/// The keys of a link that is up, and how far each direction is.
+const DOMAIN: &[u8] = b"roundel link 5";
+
+/// The keys of a link that is up, and the position of each direction.
 #[derive(Debug)]
 pub struct LinkKeys {
     kid: Kid,
-    send: MacKey,
-    sent: u64,
-    receive: MacKey,
-    received: u64,
-    /// For what is hidden, as it goes out and as it comes in.
-    hides: [Zeroizing<[u8; 32]>; 2],
+    protection: Protection,
+}
+
+#[derive(Debug)]
+enum Protection {
+    Encrypted(Box<Ciphers>),
+    Tagged(Box<Tagged>),
+}
+
+#[derive(Debug)]
+struct Ciphers {
+    send: Cipher,
+    receive: Cipher,
 }
 
 impl LinkKeys {
-    /// Derives both directions:
-    /// K(a→b) = HKDF-SHA256(cluster key, salt = nonce a ‖ nonce b,
-    /// info = "roundel link 1" ‖ id a ‖ id b ‖ boot a ‖ boot b).
+    /// Derives the keys of a link that is authenticated but not encrypted.
     pub fn new(key: &ClusterKey, mine: &Hello, theirs: &Hello) -> Self {
         LinkKeys {
             kid: key.kid(),
-            send: MacKey::new(&direction(DOMAIN, key, mine, theirs)),
-            sent: 0,
-            receive: MacKey::new(&direction(DOMAIN, key, theirs, mine)),
-            received: 0,
-            hides: [
-                direction(HIDDEN_DOMAIN, key, mine, theirs).into(),
-                direction(HIDDEN_DOMAIN, key, theirs, mine).into(),
-            ],
+            protection: Protection::Tagged(Box::new(Tagged::new(key, mine, theirs))),
         }
     }
 
-    /// Of which key.
+    /// Derives the keys of an encrypted link from the cluster key, the X25519 result, and the
+    /// digests of this board's and the other board's hello.
+    pub fn encrypted(
+        key: &ClusterKey,
+        shared: &[u8; 32],
+        algorithm: Algorithm,
+        [mine, theirs]: [&Id; 2],
+    ) -> Self {
+        let secret = Zeroizing::new([&key.secret()[..], shared].concat());
+        let direction = |from: &Id, to: &Id| {
+            let info = [DOMAIN, from.as_bytes(), to.as_bytes()];
+            Cipher::new(algorithm, hkdf::derive(&secret, &[], &info))
+        };
+        LinkKeys {
+            kid: key.kid(),
+            protection: Protection::Encrypted(Box::new(Ciphers {
+                send: direction(mine, theirs),
+                receive: direction(theirs, mine),
+            })),
+        }
+    }
+
+    /// The name of the cluster key that the link was made under.
     pub fn kid(&self) -> Kid {
         self.kid
     }
 
-    /// A whole frame, as it goes out.
-    pub fn seal(&mut self, frame: &[u8]) -> Bytes {
-        let kind = frame[1];
-        if !HIDDEN.contains(&kind) {
-            return self.tag(frame);
+    /// The cipher; none on a link that is only authenticated.
+    pub fn algorithm(&self) -> Option<Algorithm> {
+        match &self.protection {
+            Protection::Encrypted(ciphers) => Some(ciphers.send.algorithm()),
+            Protection::Tagged(_) => None,
         }
-        let mut payload = frame[frame::HEADER_BYTES..].to_vec();
-        seal_with(&self.hides[0], self.sent, &mut payload);
-        let payload = payload.into();
-        self.tag(&Frame { kind, payload }.encode())
     }
 
-    fn tag(&mut self, frame: &[u8]) -> Bytes {
-        let sequence = self.sent.to_be_bytes();
-        self.sent += 1;
-        let (head, payload) = (&frame[..2], &frame[frame::HEADER_BYTES..]);
-        let tag = self.send.tag(&[head, &sequence, payload]);
-        let mut trailer = [0; TRAILER_BYTES];
-        trailer[..8].copy_from_slice(&sequence);
-        trailer[8..].copy_from_slice(&tag);
-        Frame::extend(frame, &trailer)
+    /// Protects the next outgoing frame, given as [`Frame::encode`] made it.
+    pub fn seal(&mut self, frame: &[u8]) -> Bytes {
+        match &mut self.protection {
+            Protection::Tagged(tagged) => tagged.seal(frame),
+            Protection::Encrypted(ciphers) => {
+                let mut bytes = frame.to_vec();
+                let payload = &mut bytes[frame::HEADER_BYTES..];
+                let tag = ciphers.send.encrypt(&frame[..2], payload);
+                Frame::extend(&bytes, &tag)
+            }
+        }
     }
 
-    /// The frame as it was before it was sealed.
+    /// Checks the next incoming frame and returns it as it was before it was sealed.
     ///
     /// # Errors
     /// [`SessionError`]; the link is to be closed.
     pub fn open(&mut self, frame: Frame) -> Result<Frame, SessionError> {
-        let Frame { kind, mut payload } = frame;
-        let Some(length) = payload.len().checked_sub(TRAILER_BYTES) else {
-            return Err(SessionError::Tag);
-        };
-        let trailer = payload.split_off(length);
-        let (sequence, tag) = trailer.split_at(8);
-        let head = [frame::VERSION, kind];
-        if !self.receive.verify(&[&head, sequence, &payload], tag) {
-            return Err(SessionError::Tag);
-        }
-        if sequence != self.received.to_be_bytes() {
-            return Err(SessionError::Replay);
-        }
-        let number = self.received;
-        self.received += 1;
-        if HIDDEN.contains(&kind) {
-            let mut plain = payload.to_vec();
-            if !open_with(&self.hides[1], number, &mut plain) {
-                return Err(SessionError::Tag);
+        match &mut self.protection {
+            Protection::Tagged(tagged) => tagged.open(frame),
+            Protection::Encrypted(ciphers) => {
+                let (kind, mut plain) = (frame.kind, Vec::from(frame.payload));
+                if !ciphers.receive.decrypt(&[frame::VERSION, kind], &mut plain) {
+                    return Err(SessionError::Tag);
+                }
+                let payload = plain.into();
+                Ok(Frame { kind, payload })
             }
-            payload = plain.into();
         }
-        Ok(Frame { kind, payload })
     }
-}
-
-fn direction(domain: &[u8], key: &ClusterKey, from: &Hello, to: &Hello) -> [u8; 32] {
-    let boots = [from.contact.boot, to.contact.boot].map(u64::to_be_bytes);
-    let ids: [&Id; 2] = [&from.contact.id, &to.contact.id];
-    let info: [&[u8]; 5] = [
-        domain,
-        ids[0].as_bytes(),
-        ids[1].as_bytes(),
-        &boots[0],
-        &boots[1],
-    ];
-    let salt = [from.nonce, to.nonce].concat();
-    hkdf::derive(key.secret(), &salt, &info)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::session::tagged::TRAILER_BYTES;
     use crate::session::tests::{hello, identity};
+    use roundel_wire::peer::Message;
 
     fn pair() -> (LinkKeys, LinkKeys) {
         let (a, b) = (hello(&identity(), 1), hello(&identity(), 2));
@@ -168,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn frames_are_authenticated_and_not_secret() {
+    fn frames_to_older_boards_are_authenticated_and_not_secret() {
         let (mut a, _) = pair();
         let plain = message(1);
         let sealed = a.seal(&plain);
@@ -247,5 +239,46 @@ mod tests {
         let mut new = LinkKeys::new(&key, &fresh, &a);
         let captured = old.seal(&message(0));
         assert_eq!(new.open(frame(&captured)), Err(SessionError::Tag));
+    }
+
+    fn encrypted_pair(algorithm: Algorithm, key: u8, shared: u8) -> (LinkKeys, LinkKeys) {
+        let (a, b) = (Id::of(b"a"), Id::of(b"b"));
+        let key = ClusterKey::new(0, [key; 32]);
+        let end = |digests| LinkKeys::encrypted(&key, &[shared; 32], algorithm, digests);
+        (end([&a, &b]), end([&b, &a]))
+    }
+
+    #[test]
+    fn encrypted_frames_cannot_be_changed_replayed_skipped_or_reflected() {
+        for algorithm in [Algorithm::Aes256Gcm, Algorithm::ChaCha20Poly1305] {
+            let (mut a, mut b) = encrypted_pair(algorithm, 1, 1);
+            let [first, second] = [0, 1].map(|number| frame(&a.seal(&message(number))));
+            let plain = frame(&message(0));
+            assert_eq!(first.payload.len(), plain.payload.len() + 16);
+            for bit in 0..8 * (first.payload.len() + 1) {
+                let mut bytes = [&[first.kind], &first.payload[..]].concat();
+                bytes[bit / 8] ^= 1 << (bit % 8);
+                let (kind, payload) = (bytes.remove(0), bytes.into());
+                assert_eq!(b.open(Frame { kind, payload }), Err(SessionError::Tag));
+            }
+            assert_eq!(b.open(second.clone()), Err(SessionError::Tag));
+            assert_eq!(b.open(plain.clone()), Err(SessionError::Tag));
+            assert_eq!(a.open(first.clone()), Err(SessionError::Tag));
+            assert_eq!(b.open(first.clone()), Ok(plain));
+            assert_eq!(b.open(first), Err(SessionError::Tag));
+            assert_eq!(b.open(second), Ok(frame(&message(1))));
+        }
+    }
+
+    #[test]
+    fn decrypting_needs_both_the_cluster_key_and_the_x25519_secret() {
+        let algorithm = Algorithm::ChaCha20Poly1305;
+        let captured = frame(&encrypted_pair(algorithm, 1, 1).0.seal(&message(0)));
+        for (key, shared) in [(1, 1), (1, 2), (2, 1)] {
+            let opened = encrypted_pair(algorithm, key, shared)
+                .1
+                .open(captured.clone());
+            assert_eq!(opened.is_ok(), (key, shared) == (1, 1));
+        }
     }
 }

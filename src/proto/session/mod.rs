@@ -3,8 +3,9 @@
 //! Start: each side of a fresh link sends its [`Hello`], with a nonce of its own and the names of
 //! its cluster keys. Steady state: on the other's hello it sends a signature over both hellos
 //! (nonces, ids, lives, clusters and keys among them), and a MAC over them under the newest key
-//! that both hold. End: the other's signature and MAC verify and the link is up; its frames carry
-//! tags from then on ([`link`]). Distress: any departure from this order, another cluster's name,
+//! that both hold. End: the other's signature and MAC verify and the link is up; its frames are
+//! encrypted from then on if both hellos list protocol 5, and otherwise carry tags ([`link`]).
+//! Distress: any departure from this order, another cluster's name,
 //! a bad signature or MAC ends the link, without a word.
 //!
 //! Because each signature covers both nonces, neither side can be replayed to a third. Boards that
@@ -16,24 +17,39 @@
 
 pub mod datagram;
 pub mod link;
+mod tagged;
 
 use self::link::LinkKeys;
 use roundel_base::id::Id;
+use roundel_security::cipher::Algorithm;
 use roundel_security::hmac::{self, MacKey, Tag};
 use roundel_security::identity::{self, Signer};
 use roundel_security::key::{ClusterKey, Keyring, Kid};
+use roundel_security::seal::Secret;
 use roundel_wire::peer::{Hello, Message};
 
-/// The protocol versions this release speaks: 2 authenticates every frame, 3 adds
+/// The protocols of unencrypted links, which every board lists: 2 authenticates every frame, 3 adds
 /// [`Message::Read`] without the value and [`RingCall::Differing`].
 ///
 /// [`RingCall::Differing`]: roundel_wire::peer::RingCall::Differing
 pub const VERSIONS: [u8; 2] = [2, VERSION_HEADS];
 /// From here on boards compare what they hold without sending values.
 pub const VERSION_HEADS: u8 = 3;
+/// Two boards that both list this protocol encrypt their links. It does not imply protocol 4.
+pub const VERSION_ENCRYPTED: u8 = 5;
+/// Listed beside the protocols by a board whose processor has AES instructions. Older boards reject
+/// a hello with another field, and ignore a number that they do not know.
+pub const FEATURE_AES: u8 = 128;
 
 const DOMAIN: &[u8] = b"roundel hello 2";
 const MAC_DOMAIN: &[u8] = b"roundel hello mac 2";
+
+/// The numbers that this release lists in its hello.
+pub fn protocols(has_aes_instructions: bool) -> Vec<u8> {
+    let aes = has_aes_instructions.then_some(FEATURE_AES);
+    let all = VERSIONS.into_iter().chain([VERSION_ENCRYPTED]).chain(aes);
+    all.collect()
+}
 
 /// Why a frame of a session is not believed. The sender hears nothing of it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -57,6 +73,8 @@ pub enum SessionError {
 pub struct Handshake {
     mine: Hello,
     mine_digest: Id,
+    /// The secret of the X25519 share in `mine`.
+    secret: Option<Secret>,
     theirs: Option<Met>,
 }
 
@@ -119,6 +137,9 @@ pub enum HandshakeError {
     /// It holds none of this cluster's keys, or one that was replaced, or only says that it does.
     #[error("it does not hold this cluster's key")]
     Key,
+    /// Both sides list protocol 5, but their X25519 shares give no secret.
+    #[error("its X25519 share is not valid")]
+    Share,
     /// It belongs to a cluster of another name: not an error of anyone's.
     #[error("it belongs to cluster '{got}'")]
     OtherCluster {
@@ -137,8 +158,23 @@ impl Handshake {
         Handshake {
             mine,
             mine_digest,
+            secret: None,
             theirs: None,
         }
+    }
+
+    /// Adds the secret of the hello's X25519 share, which a hello that lists protocol 5 needs.
+    #[must_use]
+    pub fn with_secret(self, secret: Secret) -> Self {
+        Handshake {
+            secret: Some(secret),
+            ..self
+        }
+    }
+
+    /// Returns whether both sides list this protocol or feature.
+    pub fn is_common(&self, theirs: &Hello, protocol: u8) -> bool {
+        self.mine.versions.contains(&protocol) && theirs.versions.contains(&protocol)
     }
 
     /// The first message to send.
@@ -208,11 +244,32 @@ impl Handshake {
         let high = self.mine_digest.max(digest);
         let mut context = [0; 32];
         context.copy_from_slice(Id::of(&transcript(b"", &low, &high)).as_bytes());
+        let keys = key.map(|key| self.link_keys(&key, &hello, &digest));
         Ok(Step::Up(Box::new(Believed {
-            keys: key.map(|key| LinkKeys::new(&key, &self.mine, &hello)),
+            keys: keys.transpose()?,
             hello,
             context,
         })))
+    }
+
+    /// Both hellos are signed, so nobody between the boards can remove a protocol from them.
+    fn link_keys(
+        &self,
+        key: &ClusterKey,
+        theirs: &Hello,
+        their_digest: &Id,
+    ) -> Result<LinkKeys, HandshakeError> {
+        if !self.is_common(theirs, VERSION_ENCRYPTED) {
+            return Ok(LinkKeys::new(key, &self.mine, theirs));
+        }
+        let shared = self.secret.as_ref().and_then(|it| it.agree(&theirs.share));
+        let shared = shared.ok_or(HandshakeError::Share)?;
+        let algorithm = match self.is_common(theirs, FEATURE_AES) {
+            true => Algorithm::Aes256Gcm,
+            false => Algorithm::ChaCha20Poly1305,
+        };
+        let digests = [&self.mine_digest, their_digest];
+        Ok(LinkKeys::encrypted(key, &shared, algorithm, digests))
     }
 
     fn check(&self, theirs: &Hello) -> Result<(), HandshakeError> {
@@ -258,236 +315,4 @@ fn transcript(domain: &[u8], signer: &Id, other: &Id) -> Vec<u8> {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use roundel_base::member::{Contact, Life};
-    use roundel_security::identity::Identity;
-    use roundel_wire::peer::{Door, Knowledge};
-
-    pub(super) fn identity() -> Identity {
-        Identity::from_pkcs8(&Identity::generate().unwrap()).unwrap()
-    }
-
-    pub(super) fn hello(identity: &Identity, life: u8) -> Hello {
-        Hello {
-            versions: VERSIONS.to_vec(),
-            nonce: [life; 32],
-            public_key: identity.public_key().to_vec(),
-            cluster_name: "home".parse().unwrap(),
-            cluster: None,
-            established_ms: 0,
-            doubtful: false,
-            high_water: roundel_base::version::Stamp::default(),
-            wall_ms: 0,
-            knowledge: Knowledge::default(),
-            kids: vec![key(1).kid().0],
-            share: [life; 32],
-            door: Door::Shut,
-            contact: Contact {
-                id: identity.id(),
-                name: "board".parse().unwrap(),
-                boot: 1,
-                life: Life([life; 16]),
-                renewal: 0,
-                endpoint: "127.0.0.1:38400".parse().unwrap(),
-                version: "0".into(),
-            },
-        }
-    }
-
-    fn key(number: u32) -> ClusterKey {
-        ClusterKey::new(number, [number as u8; 32])
-    }
-
-    /// Hands a message to one side that holds these keys.
-    fn give(
-        side: &mut Handshake,
-        identity: &Identity,
-        keyring: &Keyring,
-        message: Message,
-    ) -> Result<Step, HandshakeError> {
-        let terms = Terms {
-            signer: identity,
-            keyring,
-            admits: &|hello, key| key.is_some() || hello.door == Door::Window,
-        };
-        side.handle(message, &terms)
-    }
-
-    type Ended = Result<Box<Believed>, HandshakeError>;
-
-    /// Runs both sides, each with its keys, and returns what each made of the other.
-    fn run(a: (&Identity, Hello, &Keyring), b: (&Identity, Hello, &Keyring)) -> [Ended; 2] {
-        let (mut left, mut right) = (Handshake::new(a.1), Handshake::new(b.1));
-        let from_left = give(&mut left, a.0, a.2, right.first());
-        let from_right = give(&mut right, b.0, b.2, left.first());
-        let finish = |side: &mut Handshake, own: &Result<Step, _>, other: &Result<Step, _>, who| {
-            let (identity, keyring): (&Identity, &Keyring) = who;
-            match (own, other) {
-                (Ok(_), Ok(Step::Send(message))) => {
-                    match give(side, identity, keyring, *message.clone())? {
-                        Step::Up(believed) => Ok(believed),
-                        Step::Send(_) => Err(HandshakeError::Order),
-                    }
-                }
-                (Err(error), _) => Err(HandshakeError::clone(error)),
-                (Ok(_), _) => Err(HandshakeError::Order),
-            }
-        };
-        [
-            finish(&mut left, &from_left, &from_right, (a.0, a.2)),
-            finish(&mut right, &from_right, &from_left, (b.0, b.2)),
-        ]
-    }
-
-    fn error(ended: &Ended) -> HandshakeError {
-        ended.as_ref().unwrap_err().clone()
-    }
-
-    #[test]
-    fn two_boards_with_one_key_come_to_believe_each_other() {
-        let (a, b, ring) = (identity(), identity(), Keyring::new(key(1)));
-        let [left, right] = run((&a, hello(&a, 1), &ring), (&b, hello(&b, 2), &ring));
-        let (mut left, mut right) = (left.unwrap(), right.unwrap());
-        assert_eq!((&left.hello, &right.hello), (&hello(&b, 2), &hello(&a, 1)));
-        assert_eq!(left.context, right.context);
-        let (from, to) = (left.keys.as_mut().unwrap(), right.keys.as_mut().unwrap());
-        let frame = left_frame();
-        let sealed = from.seal(&frame.encode());
-        let received = roundel_wire::frame::Frame::from_datagram(&sealed).unwrap();
-        assert_eq!(to.open(received), Ok(frame));
-    }
-
-    fn left_frame() -> roundel_wire::frame::Frame {
-        roundel_wire::frame::Frame {
-            kind: 0x13,
-            payload: bytes::Bytes::from_static(b"payload"),
-        }
-    }
-
-    #[test]
-    fn the_newest_common_key_is_used_and_a_stranger_is_refused() {
-        let (a, b) = (identity(), identity());
-        let behind = Keyring::new(key(1));
-        let ahead = Keyring {
-            previous: Some(key(1)),
-            ..Keyring::new(key(2))
-        };
-        let mut newer = hello(&b, 2);
-        newer.kids = vec![key(2).kid().0, key(1).kid().0];
-        let [left, _] = run((&a, hello(&a, 1), &behind), (&b, newer.clone(), &ahead));
-        assert_eq!(left.unwrap().keys.unwrap().kid(), key(1).kid());
-        let stranger = Keyring::new(key(9));
-        let mut other = hello(&a, 1);
-        other.kids = vec![key(9).kid().0];
-        let [left, right] = run((&a, other, &stranger), (&b, newer, &ahead));
-        assert_eq!(error(&left), HandshakeError::Key);
-        assert_eq!(error(&right), HandshakeError::Key);
-    }
-
-    #[test]
-    fn naming_a_key_is_not_holding_it() {
-        let (a, b) = (identity(), identity());
-        let (ring, none) = (Keyring::new(key(1)), Keyring::new(key(9)));
-        // It says in its hello that it holds the key, and that its window is open.
-        let mut liar = hello(&b, 2);
-        liar.door = Door::Window;
-        let mut honest = hello(&a, 1);
-        honest.door = Door::Window;
-        let [left, _] = run((&a, honest.clone(), &ring), (&b, liar.clone(), &none));
-        assert_eq!(error(&left), HandshakeError::Key);
-        // A key of the same name and other bytes does not verify either.
-        let mut side = Handshake::new(honest);
-        give(&mut side, &a, &ring, Message::Hello(liar.clone())).unwrap();
-        let mut forger = Handshake::new(liar);
-        let forged = give(&mut forger, &b, &ring, side.first()).unwrap();
-        let Step::Send(forged) = forged else {
-            panic!("a hello is answered")
-        };
-        let Message::HelloAck { signature, mac } = *forged else {
-            panic!("by a signature")
-        };
-        for bit in 0..256 {
-            let mut mac = mac.unwrap();
-            mac[bit / 8] ^= 1 << (bit % 8);
-            let mut side = Handshake::new(side.mine().clone());
-            give(&mut side, &a, &ring, forger.first()).unwrap();
-            let ack = Message::HelloAck {
-                signature: signature.clone(),
-                mac: Some(mac),
-            };
-            assert_eq!(
-                give(&mut side, &a, &ring, ack).unwrap_err(),
-                HandshakeError::Key
-            );
-        }
-    }
-
-    #[test]
-    fn boards_without_a_common_key_meet_where_both_let_them() {
-        let (a, b) = (identity(), identity());
-        let rings = [1, 2].map(|number| Keyring::new(key(number)));
-        let mut hellos = [hello(&a, 1), hello(&b, 2)];
-        hellos[1].kids = vec![key(2).kid().0];
-        hellos.iter_mut().for_each(|it| it.door = Door::Window);
-        let [one, two] = hellos.clone();
-        let [left, right] = run((&a, one, &rings[0]), (&b, two, &rings[1]));
-        assert!(left.unwrap().keys.is_none() && right.unwrap().keys.is_none());
-        hellos[1].door = Door::Shut;
-        let [one, two] = hellos;
-        let [left, _] = run((&a, one, &rings[0]), (&b, two, &rings[1]));
-        assert_eq!(error(&left), HandshakeError::Key);
-    }
-
-    #[test]
-    fn claiming_another_boards_id_is_refused() {
-        let (a, b, ring) = (identity(), identity(), Keyring::new(key(1)));
-        let mut forged = hello(&b, 2);
-        forged.contact.id = a.id();
-        let [left, _] = run((&a, hello(&a, 1), &ring), (&b, forged, &ring));
-        assert_eq!(error(&left), HandshakeError::Id);
-        let stolen = hello(&a, 2);
-        let c = identity();
-        let [left, _] = run((&c, hello(&c, 1), &ring), (&b, stolen, &ring));
-        assert_eq!(error(&left), HandshakeError::Signature);
-    }
-
-    #[test]
-    fn acknowledgement_of_another_link_is_refused() {
-        let (a, b, ring) = (identity(), identity(), Keyring::new(key(1)));
-        let mut first = Handshake::new(hello(&b, 2));
-        let ack = give(&mut first, &b, &ring, Message::Hello(hello(&a, 1))).unwrap();
-        let mut fresh = hello(&a, 1);
-        fresh.nonce = [9; 32];
-        let mut second = Handshake::new(fresh);
-        give(&mut second, &a, &ring, Message::Hello(hello(&b, 2))).unwrap();
-        let Step::Send(ack) = ack else {
-            panic!("a hello is answered by a signature")
-        };
-        let refused = give(&mut second, &a, &ring, *ack).unwrap_err();
-        assert_eq!(refused, HandshakeError::Key);
-    }
-
-    #[test]
-    fn other_cluster_other_version_and_wrong_order_end_the_link() {
-        let (a, b, ring) = (identity(), identity(), Keyring::new(key(1)));
-        let mut other = hello(&b, 2);
-        other.cluster_name = "work".parse().unwrap();
-        let [left, _] = run((&a, hello(&a, 1), &ring), (&b, other, &ring));
-        assert!(matches!(error(&left), HandshakeError::OtherCluster { .. }));
-        let mut older = hello(&b, 2);
-        older.versions = vec![1];
-        let [left, _] = run((&a, hello(&a, 1), &ring), (&b, older, &ring));
-        assert!(matches!(error(&left), HandshakeError::Versions { .. }));
-        let early = Message::HelloAck {
-            signature: vec![],
-            mac: None,
-        };
-        let mut side = Handshake::new(hello(&a, 1));
-        let refused = give(&mut side, &a, &ring, early).unwrap_err();
-        assert_eq!(refused, HandshakeError::Order);
-        let mut side = Handshake::new(hello(&a, 1));
-        let refused = give(&mut side, &a, &ring, Message::Hello(hello(&a, 1))).unwrap_err();
-        assert_eq!(refused, HandshakeError::Ourselves);
-    }
-}
+mod tests;

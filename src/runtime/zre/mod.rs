@@ -16,6 +16,7 @@ mod beacon;
 mod invitation;
 mod link;
 mod output;
+mod suspension;
 mod talk;
 
 use std::collections::BTreeMap;
@@ -228,33 +229,38 @@ pub fn start<B: Backend>(
 impl<B: Backend> Task<B> {
     async fn run(
         mut self,
-        ends: Ends,
+        mut ends: Ends,
         mut stopped: oneshot::Receiver<()>,
         mut dealt: mpsc::UnboundedReceiver<(Key, link::Event)>,
         mut answered: mpsc::UnboundedReceiver<(Kind, Uuid, Bytes)>,
     ) {
-        let Ends {
-            mut asked,
-            mut inbox,
-            ..
-        } = ends;
+        let mut keys = self.service.facts().entrance.keys.clone();
         loop {
+            if self.service.is_private() {
+                tokio::select! {
+                    _ = &mut stopped => return,
+                    () = self.suspend(&mut ends) => {}
+                }
+            }
             let due = self.deadline();
             tokio::select! {
                 _ = &mut stopped => break,
-                Some((ask, answer)) = asked.recv() => {
+                Some((ask, answer)) = ends.asked.recv() => {
                     let told = self.ask(ask);
                     let _ = answer.send(told);
                 }
-                Some(heard) = inbox.recv() => self.hear(heard).await,
+                Some(heard) = ends.inbox.recv() => self.hear(heard).await,
                 Some((key, event)) = dealt.recv() => self.dealt(key, event),
                 Some((kind, peer, content)) = answered.recv() => {
                     self.pass_answer(kind, &peer, content);
                 }
                 (kind, from, bytes) = datagram(&self.networks) => self.beacon(kind, from, &bytes),
+                Ok(()) = keys.changed() => {}
                 () = until(due) => {}
             }
-            self.settle().await;
+            if !self.service.is_private() {
+                self.settle().await;
+            }
         }
         self.farewell().await;
     }

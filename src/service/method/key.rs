@@ -20,7 +20,7 @@ use super::{Method, Outcome, Param, Run, Scope, Takes};
 const RESULT: &str = "{access, kid, epoch, previous?, next?, window_s, members, \
                       fingerprint, fingerprint_note?, asking: [{id, name, addr, port, ago_s}], \
                       code?: {left_s, attempts}, revoked: […], waiting: […], \
-                      defined_before?: […], tls_pin}";
+                      defined_before?: […], tls_pin, private}";
 
 /// Methods that take or tell a secret.
 pub(super) const SECRET: [&str; 2] = ["make_join_code", "enter_join_code"];
@@ -166,6 +166,24 @@ pub(super) const METHODS: &[Method] = &[
         },
     },
     Method {
+        name: "set_private",
+        aliases: &["set-private"],
+        reads: false,
+        scope: Scope::Admin,
+        takes: Takes::Params(&[Param::required("on", "true or false")]),
+        result: RESULT,
+        doc: "Makes the whole ring private or public. A private ring serves only authenticated \
+              clients, over TLS or loopback. `waiting` lists the boards that did not acknowledge.",
+        run: Run::Board {
+            call: |args| match args.raw("on").map(|value| value.text()) {
+                Some("true") => Ok(Call::SetPrivate(true)),
+                Some("false") => Ok(Call::SetPrivate(false)),
+                _ => Err(Failure::params("parameter 'on' must be true or false")),
+            },
+            result: shown,
+        },
+    },
+    Method {
         name: "revoke_node",
         aliases: &["revoke-node"],
         reads: false,
@@ -237,6 +255,7 @@ struct StateRow<'a> {
     defined_before: Vec<String>,
     /// SHA-256 of the public key of the board's certificate: its id.
     tls_pin: &'a Id,
+    private: bool,
 }
 
 fn row(key: &KeyName) -> KeyRow<'_> {
@@ -286,6 +305,7 @@ fn state(facts: &Facts, reply: Reply, is_rotation: bool) -> Outcome {
     };
     let KeyView {
         access,
+        is_private,
         current,
         previous,
         next,
@@ -326,5 +346,6 @@ fn state(facts: &Facts, reply: Reply, is_rotation: bool) -> Outcome {
             false => Vec::new(),
         },
         tls_pin: &facts.id,
+        private: *is_private,
     })
 }

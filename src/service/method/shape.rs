@@ -291,6 +291,8 @@ pub(super) struct ClusterRow<'a> {
     points: Option<u32>,
     mode: Option<&'static str>,
     access: &'static str,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    private: bool,
     /// Who decides on strong keys, once somebody has asked for one.
     #[serde(skip_serializing_if = "Option::is_none")]
     strong: Option<VotersRow<'a>>,
@@ -318,6 +320,7 @@ impl<'a> ClusterRow<'a> {
             points: cluster.map(|cluster| cluster.points),
             mode: cluster.map(|cluster| cluster.mode.as_str()),
             access: access.as_str(),
+            private: overview.is_private,
             strong: (!overview.strong.voters.is_empty()).then(|| VotersRow {
                 deciding: overview.strong.can_decide,
                 leader: overview.strong.leader,

@@ -65,7 +65,7 @@ pub(super) const METHODS: &[Method] = &[
     view(
         "get_cluster_state",
         &["get-cluster-state"],
-        "{cluster: {name, id, settled, copies, points, mode, access, nodes: […]}}",
+        "{cluster: {name, id, settled, copies, points, mode, access, private?, nodes: […]}}",
         "Shows the boards of this board's cluster.",
         |facts, _, reply| with_overview(reply, |overview| shown("cluster", facts, overview)),
     ),

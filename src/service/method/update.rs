@@ -34,6 +34,12 @@ pub(super) const METHODS: &[Method] = &[
                 "false" => Ok(false),
                 _ => Err(Failure::params("parameter 'downgrade' is true or false")),
             })?;
+            if downgrade && facts.entrance.keys.borrow().is_private {
+                return Err(Failure::params(
+                    "a private ring refuses downgrades, because older software would show its \
+                     values to anybody; run `roundel key private off` first",
+                ));
+            }
             Ok(ask(facts, Ask::Begin { head, downgrade }))
         }),
     },

@@ -133,9 +133,7 @@ impl<B: Backend> Service<B> {
 
     /// The number of members that are not known to list protocol 5.
     pub(super) async fn outdated_members(&self) -> Result<usize, Failure> {
-        let overview = self.overview().await?;
-        let members = overview.members.iter();
-        Ok(members.filter(|it| it.id != self.facts().id).count())
+        Ok(self.overview().await?.outdated.len())
     }
 
     /// The program as it is now; none: nothing is defined.

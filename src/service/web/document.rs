@@ -20,6 +20,26 @@ pub(super) const TEMPLATE: &str = include_str!("assets/page.html");
 
 /// The document of a board; without an overview it says that the board is starting.
 pub(super) fn of(facts: &Facts, access: Access, overview: Option<&Overview>) -> String {
+    render(|page, name| match name {
+        "locked" => {}
+        // Where it says more later nothing moves.
+        "banner" => page.push_str(banner(access)),
+        "problems" => problems(page, &facts.problems),
+        name => fill(page, name, facts, overview),
+    })
+}
+
+/// The login page of a private ring. It shows only what the board's UPnP description does.
+pub(super) fn locked(facts: &Facts) -> String {
+    render(|page, name| match name {
+        "locked" => page.push_str(" data-locked"),
+        "name" | "version" | "cluster" => fill(page, name, facts, None),
+        _ => {}
+    })
+}
+
+/// Copies the template, and has `write` replace each mark.
+fn render(write: impl Fn(&mut String, &str)) -> String {
     let mut page = String::with_capacity(TEMPLATE.len() + 8 * 1_024);
     let mut rest = TEMPLATE;
     while let Some((before, after)) = rest.split_once("{{") {
@@ -27,12 +47,7 @@ pub(super) fn of(facts: &Facts, access: Access, overview: Option<&Overview>) -> 
             .split_once("}}")
             .expect("every mark of the template is closed");
         page.push_str(before);
-        match name {
-            // Where it says more later nothing moves.
-            "banner" => page.push_str(banner(access)),
-            "problems" => problems(&mut page, &facts.problems),
-            name => fill(&mut page, name, facts, overview),
-        }
+        write(&mut page, name);
         rest = after;
     }
     page.push_str(rest);

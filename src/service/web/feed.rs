@@ -187,6 +187,7 @@ impl<B: Backend> Service<B> {
             event: feed.listeners().told_event,
             ..Told::default()
         };
+        let mut was_private = self.is_private();
         loop {
             let stirred = feed.stirred.notified();
             if race(stirred, self.sleep(limit::FEED_INTERVAL))
@@ -196,6 +197,10 @@ impl<B: Backend> Service<B> {
                 self.sleep(limit::FEED_GATHER).await;
             }
             let message = self.look(&mut told).await;
+            if !std::mem::replace(&mut was_private, self.is_private()) && was_private {
+                // Pages reconnect by themselves, and must then be logged in.
+                feed.listeners().streams.clear();
+            }
             if !feed.send(&message) {
                 return;
             }

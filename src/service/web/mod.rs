@@ -64,6 +64,7 @@ static ASSETS: LazyLock<Vec<Asset>> = LazyLock::new(|| {
         script("message.js", include_str!("assets/message.js")),
         script("run.js", include_str!("assets/run.js")),
         script("script.js", include_str!("assets/script.js")),
+        script("privacy.js", include_str!("assets/privacy.js")),
         script("owner.js", include_str!("assets/owner.js")),
     ]
 });
@@ -115,6 +116,10 @@ fn guarded(answer: Answer) -> Answer {
         .with("Cross-Origin-Resource-Policy", "same-origin")
 }
 
+fn html(text: String) -> Answer {
+    guarded(Answer::new(200, "text/html; charset=utf-8", text)).with("Cache-Control", "no-store")
+}
+
 impl<B: Backend> Service<B> {
     /// The page, what is below its path, and where to find it.
     pub(super) async fn page(
@@ -136,6 +141,7 @@ impl<B: Backend> Service<B> {
         }
         match name {
             None if path == "/" => Answer::new(302, "", "").with("Location", PRESENTATION_PATH),
+            None if self.is_locked_for(request, caller) => html(document::locked(self.facts())),
             None => self.document().await,
             Some("events") => self.events(request),
             Some(name) => match ASSETS.iter().find(|asset| asset.name == name) {
@@ -148,8 +154,7 @@ impl<B: Backend> Service<B> {
     async fn document(&self) -> Answer {
         let overview = self.overview_soon().await;
         let text = document::of(self.facts(), self.keys().access, overview.as_deref());
-        guarded(Answer::new(200, "text/html; charset=utf-8", text))
-            .with("Cache-Control", "no-store")
+        html(text)
     }
 
     fn events(&self, request: &Request) -> Answer {

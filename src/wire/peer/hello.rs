@@ -10,7 +10,8 @@ use roundel_base::version::Stamp;
 /// The first message of each side of a link. A signature over both hellos follows.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Hello {
-    /// Protocol versions spoken, lowest first; the highest common one is used.
+    /// The set of protocols that the board speaks, lowest first. Numbers from 128 on name features
+    /// of its hardware (`proto/session`).
     pub versions: Vec<u8>,
     /// Fresh for each link.
     pub nonce: [u8; 32],

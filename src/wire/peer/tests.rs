@@ -22,6 +22,7 @@ fn variant(message: &Message) -> (u8, u8) {
     match message {
         Message::Strong(message) => (22, strong_variant(&message.body)),
         Message::Program(message) => (23, program_variant(&message.body)),
+        Message::Privacy { .. } => (24, 0),
         Message::Hello(_) => (0, 0),
         Message::HelloAck { .. } => (1, 0),
         Message::Rekey { .. } => (17, 0),
@@ -195,7 +196,7 @@ fn every_variant_is_drawn() {
     let drawn: std::collections::BTreeSet<_> = (0..8_000).map(draw).collect();
     assert_eq!(
         drawn.len(),
-        18 + 8 + 8 + 5 + 4 + 5 + 1 + 4 + 3 + 27 + 11 + 3,
+        18 + 8 + 8 + 5 + 4 + 5 + 1 + 4 + 3 + 27 + 11 + 3 + 1,
         "{drawn:?}"
     );
 }
@@ -255,7 +256,7 @@ fn a_key_that_is_empty_or_too_long_is_refused() {
 fn reserved_and_unassigned_types_are_reported_by_number() {
     let known: Vec<u8> = (HELLO..=MARK)
         .chain([SYNC_REQUEST, SYNC_RESPONSE, STRONG, PROGRAM, READ_HEAD])
-        .chain([CODE, ERROR])
+        .chain([CODE, ERROR, PRIVACY])
         .collect();
     for kind in 0..=u8::MAX {
         let payload = Bytes::new();

@@ -251,6 +251,8 @@ async fn a_rotation_keeps_sessions_through_its_overlap_and_then_ends_them() {
     keyring.previous = Some(key(1));
     let rotate = |keyring: &Keyring| {
         house.keys.send_replace(Arc::new(Keys {
+            is_private: false,
+            generation: 0,
             access: Access::Keyed,
             keyring: Some(keyring.clone()),
         }));

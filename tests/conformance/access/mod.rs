@@ -54,7 +54,12 @@ pub fn house(
     keyring: Option<Keyring>,
     set: impl FnOnce(&mut roundel::service::Facts) + 'static,
 ) -> House {
-    let keys = watch::Sender::new(Arc::new(Keys { access, keyring }));
+    let keys = watch::Sender::new(Arc::new(Keys {
+        access,
+        keyring,
+        is_private: false,
+        generation: 0,
+    }));
     let micros = Arc::new(AtomicU64::new(10_000_000));
     let wall_ms = Arc::new(AtomicU64::new(SET_MS));
     let (of, wall_of) = (micros.clone(), wall_ms.clone());

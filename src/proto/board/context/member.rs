@@ -10,6 +10,7 @@ use crate::placement::View;
 use crate::replication::needed;
 use crate::ring::Pointers;
 use crate::roster::Roster;
+use crate::session::VERSION_ENCRYPTED;
 use roundel_base::call::{Consistency, NodeRef};
 use roundel_base::endpoint::SocketAddr;
 use roundel_base::id::Id;
@@ -156,6 +157,10 @@ impl Context {
     }
 
     pub(in crate::board) fn my_contact(&self) -> Contact {
+        let mut version = self.settings.version.clone();
+        if self.protocols.contains(&VERSION_ENCRYPTED) {
+            version += &format!("{}{VERSION_ENCRYPTED}", Contact::PROTOCOLS_MARK);
+        }
         Contact {
             id: self.me,
             name: self.settings.name.clone(),
@@ -163,7 +168,7 @@ impl Context {
             life: self.settings.life,
             renewal: self.detector.me().renewal,
             endpoint: self.settings.endpoint,
-            version: self.settings.version.clone(),
+            version,
         }
     }
 

@@ -132,6 +132,7 @@ pub(in crate::board) enum Timer {
     Keys,
     Keep,
     Rotation,
+    Privacy,
     Unknown,
     Code,
     CallBack,
@@ -289,6 +290,8 @@ pub(in crate::board) struct Linked {
 /// What all parts share.
 pub(in crate::board) struct Context {
     pub(in crate::board) settings: Settings,
+    /// The numbers that this board lists in its hello.
+    pub(in crate::board) protocols: Vec<u8>,
     pub(in crate::board) me: Id,
     pub(in crate::board) rng: Rng,
     pub(in crate::board) started: Time,
@@ -357,6 +360,7 @@ impl Context {
         Context {
             detector: Detector::new(peer, detector_rng, settings.suspicion.fresh()),
             settings,
+            protocols: crate::session::protocols(false),
             me,
             rng,
             started: now.time,

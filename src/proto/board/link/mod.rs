@@ -70,6 +70,16 @@ pub(super) struct Link {
     used: Time,
 }
 
+impl Link {
+    /// The board at the other end, once the hello is over.
+    pub(super) fn peer(&self) -> Option<Id> {
+        match self.state {
+            State::Up(peer) | State::Pairing(peer) => Some(peer),
+            State::Opening | State::Hello(_) => None,
+        }
+    }
+}
+
 #[derive(Debug, Default)]
 struct Waiting {
     messages: Vec<Transmit>,

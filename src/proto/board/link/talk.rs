@@ -5,6 +5,7 @@ use crate::keyring::{Admission, Taken};
 use crate::session::SessionError;
 use crate::session::link::LinkKeys;
 use roundel_base::endpoint::SocketAddr;
+use roundel_base::keys::Privacy;
 use roundel_base::owner::Credential;
 use roundel_security::seal::Secret;
 use roundel_wire::frame::Frame;
@@ -36,9 +37,21 @@ pub(in crate::board) struct Talk {
     pub(in crate::board) endpoint: SocketAddr,
     /// The owner's credential that was last told or heard.
     pub(in crate::board) owner: Option<Credential>,
+    /// Both boards list protocol 5.
+    pub(in crate::board) can_encrypt: bool,
+    /// The link was made under a key that somebody outside the ring may have. The owner's
+    /// credential and the setting "private" are neither sent nor accepted on it.
+    pub(in crate::board) is_untrusted: bool,
+    /// The setting "private" as it was last sent, and whether it was stored then.
+    pub(in crate::board) privacy_sent: Option<(Privacy, bool)>,
 }
 
 impl Talk {
+    /// Returns whether the setting "private" is exchanged on this link.
+    pub(in crate::board) fn has_privacy(&self) -> bool {
+        self.keys.is_some() && self.can_encrypt && !self.is_untrusted
+    }
+
     /// Seals for the other side alone, with the number that goes beside it.
     pub(in crate::board) fn seal(
         &mut self,

@@ -128,6 +128,11 @@ impl Codes {
         });
     }
 
+    /// Voids the code that this board made.
+    pub fn cancel_made(&mut self) {
+        self.made = None;
+    }
+
     /// The code that this board made, in figures.
     pub fn view(&self, now: Time) -> Option<CodeView> {
         let made = self.made.as_ref().filter(|made| now < made.until)?;

@@ -141,6 +141,7 @@ function accept(board) {
   ask(`Let ${called({ name: board.name, hash: board.id })} in?`, [
     `Its id is ${grouped(board.id)}; its console and its own page show the same. It is given the `
       + 'key of this ring and may do everything that the other boards may.',
+    'Boards that it has paired with come in too. Check the list of boards afterwards.',
   ], 'Accept', () => call('accept_node', { node: board.id }));
 }
 

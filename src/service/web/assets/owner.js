@@ -3,6 +3,7 @@
 
 import { Failure, ask } from './wire.js';
 import * as key from './key.js';
+import * as privacy from './privacy.js';
 import { find, make, say } from './word.js';
 
 const door = find('door');
@@ -38,6 +39,10 @@ let session = { claimed: true, claimed_by: 'console', owner: false, may: 'read',
 let way = 'login';
 let changed = () => {};
 
+/** Whether this is the login page of a private ring.
+ * @type {boolean} */
+export const isLocked = 'locked' in document.body.dataset;
+
 /** Whether the reader may change items. */
 export const writes = () => session.may !== 'read';
 
@@ -47,6 +52,7 @@ export const rules = () => session.may === 'admin';
 export function start(onChange) {
   changed = onChange;
   key.start();
+  privacy.start(look);
   find('reader-act').addEventListener('click', act);
   find('door-form').addEventListener('submit', go);
   find('door-cancel').addEventListener('click', () => door.close());
@@ -89,6 +95,10 @@ async function act() {
 }
 
 function take(next) {
+  if (Boolean(next.locked) !== isLocked) {
+    location.replace('/presentation');
+    return;
+  }
   const before = session;
   session = next;
   say(find('fingerprint'), session.fingerprint ?? '');
@@ -101,7 +111,8 @@ function take(next) {
   link.href = session.https;
   say(link, session.claimed ? 'Log in over https' : 'Claim over https');
   key.show(session);
-  if (before.may !== session.may) changed();
+  privacy.show(session);
+  if (before.may !== session.may && !isLocked) changed();
 }
 
 function open(to) {

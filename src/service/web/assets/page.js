@@ -40,7 +40,8 @@ image.start();
 message.start();
 script.start();
 
-listen({
+if (owner.isLocked) owner.look();
+else listen({
   node(node) {
     state.node = node;
     say(find('name'), node.name ?? node.hash);
@@ -77,6 +78,8 @@ listen({
     if (next === link) return;
     // What was missed while the board was away may have changed the bucket as well.
     if (next === 'live') owner.look().then(() => { bucket.load(); script.load(); });
+    // The ring may have become private.
+    if (next === 'lost') owner.look();
     link = next;
     const element = find('link');
     element.dataset.link = next;

@@ -465,6 +465,10 @@ pub(super) fn any_message() -> impl Strategy<Value = Message> {
         (any::<u64>(), vec(any::<u8>(), 0..80))
             .prop_map(|(number, sealed)| Message::Owner { number, sealed }),
         any::<[u8; 8]>().prop_map(|kid| Message::Rekeyed { kid }),
+        any::<(u64, bool, bool)>().prop_map(|(version, is_on, is_stored)| Message::Privacy {
+            privacy: roundel_base::keys::Privacy { version, is_on },
+            is_stored,
+        }),
         code_step().prop_map(Message::Code),
         note().prop_map(Message::Mark),
         (incarnation(), any::<u16>(), option::of(id())).prop_map(|(board, refuted, second)| {

@@ -1,0 +1,69 @@
+//! `roundel key private`: shows or changes whether the ring is private.
+
+use std::io::Write;
+
+use serde::Deserialize;
+use serde_json::json;
+
+use crate::args::ClientArgs;
+use crate::failure::Failure;
+use crate::out::{Out, shown};
+use crate::target;
+
+/// The state of a private ring, for people.
+pub(crate) const PRIVATE: &str =
+    "private: clients need the cluster key, a token or the owner's password, and use TLS";
+const PUBLIC: &str = "not private: anybody who can reach a board can read every value";
+
+/// Arguments of `roundel key private`.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+A private ring shows unauthenticated clients only its descriptions, /healthz and the login, so \
+UPnP control points can no longer query it. With --key the command line switches to TLS by itself.")]
+pub struct Args {
+    /// The new setting [default: show the current one].
+    #[arg(value_enum)]
+    setting: Option<Setting>,
+    #[command(flatten)]
+    pub(super) client: ClientArgs,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+enum Setting {
+    On,
+    Off,
+}
+
+#[derive(Deserialize)]
+struct State {
+    #[serde(default)]
+    private: bool,
+    waiting: Vec<String>,
+}
+
+/// Shows or changes the setting.
+///
+/// # Errors
+/// [`Failure`] of the target or the call.
+pub(super) async fn run(args: &Args, out: &mut Out) -> Result<(), Failure> {
+    let mut board = target::connect(&args.client).await?;
+    let (method, params) = match args.setting {
+        Some(setting) => ("_set_private", json!({"on": setting == Setting::On})),
+        None => ("get_key_state", json!({})),
+    };
+    let result = board.call(method, &params).await?;
+    let state = match serde_json::from_str::<State>(result.get()) {
+        Ok(state) if !args.client.json => state,
+        _ => return Ok(writeln!(out, "{}", result.get())?),
+    };
+    writeln!(out, "{}", if state.private { PRIVATE } else { PUBLIC })?;
+    for id in state.waiting.iter().filter(|_| args.setting.is_some()) {
+        let short: String = id.chars().take(8).collect();
+        writeln!(
+            out,
+            "board {} did not answer; it keeps its former setting until it reconnects",
+            shown(&short)
+        )?;
+    }
+    Ok(())
+}

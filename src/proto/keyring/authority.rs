@@ -1,0 +1,63 @@
+//! The authority that a board loses when it leaves the control of whoever administered it.
+//!
+//! Anybody on the LAN can claim a fresh card, and a stolen board can administer a board that was
+//! offline when the theft was reported. Nothing that they granted may enter the owner's ring. So
+//! the owner's password, sessions, invitations and join codes become void when a board
+//!
+//! - takes the key of another ring, from a board of that ring or from a board it had paired with,
+//! - starts with a key file that differs from its stored key, or
+//! - learns of a revocation that it missed.
+
+use super::{Admission, Giver, Keys, Lineage};
+use roundel_base::keys::Privacy;
+use roundel_security::key::{ClusterKey, Kid};
+
+impl Keys {
+    /// Counts how often this board's authority has become void since the start.
+    ///
+    /// When it changes, the driver must end the owner's sessions at once, and delete the stored
+    /// password before it writes the next keyring. A power cut then cannot leave the old password
+    /// beside the new key.
+    pub fn generation(&self) -> u64 {
+        self.generation
+    }
+
+    /// Returns whether this key was replaced in order to exclude somebody who has it.
+    pub fn is_compromised(&self, kid: &Kid) -> bool {
+        let previous = self.keyring.previous.as_ref();
+        self.previous_left_out && previous.is_some_and(|key| key.kid() == *kid)
+    }
+
+    /// Returns whether an offered key belongs to another ring than this board's.
+    ///
+    /// A board that this one had paired with passes such a key on as a member. Its signature shows
+    /// that no member generated it.
+    pub(super) fn is_foreign(&self, key: &ClusterKey, told: &Lineage, giver: &Giver<'_>) -> bool {
+        let is_from_member = || told.drawer(key).is_some_and(|id| (giver.is_member)(&id));
+        giver.how != Admission::Member || !(self.confirmed || is_from_member())
+    }
+
+    /// Voids what was granted on this board. A private board stays private until its ring sends
+    /// the ring's own value.
+    pub(super) fn void_authority(&mut self) {
+        self.generation += 1;
+        self.accepted.clear();
+        self.refused.clear();
+        self.codes.cancel_made();
+        self.privacy.version = 0;
+        self.unkept = true;
+    }
+
+    /// Forgets the former ring, after this board has adopted the key of another.
+    pub(super) fn leave_former_ring(&mut self, how: Admission) {
+        self.void_authority();
+        self.privacy = Privacy::default();
+        self.keyring.next = None;
+        self.revoking = false;
+        self.previous_left_out = true;
+        if how != Admission::Member {
+            self.revoked.clear();
+            self.lineage.known = None;
+        }
+    }
+}

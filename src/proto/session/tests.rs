@@ -1,0 +1,290 @@
+//! Tests of the handshake, and the hellos that other tests of sessions use.
+
+use super::*;
+use roundel_base::member::{Contact, Life};
+use roundel_security::identity::Identity;
+use roundel_wire::peer::{Door, Knowledge};
+
+pub(super) fn identity() -> Identity {
+    Identity::from_pkcs8(&Identity::generate().unwrap()).unwrap()
+}
+
+pub(super) fn hello(identity: &Identity, life: u8) -> Hello {
+    Hello {
+        versions: VERSIONS.to_vec(),
+        nonce: [life; 32],
+        public_key: identity.public_key().to_vec(),
+        cluster_name: "home".parse().unwrap(),
+        cluster: None,
+        established_ms: 0,
+        doubtful: false,
+        high_water: roundel_base::version::Stamp::default(),
+        wall_ms: 0,
+        knowledge: Knowledge::default(),
+        kids: vec![key(1).kid().0],
+        share: Secret::new([life; 32]).share(),
+        door: Door::Shut,
+        contact: Contact {
+            id: identity.id(),
+            name: "board".parse().unwrap(),
+            boot: 1,
+            life: Life([life; 16]),
+            renewal: 0,
+            endpoint: "127.0.0.1:38400".parse().unwrap(),
+            version: "0".into(),
+        },
+    }
+}
+
+fn key(number: u32) -> ClusterKey {
+    ClusterKey::new(number, [number as u8; 32])
+}
+
+/// Hands a message to one side that holds these keys.
+fn give(
+    side: &mut Handshake,
+    identity: &Identity,
+    keyring: &Keyring,
+    message: Message,
+) -> Result<Step, HandshakeError> {
+    let terms = Terms {
+        signer: identity,
+        keyring,
+        admits: &|hello, key| key.is_some() || hello.door == Door::Window,
+    };
+    side.handle(message, &terms)
+}
+
+type Ended = Result<Box<Believed>, HandshakeError>;
+
+/// Runs both sides, each with its keys, and returns what each made of the other.
+fn run(a: (&Identity, Hello, &Keyring), b: (&Identity, Hello, &Keyring)) -> [Ended; 2] {
+    let start = |hello: Hello| {
+        let secret = Secret::new(hello.nonce);
+        Handshake::new(hello).with_secret(secret)
+    };
+    let (mut left, mut right) = (start(a.1), start(b.1));
+    let from_left = give(&mut left, a.0, a.2, right.first());
+    let from_right = give(&mut right, b.0, b.2, left.first());
+    let finish = |side: &mut Handshake, own: &Result<Step, _>, other: &Result<Step, _>, who| {
+        let (identity, keyring): (&Identity, &Keyring) = who;
+        match (own, other) {
+            (Ok(_), Ok(Step::Send(message))) => {
+                match give(side, identity, keyring, *message.clone())? {
+                    Step::Up(believed) => Ok(believed),
+                    Step::Send(_) => Err(HandshakeError::Order),
+                }
+            }
+            (Err(error), _) => Err(HandshakeError::clone(error)),
+            (Ok(_), _) => Err(HandshakeError::Order),
+        }
+    };
+    [
+        finish(&mut left, &from_left, &from_right, (a.0, a.2)),
+        finish(&mut right, &from_right, &from_left, (b.0, b.2)),
+    ]
+}
+
+fn error(ended: &Ended) -> HandshakeError {
+    ended.as_ref().unwrap_err().clone()
+}
+
+#[test]
+fn two_boards_with_one_key_come_to_believe_each_other() {
+    let (a, b, ring) = (identity(), identity(), Keyring::new(key(1)));
+    let [left, right] = run((&a, hello(&a, 1), &ring), (&b, hello(&b, 2), &ring));
+    let (mut left, mut right) = (left.unwrap(), right.unwrap());
+    assert_eq!((&left.hello, &right.hello), (&hello(&b, 2), &hello(&a, 1)));
+    assert_eq!(left.context, right.context);
+    let (from, to) = (left.keys.as_mut().unwrap(), right.keys.as_mut().unwrap());
+    let frame = left_frame();
+    let sealed = from.seal(&frame.encode());
+    let received = roundel_wire::frame::Frame::from_datagram(&sealed).unwrap();
+    assert_eq!(to.open(received), Ok(frame));
+}
+
+fn listing(identity: &Identity, life: u8, versions: &[u8]) -> Hello {
+    Hello {
+        versions: versions.to_vec(),
+        ..hello(identity, life)
+    }
+}
+
+#[test]
+fn links_use_the_best_cipher_that_both_ends_list() {
+    let (a, b, ring) = (identity(), identity(), Keyring::new(key(1)));
+    let (aes, plain, older) = (protocols(true), protocols(false), VERSIONS.to_vec());
+    assert_eq!(plain, [2, 3, 5]);
+    for (mine, theirs, expected) in [
+        (&aes, &aes, Some(Algorithm::Aes256Gcm)),
+        (&aes, &plain, Some(Algorithm::ChaCha20Poly1305)),
+        (&plain, &plain, Some(Algorithm::ChaCha20Poly1305)),
+        (&aes, &older, None),
+    ] {
+        let (mine, theirs) = (listing(&a, 1, mine), listing(&b, 2, theirs));
+        let ends = run((&a, mine, &ring), (&b, theirs, &ring));
+        let [mut from, mut to] = ends.map(|end| end.unwrap().keys.unwrap());
+        assert_eq!((from.algorithm(), to.algorithm()), (expected, expected));
+        let sealed = from.seal(&left_frame().encode());
+        let is_readable = sealed.windows(7).any(|part| part == b"payload");
+        assert_eq!(is_readable, expected.is_none());
+        let received = roundel_wire::frame::Frame::from_datagram(&sealed).unwrap();
+        assert_eq!(to.open(received), Ok(left_frame()));
+    }
+}
+
+#[test]
+fn removing_protocol_5_from_a_hello_on_its_way_ends_the_link() {
+    let (a, b, ring) = (identity(), identity(), Keyring::new(key(1)));
+    let mut left = Handshake::new(listing(&a, 1, &protocols(true)));
+    let mut right = Handshake::new(listing(&b, 2, &protocols(true)));
+    give(&mut left, &a, &ring, Message::Hello(hello(&b, 2))).unwrap();
+    let Ok(Step::Send(ack)) = give(&mut right, &b, &ring, Message::Hello(hello(&a, 1))) else {
+        panic!("a hello is answered")
+    };
+    let refused = give(&mut left, &a, &ring, *ack).unwrap_err();
+    assert_eq!(refused, HandshakeError::Key);
+}
+
+#[test]
+fn a_share_of_low_order_ends_the_link() {
+    let (a, b, ring) = (identity(), identity(), Keyring::new(key(1)));
+    let mut weak = listing(&b, 2, &protocols(false));
+    weak.share = [0; 32];
+    let mine = listing(&a, 1, &protocols(false));
+    let [left, _] = run((&a, mine, &ring), (&b, weak, &ring));
+    assert_eq!(error(&left), HandshakeError::Share);
+}
+
+fn left_frame() -> roundel_wire::frame::Frame {
+    roundel_wire::frame::Frame {
+        kind: 0x13,
+        payload: bytes::Bytes::from_static(b"payload"),
+    }
+}
+
+#[test]
+fn the_newest_common_key_is_used_and_a_stranger_is_refused() {
+    let (a, b) = (identity(), identity());
+    let behind = Keyring::new(key(1));
+    let ahead = Keyring {
+        previous: Some(key(1)),
+        ..Keyring::new(key(2))
+    };
+    let mut newer = hello(&b, 2);
+    newer.kids = vec![key(2).kid().0, key(1).kid().0];
+    let [left, _] = run((&a, hello(&a, 1), &behind), (&b, newer.clone(), &ahead));
+    assert_eq!(left.unwrap().keys.unwrap().kid(), key(1).kid());
+    let stranger = Keyring::new(key(9));
+    let mut other = hello(&a, 1);
+    other.kids = vec![key(9).kid().0];
+    let [left, right] = run((&a, other, &stranger), (&b, newer, &ahead));
+    assert_eq!(error(&left), HandshakeError::Key);
+    assert_eq!(error(&right), HandshakeError::Key);
+}
+
+#[test]
+fn naming_a_key_is_not_holding_it() {
+    let (a, b) = (identity(), identity());
+    let (ring, none) = (Keyring::new(key(1)), Keyring::new(key(9)));
+    // It says in its hello that it holds the key, and that its window is open.
+    let mut liar = hello(&b, 2);
+    liar.door = Door::Window;
+    let mut honest = hello(&a, 1);
+    honest.door = Door::Window;
+    let [left, _] = run((&a, honest.clone(), &ring), (&b, liar.clone(), &none));
+    assert_eq!(error(&left), HandshakeError::Key);
+    // A key of the same name and other bytes does not verify either.
+    let mut side = Handshake::new(honest);
+    give(&mut side, &a, &ring, Message::Hello(liar.clone())).unwrap();
+    let mut forger = Handshake::new(liar);
+    let forged = give(&mut forger, &b, &ring, side.first()).unwrap();
+    let Step::Send(forged) = forged else {
+        panic!("a hello is answered")
+    };
+    let Message::HelloAck { signature, mac } = *forged else {
+        panic!("by a signature")
+    };
+    for bit in 0..256 {
+        let mut mac = mac.unwrap();
+        mac[bit / 8] ^= 1 << (bit % 8);
+        let mut side = Handshake::new(side.mine().clone());
+        give(&mut side, &a, &ring, forger.first()).unwrap();
+        let ack = Message::HelloAck {
+            signature: signature.clone(),
+            mac: Some(mac),
+        };
+        assert_eq!(
+            give(&mut side, &a, &ring, ack).unwrap_err(),
+            HandshakeError::Key
+        );
+    }
+}
+
+#[test]
+fn boards_without_a_common_key_meet_where_both_let_them() {
+    let (a, b) = (identity(), identity());
+    let rings = [1, 2].map(|number| Keyring::new(key(number)));
+    let mut hellos = [hello(&a, 1), hello(&b, 2)];
+    hellos[1].kids = vec![key(2).kid().0];
+    hellos.iter_mut().for_each(|it| it.door = Door::Window);
+    let [one, two] = hellos.clone();
+    let [left, right] = run((&a, one, &rings[0]), (&b, two, &rings[1]));
+    assert!(left.unwrap().keys.is_none() && right.unwrap().keys.is_none());
+    hellos[1].door = Door::Shut;
+    let [one, two] = hellos;
+    let [left, _] = run((&a, one, &rings[0]), (&b, two, &rings[1]));
+    assert_eq!(error(&left), HandshakeError::Key);
+}
+
+#[test]
+fn claiming_another_boards_id_is_refused() {
+    let (a, b, ring) = (identity(), identity(), Keyring::new(key(1)));
+    let mut forged = hello(&b, 2);
+    forged.contact.id = a.id();
+    let [left, _] = run((&a, hello(&a, 1), &ring), (&b, forged, &ring));
+    assert_eq!(error(&left), HandshakeError::Id);
+    let stolen = hello(&a, 2);
+    let c = identity();
+    let [left, _] = run((&c, hello(&c, 1), &ring), (&b, stolen, &ring));
+    assert_eq!(error(&left), HandshakeError::Signature);
+}
+
+#[test]
+fn acknowledgement_of_another_link_is_refused() {
+    let (a, b, ring) = (identity(), identity(), Keyring::new(key(1)));
+    let mut first = Handshake::new(hello(&b, 2));
+    let ack = give(&mut first, &b, &ring, Message::Hello(hello(&a, 1))).unwrap();
+    let mut fresh = hello(&a, 1);
+    fresh.nonce = [9; 32];
+    let mut second = Handshake::new(fresh);
+    give(&mut second, &a, &ring, Message::Hello(hello(&b, 2))).unwrap();
+    let Step::Send(ack) = ack else {
+        panic!("a hello is answered by a signature")
+    };
+    let refused = give(&mut second, &a, &ring, *ack).unwrap_err();
+    assert_eq!(refused, HandshakeError::Key);
+}
+
+#[test]
+fn other_cluster_other_version_and_wrong_order_end_the_link() {
+    let (a, b, ring) = (identity(), identity(), Keyring::new(key(1)));
+    let mut other = hello(&b, 2);
+    other.cluster_name = "work".parse().unwrap();
+    let [left, _] = run((&a, hello(&a, 1), &ring), (&b, other, &ring));
+    assert!(matches!(error(&left), HandshakeError::OtherCluster { .. }));
+    let mut older = hello(&b, 2);
+    older.versions = vec![1];
+    let [left, _] = run((&a, hello(&a, 1), &ring), (&b, older, &ring));
+    assert!(matches!(error(&left), HandshakeError::Versions { .. }));
+    let early = Message::HelloAck {
+        signature: vec![],
+        mac: None,
+    };
+    let mut side = Handshake::new(hello(&a, 1));
+    let refused = give(&mut side, &a, &ring, early).unwrap_err();
+    assert_eq!(refused, HandshakeError::Order);
+    let mut side = Handshake::new(hello(&a, 1));
+    let refused = give(&mut side, &a, &ring, Message::Hello(hello(&a, 1))).unwrap_err();
+    assert_eq!(refused, HandshakeError::Ourselves);
+}

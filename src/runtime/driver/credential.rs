@@ -1,0 +1,65 @@
+//! Passes the board's cluster keys and the owner's password on to the service and to their files.
+
+use std::sync::Arc;
+
+use super::{Driver, Report};
+use roundel_base::access::Access;
+use roundel_base::call::Event;
+use roundel_proto::board::Board;
+use roundel_service::caller::Keys;
+
+/// The cluster's keys as this board holds them.
+pub(super) fn keys_of(board: &Board) -> Arc<Keys> {
+    let keys = board.keys();
+    let access = match (keys.is_open(), keys.is_confirmed()) {
+        (true, _) => Access::Open,
+        (false, true) => Access::Keyed,
+        (false, false) => Access::Provisional,
+    };
+    let keyring = (!keys.is_open()).then(|| keys.callers());
+    Arc::new(Keys {
+        access,
+        keyring,
+        is_private: keys.is_private(),
+        generation: keys.generation(),
+    })
+}
+
+impl Driver {
+    /// Hands changed keys to the service and to their file. Returns false if nothing has changed.
+    pub(super) fn publish_keys(&mut self) -> bool {
+        let kept = self.board.poll_keyring();
+        let keys = self.board.keys();
+        // A board whose keyring file is damaged writes none, but still follows its ring's setting.
+        let is_stale = {
+            let published = self.keys.borrow();
+            (published.is_private, published.generation) != (keys.is_private(), keys.generation())
+        };
+        if kept.is_none() && !is_stale {
+            return false;
+        }
+        self.owner.set_generation(keys.generation());
+        self.keys.send_replace(keys_of(&self.board));
+        self.changed.send_replace(());
+        if let Some(kept) = kept {
+            // A writer that is gone has been told everything before.
+            let _ = self.keyrings.send(kept.to_text());
+        }
+        true
+    }
+
+    /// Reports an event, and stores a password that came from another board.
+    pub(super) fn report_event(&mut self, event: Event) {
+        if let Event::OwnerChanged(credential) = &event {
+            let (owner, credential) = (self.owner.clone(), credential.clone());
+            let generation = self.board.keys().generation();
+            tokio::task::spawn_blocking(move || {
+                if let Err(error) = owner.adopt_in(generation, credential) {
+                    tracing::warn!(%error, "the ring's password cannot be stored on this board");
+                }
+            });
+        }
+        self.changed.send_replace(());
+        let _ = self.reports.send(Report::Event(event));
+    }
+}

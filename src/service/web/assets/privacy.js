@@ -1,0 +1,46 @@
+// The switch that makes the ring private, in the Health card.
+
+import { call } from './wire.js';
+import { ask } from './key.js';
+import { find, say } from './word.js';
+
+/** @typedef {{ may: string, access: string, private_ring?: boolean }} Session */
+
+let isOn = false;
+
+/**
+ * Connects the switch.
+ * @param {() => Promise<void>} refresh Reloads the session after a change.
+ */
+export function start(refresh) {
+  find('private-switch').addEventListener('click', () => {
+    const on = !isOn;
+    const change = async () => {
+      const state = await call('_set_private', { on });
+      await refresh();
+      return state;
+    };
+    if (on) {
+      ask('Make this ring private?', [
+        'Clients will need the cluster key, a token or your password, and must use https.',
+        'UPnP control points, ZeroMQ and ZRE programs, and scripts on other machines that use plain '
+          + 'HTTP will stop working.',
+      ], 'Make private', change);
+    } else {
+      ask('Make this ring public?', ['Anybody who can reach a board will be able to read every value.'],
+        'Make public', change);
+    }
+  });
+}
+
+/**
+ * Shows the setting, and the switch to readers who may change it.
+ * @param {Session} session
+ */
+export function show(session) {
+  isOn = session.private_ring === true;
+  say(find('private-state'), isOn ? 'yes' : 'no, anybody can read');
+  const button = find('private-switch');
+  button.hidden = session.may !== 'admin' || !(isOn || session.access === 'keyed');
+  say(button, isOn ? 'Make public…' : 'Make private…');
+}

@@ -1,0 +1,238 @@
+//! Encrypted links and the private ring, seen from another host and on the wire.
+
+use std::io::{Read, Write};
+use std::net::TcpStream;
+use std::process::{Command, Stdio};
+use std::time::Duration;
+
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+use serde_json::json;
+
+use crate::caller::{self, PATIENCE, post, request, zeromq};
+use crate::keys::give_key;
+use crate::lab::Lab;
+use crate::node::Node;
+use crate::zre_load::{self, Peer};
+use crate::{ring, wait};
+
+/// The host of the lab that runs no board.
+const LAPTOP: usize = 3;
+
+fn keyed(lab: &Lab) -> Vec<Node<'_>> {
+    (0..3).for_each(|board| give_key(lab, board, 1));
+    ring::form(lab, 0..3)
+}
+
+/// Runs the command line on the laptop, with the cluster key or without.
+fn roundel(lab: &Lab, node: &Node, has_key: bool, words: &[&str]) -> String {
+    let at = node.endpoint().to_string();
+    let key = lab.directory().join("data1/cluster.key");
+    let mut words = [words, &["--node", &at]].concat();
+    if has_key {
+        words.extend(["--key", key.to_str().unwrap()]);
+    }
+    let laptop = lab.board(LAPTOP);
+    laptop.output(env!("CARGO_BIN_EXE_roundel"), &words)
+}
+
+/// Sends bytes from the laptop, and returns the open connection.
+fn send(lab: &Lab, node: &Node, bytes: Vec<u8>) -> TcpStream {
+    let to = node.endpoint();
+    lab.board(LAPTOP).agent().run(move || {
+        let mut stream = TcpStream::connect(to).unwrap();
+        stream.set_read_timeout(Some(PATIENCE)).unwrap();
+        stream.write_all(&bytes).unwrap();
+        stream
+    })
+}
+
+/// Reads until `text` has arrived, and returns all that was read.
+fn read_until(stream: &mut TcpStream, text: &str) -> String {
+    let mut read = String::new();
+    while !read.contains(text) {
+        let mut buffer = [0; 4_096];
+        let length = stream.read(&mut buffer).unwrap_or(0);
+        assert!(length > 0, "no {text:?} in {read:?}");
+        read += &String::from_utf8_lossy(&buffer[..length]);
+    }
+    read
+}
+
+fn count(bytes: &[u8], text: &str) -> usize {
+    let parts = bytes.windows(text.len());
+    parts.filter(|part| *part == text.as_bytes()).count()
+}
+
+#[test]
+fn a_capture_of_three_boards_under_load_contains_no_key_or_value() {
+    let lab = Lab::new("capture", 4);
+    let file = lab.directory().join("lan.pcapng");
+    let mut capture = Command::new("tshark");
+    capture.args(["-q", "-i", "any", "-w"]).arg(&file);
+    capture.stdout(Stdio::null()).stderr(Stdio::null());
+    let mut capture = lab.hub().run(move || capture.spawn()).unwrap();
+    let captured = || std::fs::read(&file).unwrap_or_default();
+    let nodes = keyed(&lab);
+    // Clear text from a client shows that the capture runs, and that the search would find a key.
+    let wait_for = |marker: &str| {
+        wait::until("the capture has the marker", PATIENCE, || {
+            roundel(&lab, &nodes[0], false, &["get", marker]);
+            std::thread::sleep(Duration::from_millis(100));
+            let is_there = count(&captured(), marker) > 0;
+            is_there.then_some(()).ok_or_else(String::new)
+        });
+    };
+    wait_for("first-marker");
+    for number in 0..300 {
+        let prefix = if number % 3 == 0 { "strong/" } else { "" };
+        let key = format!("{prefix}hidden-key-{number}");
+        let value = "hidden-value ".repeat(100);
+        nodes[number % 3].put(&key, &value).unwrap();
+        assert_eq!(nodes[(number + 1) % 3].get(&key).unwrap(), value);
+    }
+    nodes[0].call("scan_items", json!({})).unwrap();
+    nodes[0].call("set_private", json!({"on": true})).unwrap();
+    roundel(
+        &lab,
+        &nodes[1],
+        true,
+        &["put", "hidden-key", "hidden-value"],
+    );
+    let got = roundel(&lab, &nodes[2], true, &["get", "hidden-key"]);
+    assert!(got.contains("hidden-value"), "{got}");
+    wait_for("last-marker");
+    kill(Pid::from_raw(capture.id() as i32), Signal::SIGINT).unwrap();
+    capture.wait().unwrap();
+    let bytes = captured();
+    println!("{} bytes captured", bytes.len());
+    assert!(bytes.len() > 300 * 1_300, "{} bytes", bytes.len());
+    assert_eq!(count(&bytes, "hidden-"), 0);
+}
+
+#[test]
+fn the_command_line_switches_a_ring_to_private_and_then_picks_tls() {
+    let lab = Lab::new("private", 4);
+    let mut nodes = keyed(&lab);
+    nodes[0].put("diary", "dear").unwrap();
+    let expect = |node: &Node, has_key, words: &[&str], text: &str| {
+        let said = roundel(&lab, node, has_key, words);
+        assert!(said.contains(text), "{words:?}: {said}");
+    };
+    expect(&nodes[0], false, &["key", "private"], "not private");
+    expect(&nodes[0], false, &["key", "private", "on"], "--key FILE");
+    expect(&nodes[0], true, &["key", "private", "on"], "clients need");
+    nodes[1].kill();
+    nodes[1] = Node::start(&lab, 1);
+    for node in &nodes {
+        expect(node, false, &["get", "diary"], "this ring is private");
+    }
+    ring::wait_for_ring(&nodes, ring::SETTLED_MAX);
+    expect(&nodes[1], true, &["get", "diary"], "dear");
+    expect(&nodes[1], true, &["status"], "private: clients need");
+    let downgrade = json!({"head_base64": "AAAA", "downgrade": true});
+    let refused = nodes[0].call("begin_update", downgrade).unwrap_err();
+    assert!(format!("{refused:?}").contains("refuses downgrades"));
+    expect(&nodes[2], true, &["key", "private", "off"], "not private");
+    expect(&nodes[0], false, &["get", "diary"], "dear");
+}
+
+#[test]
+fn a_private_ring_closes_every_other_way_in_and_what_was_already_open() {
+    let lab = Lab::new("closed", 4);
+    std::fs::write(lab.directory().join("n1.toml"), zre_load::SETTINGS).unwrap();
+    let nodes = keyed(&lab);
+    let (node, to) = (&nodes[0], nodes[0].endpoint());
+    let http = |line: &str| {
+        let text = format!("{line} HTTP/1.1\r\nHost: {to}\r\n\r\n");
+        send(&lab, node, text.into_bytes())
+    };
+    node.put("strong/other", "0").unwrap();
+    let watch = caller::watch(node, "strong/diary").to_string();
+    let mut watcher = send(&lab, node, post(to, "/rpc", "", &watch));
+    let mut feed = http("GET /presentation/events");
+    read_until(&mut feed, "event: node");
+    let (laptop, from) = (lab.board(LAPTOP).agent(), lab.board(LAPTOP).address());
+    let mut peer = laptop.run(move || Peer::enter(from.into(), to, "peer").unwrap());
+
+    node.call("set_private", json!({"on": true})).unwrap();
+    node.put("strong/diary", "dear").unwrap();
+    assert!(!read_until(&mut watcher, "private").contains("dear"));
+    read_until(&mut feed, "\r\n0\r\n\r\n");
+    assert!(peer.receive().is_err(), "the board hangs up on ZRE peers");
+    assert!(node.call("get_peers", json!({})).is_err());
+    let get = request("get", json!({"key": "strong/diary"})).to_string();
+    for mut refused in [
+        http("GET /presentation/events"),
+        http("GET /rpc?method=list_items"),
+        http("POST /service/ring/control"),
+        http("SUBSCRIBE /service/ring/event"),
+        send(&lab, node, post(to, "/jsonrpc", "", &get)),
+        send(&lab, node, post(to, "/chord", "", r#"{"do":"list-items"}"#)),
+        send(&lab, node, zeromq(b"", &[&[get.as_bytes()]])),
+    ] {
+        read_until(&mut refused, "this ring is private");
+    }
+    read_until(&mut http("GET /service/ring/description.xml"), "</scpd>");
+    let page = read_until(&mut http("GET /presentation"), "</html>");
+    let other = nodes[1].endpoint().to_string();
+    assert!(page.contains("data-locked") && !page.contains(&other));
+
+    node.call("set_private", json!({"on": false})).unwrap();
+    let mut peer = laptop.run(move || Peer::enter(from.into(), to, "again").unwrap());
+    peer.ask("get", json!({"key": "strong/diary"})).unwrap();
+    assert_eq!(count(&peer.receive().unwrap(), "dear"), 1);
+}
+
+#[test]
+fn a_claimed_card_brings_no_password_session_or_waiting_call_into_a_keyed_ring() {
+    let lab = Lab::new("claimed", 4);
+    give_key(&lab, 0, 1);
+    let nodes = [0, 1].map(|board| Node::start(&lab, board));
+    let (ring, card) = (&nodes[0], &nodes[1]);
+    let at = card.endpoint();
+    let port = at.port().to_string();
+    let words = ["key", "owner-code", "--port", &port];
+    let code = card.board().output(env!("CARGO_BIN_EXE_roundel"), &words);
+    let jar = lab.directory().join("jar").display().to_string();
+    let curl = |url: String, body: serde_json::Value| {
+        let mut curl = Command::new("curl");
+        curl.args(["-sk", "-b", &jar, "-c", &jar, "--json", &body.to_string()]);
+        curl.arg(url).stdout(Stdio::piped());
+        lab.board(LAPTOP).agent().run(move || curl.spawn()).unwrap()
+    };
+    let said = |child: std::process::Child| {
+        String::from_utf8(child.wait_with_output().unwrap().stdout).unwrap()
+    };
+    let claim = json!({"code": code.trim(), "password": "an intruder's"});
+    let claimed = said(curl(format!("https://{at}/presentation/claim"), claim));
+    assert!(claimed.contains(r#""may":"admin""#), "{claimed}");
+    card.put("strong/other", "0").unwrap();
+    let invite = request("accept_node", json!({"node": "ab".repeat(32)}));
+    let batch = json!([caller::watch(card, "strong/go"), invite]);
+    let waiting = curl(format!("https://{at}/rpc"), batch);
+
+    let (id, _) = wait::until("the card asks to join", PATIENCE, || {
+        let state = ring.call("get_key_state", json!({})).unwrap();
+        let asking = state["asking"].get(0).ok_or(state.to_string())?;
+        Ok(asking["id"].clone())
+    });
+    ring.call("accept_node", json!({"node": id})).unwrap();
+    ring::wait_for_ring(&nodes, ring::SETTLED_MAX);
+    wait::until("the watch is woken", PATIENCE, || {
+        card.put("strong/go", "1").map_err(|error| error.message)
+    });
+    let waited = said(waiting);
+    assert!(waited.contains("-32002"), "{waited}");
+    let rotated = said(curl(
+        format!("https://{at}/rpc"),
+        request("rotate_key", json!({})),
+    ));
+    assert!(rotated.contains("-32002"), "{rotated}");
+    for node in &nodes {
+        let url = format!("https://{}/presentation/login", node.endpoint());
+        let login = said(curl(url, json!({"password": "an intruder's"})));
+        assert!(login.contains("nobody has claimed"), "{login}");
+    }
+    assert!(!lab.directory().join("data2/owner").exists());
+}
