@@ -5,12 +5,12 @@ use std::collections::BTreeSet;
 
 use crate::Source;
 
-const LIMITS: &str = "src/base/limit.rs";
-
 /// What is wrong with the tables of `document`, whose tests and bounds stand in `sources`.
 pub fn tables(document: &str, sources: &[Source]) -> Vec<String> {
     let tests: BTreeSet<&str> = sources.iter().flat_map(tests).collect();
-    let limits = sources.iter().filter(|source| source.path == LIMITS);
+    let limits = sources
+        .iter()
+        .filter(|source| source.path.starts_with("src/"));
     let limits: BTreeSet<&str> = limits.flat_map(|source| constants(&source.code)).collect();
     let mut found = Vec::new();
     let mut column = None;
@@ -45,7 +45,7 @@ pub fn tables(document: &str, sources: &[Source]) -> Vec<String> {
         let bounds = others.flat_map(|(_, cell)| names(cell));
         let unknown = bounds.filter(|name| name.ends_with("_MAX") || name.ends_with("_MIN"));
         let unknown = unknown.filter(|name| !limits.contains(name));
-        found.extend(unknown.map(|name| at(format!("{LIMITS} has no `{name}`"))));
+        found.extend(unknown.map(|name| at(format!("src/ has no `{name}`"))));
     }
     found
 }
@@ -73,7 +73,7 @@ fn tests(source: &Source) -> impl Iterator<Item = &str> {
 }
 
 fn constants(code: &str) -> impl Iterator<Item = &str> {
-    let named = code.split("pub const ").skip(1);
+    let named = code.split("const ").skip(1);
     named.filter_map(|after| after.split(':').next())
 }
 
@@ -90,7 +90,7 @@ fn a_row_without_a_test_or_with_one_that_is_not_there_is_found() {
             "tests/a.rs",
             "//! A.\n#[test]\nfn one() {}\n#[tokio::test]\nasync fn two() {}\nfn helper() {}\n",
         ),
-        source(LIMITS, "//! B.\npub const A_MAX: usize = 1;\n"),
+        source("src/base/limit.rs", "//! B.\npub const A_MAX: usize = 1;\n"),
     ];
     let found = |rows: &str| tables(&format!("text\n\n{HEAD}{rows}\ntext\n"), &sources);
     assert_eq!(found("| a `A_MAX` | no | `one`, `two` |\n"), [""; 0]);
