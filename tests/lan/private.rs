@@ -158,7 +158,7 @@ fn a_private_ring_closes_every_other_way_in_and_what_was_already_open() {
     node.call("set_private", json!({"on": true})).unwrap();
     node.put("strong/diary", "dear").unwrap();
     assert!(!read_until(&mut watcher, "private").contains("dear"));
-    read_until(&mut feed, "\r\n0\r\n\r\n");
+    read_until(&mut feed, "0\r\n\r\n");
     assert!(peer.receive().is_err(), "the board hangs up on ZRE peers");
     assert!(node.call("get_peers", json!({})).is_err());
     let get = request("get", json!({"key": "strong/diary"})).to_string();
@@ -207,21 +207,21 @@ fn a_claimed_card_brings_no_password_session_or_waiting_call_into_a_keyed_ring()
     let claim = json!({"code": code.trim(), "password": "an intruder's"});
     let claimed = said(curl(format!("https://{at}/presentation/claim"), claim));
     assert!(claimed.contains(r#""may":"admin""#), "{claimed}");
-    card.put("strong/other", "0").unwrap();
-    let invite = request("accept_node", json!({"node": "ab".repeat(32)}));
-    let batch = json!([caller::watch(card, "strong/go"), invite]);
-    let waiting = curl(format!("https://{at}/rpc"), batch);
 
     let (id, _) = wait::until("the card asks to join", PATIENCE, || {
         let state = ring.call("get_key_state", json!({})).unwrap();
         let asking = state["asking"].get(0).ok_or(state.to_string())?;
         Ok(asking["id"].clone())
     });
+    // The batch is authorised before the card is accepted, and its second call runs afterwards.
+    card.put("strong/other", "0").unwrap();
+    let mut watch = caller::watch(card, "strong/none");
+    watch["params"]["wait_s"] = json!(10);
+    let invite = request("accept_node", json!({"node": "ab".repeat(32)}));
+    let waiting = curl(format!("https://{at}/rpc"), json!([watch, invite]));
+    std::thread::sleep(Duration::from_secs(1));
     ring.call("accept_node", json!({"node": id})).unwrap();
     ring::wait_for_ring(&nodes, ring::SETTLED_MAX);
-    wait::until("the watch is woken", PATIENCE, || {
-        card.put("strong/go", "1").map_err(|error| error.message)
-    });
     let waited = said(waiting);
     assert!(waited.contains("-32002"), "{waited}");
     let rotated = said(curl(

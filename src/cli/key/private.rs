@@ -19,7 +19,7 @@ const PUBLIC: &str = "not private: anybody who can reach a board can read every 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 A private ring shows unauthenticated clients only its descriptions, /healthz and the login, so \
-UPnP control points can no longer query it. With --key the command line switches to TLS by itself.")]
+UPnP control points can no longer query it. With --key, commands switch to TLS by themselves.")]
 pub struct Args {
     /// The new setting [default: show the current one].
     #[arg(value_enum)]

@@ -21,8 +21,8 @@
 //! A part never calls another. It reads in the [`context::Context`] what the board knows, and
 //! leaves a [`context::Notice`] for the others. The files beside the parts are the board itself:
 //! `client` and `medium` hand on calls and what the store answers, `message` says who is told what,
-//! `hello`, `key`, `code`, `rotation`, `owner`, `privacy` and `fingerprint` tend the cluster's keys,
-//! `routing`, `pointers` and `walk` the ring's pointers.
+//! `hello`, `key`, `code`, `rotation`, `owner`, `privacy` and `fingerprint` tend the cluster's
+//! keys, `routing`, `pointers` and `walk` the ring's pointers.
 //!
 //! Start: [`Board::new`], then [`Board::handle_opened`] with what the store holds. With a roster on
 //! flash the board is back in its ring at once and looks for the others. Without one it listens for
