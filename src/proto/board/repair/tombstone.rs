@@ -202,13 +202,10 @@ impl Repair {
         let Some((_, question)) = self.collect.question.take_if(|q| answered(q)) else {
             return;
         };
-        if self.collect.agreed != cx.roster_digest() {
+        // A board may have gone offline while a slow card was loading the question's page.
+        if self.collect.agreed != cx.roster_digest() || !cx.absent_holders().is_empty() {
             return;
         }
-        assert!(
-            cx.absent_holders().is_empty(),
-            "no tombstone is collected while a holder is absent"
-        );
         let age = self.collection_age(cx);
         let mut ripe = Vec::new();
         for (position, (key, version)) in question.items.into_iter().enumerate() {
