@@ -10,6 +10,8 @@
 //! [`Definitions::define`] holds an owner to the limits. Rings that meet may have more together:
 //! twice as much is kept. Of what goes beyond that the oldest versions go, on every board alike.
 
+mod compatibility;
+
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
@@ -21,6 +23,8 @@ use roundel_base::limit;
 use roundel_base::program::{Definition, Program, Shelf, Slot};
 use roundel_base::version::Version;
 use roundel_wire::peer::program::{Entry, Place};
+
+pub use compatibility::new_feature;
 
 /// The first byte on flash.
 const LAYOUT: u8 = 1;
@@ -347,7 +351,10 @@ fn slot_of(place: &Place) -> Option<Slot> {
 }
 
 fn body_of(definition: &Definition) -> Result<Bytes, CallError> {
-    let body = postcard::to_allocvec(definition).expect("a definition has a layout");
+    let mut body = postcard::to_allocvec(definition).expect("a definition has a layout");
+    if new_feature(definition).is_some() {
+        body.push(compatibility::MARK);
+    }
     match body.len() <= limit::DEFINITION_BYTES_MAX {
         true => Ok(body.into()),
         false => Err(CallError::TooLarge {
@@ -361,7 +368,7 @@ fn body_of(definition: &Definition) -> Result<Bytes, CallError> {
 /// None: a later release wrote it.
 fn read_body(body: &[u8]) -> Option<Definition> {
     match postcard::take_from_bytes(body) {
-        Ok((definition, [])) => Some(definition),
+        Ok((definition, [] | [compatibility::MARK])) => Some(definition),
         _ => None,
     }
 }

@@ -180,3 +180,19 @@ proptest! {
         prop_assert!(one.bytes() <= TOGETHER * limit::PROGRAM_BYTES_MAX);
     }
 }
+
+#[test]
+fn a_definition_with_a_new_member_is_unreadable_to_older_boards() {
+    let older_board_reads =
+        |body: &[u8]| matches!(postcard::take_from_bytes::<Definition>(body), Ok((_, [])));
+    for (text, feature) in [
+        (r#"{"name":"a","code":"{\"each\":1}","paused":true}"#, None),
+        (r#"{"name":"a","each":true}"#, Some("'each'")),
+    ] {
+        let definition = definition(text);
+        assert_eq!(new_feature(&definition).as_deref(), feature);
+        let body = body_of(&definition).unwrap();
+        assert_eq!(older_board_reads(&body), feature.is_none());
+        assert_eq!(read_body(&body), Some(definition));
+    }
+}

@@ -29,8 +29,10 @@ const DURATION_MS: (u64, u64) = (100, 366 * 86_400_000);
 /// Milliseconds that a run has unless it is said.
 const TIMEOUT_MS: usize = 1_000;
 /// Built-in methods that a script may replace: nothing of ours relies on them.
-pub(super) const REPLACEABLE: [&str; 4] =
-    ["echo", "set_registry", "get_registry", "remove_registry"];
+const REPLACEABLE: [&str; 4] = ["echo", "set_registry", "get_registry", "remove_registry"];
+/// Built-in methods that are newer than scripts. An owner may already use such a name, so a script
+/// or an alias takes precedence, and the page and the command line call them as `_name`.
+pub(super) const ADDED: &[&str] = &["set_private"];
 
 /// Stands for a header's value or a part of a URL of a device, which is not shown.
 pub(super) const HIDDEN: &str = "…";
@@ -184,9 +186,14 @@ pub(super) fn timeout(args: &Args<'_>) -> Result<u64, Failure> {
     Ok(args.number("timeout", 1, max)?.unwrap_or(TIMEOUT_MS) as u64)
 }
 
+/// Whether a script may have the name of this built-in method.
+pub(super) fn is_replaceable(name: &str) -> bool {
+    REPLACEABLE.contains(&name) || ADDED.contains(&name)
+}
+
 fn check_free(name: &str, table: &Table) -> Result<(), Failure> {
     match table.find(name) {
-        Some(method) if !REPLACEABLE.contains(&method.name) => Err(Failure::params(format!(
+        Some(method) if !is_replaceable(method.name) => Err(Failure::params(format!(
             "'{name}' is a method of the board, on which its page and command line rely; choose \
              another name"
         ))),

@@ -122,7 +122,8 @@ fn keep_secrets(device: &mut Device, there: Option<Device>) -> Result<(), Failur
     Ok(())
 }
 
-fn unpaused(text: &str) -> Option<Value> {
+/// The members of a definition without `paused`.
+pub(super) fn unpaused(text: &str) -> Option<Value> {
     let mut members: Value = serde_json::from_str(text).ok()?;
     members.as_object_mut()?.remove("paused");
     Some(members)

@@ -45,7 +45,7 @@ pub(crate) use route::params_of;
 
 use self::book::{Alias, Book, Script};
 use self::budget::Budgets;
-use self::define::REPLACEABLE;
+use self::define::{ADDED, is_replaceable};
 use super::method::Method;
 use super::registry::Registry;
 use super::{Backend, Failure, Service, lock};
@@ -154,7 +154,7 @@ impl<B: Backend> Service<B> {
     pub(super) fn resolve(&self, name: &str) -> Option<Callee> {
         let built_in = self.table().find(name);
         let is_free = match &built_in {
-            Some(method) => REPLACEABLE.contains(&method.name) && !name.starts_with('_'),
+            Some(method) => is_replaceable(method.name) && !name.starts_with('_'),
             None => true,
         };
         let book = if is_free { self.book() } else { None };
@@ -165,13 +165,15 @@ impl<B: Backend> Service<B> {
                 target: Target::Script(script),
             });
         }
-        if let Some(method) = built_in {
+        let alias = book.as_ref().and_then(|book| book.aliases.get(name));
+        let yields_to_alias = |method: &Method| alias.is_some() && ADDED.contains(&method.name);
+        if let Some(method) = built_in.filter(|method| !yields_to_alias(method)) {
             return Some(Callee {
                 alias: None,
                 target: Target::BuiltIn(method),
             });
         }
-        let alias = book.as_ref()?.aliases.get(name)?.clone();
+        let alias = alias?.clone();
         let target = match script(&alias.method) {
             Some(script) => Target::Script(script),
             None => Target::BuiltIn(self.table().find(&alias.method)?),

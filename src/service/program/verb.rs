@@ -11,11 +11,12 @@ use roundel_base::call::{Call, CallError, Reply};
 use roundel_base::limit;
 use roundel_base::program::occasion::DutyView;
 use roundel_base::program::{Author, By, Definition, Kind, Program, Shelf, Slot};
+use roundel_proto::program::new_feature;
 use roundel_script::{Answered, Asked, Fault, Job, Later, RunId};
 use roundel_wire::jsonrpc::{Code, Json};
 
 use super::define::{self, Check, Made, code, flag, timeout};
-use super::fit::{fit, route_of, shown};
+use super::fit::{fit, route_of, shown, unpaused};
 use super::lock;
 use super::log::{Line, Run, lasts};
 use super::run::{JOB, Work, failure};
@@ -271,6 +272,7 @@ impl<B: Backend> Service<B> {
         changes: Vec<(Slot, Option<Definition>)>,
         asker: &Asker,
     ) -> Result<(), Failure> {
+        self.check_boards_can_run(&changes).await?;
         if asker.dry.is_some() {
             return Ok(());
         }
@@ -292,6 +294,34 @@ impl<B: Backend> Service<B> {
             self.note_event(event, None, 0).await;
         }
         Ok(())
+    }
+
+    /// Refuses a definition that needs protocol 5 while a member, online or not, lacks it. One
+    /// that is only paused or resumed is in the program already, and passes.
+    async fn check_boards_can_run(
+        &self,
+        changes: &[(Slot, Option<Definition>)],
+    ) -> Result<(), Failure> {
+        let program = self.facts().program.borrow().clone();
+        let found = changes.iter().find_map(|(slot, new)| {
+            let new = new.as_ref()?;
+            let old = program.get(slot.shelf, &slot.name);
+            let is_same = old.is_some_and(|(old, _)| unpaused(&old.text) == unpaused(&new.text));
+            Some((&slot.name, new_feature(new).filter(|_| !is_same)?))
+        });
+        let Some((name, feature)) = found else {
+            return Ok(());
+        };
+        let overview = self.overview().await?;
+        let outdated: Vec<_> = overview.outdated.iter().map(ToString::to_string).collect();
+        if outdated.is_empty() {
+            return Ok(());
+        }
+        Err(Failure::params(format!(
+            "'{name}' uses {feature}, which the older software on {} cannot run; update or remove \
+             those boards, and try again",
+            outdated.join(", ")
+        )))
     }
 
     async fn set_definition(&self, kind: Kind, args: &Args<'_>, asker: &Asker) -> Outcome {

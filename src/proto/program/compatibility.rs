@@ -1,0 +1,49 @@
+//! Definitions that boards without protocol 5 must not run.
+//!
+//! Such a board ignores JSON members that it does not know, so it would run a newer definition
+//! differently. The stored form of such a definition therefore ends with [`MARK`]. The older board
+//! cannot decode that: it keeps and forwards the definition, and counts it as unreadable.
+
+use std::collections::BTreeMap;
+
+use serde::de::IgnoredAny;
+
+use roundel_base::program::{Definition, Kind, When};
+
+/// The byte that follows a definition which needs protocol 5.
+pub(super) const MARK: u8 = 5;
+
+/// The members that protocol 4 knows, separated by spaces. It may ignore the `address` of a
+/// device, which only restricts who receives the device's secrets.
+fn known_members(kind: Kind) -> &'static str {
+    match kind {
+        Kind::Method => "name code timeout parallel scope grant paused",
+        Kind::Timer | Kind::Trigger => {
+            "name duration at zone loop prefix event sweep method params dest retry split paused"
+        }
+        Kind::Route => "name src dest type cond params rank paused",
+        Kind::Alias => "name method defaults paused",
+        Kind::Device => "name url usn address headers paused",
+    }
+}
+
+/// Names the part of a definition that needs protocol 5; `None` if every release can run it.
+pub fn new_feature(definition: &Definition) -> Option<String> {
+    let members: BTreeMap<String, IgnoredAny> =
+        serde_json::from_str(&definition.text).unwrap_or_default();
+    let is_known = |name: &String| {
+        known_members(definition.kind)
+            .split(' ')
+            .any(|it| it == name)
+    };
+    if let Some(name) = members.into_keys().find(|name| !is_known(name)) {
+        return Some(format!("'{name}'"));
+    }
+    let is_known = definition.duty.as_ref().is_none_or(|duty| {
+        matches!(
+            duty.when,
+            When::After { .. } | When::At { .. } | When::Touched { .. } | When::Event(_)
+        )
+    });
+    (!is_known).then(|| "this schedule".to_owned())
+}
