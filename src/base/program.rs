@@ -21,6 +21,8 @@ pub enum Shelf {
     Route,
     /// Devices.
     Device,
+    /// Settings that apply to all scripts.
+    Setting,
 }
 
 /// The place of a definition.
@@ -47,6 +49,8 @@ pub enum Kind {
     Alias,
     /// A device that scripts may speak to.
     Device,
+    /// The time zone in which scripts see `Date`.
+    Zone,
 }
 
 /// By what right something was defined.
@@ -129,6 +133,64 @@ pub enum When {
     },
     /// Something happened, as the journal names it.
     Event(String),
+    /// At a time of day that [`When::At`] cannot express: on some weekdays only, or in a zone that
+    /// needs protocol 5.
+    Weekly {
+        /// Minutes after midnight.
+        minute: u16,
+        /// An IANA name or a POSIX rule.
+        zone: String,
+        /// The days in that zone on which it fires.
+        weekdays: Weekdays,
+        /// It fires on each of these days, not only on the next one.
+        again: bool,
+    },
+}
+
+/// A set of weekdays. Bit 0 is Monday and bit 6 is Sunday.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Weekdays(pub u8);
+
+impl Weekdays {
+    /// Every day of the week.
+    pub const ALL: Weekdays = Weekdays(0x7f);
+
+    /// Whether the set contains the weekday of a day, counted from 1970-01-01, a Thursday.
+    pub fn contains(self, day: i64) -> bool {
+        self.0 & (1 << (day + 3).rem_euclid(7)) != 0
+    }
+}
+
+/// The schedule of a timer that follows the wall clock.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct TimeOfDay<'a> {
+    /// Minutes after midnight.
+    pub minute: u16,
+    /// An IANA name or a POSIX rule.
+    pub zone: &'a str,
+    /// The days in that zone on which it fires.
+    pub weekdays: Weekdays,
+}
+
+impl When {
+    /// The schedule, if this is a timer that follows the wall clock.
+    pub fn time_of_day(&self) -> Option<TimeOfDay<'_>> {
+        let (minute, zone, weekdays) = match self {
+            When::At { minute, zone, .. } => (*minute, zone, Weekdays::ALL),
+            When::Weekly {
+                minute,
+                zone,
+                weekdays,
+                ..
+            } => (*minute, zone, *weekdays),
+            _ => return None,
+        };
+        Some(TimeOfDay {
+            minute,
+            zone,
+            weekdays,
+        })
+    }
 }
 
 /// On which boards something runs.

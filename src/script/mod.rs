@@ -147,6 +147,10 @@ pub trait Engine: Send + Sync {
         Box::pin(async move { Ran { result, cpu } })
     }
 
+    /// Makes `Date` follow this POSIX rule in jobs that begin from now on; `None` is the system's
+    /// zone.
+    fn set_zone(&self, _rule: Option<&Arc<str>>) {}
+
     /// Why the last job could not be run although scripts are on.
     fn trouble(&self) -> Option<String> {
         None

@@ -476,8 +476,18 @@ impl<B: Backend> Service<B> {
                     let reply = self.call_board(call).await?;
                     return result(self.facts(), args, reply);
                 }
+                let skips_triggers = args.skips_triggers()?;
+                if skips_triggers && self.granted(asker.caller) < Scope::Admin {
+                    return Err(Failure::new(
+                        Code::Unauthorized,
+                        "only an administrator may write without firing triggers; log in as the \
+                         owner, or use --key FILE",
+                    ));
+                }
                 let reply = self.call_board(call.clone()).await?;
-                self.tell_triggers(&call, &reply, asker.hops).await;
+                if !skips_triggers {
+                    self.tell_triggers(&call, &reply, asker.hops).await;
+                }
                 result(self.facts(), args, reply)
             }
         }

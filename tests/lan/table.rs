@@ -73,11 +73,12 @@ const NEEDS: [(Scope, &str); 3] = [
          join_ring leave_ring stabilize_ring init_ring_fingers fix_ring_fingers ring_notify \
          remove_node begin_update write_update finish_update pass_message \
          set_method remove_method set_timer remove_timer set_trigger remove_trigger set_route \
-         remove_route set_alias remove_alias set_device remove_device set_program get_program",
+         remove_route set_alias remove_alias set_device remove_device set_program get_program \
+         export_program",
     ),
 ];
 /// Of those, what is carried out only where nobody reads along.
-const SECRET: [&str; 2] = ["make_join_code", "enter_join_code"];
+const SECRET: [&str; 3] = ["make_join_code", "enter_join_code", "export_program"];
 /// Documents that everybody may read who names the board right.
 const DOCUMENTS: [&str; 6] = [
     "/description.xml",

@@ -13,6 +13,7 @@ use super::kept::Kept;
 use super::run::{Subject, Wish};
 use super::{Defined, Duties, Mishap, Ring, Split, TAKE_OVER_TIME, TOLD_MAX, Wake, When, zone};
 use roundel_base::limit;
+use roundel_base::program::TimeOfDay;
 use roundel_base::program::occasion::Cause;
 use roundel_base::time::{Now, Time, UNSET_BELOW_MS};
 use roundel_base::version::Version;
@@ -103,11 +104,11 @@ impl Countdown {
 impl Defined {
     /// The timer is due, or it is to be looked at again then; none: when the boards change.
     fn look(&mut self, now: Now, settled: Time) -> Result<Firing, Option<Time>> {
-        match self.duty.when.clone() {
-            When::After { ms, .. } => self.look_at_countdown(now, ms, settled),
-            When::At { minute, zone, .. } => self.look_at_clock(now, minute, &zone, settled),
-            When::Touched { .. } | When::Event(_) => Err(None),
+        let when = self.duty.when.clone();
+        if let When::After { ms, .. } = when {
+            return self.look_at_countdown(now, ms, settled);
         }
+        self.look_at_clock(now, when.time_of_day().ok_or(None)?, settled)
     }
 
     fn look_at_countdown(
@@ -136,8 +137,7 @@ impl Defined {
     fn look_at_clock(
         &mut self,
         now: Now,
-        minute: u16,
-        zone: &str,
+        time: TimeOfDay<'_>,
         settled: Time,
     ) -> Result<Firing, Option<Time>> {
         let today = now.wall.0 / MINUTE_MS;
@@ -149,14 +149,14 @@ impl Defined {
             // The clock was not set before, or was wrong.
             count.number = today;
         }
-        let after = count.number.max(today.saturating_sub(2 * DAY_MINUTES));
-        let mut due = zone::next(minute, zone, after).ok_or(None)?;
+        let after = count.number.max(today.saturating_sub(8 * DAY_MINUTES));
+        let mut due = zone::next_firing(time, after).ok_or(None)?;
         if due > today {
             let left = Duration::from_millis(due * MINUTE_MS - now.wall.0);
             return Err(Some(now.time + left.min(LOOK_TIME)));
         }
         // Of several that were missed the last one runs.
-        while let Some(later) = zone::next(minute, zone, due).filter(|it| *it <= today) {
+        while let Some(later) = zone::next_firing(time, due).filter(|it| *it <= today) {
             due = later;
         }
         let late = Duration::from_millis(now.wall.0 - due * MINUTE_MS);
@@ -189,7 +189,7 @@ impl Duties {
                 // Whoever has seen no firing begins above all that were.
                 count.number = if is_new { 0 } else { now.wall.0 };
             }
-            When::At { .. } => {
+            When::At { .. } | When::Weekly { .. } => {
                 count.is_kept = true;
                 count.number = if is_set(now) {
                     now.wall.0 / MINUTE_MS
@@ -280,7 +280,7 @@ impl Duties {
         self.is_unkept |= defined.count.is_kept;
         let is_held = defined.held_until.is_some_and(|until| until > now.time);
         let again = match defined.duty.when {
-            When::At { .. } => Some(now.time + LOOK_TIME),
+            When::At { .. } | When::Weekly { .. } => Some(now.time + LOOK_TIME),
             _ => next,
         };
         if is_busy || is_held {

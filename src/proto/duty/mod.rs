@@ -113,12 +113,14 @@ struct Defined {
 
 impl Defined {
     fn is_timer(&self) -> bool {
-        matches!(self.duty.when, When::After { .. } | When::At { .. })
+        matches!(self.duty.when, When::After { .. }) || self.duty.when.time_of_day().is_some()
     }
 
     /// A timer that fires once.
     fn is_last(&self) -> bool {
-        let (When::After { again, .. } | When::At { again, .. }) = self.duty.when else {
+        let (When::After { again, .. } | When::At { again, .. } | When::Weekly { again, .. }) =
+            self.duty.when
+        else {
             return false;
         };
         !again

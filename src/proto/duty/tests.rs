@@ -237,6 +237,33 @@ fn a_long_timer_goes_on_after_a_power_cut_and_a_short_one_begins_anew() {
 }
 
 #[test]
+fn a_weekly_timer_fires_once_a_week() {
+    let when = When::Weekly {
+        minute: 0,
+        zone: "Europe/Berlin".into(),
+        weekdays: roundel_base::program::Weekdays(1),
+        again: true,
+    };
+    let mut machine = alone(&[(
+        "monday",
+        Duty {
+            when,
+            ..timer(0, true)
+        },
+    )]);
+    let mut firings = Vec::new();
+    for hour in 1..=14 * 24 {
+        let now = at(f64::from(hour) * 3_600.0);
+        machine.handle_timeout(now, &mut Nowhere);
+        if let Some(occasion) = machine.poll_due() {
+            firings.push(hour);
+            machine.handle_ran(now, occasion.number, Ended::Done, &mut Nowhere);
+        }
+    }
+    assert_eq!(firings, [firings[0], firings[0] + 7 * 24]);
+}
+
+#[test]
 fn a_board_without_a_clock_says_that_it_waits_for_one() {
     let duty = Duty {
         when: When::At {

@@ -13,19 +13,16 @@ impl Duties {
         let defined = self.defined.iter();
         let view = defined.map(|(name, it)| {
             let runs = self.runs.get(&Subject::timer(name));
-            let clock = match &it.duty.when {
-                When::At { minute, zone, .. } => Some((*minute, zone.as_str())),
-                _ => None,
-            };
+            let clock = it.duty.when.time_of_day();
             // Few boards hear of firings. The others take what was due for done.
             let is_here = self.is_first(name);
             let lacks_clock = clock.is_some() && !count::is_set(now);
-            let at = clock.filter(|_| !lacks_clock).and_then(|(minute, zone)| {
+            let at = clock.filter(|_| !lacks_clock).and_then(|time| {
                 let after = match is_here {
                     true => it.count.number.min(now.wall.0 / MINUTE_MS),
                     false => now.wall.0 / MINUTE_MS,
                 };
-                let next = zone::next(minute, zone, after)? * MINUTE_MS;
+                let next = zone::next_firing(time, after)? * MINUTE_MS;
                 Some(next.saturating_sub(now.wall.0))
             });
             let left = it.count.next.map(|at| match it.duty.when {

@@ -1,26 +1,66 @@
-//! Times of day in a zone that is written as POSIX writes `TZ`: `CET-1CEST,M3.5.0,M10.5.0/3`.
+//! Time zones, and the next occurrence of a time of day in one.
+//!
+//! A zone is an IANA name (`Europe/Berlin`) or a rule as in POSIX's `TZ`, with the extensions of
+//! RFC 9636 section 3.3.1 (`CET-1CEST,M3.5.0,M10.5.0/3`). A name stands for the rule that the zone
+//! follows from now on, so its past and any changes that no rule can express are not known.
 
 use tz::TimeZone;
 use tz::timezone::TimeZoneSettings;
 
+use roundel_base::program::{TimeOfDay, Weekdays};
+
 const MINUTE_SECONDS: i64 = 60;
 const DAY_SECONDS: i64 = 86_400;
 
-/// The text names a zone.
+/// Each line has a POSIX rule and the names of its zones. `zone/names.sh` renews the file.
+const NAMES: &str = include_str!("zone/names.txt");
+
+/// Whether the text is an IANA name or a POSIX rule.
 pub fn is_zone(text: &str) -> bool {
     read(text).is_some()
 }
 
-/// The first minute since 1970 after `after` at which clocks there show this minute of the day.
-///
-/// On a day that leaves it out it comes as much later as clocks are put forward; on one that has it
-/// twice it is the first. None: the text names no zone.
+/// Whether the text is a POSIX rule without extensions, which boards of every release can read.
+pub fn is_plain_rule(text: &str) -> bool {
+    let settings = TimeZoneSettings::new(&[], |_| Err("no file is read".into()));
+    settings.parse_posix_tz(text).is_ok()
+}
+
+/// All IANA names, each with its POSIX rule.
+pub fn names() -> impl Iterator<Item = (&'static str, &'static str)> {
+    let lines = NAMES.lines().filter(|line| !line.starts_with('#'));
+    let lines = lines.filter_map(|line| line.split_once(' '));
+    lines.flat_map(|(rule, names)| names.split(' ').map(move |name| (name, rule)))
+}
+
+/// The POSIX rule of an IANA name in any letter case. Other text is taken to be a rule already.
+pub fn rule(text: &str) -> &str {
+    let text = text.trim_ascii();
+    let named = names().find(|(name, _)| name.eq_ignore_ascii_case(text));
+    named.map_or(text, |(_, rule)| rule)
+}
+
+/// [`next_firing`] for a timer that fires every day.
 pub fn next(minute: u16, zone: &str, after: u64) -> Option<u64> {
-    let zone = read(zone)?;
-    let after = i64::try_from(after).ok()? * MINUTE_SECONDS;
+    let weekdays = Weekdays::ALL;
+    let time = TimeOfDay {
+        minute,
+        zone,
+        weekdays,
+    };
+    next_firing(time, after)
+}
+
+/// The first minute since 1970 after `after` at which the zone's clocks show this time of day.
+///
+/// If daylight saving time skips it, it comes as much later as the clocks are put forward. If it
+/// occurs twice, the first counts. `None` if the zone is unknown or there is no weekday.
+pub fn next_firing(time: TimeOfDay<'_>, after: u64) -> Option<u64> {
+    let zone = read(time.zone)?;
+    let after = i64::try_from(after).ok()?.checked_mul(MINUTE_SECONDS)?;
     let today = (after + offset(&zone, after)?).div_euclid(DAY_SECONDS);
-    for day in today - 1..=today + 2 {
-        let shown = day * DAY_SECONDS + i64::from(minute) * MINUTE_SECONDS;
+    for day in (today - 1..=today + 8).filter(|day| time.weekdays.contains(*day)) {
+        let shown = day * DAY_SECONDS + i64::from(time.minute) * MINUTE_SECONDS;
         let at = moment(&zone, shown)?;
         if at > after {
             return u64::try_from(at / MINUTE_SECONDS).ok();
@@ -45,10 +85,17 @@ fn offset(zone: &TimeZone, at: i64) -> Option<i64> {
     Some(i64::from(kind.ut_offset()))
 }
 
-/// Reads no file: a name as in `/usr/share/zoneinfo` is refused.
+/// `tz` accepts the extensions only in the footer of a TZif file of version 3, so the rule is
+/// wrapped in such a file: no transitions, and one local time type that is never used.
 fn read(text: &str) -> Option<TimeZone> {
-    let settings = TimeZoneSettings::new(&[], |_| Err("no file is read".into()));
-    settings.parse_posix_tz(text).ok()
+    let mut block = b"TZif3".to_vec();
+    block.extend([0; 15]);
+    // Counts: UT indicators, standard indicators, leap seconds, transitions, types, characters.
+    block.extend([0u32, 0, 0, 0, 1, 4].into_iter().flat_map(u32::to_be_bytes));
+    block.extend(b"\0\0\0\0\0\0UTC\0");
+    let rule = Some(rule(text)).filter(|rule| !rule.is_empty())?;
+    let file = [&block, &block, &b"\n"[..], rule.as_bytes(), b"\n"].concat();
+    TimeZone::from_tz_data(&file).ok()
 }
 
 #[cfg(test)]
@@ -93,16 +140,53 @@ mod tests {
     }
 
     #[test]
-    fn names_of_files_are_no_zones() {
-        assert!(is_zone(BERLIN) && is_zone("UTC0"));
-        for text in [
-            "",
-            "Europe/Berlin",
-            "/etc/localtime",
-            "localtime",
-            ":UTC",
-            "CET",
-        ] {
+    fn every_iana_name_and_its_rule_is_a_zone() {
+        assert!(names().count() > 550);
+        for (name, rule) in names() {
+            let by_name = next(450, name, MARCH);
+            assert!(by_name.is_some(), "{name}");
+            assert_eq!(by_name, next(450, rule, MARCH), "{name}");
+        }
+        assert_eq!(rule("europe/berlin"), BERLIN);
+    }
+
+    #[test]
+    fn rules_with_extensions_change_at_the_right_hour() {
+        // Israel changes on the Friday before the last Sunday of March, at 02:00.
+        let israel = "IST-2IDT,M3.4.4/26,M10.5.0";
+        let noon = times(12 * 60, israel, MARCH - 2 * 1_440, 2);
+        assert_eq!(noon, ["03-26 10:00", "03-27 09:00"]);
+        assert!(is_plain_rule(BERLIN));
+        assert!(!is_plain_rule(israel) && !is_plain_rule("Europe/Berlin"));
+    }
+
+    #[test]
+    fn weekdays_are_those_of_the_zone() {
+        let on = |days, zone, after| {
+            let time = TimeOfDay {
+                minute: 30,
+                zone,
+                weekdays: Weekdays(days),
+            };
+            next_firing(time, after)
+        };
+        let shown = |at: Option<u64>| WallTime(at.unwrap() * 60_000).to_string()[5..16].to_owned();
+        // 27 March is a Friday. Monday at 00:30 in Auckland is Sunday in UTC.
+        let monday = on(1, "Pacific/Auckland", MARCH);
+        assert_eq!(shown(monday), "03-29 11:30");
+        let week_later = on(1, "Pacific/Auckland", monday.unwrap());
+        assert_eq!(shown(week_later), "04-05 12:30");
+        assert_eq!(shown(on(1 << 4, "UTC", MARCH)), "04-03 00:30");
+        assert_eq!(on(0, "UTC", MARCH), None);
+    }
+
+    #[test]
+    fn other_text_is_no_zone() {
+        let files = ["/etc/localtime", "localtime", ":UTC", "Europe/Atlantis"];
+        for text in files
+            .into_iter()
+            .chain(["", " ", "CEST", "UTC0\nx", "UTC0\0"])
+        {
             assert!(!is_zone(text), "{text}");
         }
     }

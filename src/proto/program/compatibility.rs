@@ -24,6 +24,7 @@ fn known_members(kind: Kind) -> &'static str {
         Kind::Route => "name src dest type cond params rank paused",
         Kind::Alias => "name method defaults paused",
         Kind::Device => "name url usn address headers paused",
+        Kind::Zone => "name",
     }
 }
 
@@ -45,5 +46,5 @@ pub fn new_feature(definition: &Definition) -> Option<String> {
             When::After { .. } | When::At { .. } | When::Touched { .. } | When::Event(_)
         )
     });
-    (!is_known).then(|| "this schedule".to_owned())
+    (!is_known).then(|| "this time zone".to_owned())
 }

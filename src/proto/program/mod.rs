@@ -334,6 +334,7 @@ fn place_of(slot: &Slot) -> Place {
         Shelf::Named => 0,
         Shelf::Route => 1,
         Shelf::Device => 2,
+        Shelf::Setting => 3,
     };
     let name = slot.name.clone();
     Place { shelf, name }
@@ -344,6 +345,7 @@ fn slot_of(place: &Place) -> Option<Slot> {
         0 => Shelf::Named,
         1 => Shelf::Route,
         2 => Shelf::Device,
+        3 => Shelf::Setting,
         _ => return None,
     };
     let name = place.name.clone();

@@ -88,6 +88,8 @@ struct State {
     is_watched: bool,
     /// Why the last process could not be started.
     trouble: Option<String>,
+    /// The POSIX rule that `Date` follows. A process that has another one gets no more jobs.
+    zone: Option<Arc<str>>,
     /// By which way a job gets into the process of a run.
     doors: BTreeMap<RunId, mpsc::UnboundedSender<Start>>,
 }
@@ -160,6 +162,14 @@ impl Engine for Workers {
         self.start(job, host, false)
     }
 
+    fn set_zone(&self, rule: Option<&Arc<str>>) {
+        let mut state = self.0.state();
+        if state.zone.as_ref() != rule {
+            state.zone = rule.cloned();
+            state.idle.clear();
+        }
+    }
+
     fn trouble(&self) -> Option<String> {
         self.0.state().trouble.clone()
     }
@@ -214,6 +224,7 @@ impl Shared {
     /// The next job for a process that works; none: it is idle now.
     fn next(self: &Arc<Self>, runs: &mut Option<Runs>) -> Option<Start> {
         let mut state = self.state();
+        runs.take_if(|runs| runs.process.zone != state.zone);
         while let Some(start) = state.waiting.pop(|_, _| true) {
             // Else whoever asked for it has gone.
             if !start.reply.is_closed() {
@@ -263,7 +274,8 @@ impl Shared {
         let process = match self.idle(start.job.realm.as_ref()) {
             Some(process) => process,
             None => {
-                let started = Process::start(&self.program).await;
+                let zone = self.state().zone.clone();
+                let started = Process::start(&self.program, zone).await;
                 let started = started.map_err(|error| error.to_string());
                 self.state().trouble = started.as_ref().err().cloned();
                 match started {

@@ -86,6 +86,8 @@ pub struct Process {
     loaded: VecDeque<Loaded>,
     /// The definition whose run was the last one here, if that was short.
     pub(super) short: Option<Realm>,
+    /// Its `TZ`. The C library may open files to read that, so it cannot change in the sandbox.
+    pub(super) zone: Option<Arc<str>>,
 }
 
 impl Process {
@@ -95,12 +97,13 @@ impl Process {
     ///
     /// # Errors
     /// [`StartError`]; nothing is left behind.
-    pub async fn start(program: &Path) -> Result<Process, StartError> {
+    pub async fn start(program: &Path, zone: Option<Arc<str>>) -> Result<Process, StartError> {
         let (orders, stdin) = pipe::pipe()?;
         let (stdout, reports) = pipe::pipe()?;
         let child = Command::new(program)
             .arg0(NAME)
             .env_clear()
+            .envs(zone.as_deref().map(|rule| ("TZ", rule)))
             .stdin(Stdio::from(stdin.into_blocking_fd()?))
             .stdout(Stdio::from(stdout.into_blocking_fd()?))
             .stderr(Stdio::null())
@@ -115,6 +118,7 @@ impl Process {
             buffer: Vec::new(),
             loaded: VecDeque::new(),
             short: None,
+            zone,
         };
         match timeout(START_TIME_MAX, process.receive()).await {
             Ok(Ok(Report::Ready)) => Ok(process),

@@ -138,6 +138,23 @@ impl<'a> Args<'a> {
         }
     }
 
+    /// Whether the method takes `triggers` and that is false.
+    ///
+    /// # Errors
+    /// -32602 when it is not a boolean.
+    pub(crate) fn skips_triggers(&self) -> Result<bool, Failure> {
+        let index = self.params.iter().rposition(|it| it.name == "triggers");
+        let value = index.and_then(|index| self.values[index]);
+        match value
+            .filter(|value| !value.is_null())
+            .map(|value| value.as_bool())
+        {
+            None => Ok(false),
+            Some(Some(fires)) => Ok(!fires),
+            Some(None) => Err(Failure::params("parameter 'triggers' is true or false")),
+        }
+    }
+
     /// An argument that is a key.
     ///
     /// # Errors

@@ -41,6 +41,7 @@ pub(super) const METHODS: &[Method] = &[
             strong::TTL,
             strong::LEASE,
             strong::HELD,
+            Param::optional("triggers", "false: no trigger fires; needs the scope admin"),
         ]),
         result: "{key, node, version, acks, hinted, degraded}",
         doc: "Stores a value under a key, on stable storage on as many copies as asked for.",
@@ -48,6 +49,7 @@ pub(super) const METHODS: &[Method] = &[
             call: |args| {
                 let (key, value) = (args.key_required("key")?, value(args)?);
                 let consistency = args.consistency(&key)?;
+                args.skips_triggers()?;
                 let strong = strong::put(args, &key, &value)?;
                 Ok(strong.unwrap_or(Call::Put {
                     key,

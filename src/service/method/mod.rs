@@ -124,14 +124,14 @@ impl Method {
     /// It takes or tells a secret, so that it is carried out over TLS or on the board itself only,
     /// and never for another board.
     pub fn is_secret(&self) -> bool {
-        key::SECRET.contains(&self.name)
+        key::SECRET.contains(&self.name) || matches!(self.run, Run::Program(Verb::ExportProgram))
     }
 
     /// It changes something by itself. What a job changes, it asks of other methods.
     pub(crate) fn changes(&self) -> bool {
         let looks = matches!(
             self.run,
-            Run::Program(Verb::PostJob | Verb::GetProgram | Verb::Log)
+            Run::Program(Verb::PostJob | Verb::GetProgram | Verb::ExportProgram | Verb::Log)
         );
         self.scope > Scope::Read && !looks
     }

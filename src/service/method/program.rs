@@ -28,6 +28,8 @@ pub enum Verb {
     GetRegistry,
     /// Removes it.
     RemoveRegistry,
+    /// Returns everything that is defined, with the secrets of devices.
+    ExportProgram,
 }
 
 const NAME: Param = Param::required("name", "1 to 64 letters, digits, '-' and '_'");
@@ -121,13 +123,17 @@ pub(super) const METHODS: &[Method] = &[
             Param::optional("duration", "milliseconds"),
             Param::optional("loop", "true: again and again"),
             Param::optional("at", "a time of day like \"07:30\", in place of duration"),
-            Param::optional("zone", "a time zone as POSIX writes it in TZ; \"UTC0\""),
+            Param::optional("zone", "an IANA name or a POSIX rule; UTC by default"),
             METHOD,
             PARAMS,
             DEST,
             RETRY,
             SPLIT,
             PAUSED,
+            Param::optional(
+                "weekdays",
+                "with at: days like \"mon-fri\" or [\"sat\", \"sun\"]",
+            ),
         ],
         "Has a method run after a time, or at a time of day.",
     ),
@@ -217,8 +223,9 @@ pub(super) const METHODS: &[Method] = &[
             Param::optional("devices", "the same"),
             Param::optional("replace", "true: whatever is not in the lists is removed"),
             Param::optional("dry", "true: only say what would change"),
+            Param::optional("zone", "the time zone of Date in scripts; \"\" removes it"),
         ],
-        "{added: […], changed: […], removed: […]}",
+        "{added: […], changed: […], removed: […], warnings?: […]}",
         "Defines many things together, or none of them.",
     ),
     method(
@@ -227,8 +234,17 @@ pub(super) const METHODS: &[Method] = &[
         Verb::GetProgram,
         &[],
         "{methods: […], timers: […], triggers: […], routes: […], aliases: […], devices: […], \
-         unreadable, older: […]}",
+         unreadable, older: […], zone?}",
         "Shows all that is defined, who defined it, and how timers and triggers stand.",
+    ),
+    method(
+        "export_program",
+        Scope::Admin,
+        Verb::ExportProgram,
+        &[],
+        "{program, unreadable}",
+        "Returns all definitions as set_program takes them, with the secrets of devices. Only \
+         over TLS or on the board itself.",
     ),
     method(
         "post_job",

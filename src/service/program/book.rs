@@ -11,8 +11,12 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
 use roundel_base::access::Scope;
-use roundel_base::program::{Kind, On, Program, Split};
+use roundel_base::program::{Kind, On, Program, Shelf, Split};
+use roundel_proto::duty::zone;
 use roundel_script::Realm;
+
+/// The name of the definition that holds the ring's time zone.
+pub(super) const ZONE: &str = "zone";
 
 /// A method in JavaScript.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -52,6 +56,8 @@ pub(super) struct Job {
     pub(super) at: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) zone: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) weekdays: Option<Vec<String>>,
     #[serde(rename = "loop", default, skip_serializing_if = "is_false")]
     pub(super) again: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -159,6 +165,18 @@ pub struct Device {
     pub(super) paused: bool,
 }
 
+/// The time zone of the ring.
+#[derive(Serialize, Deserialize)]
+pub(super) struct RingZone {
+    pub(super) zone: String,
+}
+
+/// The ring's time zone as the owner wrote it.
+pub(super) fn ring_zone(program: &Program) -> Option<String> {
+    let (definition, _) = program.get(Shelf::Setting, ZONE)?;
+    Some(read::<RingZone>(&definition.text)?.zone)
+}
+
 /// All definitions that are not paused.
 #[derive(Debug, Default)]
 pub(super) struct Book {
@@ -172,6 +190,8 @@ pub(super) struct Book {
     pub(super) prefixes: Vec<String>,
     /// Events that triggers or routes wait for.
     pub(super) events: Vec<String>,
+    /// The POSIX rule of the ring's time zone.
+    pub(super) zone: Option<Arc<str>>,
     /// Definitions with the name that each lacks, once somebody has asked.
     pub(super) lacking: OnceLock<Vec<(String, String)>>,
 }
@@ -209,6 +229,7 @@ impl Book {
                         book.aliases.insert(alias.name.clone(), Arc::new(alias));
                     }
                 }
+                Kind::Zone => book.zone = ring_zone(program).map(|it| zone::rule(&it).into()),
                 Kind::Device => {
                     if let Some(device) = read::<Device>(text).filter(|it| !it.paused) {
                         book.devices.insert(device.name.clone(), Arc::new(device));

@@ -14,25 +14,23 @@ use roundel_base::access::Scope;
 use roundel_base::endpoint::Name;
 use roundel_base::limit;
 use roundel_base::program::{Duty, Kind, Shelf, Slot, When};
-use roundel_proto::duty::zone::is_zone;
 use roundel_wire::jsonrpc::{Code, Dest};
 
-use super::book::{Alias, Device, Job, Route, Script};
+use super::book::{Alias, Device, Job, RingZone, Route, Script, ZONE};
+use super::schedule;
 use crate::Failure;
 use crate::journal::EVENTS;
 use crate::method::{Args, Table};
 
 /// Characters of a name.
 const NAME_CHARS_MAX: usize = 64;
-/// Milliseconds of a timer.
-const DURATION_MS: (u64, u64) = (100, 366 * 86_400_000);
 /// Milliseconds that a run has unless it is said.
 const TIMEOUT_MS: usize = 1_000;
 /// Built-in methods that a script may replace: nothing of ours relies on them.
 const REPLACEABLE: [&str; 4] = ["echo", "set_registry", "get_registry", "remove_registry"];
 /// Built-in methods that are newer than scripts. An owner may already use such a name, so a script
 /// or an alias takes precedence, and the page and the command line call them as `_name`.
-pub(super) const ADDED: &[&str] = &["set_private"];
+pub(super) const ADDED: &[&str] = &["set_private", "export_program"];
 
 /// Stands for a header's value or a part of a URL of a device, which is not shown.
 pub(super) const HIDDEN: &str = "…";
@@ -61,6 +59,7 @@ pub(super) fn slot(kind: Kind, name: &str) -> Slot {
     let shelf = match kind {
         Kind::Route => Shelf::Route,
         Kind::Device => Shelf::Device,
+        Kind::Zone => Shelf::Setting,
         Kind::Method | Kind::Timer | Kind::Trigger | Kind::Alias => Shelf::Named,
     };
     Slot {
@@ -85,6 +84,7 @@ pub(super) fn read(kind: Kind, args: &Args<'_>, table: &Table) -> Result<Made, F
         Kind::Route => route(args),
         Kind::Alias => alias(args, table),
         Kind::Device => device(args),
+        Kind::Zone => ring_zone(args),
     }
 }
 
@@ -241,7 +241,10 @@ fn job(kind: Kind, args: &Args<'_>) -> Result<Made, Failure> {
         ..Job::default()
     };
     let when = match kind {
-        Kind::Timer => clock(args, &mut job)?,
+        Kind::Timer => {
+            job.again = flag(args, "loop")?;
+            schedule::timer(args, &mut job)?
+        }
         _ => happening(args, &mut job)?,
     };
     let on = job.on().ok_or_else(|| {
@@ -262,61 +265,10 @@ fn job(kind: Kind, args: &Args<'_>) -> Result<Made, Failure> {
     made(kind, &name, &job, (!job.paused).then_some(duty), Vec::new())
 }
 
-fn clock(args: &Args<'_>, job: &mut Job) -> Result<When, Failure> {
-    job.again = flag(args, "loop")?;
-    job.at = owned(args, "at")?;
-    job.zone = owned(args, "zone")?;
-    let duration = args.raw("duration").filter(|value| !value.is_null());
-    match (duration, &job.at) {
-        (Some(value), None) if job.zone.is_none() => {
-            let ms = value
-                .as_u64()
-                .filter(|ms| (DURATION_MS.0..=DURATION_MS.1).contains(ms));
-            let ms = ms.ok_or_else(|| {
-                Failure::params(
-                    "parameter 'duration' counts milliseconds, whole ones from 100 to a year; for \
-                     a second write 1000",
-                )
-            })?;
-            job.duration = Some(ms);
-            Ok(When::After {
-                ms,
-                again: job.again,
-            })
-        }
-        (None, Some(at)) => {
-            let minute = minute(at)
-                .ok_or_else(|| Failure::params("parameter 'at' is a time of day like \"07:30\""))?;
-            let zone = job.zone.clone().unwrap_or_else(|| "UTC0".into());
-            if !is_zone(&zone) {
-                return Err(Failure::params(
-                    "parameter 'zone' is a rule as POSIX writes it, like \"UTC0\" or \
-                     \"CET-1CEST,M3.5.0,M10.5.0/3\": a board knows no names of places; \
-                     `tail -n 1 /etc/localtime` prints the rule of your computer",
-                ));
-            }
-            Ok(When::At {
-                minute,
-                zone,
-                again: job.again,
-            })
-        }
-        _ => Err(Failure::params(
-            "a timer has 'duration' in milliseconds, or 'at' (\"07:30\") with 'zone' \
-             (\"CET-1CEST,M3.5.0,M10.5.0/3\"); give one of them",
-        )),
-    }
-}
-
-/// Minutes after midnight.
-fn minute(text: &str) -> Option<u16> {
-    let (hour, minute) = text.split_once(':')?;
-    let part = |text: &str, below: u16| -> Option<u16> {
-        let is_number = (1..=2).contains(&text.len()) && text.bytes().all(|b| b.is_ascii_digit());
-        let number = text.parse().ok().filter(|number| *number < below);
-        number.filter(|_| is_number)
-    };
-    Some(part(hour, 24)? * 60 + part(minute, 60).filter(|_| minute.len() == 2)?)
+fn ring_zone(args: &Args<'_>) -> Result<Made, Failure> {
+    let zone = owned(args, "zone")?.unwrap_or_default();
+    schedule::check_zone(&zone)?;
+    made(Kind::Zone, ZONE, &RingZone { zone }, None, Vec::new())
 }
 
 fn happening(args: &Args<'_>, job: &mut Job) -> Result<When, Failure> {

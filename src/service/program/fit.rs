@@ -74,6 +74,17 @@ pub(super) fn shown(definition: &Definition, masks_urls: bool) -> String {
     text(&device)
 }
 
+/// A definition as a backup holds it: with its secrets, and without what only this ring can use.
+pub(super) fn exported(definition: &Definition) -> String {
+    match device_of(definition) {
+        Some(device) => text(&Device {
+            address: None,
+            ..device
+        }),
+        None => shown(definition, false),
+    }
+}
+
 /// The route that a definition is.
 pub(super) fn route_of(definition: &Definition) -> Option<Route> {
     read(definition.kind == Kind::Route, &definition.text)

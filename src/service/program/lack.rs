@@ -25,13 +25,19 @@ impl<B: Backend> Service<B> {
         (!lacking.is_empty()).then(|| Trouble::NamesUnknown(lacking.clone()))
     }
 
-    /// What the author of a new definition is told, if it lacks something.
+    /// What the author of a new definition is told, if it lacks something or has a doubtful zone.
     pub(super) fn warning(&self, made: &Made) -> Option<String> {
         let program = self.facts().program.borrow().clone();
-        let name = self.lack(&program, made.kind, &made.text)?;
+        let of_zone = super::schedule::warning(made.kind, &made.text, &program);
+        let Some(name) = self.lack(&program, made.kind, &made.text) else {
+            return of_zone;
+        };
         let hint = self.nearest(&name);
         let hint = hint.map_or(String::new(), |known| format!("; did you mean '{known}'?"));
-        Some(format!("this does nothing until '{name}' is defined{hint}"))
+        let of_zone = of_zone.map_or(String::new(), |warning| format!("{warning}; and "));
+        Some(format!(
+            "{of_zone}this does nothing until '{name}' is defined{hint}"
+        ))
     }
 
     /// The first name that a definition cannot use. A paused one lacks none.
@@ -64,7 +70,7 @@ impl<B: Backend> Service<B> {
                     false => Some(src),
                 }
             }
-            Kind::Method | Kind::Device => None,
+            Kind::Method | Kind::Device | Kind::Zone => None,
         };
         name.map(|name| name.chars().take(64).collect())
     }

@@ -29,6 +29,8 @@ mod rehearse;
 mod route;
 mod run;
 mod running;
+mod schedule;
+mod show;
 mod turn;
 mod verb;
 

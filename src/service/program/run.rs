@@ -250,6 +250,9 @@ impl<B: Backend> Service<B> {
             running: running.clone(),
             _turn: turn,
         });
+        let book = self.book();
+        let zone = book.as_ref().and_then(|book| book.zone.as_ref());
+        self.facts().engine.set_zone(zone);
         let unfinished = Unfinished(self, &running, began.time);
         let ran = self.facts().engine.run(job, host).await;
         std::mem::forget(unfinished);

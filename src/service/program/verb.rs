@@ -9,17 +9,18 @@ use serde_json::value::{RawValue, to_raw_value};
 use roundel_base::access::{Access, Caller, Scope};
 use roundel_base::call::{Call, CallError, Reply};
 use roundel_base::limit;
-use roundel_base::program::occasion::DutyView;
 use roundel_base::program::{Author, By, Definition, Kind, Program, Shelf, Slot};
 use roundel_proto::program::new_feature;
 use roundel_script::{Answered, Asked, Fault, Job, Later, RunId};
 use roundel_wire::jsonrpc::{Code, Json};
 
+use super::book::{ZONE, ring_zone};
 use super::define::{self, Check, Made, code, flag, timeout};
-use super::fit::{fit, route_of, shown, unpaused};
+use super::fit::{fit, route_of, unpaused};
 use super::lock;
 use super::log::{Line, Run, lasts};
 use super::run::{JOB, Work, failure};
+use super::schedule;
 use crate::asker::Asker;
 use crate::method::{Args, Outcome, Verb};
 use crate::registry::{Kept, Registry};
@@ -29,7 +30,7 @@ use crate::{Backend, Failure, Service};
 const CHECK_TIME_MAX: Duration = Duration::from_millis(500);
 
 /// The lists of a program, as Round's files name them, and the method that reads their entries.
-const LISTS: [(Kind, &str, &str); 6] = [
+pub(super) const LISTS: [(Kind, &str, &str); 6] = [
     (Kind::Method, "methods", "set_method"),
     (Kind::Timer, "timers", "set_timer"),
     (Kind::Trigger, "triggers", "set_trigger"),
@@ -63,6 +64,8 @@ struct Changed {
     added: Vec<String>,
     changed: Vec<String>,
     removed: Vec<String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    warnings: Vec<String>,
 }
 
 #[derive(Serialize)]
@@ -91,6 +94,7 @@ impl<B: Backend> Service<B> {
                 Verb::Remove(kind) => self.remove_definition(kind, args, asker).await,
                 Verb::SetProgram => self.set_program(args, asker).await,
                 Verb::GetProgram => self.get_program().await,
+                Verb::ExportProgram => self.export_program(),
                 Verb::PostJob => self.post_job(args, asker).await,
                 Verb::Log => {
                     let after = args.number("after", 0, u64::MAX)?.unwrap_or_default();
@@ -385,11 +389,19 @@ impl<B: Backend> Service<B> {
                 made.push(one);
             }
         }
+        let zone = args.text_of("zone")?;
+        if zone.as_ref().is_some_and(|zone| !zone.is_empty()) {
+            made.push(define::read(Kind::Zone, args, self.table())?);
+        }
         let (replace, dry) = (flag(args, "replace")?, flag(args, "dry")?);
         let program = self.facts().program.borrow().clone();
         fit(&mut made, &program, &self.facts().cluster_name, replace)?;
         self.pin_devices(&mut made).await;
-        let (told, changes) = compare(&program, made, replace);
+        let (mut told, mut changes) = compare(&program, made, replace);
+        if zone.is_some_and(|zone| zone.is_empty()) && ring_zone(&program).is_some() {
+            told.removed.push(ZONE.to_owned());
+            changes.push((define::slot(Kind::Zone, ZONE), None));
+        }
         for (_, made) in changes
             .iter()
             .filter_map(|(slot, made)| Some((slot, made.as_ref()?)))
@@ -408,55 +420,6 @@ impl<B: Backend> Service<B> {
             self.define(changes, asker).await?;
         }
         written(&told)
-    }
-
-    async fn get_program(&self) -> Outcome {
-        let program = self.facts().program.borrow().clone();
-        let has_duties = program.definitions().any(|(_, it, _)| it.duty.is_some());
-        let duties = match has_duties {
-            true => match self.board.call(Call::Duties).await? {
-                Reply::Duties(duties) => duties,
-                _ => Vec::new(),
-            },
-            false => Vec::new(),
-        };
-        let has_devices = program.definitions().any(|it| it.1.kind == Kind::Device);
-        // An older board would store a masked URL that is pushed back to it.
-        let masks_urls = has_devices && self.outdated_members().await? == 0;
-        let mut text = String::from("{");
-        for (kind, list, _) in LISTS {
-            text.push_str(&format!("\"{list}\":["));
-            let own = program.definitions().filter(|(_, it, _)| it.kind == kind);
-            let mut own: Vec<_> = own.collect();
-            own.sort_by_cached_key(|(_, it, _)| route_of(it).map(|route| route.rank));
-            for (index, (slot, definition, version)) in own.into_iter().enumerate() {
-                if index > 0 {
-                    text.push(',');
-                }
-                let shown = shown(definition, masks_urls);
-                text.push_str(shown.strip_suffix('}').unwrap_or(&shown));
-                let duty = duties.iter().find(|duty| duty.name == slot.name);
-                let more = serde_json::json!({
-                    "version": version.to_string(),
-                    "board": definition.author.board.to_string(),
-                    "by": by(definition.author.by),
-                    "key": roundel_security::hex::encode(&definition.author.key),
-                    "duty": duty.filter(|_| slot.shelf == Shelf::Named).map(duty_row),
-                    "last": self.desk().log.last(&slot.name),
-                });
-                text.push(',');
-                text.push_str(more.to_string().strip_prefix('{').unwrap_or("}"));
-            }
-            text.push_str("],");
-        }
-        let older: Vec<_> = program.older.iter().map(ToString::to_string).collect();
-        text.push_str(&format!(
-            "\"unreadable\":{},\"older\":{}}}",
-            program.unreadable,
-            serde_json::json!(older)
-        ));
-        RawValue::from_string(text)
-            .map_err(|error| Failure::new(Code::InternalError, error.to_string()))
     }
 }
 
@@ -509,38 +472,18 @@ fn compare(
             Some(_) => told.changed.push(slot.name.clone()),
             None => told.added.push(slot.name.clone()),
         }
+        let warning = schedule::warning(made.kind, &made.text, program);
+        told.warnings
+            .extend(warning.map(|it| format!("{}: {it}", slot.name)));
         changes.push((slot, Some(made)));
     }
     if replace {
-        for (slot, ..) in program
-            .definitions()
-            .filter(|(slot, ..)| !given.contains(slot))
-        {
+        // The zone is in none of the lists, so it stays unless it is given.
+        let is_dropped = |slot: &Slot| slot.shelf != Shelf::Setting && !given.contains(slot);
+        for (slot, ..) in program.definitions().filter(|(slot, ..)| is_dropped(slot)) {
             told.removed.push(slot.name.clone());
             changes.push((slot.clone(), None));
         }
     }
     (told, changes)
-}
-
-fn by(by: By) -> &'static str {
-    match by {
-        By::Owner => "owner",
-        By::Token => "token",
-        By::Key => "key",
-        By::Loopback => "loopback",
-        By::Relayed => "relayed",
-    }
-}
-
-fn duty_row(duty: &DutyView) -> serde_json::Value {
-    serde_json::json!({
-        "next_ms": duty.next_ms,
-        "board": duty.board.map(|id| id.to_string()),
-        "runs_on": duty.runs_on.map(|id| id.to_string()),
-        "failures": duty.failures,
-        "waits_ms": duty.waits_ms,
-        "skipped": duty.skipped,
-        "lacks_clock": duty.lacks_clock,
-    })
 }

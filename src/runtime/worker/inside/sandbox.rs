@@ -113,7 +113,7 @@ fn be_humble() {
     unsafe { libc::setpriority(libc::PRIO_PROCESS, 0, NICE) };
 }
 
-/// Has the C library read the system's time zone, which is a file; it keeps what it read.
+/// Has the C library read the time zone, for which it opens files; it keeps what it read.
 fn read_time_zone() {
     // On 32-bit processors the C library takes 4 bytes or 8, and this is right for both.
     let now = 0u64;

@@ -12,6 +12,7 @@ fn define(kind: Kind, params: &str) -> Result<Made, Failure> {
         Kind::Route => "set_route",
         Kind::Alias => "set_alias",
         Kind::Device => "set_device",
+        Kind::Zone => "set_program",
     };
     let args = Args::of(table.find(setter).unwrap(), Json::parse(params).unwrap())?;
     read(kind, &args, &table)
@@ -50,20 +51,11 @@ fn a_duration_in_seconds_gets_a_hint() {
 #[test]
 fn a_zone_that_would_never_fire_is_refused() {
     let timer = |zone| format!(r#"{{"name":"t","at":"07:30","zone":"{zone}"}}"#);
-    for zone in ["Europe/Berlin", "CET", "+01:00", ""] {
+    for zone in ["Europe/Atlantis", "CEST", "+01:00", ""] {
         let failure = define(Kind::Timer, &timer(zone)).unwrap_err();
-        assert!(failure.reason().contains("/etc/localtime"), "{zone}");
+        assert!(failure.reason().contains("IANA name"), "{zone}");
     }
     assert!(define(Kind::Timer, &timer("EST5EDT,M3.2.0,M11.1.0")).is_ok());
-}
-
-#[test]
-fn times_of_day_are_read_to_the_minute() {
-    assert_eq!(minute("07:30"), Some(450));
-    assert_eq!(minute("7:05"), Some(425));
-    for wrong in ["24:00", "7", "07:60", "7:5", "+7:30", "07:30:00", ""] {
-        assert_eq!(minute(wrong), None, "{wrong}");
-    }
 }
 
 #[test]

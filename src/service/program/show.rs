@@ -1,0 +1,123 @@
+//! The program as it is shown to an administrator, and as it is saved in a backup.
+
+use serde_json::value::RawValue;
+
+use roundel_base::call::{Call, Reply};
+use roundel_base::program::occasion::DutyView;
+use roundel_base::program::{By, Definition, Kind, Program, Shelf, Slot};
+use roundel_base::version::Version;
+use roundel_wire::jsonrpc::Code;
+
+use super::book::ring_zone;
+use super::fit::{exported, route_of, shown};
+use super::verb::LISTS;
+use crate::method::Outcome;
+use crate::{Backend, Failure, Service};
+
+impl<B: Backend> Service<B> {
+    /// All definitions with their authors and states. Secrets of devices are masked.
+    pub(super) async fn get_program(&self) -> Outcome {
+        let program = self.facts().program.borrow().clone();
+        let has_duties = program.definitions().any(|(_, it, _)| it.duty.is_some());
+        let duties = match has_duties {
+            true => match self.board.call(Call::Duties).await? {
+                Reply::Duties(duties) => duties,
+                _ => Vec::new(),
+            },
+            false => Vec::new(),
+        };
+        let has_devices = program.definitions().any(|it| it.1.kind == Kind::Device);
+        // An older board would store a masked URL that is pushed back to it.
+        let masks_urls = has_devices && self.outdated_members().await? == 0;
+        let mut text = String::from("{");
+        for (kind, list, _) in LISTS {
+            text.push_str(&format!("\"{list}\":["));
+            for (index, (slot, definition, version)) in
+                listed(&program, kind).into_iter().enumerate()
+            {
+                if index > 0 {
+                    text.push(',');
+                }
+                let shown = shown(definition, masks_urls);
+                text.push_str(shown.strip_suffix('}').unwrap_or(&shown));
+                let duty = duties.iter().find(|duty| duty.name == slot.name);
+                let more = serde_json::json!({
+                    "version": version.to_string(),
+                    "board": definition.author.board.to_string(),
+                    "by": by(definition.author.by),
+                    "key": roundel_security::hex::encode(&definition.author.key),
+                    "duty": duty.filter(|_| slot.shelf == Shelf::Named).map(duty_row),
+                    "last": self.desk().log.last(&slot.name),
+                });
+                text.push(',');
+                text.push_str(more.to_string().strip_prefix('{').unwrap_or("}"));
+            }
+            text.push_str("],");
+        }
+        let older: Vec<_> = program.older.iter().map(ToString::to_string).collect();
+        text.push_str(&format!(
+            "\"unreadable\":{},\"older\":{}{}}}",
+            program.unreadable,
+            serde_json::json!(older),
+            zone_member(&program)
+        ));
+        raw(text)
+    }
+
+    /// All definitions as `set_program` takes them, with the secrets of devices.
+    pub(super) fn export_program(&self) -> Outcome {
+        let program = self.facts().program.borrow().clone();
+        let lists = LISTS.map(|(kind, list, _)| {
+            let entries = listed(&program, kind).into_iter();
+            let entries: Vec<_> = entries.map(|(_, it, _)| exported(it)).collect();
+            format!("\"{list}\":[{}]", entries.join(","))
+        });
+        raw(format!(
+            "{{\"program\":{{{}{}}},\"unreadable\":{}}}",
+            lists.join(","),
+            zone_member(&program),
+            program.unreadable
+        ))
+    }
+}
+
+/// The definitions of a kind: routes in the order in which they run, others by name.
+fn listed(program: &Program, kind: Kind) -> Vec<(&Slot, &Definition, Version)> {
+    let own = program.definitions().filter(|(_, it, _)| it.kind == kind);
+    let mut own: Vec<_> = own.collect();
+    own.sort_by_cached_key(|(_, it, _)| route_of(it).map(|route| route.rank));
+    own
+}
+
+/// The member `zone` with a leading comma, or nothing if the ring has no zone.
+fn zone_member(program: &Program) -> String {
+    let member = |zone: String| format!(",\"zone\":{}", serde_json::Value::from(zone));
+    ring_zone(program).map(member).unwrap_or_default()
+}
+
+fn raw(text: String) -> Outcome {
+    RawValue::from_string(text)
+        .map_err(|error| Failure::new(Code::InternalError, error.to_string()))
+}
+
+fn by(by: By) -> &'static str {
+    match by {
+        By::Owner => "owner",
+        By::Token => "token",
+        By::Key => "key",
+        By::Loopback => "loopback",
+        By::Relayed => "relayed",
+    }
+}
+
+fn duty_row(duty: &DutyView) -> serde_json::Value {
+    serde_json::json!({
+        "next_ms": duty.next_ms,
+        "board": duty.board.map(|id| id.to_string()),
+        "runs_on": duty.runs_on.map(|id| id.to_string()),
+        "failures": duty.failures,
+        "waits_ms": duty.waits_ms,
+        "skipped": duty.skipped,
+        "lacks_clock": duty.lacks_clock,
+    })
+}
