@@ -321,3 +321,32 @@ fn a_rule_that_names_what_is_not_defined_is_reported_until_it_is() {
         assert!(problems().contains("and 1 more"), "{}", problems());
     });
 }
+
+#[test]
+fn editing_the_code_of_a_method_keeps_its_settings() {
+    keyed(|board| {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let path = file.path().to_str().unwrap();
+        std::fs::write(path, "function f() { return 2 }").unwrap();
+        let old = json!({"name": "f", "code": "function f() {}", "timeout": 2_500,
+            "parallel": true, "scope": "read", "grant": "write", "paused": true});
+        let settings = || {
+            let program = ask(board, "get_program", json!({})).unwrap();
+            let members = ["timeout", "parallel", "scope", "grant", "paused"];
+            json!(members.map(|member| program["methods"][0][member].clone()))
+        };
+        let defaults = json!([1_000, null, "write", null, null]);
+        ask(board, "set_method", old.clone()).unwrap();
+        assert!(script(board, &["set", "f", path]).contains("it is paused"));
+        assert_eq!(settings(), json!([2_500, true, "read", "write", true]));
+        script(board, &["resume", "f"]);
+        script(board, &["set", "f", path, "--timeout", "900"]);
+        assert_eq!(settings(), json!([900, true, "read", "write", null]));
+        assert_eq!(ask(board, "f", json!({})).unwrap(), 2);
+        script(board, &["set", "f", path, "--reset"]);
+        assert_eq!(settings(), defaults);
+        ask(board, "set_method", old).unwrap();
+        method(board, "f", "");
+        assert_eq!(settings(), defaults);
+    });
+}

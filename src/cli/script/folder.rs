@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use serde_json::{Map, Value, json};
 
 use super::program::{Program, lists};
-use super::{json_of, read};
+use super::{json_of, read, warn};
 use crate::args::ClientArgs;
 use crate::failure::{Failure, Kind};
 use crate::out::{Out, note, shown};
@@ -32,6 +32,9 @@ pub(super) async fn pull(
     let program = Program::fetch(&mut client).await?;
     std::fs::create_dir_all(directory).map_err(|error| unwritable(directory, &error))?;
     let mut rest = lists(program.rows().collect::<Vec<_>>().iter(), None);
+    if let Some(zone) = program.zone() {
+        rest["zone"] = zone.into();
+    }
     let mut count = 0;
     for row in program.rows().filter(|row| row.kind.is_method()) {
         let code = row.all["code"].as_str().unwrap_or_default();
@@ -84,6 +87,7 @@ pub(super) async fn push(
     if args.json {
         return Ok(writeln!(out, "{}", told.get())?);
     }
+    warn(&told);
     let told: Value = serde_json::from_str(told.get()).unwrap_or_default();
     let mut is_same = true;
     for (list, done, would) in [

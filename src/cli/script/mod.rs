@@ -3,6 +3,8 @@
 mod folder;
 mod log;
 mod program;
+mod set;
+mod zone;
 
 use std::io::Write;
 use std::path::PathBuf;
@@ -13,9 +15,10 @@ use serde_json::{Value, json};
 
 use super::args::ClientArgs;
 use super::failure::{Failure, Kind};
-use super::out::{Out, shown, table};
+use super::out::{Out, note, shown, table};
 use super::rpc::{Client, Route};
 use super::target;
+pub(crate) use program::{ABOUT, MASK};
 use program::{Program, Row};
 use roundel_base::{limit, text};
 
@@ -48,8 +51,11 @@ enum What {
         #[command(flatten)]
         client: ClientArgs,
     },
-    /// Define a method by a file that defines a function of that name.
-    Set(Set),
+    /// Define a method by a file that defines a function of that name. An existing method
+    /// keeps its other settings.
+    Set(set::Args),
+    /// Show or set the time zone that `Date` follows on every board.
+    Zone(zone::Args),
     /// Remove a definition, of whatever kind it is.
     Remove {
         /// Its name.
@@ -104,28 +110,6 @@ enum What {
 }
 
 #[derive(Debug, clap::Args)]
-struct Set {
-    /// Its name.
-    name: String,
-    /// JavaScript; `-` is standard input.
-    file: PathBuf,
-    /// Milliseconds that a run has.
-    #[arg(long, value_name = "MS")]
-    timeout: Option<u64>,
-    /// Let several calls run at once on a board.
-    #[arg(long)]
-    parallel: bool,
-    /// What a caller needs: read or write.
-    #[arg(long, value_name = "SCOPE")]
-    scope: Option<String>,
-    /// What a run may do, whoever calls: read or write.
-    #[arg(long, value_name = "SCOPE")]
-    grant: Option<String>,
-    #[command(flatten)]
-    client: ClientArgs,
-}
-
-#[derive(Debug, clap::Args)]
 struct Pause {
     /// Its name.
     #[arg(required_unless_present = "all")]
@@ -170,6 +154,7 @@ impl Args {
             | What::Pull { client, .. }
             | What::Push { client, .. } => client.json,
             What::Set(set) => set.client.json,
+            What::Zone(zone) => zone.client.json,
             What::Pause(pause) | What::Resume(pause) => pause.client.json,
         }
     }
@@ -183,7 +168,8 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
     match args.what {
         What::List { client } => list(&client, out).await,
         What::Show { name, client } => show(&name, &client, out).await,
-        What::Set(set) => self::set(&set, out).await,
+        What::Set(args) => set::run(&args, out).await,
+        What::Zone(args) => zone::run(&args, out).await,
         What::Remove { name, client } => remove(&name, &client, out).await,
         What::Pause(pause) => self::pause(&pause, true, out).await,
         What::Resume(pause) => self::pause(&pause, false, out).await,
@@ -279,37 +265,13 @@ fn unreadable(path: &std::path::Path, error: &std::io::Error) -> Failure {
     Failure::new(Kind::Failed, what, "check its name, and who may read it")
 }
 
-async fn set(args: &Set, out: &mut Out) -> Result<(), Failure> {
-    let mut params = json!({"name": args.name, "code": read(&args.file)?});
-    if params["code"]
-        .as_str()
-        .is_some_and(|code| code.trim().is_empty())
-    {
-        let what = format!("{} is empty", args.file.display());
-        return Err(Failure::usage(
-            what,
-            "remove a method with `roundel script remove NAME`",
-        ));
+/// Prints the warnings in the result of a method that defines something.
+fn warn(result: &RawValue) {
+    let result: Value = serde_json::from_str(result.get()).unwrap_or_default();
+    let warnings = result["warnings"].as_array().into_iter().flatten();
+    for warning in warnings.filter_map(Value::as_str) {
+        note(&format!("warning: {}", shown(warning)));
     }
-    if let Some(timeout) = args.timeout {
-        params["timeout"] = timeout.into();
-    }
-    if args.parallel {
-        params["parallel"] = true.into();
-    }
-    for (name, scope) in [("scope", &args.scope), ("grant", &args.grant)] {
-        if let Some(scope) = scope {
-            params[name] = scope.as_str().into();
-        }
-    }
-    let mut client = target::connect(&args.client).await?;
-    let result = client.call("set_method", &params).await?;
-    say(
-        args.client.json,
-        &result,
-        &format!("defined {}", shown(&args.name)),
-        out,
-    )
 }
 
 fn say(json: bool, result: &RawValue, words: &str, out: &mut Out) -> Result<(), Failure> {
@@ -366,7 +328,7 @@ async fn list(args: &ClientArgs, out: &mut Out) -> Result<(), Failure> {
         return Ok(writeln!(out, "{}", program.text())?);
     }
     let records = log::Records::fetch(&mut client, &json!({"last": true})).await?;
-    let head = ["NAME", "KIND", "RUNS", "LAST RUN"]
+    let head = ["NAME", "KIND", "RUNS", "LAST RUN", "NEXT"]
         .map(str::to_owned)
         .to_vec();
     let rows = program.rows().map(|row: Row<'_>| {
@@ -375,6 +337,7 @@ async fn list(args: &ClientArgs, out: &mut Out) -> Result<(), Failure> {
             row.kind.word().to_owned(),
             shown(&row.when()),
             shown(&row.last(&records)),
+            row.next(),
         ]
     });
     let rows: Vec<_> = std::iter::once(head).chain(rows).collect();

@@ -4,7 +4,7 @@ use serde_json::{Map, Value, json};
 
 use super::log::Records;
 use crate::failure::Failure;
-use crate::out::spoken_time;
+use crate::out::{shown, spoken_time};
 use crate::rpc::Client;
 
 /// What a definition defines: its list in the program, its word, and what removes it.
@@ -33,7 +33,10 @@ const fn kind(list: &'static str, word: &'static str, remover: &'static str) -> 
 }
 
 /// Members that tell of a definition and do not belong to it.
-const ABOUT: [&str; 6] = ["version", "board", "by", "key", "duty", "last"];
+pub(crate) const ABOUT: [&str; 6] = ["version", "board", "by", "key", "duty", "last"];
+
+/// Stands for a secret of a device in `get_program`.
+pub(crate) const MASK: &str = "…";
 
 impl Kind {
     pub(super) fn word(self) -> &'static str {
@@ -72,6 +75,11 @@ impl Program {
         &self.0
     }
 
+    /// The time zone of the ring, if the owner has set one.
+    pub(super) fn zone(&self) -> Option<&str> {
+        self.0["zone"].as_str()
+    }
+
     pub(super) fn rows(&self) -> impl Iterator<Item = Row<'_>> {
         KINDS.into_iter().flat_map(|kind| {
             let list = self.0[kind.list].as_array().into_iter().flatten();
@@ -85,7 +93,10 @@ impl Program {
 
     /// What is to be said beside the list.
     pub(super) fn remarks(&self) -> Vec<String> {
-        let mut remarks = Vec::new();
+        let zone = self
+            .zone()
+            .map(|zone| format!("Date follows {}", shown(zone)));
+        let mut remarks: Vec<String> = zone.into_iter().collect();
         let count = self.0["unreadable"].as_u64().unwrap_or_default();
         if count > 0 {
             remarks.push(match count {
@@ -125,8 +136,7 @@ impl Row<'_> {
             "timer" => match after {
                 Some(after) if again => format!("every {after}"),
                 Some(after) => format!("once, after {after}"),
-                None if again => format!("every day at {}", text("at")),
-                None => format!("once, at {}", text("at")),
+                None => self.time_of_day(),
             },
             "trigger" => match all["event"].as_str() {
                 Some(event) => format!("on {event}"),
@@ -137,6 +147,27 @@ impl Row<'_> {
             "device" => format!("{}{}", text("url"), text("usn")),
             _ => "when called".into(),
         }
+    }
+
+    fn time_of_day(&self) -> String {
+        let all = self.all;
+        let days = all["weekdays"].as_array().map(|days| {
+            let days: Vec<_> = days.iter().filter_map(Value::as_str).collect();
+            days.join(", ")
+        });
+        let days = match (all["loop"] == true, days) {
+            (true, days) => format!("every {}", days.as_deref().unwrap_or("day")),
+            (false, Some(days)) => format!("once, on {days}"),
+            (false, None) => "once,".to_owned(),
+        };
+        let at = all["at"].as_str().unwrap_or_default();
+        format!("{days} at {at} {}", all["zone"].as_str().unwrap_or("UTC"))
+    }
+
+    /// When a timer fires next.
+    pub(super) fn next(&self) -> String {
+        let next_ms = self.all["duty"]["next_ms"].as_u64();
+        next_ms.map_or("–".into(), |ms| format!("in {}", spoken_time(ms)))
     }
 
     /// How its last run went.

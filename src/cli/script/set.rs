@@ -1,0 +1,75 @@
+//! `roundel script set`: defines a method, or replaces the code of an existing one.
+
+use std::path::PathBuf;
+
+use serde_json::Value;
+
+use super::program::Program;
+use super::{read, say};
+use crate::args::ClientArgs;
+use crate::failure::Failure;
+use crate::out::{Out, shown};
+use crate::target;
+
+/// Arguments of `roundel script set`.
+#[derive(Debug, clap::Args)]
+pub(super) struct Args {
+    /// Its name.
+    name: String,
+    /// JavaScript; `-` is standard input.
+    file: PathBuf,
+    /// Milliseconds that a run has.
+    #[arg(long, value_name = "MS")]
+    timeout: Option<u64>,
+    /// Let several calls run at once on a board.
+    #[arg(long)]
+    parallel: bool,
+    /// What a caller needs: read or write.
+    #[arg(long, value_name = "SCOPE")]
+    scope: Option<String>,
+    /// What a run may do, whoever calls: read or write.
+    #[arg(long, value_name = "SCOPE")]
+    grant: Option<String>,
+    /// Return the settings that are not given to their defaults, and end a pause.
+    #[arg(long)]
+    reset: bool,
+    #[command(flatten)]
+    pub(super) client: ClientArgs,
+}
+
+pub(super) async fn run(args: &Args, out: &mut Out) -> Result<(), Failure> {
+    let code = read(&args.file)?;
+    if code.trim().is_empty() {
+        return Err(Failure::usage(
+            format!("{} is empty", args.file.display()),
+            "remove a method with `roundel script remove NAME`",
+        ));
+    }
+    let mut client = target::connect(&args.client).await?;
+    let program = Program::fetch(&mut client).await?;
+    let old = program
+        .rows()
+        .find(|row| row.kind.is_method() && row.name == args.name);
+    let mut params = old
+        .filter(|_| !args.reset)
+        .map(|row| row.own())
+        .unwrap_or_default();
+    let given = [
+        ("name", Some(Value::from(args.name.as_str()))),
+        ("code", Some(code.into())),
+        ("timeout", args.timeout.map(Value::from)),
+        ("parallel", args.parallel.then_some(true.into())),
+        ("scope", args.scope.as_deref().map(Value::from)),
+        ("grant", args.grant.as_deref().map(Value::from)),
+    ];
+    for (member, value) in given {
+        params.extend(value.map(|value| (member.to_owned(), value)));
+    }
+    let result = client.call("set_method", &params).await?;
+    let name = shown(&args.name);
+    let words = match params.contains_key("paused") {
+        true => format!("defined {name}; it is paused until `roundel script resume {name}`"),
+        false => format!("defined {name}"),
+    };
+    say(args.client.json, &result, &words, out)
+}

@@ -1,0 +1,41 @@
+//! `roundel script zone`: the time zone that `Date` follows on every board.
+
+use std::io::Write;
+
+use serde_json::json;
+
+use super::program::Program;
+use super::warn;
+use crate::args::ClientArgs;
+use crate::failure::Failure;
+use crate::out::{Out, shown};
+use crate::target;
+
+/// Arguments of `roundel script zone`.
+#[derive(Debug, clap::Args)]
+pub(super) struct Args {
+    /// An IANA name like Europe/Berlin, or a POSIX rule [default: show the zone].
+    zone: Option<String>,
+    /// Let `Date` follow each board's own system again.
+    #[arg(long, conflicts_with = "zone")]
+    remove: bool,
+    #[command(flatten)]
+    pub(super) client: ClientArgs,
+}
+
+pub(super) async fn run(args: &Args, out: &mut Out) -> Result<(), Failure> {
+    let mut client = target::connect(&args.client).await?;
+    let zone = match args.zone.as_deref().or(args.remove.then_some("")) {
+        Some(zone) => {
+            warn(&client.call("set_program", &json!({ "zone": zone })).await?);
+            Some(zone.to_owned()).filter(|zone| !zone.is_empty())
+        }
+        None => Program::fetch(&mut client).await?.zone().map(str::to_owned),
+    };
+    match zone {
+        _ if args.client.json => writeln!(out, "{}", json!({ "zone": zone }))?,
+        Some(zone) => writeln!(out, "{}", shown(&zone))?,
+        None => writeln!(out, "no zone is set: Date follows each board's own system")?,
+    }
+    Ok(())
+}
