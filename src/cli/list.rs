@@ -52,7 +52,7 @@ pub async fn run(args: Args, method: Method, out: &mut Out) -> Result<(), Failur
         progress.advance(items.len() as u64);
     }
     drop(progress);
-    if count == 0 && !args.client.json {
+    if count == 0 && !args.client.json && !pages.degraded {
         note("there are no such keys");
     }
     if pages.degraded {

@@ -15,6 +15,7 @@ use std::process::ExitCode;
 use clap::{CommandFactory, Parser, Subcommand};
 
 pub mod args;
+mod backup;
 pub mod bench;
 pub mod call;
 pub mod completions;

@@ -4,6 +4,7 @@
 //! board would. Nothing here searches the network: each run names its board with `--node`.
 
 mod bench;
+mod export;
 mod fake;
 mod key;
 mod shell;
@@ -315,23 +316,6 @@ fn pages_are_followed_to_the_end_or_the_limit() {
     let last: Value = serde_json::from_str(&limited[119]).unwrap();
     assert_eq!(last["key"], "k00120");
     assert!(fake.requests().pop().unwrap().contains("\"prefix\":\"k\""));
-}
-
-#[test]
-fn an_export_is_whole_or_says_so() {
-    let dir = tempfile::tempdir().unwrap();
-    let path = dir.path().join("all.jsonl");
-    let file = path.to_str().unwrap();
-    assert_eq!(code(&bucket(250, false).run(&["export", file])), 0);
-    assert_eq!(std::fs::read_to_string(&path).unwrap().lines().count(), 250);
-    let output = bucket(5, true).run(&["export"]);
-    assert_eq!(code(&output), 4);
-    assert_eq!(text(&output.stdout).lines().count(), 5);
-    let broken = Fake::new(|_, _| error(-32_003, Value::Null));
-    assert_eq!(code(&broken.run(&["export", file])), 4);
-    let names: Vec<_> = std::fs::read_dir(dir.path()).unwrap().collect();
-    assert_eq!(names.len(), 1, "no part of a file is left");
-    assert_eq!(std::fs::read_to_string(&path).unwrap().lines().count(), 250);
 }
 
 #[test]

@@ -5,6 +5,7 @@
 //! and says so. Rings of several boards are the lab's (`tests/lan`).
 
 mod access;
+mod backup;
 mod boundary;
 mod client;
 mod datagram;
@@ -31,3 +32,4 @@ mod tls;
 mod tolerant;
 mod worker;
 mod zeromq;
+mod zone;

@@ -7,6 +7,7 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use tokio::sync::mpsc;
 
+use crate::backup::{self, Header, Trailer};
 use crate::failure::Failure;
 use crate::shape::Item;
 use roundel_base::{limit, text};
@@ -31,8 +32,16 @@ pub struct Line {
     pub number: u64,
     /// Bytes up to its end.
     pub read: u64,
-    /// The item, or why it is none.
-    pub content: Result<Item, String>,
+    /// What it holds, or why it cannot be read.
+    pub content: Result<Content, String>,
+}
+
+/// What a line holds.
+#[derive(Debug)]
+pub enum Content {
+    Item(Item),
+    Header(Header),
+    Trailer(Trailer),
 }
 
 /// Reads lines until the receiver is gone; a failure is the last thing it gets.
@@ -78,6 +87,10 @@ fn read(
         let Some(content) = content else {
             continue;
         };
+        if matches!(&content, Ok(Content::Header(it)) if it.backup != backup::FORMAT) {
+            let what = "this backup was written by newer software";
+            return Err(Failure::usage(what, "update roundel, and import again"));
+        }
         let line = Line {
             number,
             read: total,
@@ -114,7 +127,7 @@ fn foreign(first: &[u8]) -> Option<Failure> {
 }
 
 /// Reads a line; a blank one is none.
-fn parse(line: &[u8]) -> Result<Option<Item>, String> {
+fn parse(line: &[u8]) -> Result<Option<Content>, String> {
     // Files that were joined have a mark in the middle.
     let text = std::str::from_utf8(text::without_mark(line))
         .map_err(|_| "it is not UTF-8; save the file as UTF-8".to_owned())?;
@@ -124,10 +137,17 @@ fn parse(line: &[u8]) -> Result<Option<Item>, String> {
     if line.len() as u64 == LINE_BYTES_MAX && !line.ends_with(b"\n") {
         return Err("it is longer than any item".to_owned());
     }
-    let item: Item = serde_json::from_str(text).map_err(|error| error.to_string())?;
+    let item: Item = match serde_json::from_str(text) {
+        Ok(item) => item,
+        Err(error) => {
+            let header = serde_json::from_str(text).map(Content::Header);
+            let other = header.or_else(|_| serde_json::from_str(text).map(Content::Trailer));
+            return other.map(Some).map_err(|_| error.to_string());
+        }
+    };
     match (&item.value, &item.value_base64) {
-        (Some(_), None) => Ok(Some(item)),
-        (None, Some(text)) if BASE64_STANDARD.decode(text).is_ok() => Ok(Some(item)),
+        (Some(_), None) => Ok(Some(Content::Item(item))),
+        (None, Some(text)) if BASE64_STANDARD.decode(text).is_ok() => Ok(Some(Content::Item(item))),
         (None, Some(_)) => Err("value_base64 is not base64".to_owned()),
         _ => Err("it must have either value or value_base64".to_owned()),
     }
@@ -168,7 +188,10 @@ mod tests {
     fn blank_lines_and_versions_are_passed_over() {
         assert!(parse(b" \r\n").unwrap().is_none());
         let item = parse(b"{\"key\":\"k\",\"value\":null,\"version\":\"v\"}\n").unwrap();
-        assert_eq!(item.unwrap().value.unwrap().get(), "null");
+        let Some(Content::Item(item)) = item else {
+            panic!("{item:?}");
+        };
+        assert_eq!(item.value.unwrap().get(), "null");
     }
 
     #[test]

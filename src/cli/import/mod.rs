@@ -3,18 +3,20 @@
 //! Each line is a put of its own, several at a time, but never two of one key: the last line of a
 //! key wins, as if they had gone one after the other. A line that cannot be read or stored is named
 //! by its number and the others go on; a board that takes none, or no longer answers, ends the
-//! import.
+//! import. The items of a backup fire no trigger, and its program is restored after them.
 
 use std::collections::BTreeSet;
 use std::io::{Read, Write};
 use std::path::{Path, PathBuf};
 
+use serde::Serialize;
 use serde_json::json;
 use tokio::task::JoinSet;
 
 use crate::args::{ClientArgs, Consistency};
+use crate::backup::{Header, Trailer};
 use crate::failure::{Failure, Kind};
-use crate::out::{Out, note};
+use crate::out::{Out, note, shown};
 use crate::progress::Progress;
 use crate::put::{Params, PutValue};
 use crate::rpc::{Client, RpcError};
@@ -22,6 +24,9 @@ use crate::shape::Item;
 use crate::target;
 
 mod lines;
+mod program;
+
+use lines::Content;
 
 /// Puts under way at a time: as many as share the syncs of a card well.
 const PUTS_MAX: usize = 16;
@@ -35,13 +40,19 @@ const STEP_BYTES: u64 = 1_024;
 #[command(after_help = "\
 Each line is {\"key\": …, \"value\": … or \"value_base64\": …}; a version is ignored: the items \
 are written anew, over what is there. A strong key with \"ttl_s\" goes after that time. A bad \
-line is named and left out, the others are stored; the exit code is then 1.")]
+line is named and left out, the others are stored; the exit code is then 1.
+
+A backup from `export --all` or from the page also brings back scripts, timers, triggers and \
+devices, and its items fire no trigger.")]
 pub struct Args {
     /// Read this file [default: standard input].
     file: Option<PathBuf>,
     /// How many copies must have each item on stable storage [default: quorum].
     #[arg(long, value_name = "LEVEL")]
     consistency: Option<Consistency>,
+    /// Fire no trigger. Needs an administrator if the ring has triggers.
+    #[arg(long)]
+    no_triggers: bool,
     #[command(flatten)]
     pub(super) client: ClientArgs,
 }
@@ -79,26 +90,60 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
         consistency: args.consistency,
         count: Count::default(),
         refused: None,
+        skips_triggers: args.no_triggers,
+        header: None,
+        trailer: None,
     };
     let read = import.store(from, size).await;
     let Count { stored, failed } = import.count;
-    if args.client.json {
-        writeln!(out, "{}", json!({"stored": stored, "failed": failed}))?;
-    } else {
-        writeln!(out, "{stored} items stored, {failed} left out")?;
+    let is_backup = import.header.is_some();
+    let is_stored = import.refused.is_none() && read.is_ok();
+    let restored = match import.header.take().filter(|_| is_stored) {
+        Some(header) => Some(import.restore(header).await),
+        None => None,
+    };
+    let mut counts = json!({"stored": stored, "failed": failed});
+    let mut words = format!("{stored} items stored, {failed} left out");
+    if let Some(Ok(program::Restored { defined, refused })) = &restored {
+        (counts["defined"], counts["refused"]) = (json!(defined), json!(refused));
+        words += &format!("; {defined} definitions restored, {refused} left out");
     }
+    writeln!(
+        out,
+        "{}",
+        if args.client.json {
+            counts.to_string()
+        } else {
+            words
+        }
+    )?;
     if let Some((number, failure)) = import.refused {
         return Err(failure.at(&format!("line {number}")));
     }
     read?;
-    if failed == 0 {
+    let restored = restored.transpose();
+    let restored = restored.map_err(|failure| failure.at("the scripts were not restored"))?;
+    let (what, next) = if is_backup && import.trailer.is_none() {
+        let what = "the backup was cut short, so items may be missing";
+        (
+            what.to_owned(),
+            "all that it has is restored; look for a whole copy of the file",
+        )
+    } else if failed > 0 {
+        (
+            format!("{failed} lines were left out"),
+            "correct the lines named above and import again; storing the others twice is harmless",
+        )
+    } else if restored.is_some_and(|it| it.refused > 0) {
+        (
+            "some devices were left out".to_owned(),
+            "write their secrets into the first line of the file and import again, or define them \
+             with `roundel call set_device`",
+        )
+    } else {
         return Ok(());
-    }
-    Err(Failure::new(
-        Kind::Failed,
-        format!("{failed} lines were left out"),
-        "correct the lines named above and import again; storing the others twice is harmless",
-    ))
+    };
+    Err(Failure::new(Kind::Failed, what, next))
 }
 
 /// What to read, and the size of a file.
@@ -115,6 +160,15 @@ fn open(file: Option<&Path>) -> Result<(Box<dyn Read + Send>, Option<u64>), Fail
         )
     })?;
     Ok((Box::new(file), facts.is_file().then_some(facts.len())))
+}
+
+/// The parameters of a put that may fire no trigger.
+#[derive(Serialize)]
+struct Put<'a> {
+    #[serde(flatten)]
+    params: Params<'a>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    triggers: Option<bool>,
 }
 
 /// A put that is over.
@@ -137,9 +191,24 @@ struct Import {
     count: Count,
     /// The first line after which it makes no sense to go on, and why.
     refused: Option<(u64, Failure)>,
+    skips_triggers: bool,
+    /// The first and the last line of a backup, once they are read.
+    header: Option<Header>,
+    trailer: Option<Trailer>,
 }
 
 impl Import {
+    /// Restores the program of a backup, and says what the backup lacks.
+    async fn restore(&mut self, header: Header) -> Result<program::Restored, Failure> {
+        for omitted in &header.omitted {
+            note(&format!("not in the backup: {}", shown(omitted)));
+        }
+        if self.trailer.as_ref().is_some_and(|it| !it.complete) {
+            note("a board was offline when the backup was made, so items may be missing");
+        }
+        program::restore(&mut self.client, header.program).await
+    }
+
     async fn store(
         &mut self,
         from: Box<dyn Read + Send>,
@@ -169,7 +238,15 @@ impl Import {
             };
             progress.advance(steps - before);
             match line.content {
-                Ok(item) => self.begin(line.number, item).await,
+                Ok(Content::Item(item)) => self.begin(line.number, item).await,
+                Ok(Content::Header(_)) if self.header.is_some() => {
+                    let why = "it begins another backup; import that by itself";
+                    self.count.leave_out(line.number, why);
+                }
+                Ok(Content::Header(header)) => {
+                    (self.header, self.skips_triggers) = (Some(header), true);
+                }
+                Ok(Content::Trailer(trailer)) => self.trailer = Some(trailer),
                 Err(why) => self.count.leave_out(line.number, &why),
             }
         }
@@ -189,6 +266,7 @@ impl Import {
         }
         let mut client = self.idle.pop().unwrap_or_else(|| self.client.another());
         let consistency = self.consistency;
+        let triggers = self.skips_triggers.then_some(false);
         self.keys.insert(item.key.clone());
         self.busy.spawn(async move {
             let params = Params {
@@ -202,7 +280,10 @@ impl Import {
                 ttl_s: item.ttl_s,
                 held: None,
             };
-            let result = client.call("put", &params).await.map(drop);
+            let result = client
+                .call("put", &Put { params, triggers })
+                .await
+                .map(drop);
             Done {
                 client,
                 key: item.key,
@@ -228,9 +309,17 @@ impl Import {
         };
         let is_answer = matches!(error, RpcError::Answer(_));
         let why = error.to_string();
-        let failure = Failure::from(error);
+        let mut failure = Failure::from(error);
+        let is_old_board = failure.kind() == Kind::Usage && why.contains("'triggers'");
+        if is_old_board {
+            failure = failure.with_next(
+                "this board's software cannot store items without firing triggers; update it, or \
+                 name an updated board with --node",
+            );
+        }
         // What keeps this item out keeps every other out as well.
-        let is_general = matches!(failure.kind(), Kind::Unauthorised | Kind::Unavailable);
+        let is_general =
+            is_old_board || matches!(failure.kind(), Kind::Unauthorised | Kind::Unavailable);
         if is_answer && !is_general {
             self.count.leave_out(done.number, &why);
         } else if self

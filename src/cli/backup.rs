@@ -1,0 +1,59 @@
+//! The lines that `export --all` and the page write around the items of a backup.
+//!
+//! ```text
+//! {"backup":1,"created":"…","omitted":["…"],"program":{…}}
+//! {"key":"…","value":…}          one line for each item
+//! {"end":1,"complete":true}      a backup without this line was cut short
+//! ```
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
+
+/// The format that this release writes and reads.
+pub(crate) const FORMAT: u32 = 1;
+
+/// The parameters of `set_program`. Values stay as they are written, in the same order.
+pub(crate) type Program = BTreeMap<String, Box<RawValue>>;
+
+/// The first line.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Header {
+    /// The format.
+    pub(crate) backup: u32,
+    /// The time of the export, in UTC.
+    #[serde(default)]
+    pub(crate) created: String,
+    /// What the backup does not hold, in words.
+    #[serde(default)]
+    pub(crate) omitted: Vec<String>,
+    /// Scripts, timers, triggers, routes, aliases, devices and the time zone.
+    #[serde(default)]
+    pub(crate) program: Program,
+}
+
+/// The last line.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Trailer {
+    /// The number of items.
+    pub(crate) end: u64,
+    /// Every board answered.
+    pub(crate) complete: bool,
+}
+
+/// The entries of one list of a program. Anything else is an empty list.
+pub(crate) fn entries<'a>(program: &'a Program, list: &str) -> Vec<&'a RawValue> {
+    let list = program
+        .get(list)
+        .map(|list| serde_json::from_str(list.get()));
+    list.and_then(Result::ok).unwrap_or_default()
+}
+
+/// The number of definitions in a program.
+pub(crate) fn definitions(program: &Program) -> usize {
+    program
+        .keys()
+        .map(|list| entries(program, list).len())
+        .sum()
+}

@@ -1,0 +1,127 @@
+//! Fetches the program for the header of a backup, and lists what the backup leaves out.
+
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use serde::Deserialize;
+use serde_json::value::{RawValue, to_raw_value};
+use serde_json::{Value, json};
+
+use crate::backup::{self, Header, Program};
+use crate::failure::{Failure, Kind};
+use crate::rpc::{Client, RpcError};
+use crate::script::{ABOUT, MASK};
+use crate::tls::Tls;
+use roundel_base::time::WallTime;
+use roundel_runtime::tls::Pin;
+
+/// What no backup holds.
+const ALWAYS_OMITTED: [&str; 3] = [
+    "locks and the keys that end with them",
+    "the cluster key, the owner's password and each board's settings",
+    "pending delays, the message log and the record of runs",
+];
+
+/// The result of `export_program`.
+#[derive(Deserialize)]
+struct Exported {
+    program: Program,
+    unreadable: u64,
+}
+
+/// Returns the header, and whether it holds the secrets of devices.
+///
+/// # Errors
+/// [`Failure`] if the board does not show its program to this client.
+pub(super) async fn fetch(
+    client: &mut Client,
+    wants_secrets: bool,
+) -> Result<(Header, bool), Failure> {
+    let mut exported = masked(client).await?;
+    let mut omitted: Vec<String> = ALWAYS_OMITTED.map(str::to_owned).into();
+    let devices = backup::entries(&exported.program, "devices").into_iter();
+    let secret: Vec<String> = devices
+        .filter(|it| it.get().contains(MASK))
+        .map(name_of)
+        .collect();
+    let mut has_secrets = false;
+    if !secret.is_empty() {
+        let reason = match wants_secrets {
+            true => unmasked(client)
+                .await
+                .map_err(|error| format!(" ({error})")),
+            false => Err(String::new()),
+        };
+        match reason {
+            Ok(whole) => (exported, has_secrets) = (whole, true),
+            Err(why) => omitted.push(format!(
+                "the secrets of devices: {}{why}",
+                secret.join(", ")
+            )),
+        }
+    }
+    if exported.unreadable > 0 {
+        let count = exported.unreadable;
+        omitted.push(format!(
+            "{count} definitions that need newer software on this board"
+        ));
+    }
+    let now = SystemTime::now()
+        .duration_since(UNIX_EPOCH)
+        .unwrap_or_default();
+    let header = Header {
+        backup: backup::FORMAT,
+        created: WallTime(now.as_millis() as u64).to_string(),
+        omitted,
+        program: exported.program,
+    };
+    Ok((header, has_secrets))
+}
+
+/// The program as boards of every release show it.
+async fn masked(client: &mut Client) -> Result<Exported, Failure> {
+    let shown = client
+        .call_as::<Program, _>("get_program", &json!({}))
+        .await;
+    let mut program = shown
+        .map_err(Failure::from)
+        .map_err(|failure| match failure.kind() {
+            Kind::Unauthorised => failure.with_next(
+                "scripts are shown to an administrator only: add --key FILE, or export on a board; \
+             without --all the items alone are written",
+            ),
+            _ => failure,
+        })?;
+    program.remove("older");
+    let unreadable = program.remove("unreadable");
+    let unreadable = unreadable.and_then(|count| count.get().parse().ok());
+    for list in program.values_mut() {
+        if let Ok(mut entries) = serde_json::from_str::<Vec<Program>>(list.get()) {
+            for entry in &mut entries {
+                entry.retain(|member, _| !ABOUT.contains(&member.as_str()));
+            }
+            *list = to_raw_value(&entries).expect("it was JSON");
+        }
+    }
+    Ok(Exported {
+        program,
+        unreadable: unreadable.unwrap_or_default(),
+    })
+}
+
+/// The program with its secrets, which another host gets over TLS only. With the cluster key, the
+/// answer that names the board's id is signed.
+async fn unmasked(client: &mut Client) -> Result<Exported, RpcError> {
+    let mut secure = client.another();
+    if matches!(client.tls(), Tls::Off) && !client.address().ip().is_loopback() {
+        let state: Value = client.call_as("get_node_state", &json!({})).await?;
+        if let Some(id) = state["hash"].as_str().and_then(|id| id.parse().ok()) {
+            secure = secure.with_tls(Tls::Pinned(Pin(id)));
+        }
+    }
+    secure.call_as("_export_program", &json!({})).await
+}
+
+fn name_of(definition: &RawValue) -> String {
+    let members: Value = serde_json::from_str(definition.get()).unwrap_or_default();
+    members["name"].as_str().unwrap_or_default().to_owned()
+}

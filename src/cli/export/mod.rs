@@ -1,0 +1,170 @@
+//! `roundel export`: the items of the ring as JSON lines, and with `--all` a whole backup.
+
+mod file;
+mod header;
+
+use std::fs::File;
+use std::io::{BufWriter, Write};
+use std::path::{Path, PathBuf};
+
+use super::args::ClientArgs;
+use super::backup::{self, Header, Trailer};
+use super::failure::{Failure, Kind};
+use super::out::{Out, note, shown};
+use super::pages::{Method, Pages};
+use super::progress::Progress;
+use super::rpc::Client;
+use super::target;
+use file::{Pending, Placed};
+
+/// Arguments of `roundel export`.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Each line is {\"key\": …, \"value\": … or \"value_base64\": …, \"version\": …}. Locks, and keys \
+that end with one, are left out; a key that expires has \"ttl_s\". If a board is offline, items \
+may be missing: the exit code is then 4, an existing FILE is kept, and the export is written to \
+FILE.incomplete.
+
+  roundel export --all backup.jsonl
+  roundel export --prefix lamp/ | gzip > lamps.jsonl.gz")]
+pub struct Args {
+    /// Write here [default: standard output].
+    file: Option<PathBuf>,
+    /// Only keys that start with this.
+    #[arg(long, value_name = "TEXT", default_value = "")]
+    prefix: String,
+    /// A whole backup: also scripts, timers, triggers and devices. Needs an administrator.
+    #[arg(long, conflicts_with = "prefix")]
+    all: bool,
+    /// Leave the passwords and tokens of devices out of the backup.
+    #[arg(long, requires = "all")]
+    no_secrets: bool,
+    #[command(flatten)]
+    pub(super) client: ClientArgs,
+}
+
+/// Writes the items.
+///
+/// # Errors
+/// [`Failure`] of the target, a call or the file; of kind unavailable when items may be missing.
+pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
+    let mut client = target::connect(&args.client).await?;
+    let (header, has_secrets) = match args.all {
+        true => {
+            let (header, has_secrets) = header::fetch(&mut client, !args.no_secrets).await?;
+            (Some(header), has_secrets)
+        }
+        false => (None, false),
+    };
+    let mut export = Export {
+        client,
+        pages: Pages::new(Method::Scan, args.prefix, None),
+        header,
+        items: 0,
+    };
+    let placed = match args.file.as_deref().filter(|file| *file != Path::new("-")) {
+        None => export.write(out).await.map(|()| Placed::AsAsked)?,
+        Some(path) => export.save(path, has_secrets).await?,
+    };
+    if !args.client.json {
+        export.report(has_secrets);
+    }
+    let kept = match placed {
+        Placed::AsAsked => String::new(),
+        Placed::Beside(path) => format!("; the old file is kept, and this is {}", path.display()),
+        Placed::KeptPrevious(path) => {
+            let path = path.display();
+            note(&format!(
+                "there are no items; the old file is kept as {path}"
+            ));
+            String::new()
+        }
+    };
+    if export.pages.degraded {
+        return Err(Failure::new(
+            Kind::Unavailable,
+            format!("a board was absent: some items may be missing from what was written{kept}"),
+            "bring the board back or remove it (`roundel nodes` shows which), and export again",
+        ));
+    }
+    Ok(())
+}
+
+/// An export in progress.
+struct Export {
+    client: Client,
+    pages: Pages,
+    /// `None` for items alone.
+    header: Option<Header>,
+    /// Items written so far.
+    items: u64,
+}
+
+impl Export {
+    async fn save(&mut self, path: &Path, is_private: bool) -> Result<Placed, Failure> {
+        let failed = |error: std::io::Error| {
+            Failure::new(
+                Kind::Failed,
+                format!("{} cannot be written: {error}", path.display()),
+                "make room or choose another place; what was there before is untouched",
+            )
+        };
+        if file::is_stream(path) {
+            let mut stream = BufWriter::new(File::create(path).map_err(failed)?);
+            self.write(&mut stream).await?;
+            return stream.flush().map(|()| Placed::AsAsked).map_err(failed);
+        }
+        let mut pending = Pending::create(path, is_private).map_err(failed)?;
+        self.write(&mut pending.writer).await?;
+        pending
+            .finish(self.items, !self.pages.degraded)
+            .map_err(failed)
+    }
+
+    async fn write(&mut self, to: &mut impl Write) -> Result<(), Failure> {
+        if let Some(header) = &self.header {
+            writeln!(to, "{}", line(header))?;
+        }
+        let mut progress = Progress::new("exporting", "items", None);
+        while let Some(mut items) = self.pages.next(&mut self.client).await? {
+            // A restored lock would have no holder, and would end the lease of the next one.
+            items.retain(|item| !item.locked);
+            for item in &items {
+                writeln!(to, "{}", item.to_line())?;
+            }
+            self.items += items.len() as u64;
+            progress.advance(items.len() as u64);
+        }
+        if self.header.is_some() {
+            let trailer = Trailer {
+                end: self.items,
+                complete: !self.pages.degraded,
+            };
+            writeln!(to, "{}", line(&trailer))?;
+        }
+        Ok(())
+    }
+
+    fn report(&self, has_secrets: bool) {
+        let items = self.items;
+        let Some(header) = &self.header else {
+            return note(&format!("{items} items written"));
+        };
+        let definitions = backup::definitions(&header.program);
+        note(&format!(
+            "{items} items and {definitions} definitions written"
+        ));
+        if has_secrets {
+            note("the backup holds the secrets of devices: keep it private");
+        }
+        for omitted in &header.omitted {
+            note(&format!("not in the backup: {}", shown(omitted)));
+        }
+    }
+}
+
+/// JSON on one line. A raw value may have line ends between its tokens, where a space is the same.
+fn line(value: &impl serde::Serialize) -> String {
+    let text = serde_json::to_string(value).expect("it has only text keys");
+    text.replace(['\n', '\r'], " ")
+}

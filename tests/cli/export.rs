@@ -1,0 +1,53 @@
+//! Exports and scans of a ring of which a part is offline.
+
+use super::*;
+
+#[test]
+fn an_incomplete_or_empty_export_destroys_no_backup() {
+    use std::os::unix::fs::PermissionsExt;
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("b");
+    let export = |count, degraded| bucket(count, degraded).run(&["export", path.to_str().unwrap()]);
+    let lines = |name| {
+        let text = std::fs::read_to_string(dir.path().join(name)).unwrap();
+        text.lines().count()
+    };
+    assert_eq!((code(&export(2, true)), lines("b")), (4, 2));
+    std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o640)).unwrap();
+    assert_eq!((code(&export(9, false)), lines("b")), (0, 9));
+    assert_eq!(path.metadata().unwrap().permissions().mode() & 0o777, 0o640);
+    let output = export(3, true);
+    assert!(text(&output.stderr).contains("b.incomplete"));
+    assert_eq!(
+        (code(&output), lines("b"), lines("b.incomplete")),
+        (4, 9, 3)
+    );
+    for _ in 0..2 {
+        assert_eq!(code(&export(0, false)), 0);
+        assert_eq!((lines("b"), lines("b.previous")), (0, 9));
+    }
+}
+
+#[test]
+fn an_incomplete_scan_does_not_say_that_there_are_no_keys() {
+    let said = |degraded| text(&bucket(0, degraded).run(&["scan"]).stderr);
+    assert!(said(false).contains("no such keys"));
+    assert!(!said(true).contains("no such keys") && said(true).contains("may be missing"));
+}
+
+#[test]
+fn an_export_is_whole_or_says_so() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("all.jsonl");
+    let file = path.to_str().unwrap();
+    assert_eq!(code(&bucket(250, false).run(&["export", file])), 0);
+    assert_eq!(std::fs::read_to_string(&path).unwrap().lines().count(), 250);
+    let output = bucket(5, true).run(&["export"]);
+    assert_eq!(code(&output), 4);
+    assert_eq!(text(&output.stdout).lines().count(), 5);
+    let broken = Fake::new(|_, _| error(-32_003, Value::Null));
+    assert_eq!(code(&broken.run(&["export", file])), 4);
+    let names: Vec<_> = std::fs::read_dir(dir.path()).unwrap().collect();
+    assert_eq!(names.len(), 1, "no part of a file is left");
+    assert_eq!(std::fs::read_to_string(&path).unwrap().lines().count(), 250);
+}

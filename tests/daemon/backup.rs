@@ -1,0 +1,186 @@
+//! A backup of one ring, restored on another.
+
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
+use std::process::Command;
+
+use serde_json::{Value, json};
+
+use crate::keyed::{ask, job, keyed};
+use crate::namespace::alone;
+use crate::process::{DEADLINE, Daemon, until};
+
+/// Runs the command line, and returns its exit code and all that it printed.
+pub fn roundel(board: &Daemon, words: &[&str]) -> (i32, String) {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_roundel"));
+    command.args(words).args(["--node", &board.at.to_string()]);
+    let output = command.output().unwrap();
+    let printed = [output.stdout, output.stderr].concat();
+    (
+        output.status.code().unwrap(),
+        String::from_utf8(printed).unwrap(),
+    )
+}
+
+/// Defines one of each kind. The trigger notes each alarm under `sent/`.
+fn fill(board: &Daemon) {
+    ask(board, "put", json!({"key": "alarm/old", "value": 1})).unwrap();
+    let code =
+        "function send(params, event) {\n ring.put('sent/' + (event.key ?? event.cause), 1) }";
+    let program = json!({
+        "methods": [{"name": "send", "code": code, "timeout": 3_000, "grant": "write"}],
+        "timers": [{"name": "morning", "at": "07:30", "zone": "Asia/Jerusalem",
+            "weekdays": "mon-fri", "loop": true, "method": "send", "paused": true}],
+        "routes": [{"src": "morning", "dest": "echo"}],
+        "aliases": [{"name": "post", "method": "send"}],
+        "devices": [
+            {"name": "lamp", "url": "http://127.0.0.1:9/"},
+            {"name": "phone", "url": "http://127.0.0.1:9/my-topic", "headers": {"token": "sesame"}},
+        ],
+        "zone": "Europe/Berlin",
+    });
+    ask(board, "set_program", program).unwrap();
+    let triggers = json!([
+        {"name": "alarms", "prefix": "alarm/", "method": "send"},
+        {"name": "news", "event": "method_added", "method": "send"},
+    ]);
+    ask(board, "set_program", json!({ "triggers": triggers })).unwrap();
+}
+
+/// Fires the trigger once, and returns all that it has sent by then.
+fn sent(board: &Daemon) -> Value {
+    ask(board, "put", json!({"key": "alarm/probe", "value": 1})).unwrap();
+    until("the alarm", DEADLINE, || {
+        ask(board, "get", json!({"key": "sent/alarm/probe"})).map_err(|it| it.to_string())
+    });
+    let keys = job(board, "ring.list('sent/').items.map((it) => it.key)").unwrap();
+    ask(board, "remove", json!({"key": "sent/alarm/probe"})).unwrap();
+    keys
+}
+
+/// Exports a filled ring with these options, and returns the file and what was printed.
+fn backup(directory: &Path, options: &'static [&str]) -> (String, String) {
+    let file = directory.join("backup").to_str().unwrap().to_owned();
+    let (to, (printed, taken)) = (file.clone(), std::sync::mpsc::channel());
+    keyed(move |board| {
+        fill(board);
+        let (code, said) = roundel(board, &[&["export", &to], options].concat());
+        assert_eq!(code, 0, "{said}");
+        printed.send(said).unwrap();
+    });
+    (file, taken.recv().unwrap())
+}
+
+#[test]
+fn a_backup_restores_every_definition_and_fires_no_trigger() {
+    let directory = tempfile::tempdir().unwrap();
+    let (file, said) = backup(directory.path(), &["--all"]);
+    for part in [
+        "1 items and 8 definitions",
+        "keep it private",
+        "not in the backup: locks",
+    ] {
+        assert!(said.contains(part), "{said}");
+    }
+    let mode = std::fs::metadata(&file).unwrap().permissions().mode();
+    assert_eq!(mode & 0o777, 0o600);
+    let text = std::fs::read_to_string(&file).unwrap();
+    let header: Value = serde_json::from_str(text.lines().next().unwrap()).unwrap();
+    assert_eq!(
+        header["program"]["devices"][1]["headers"]["token"],
+        "sesame"
+    );
+    keyed(move |board| {
+        // The second time, the triggers are already there.
+        for _ in 0..2 {
+            let (code, said) = roundel(board, &["import", &file]);
+            assert_eq!(code, 0, "{said}");
+            assert!(said.contains("8 definitions restored"), "{said}");
+            let restored = ask(board, "export_program", json!({})).unwrap();
+            assert_eq!(restored["program"], header["program"]);
+            assert_eq!(sent(board), json!(["sent/alarm/probe"]));
+        }
+        let cut: Vec<_> = text.lines().take(2).collect();
+        std::fs::write(&file, cut.join("\r\n")).unwrap();
+        let (code, said) = roundel(board, &["import", &file]);
+        assert!(code == 1 && said.contains("cut short"), "{said}");
+    });
+}
+
+#[test]
+fn a_backup_without_secrets_names_the_devices_that_need_them() {
+    let directory = tempfile::tempdir().unwrap();
+    let (file, said) = backup(directory.path(), &["--all", "--no-secrets"]);
+    assert!(said.contains("the secrets of devices: phone\n"), "{said}");
+    let text = std::fs::read_to_string(&file).unwrap();
+    assert!(!text.contains("sesame") && !text.contains("my-topic"));
+    let copy = file.clone();
+    keyed(move |board| {
+        let (code, said) = roundel(board, &["import", &copy]);
+        assert!(
+            code == 1 && said.contains("device phone is left out"),
+            "{said}"
+        );
+        assert!(
+            said.contains("7 definitions restored, 1 left out"),
+            "{said}"
+        );
+        assert_eq!(sent(board), json!(["sent/alarm/probe"]));
+    });
+    alone(|| {
+        let config = directory.path().join("roundel.toml");
+        std::fs::write(&config, "open = true\n").unwrap();
+        let options = ["--config", config.to_str().unwrap()];
+        let open = Daemon::start(&directory.path().join("data"), &options);
+        let (code, said) = roundel(&open, &["import", &file]);
+        assert!(
+            code != 0 && said.contains("scripts were not restored"),
+            "{said}"
+        );
+        ask(&open, "get", json!({"key": "alarm/old"})).expect("the items are restored");
+    });
+}
+
+#[test]
+fn a_plain_import_fires_triggers_unless_told_not_to() {
+    let directory = tempfile::tempdir().unwrap();
+    let (file, _) = backup(directory.path(), &[]);
+    assert_eq!(std::fs::read_to_string(&file).unwrap().lines().count(), 1);
+    keyed(move |board| {
+        fill(board);
+        assert_eq!(roundel(board, &["import", "--no-triggers", &file]).0, 0);
+        assert_eq!(sent(board), json!(["sent/alarm/probe"]));
+        let error = job(board, "ring.put('alarm/x', 1, {triggers: false})").unwrap_err();
+        assert!(
+            error.to_string().contains("only an administrator"),
+            "{error}"
+        );
+        assert_eq!(roundel(board, &["import", &file]).0, 0);
+        until("the old alarm", DEADLINE, || {
+            ask(board, "get", json!({"key": "sent/alarm/old"})).map_err(|it| it.to_string())
+        });
+    });
+}
+
+#[test]
+fn an_owners_script_or_alias_takes_precedence_over_a_newer_built_in_method() {
+    keyed(|board| {
+        let code = "function export_program() { return 'mine' }";
+        ask(
+            board,
+            "set_method",
+            json!({"name": "export_program", "code": code}),
+        )
+        .unwrap();
+        ask(
+            board,
+            "set_alias",
+            json!({"name": "set_private", "method": "echo"}),
+        )
+        .unwrap();
+        assert_eq!(ask(board, "export_program", json!({})).unwrap(), "mine");
+        assert_eq!(ask(board, "set_private", json!([7])).unwrap(), json!([7]));
+        let built_in = ask(board, "_export_program", json!({})).unwrap();
+        assert_eq!(built_in["program"]["methods"][0]["code"], code);
+    });
+}
