@@ -412,7 +412,7 @@ fn a_backup_is_saved_and_restored() {
         browser.wait("the file", "window.saved !== undefined");
         assert_eq!(
             browser.run("return window.saved.trim().split('\\n').length"),
-            231
+            233
         );
         let said = browser.text("#bucket-done");
         assert!(said.starts_with("231 items in roundel-"), "{said}");
@@ -434,7 +434,7 @@ fn a_backup_is_saved_and_restored() {
         let said = "document.getElementById('bucket-done').innerText";
         browser.wait(
             "the bad line",
-            &format!("{said}.includes('Line 232 is no item')"),
+            &format!("{said}.includes('Line 234 is no item')"),
         );
         choose("window.saved");
         browser.wait("the question", "document.getElementById('sure').open");

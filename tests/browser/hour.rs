@@ -114,7 +114,7 @@ fn the_first_hour_of_an_owner_with_a_phone() {
              }",
         );
         browser.click("#backup-save");
-        browser.wait("a backup", "window.saved?.split('\\n').length === 3");
+        browser.wait("a backup", "window.saved?.split('\\n').length === 5");
         let across = browser.run("return document.documentElement.scrollWidth");
         assert_eq!(across, 390, "nothing needs scrolling sideways");
         browser.picture("hour-7-end", None);

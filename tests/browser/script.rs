@@ -84,3 +84,65 @@ fn a_timer_that_fails_on_another_board_shows_by_itself() {
         browser.assert_quiet();
     });
 }
+
+#[test]
+fn an_edit_keeps_the_settings_and_a_backup_holds_the_scripts() {
+    alone(|| {
+        let code = "function wake(params, event) { ring.put('sent/' + event.key, 1) }";
+        let (ring, browser) = programmed(&["attic"], code);
+        let board = &ring.boards()[0];
+        done(board, "put", json!({"key": "alarm/old", "value": 1}));
+        let program = json!({
+            "triggers": [{"name": "alarms", "prefix": "alarm/", "method": "wake"}],
+            "timers": [{"name": "bins", "at": "07:30", "zone": "Europe/Berlin", "loop": true,
+                "weekdays": "thu", "method": "echo"}],
+            "devices": [{"name": "phone", "url": "http://127.0.0.1:9/my-topic"}],
+        });
+        done(board, "set_program", program);
+        browser.shows("#script-rows", "every thu at 07:30 Europe/Berlin");
+        browser.click("[aria-label='Edit wake']");
+        let method = json!({"name": "wake", "code": code, "timeout": 2_500, "parallel": true});
+        done(board, "set_method", method);
+        browser.write("#script-code", &format!("{code} // edited"));
+        browser.click("#script-save");
+        browser.shows("#script-done", "wake is saved");
+        browser.click("#script-zone-set");
+        browser.click("#sure-go");
+        browser.shows("#script-zone", "Date follows");
+        let before = done(board, "export_program", json!({}));
+        let wake = &before["program"]["methods"][0];
+        assert_eq!(
+            (&wake["timeout"], &wake["parallel"]),
+            (&json!(2_500), &json!(true))
+        );
+
+        browser.run(
+            "const make = URL.createObjectURL;
+             URL.createObjectURL = (blob) => { window.saved = blob; return make.call(URL, blob); }",
+        );
+        browser.click("#backup-save");
+        browser.shows("#bucket-done", "1 item and 4 definitions in roundel-");
+        browser.shows("#bucket-done", "Not in it: locks");
+        browser.picture("backup-scripts", None);
+        done(board, "set_program", json!({"replace": true, "zone": ""}));
+        // The second time, the trigger is already there.
+        for _ in 0..2 {
+            browser.run(
+                "document.getElementById('bucket-done').textContent = '';
+                 const all = new DataTransfer();
+                 all.items.add(new File([window.saved], 'home.jsonl'));
+                 const input = document.getElementById('backup-file');
+                 input.files = all.files;
+                 input.dispatchEvent(new Event('change'));",
+            );
+            browser.wait("the question", "document.getElementById('sure').open");
+            browser.click("#sure-go");
+            browser.shows("#bucket-done", "1 item and 4 definitions restored.");
+            assert_eq!(done(board, "export_program", json!({})), before);
+        }
+        done(board, "put", json!({"key": "alarm/new", "value": 1}));
+        done(board, "get", json!({"key": "sent/alarm/new"}));
+        assert!(board.call("get", json!({"key": "sent/alarm/old"})).is_err());
+        browser.assert_quiet();
+    });
+}

@@ -1,8 +1,9 @@
-// The bucket as a file and back: a line for each item, as `roundel export` writes them.
+// The ring as a file and back, as `roundel export --all` writes it (cli/backup.rs).
 
 import { Failure, callText, elementsOf, membersOf } from './wire.js';
 import * as owner from './owner.js';
 import * as key from './key.js';
+import { ABOUT, load as loadScripts } from './script.js';
 import { find, many, say } from './word.js';
 
 const PAGE_ITEMS = 100;
@@ -40,7 +41,34 @@ async function attempt(work) {
   }
 }
 
+/**
+ * The program as `set_program` takes it. Adds to `omitted` what it lacks.
+ * @param {string[]} omitted
+ * @returns {Promise<string>}
+ */
+async function programOf(omitted) {
+  if (!owner.rules()) {
+    omitted.push('scripts, timers, triggers and devices (log in as the owner to save them)');
+    return '{}';
+  }
+  const isSecure = location.protocol === 'https:' || /^(localhost|127\.[\d.]+|\[::1])$/.test(location.hostname);
+  const { program, unreadable, older, ...lists } = membersOf(await callText(isSecure ? '_export_program' : 'get_program'));
+  if (unreadable !== '0') omitted.push(`${unreadable} definitions that need newer software`);
+  if (program) return program;
+  if (lists.devices.includes('…')) omitted.push('the secrets of devices (open this page over https to save them)');
+  const own = (entry) => objectOf(Object.entries(membersOf(entry)).filter(([name]) => !ABOUT.includes(name)));
+  return objectOf(Object.entries(lists).map(([name, it]) => [name, it[0] === '[' ? `[${elementsOf(it).map(own)}]` : it]));
+}
+
+/** @type {(members: string[][]) => string} */
+const objectOf = (members) => `{${members.map(([name, text]) => `${JSON.stringify(name)}:${text}`)}}`;
+
 async function save() {
+  const omitted = ['locks and the keys that end with them',
+    "the cluster key, the owner's password and each board's settings",
+    'pending delays, the message log and the record of runs'];
+  const program = (await programOf(omitted)).replace(/[\r\n]+/g, ' ');
+  const created = new Date().toISOString();
   const lines = [];
   let after = null;
   let whole = true;
@@ -56,34 +84,84 @@ async function save() {
     say(done, `${many(lines.length, 'item')} read …`);
   } while (after !== null);
   const link = document.createElement('a');
-  link.href = URL.createObjectURL(new Blob(lines, { type: 'application/jsonl' }));
-  link.download = `roundel-${new Date().toISOString().slice(0, 10)}.jsonl`;
+  const header = `{"backup":1,"created":"${created}","omitted":${JSON.stringify(omitted)},"program":${program}}\n`;
+  const trailer = `{"end":${lines.length},"complete":${whole}}\n`;
+  link.href = URL.createObjectURL(new Blob([header, ...lines, trailer], { type: 'application/jsonl' }));
+  link.download = `roundel-${created.slice(0, 10)}${whole ? '' : '-incomplete'}.jsonl`;
   link.click();
   setTimeout(() => URL.revokeObjectURL(link.href), 60000);
-  say(done, `${many(lines.length, 'item')} in ${link.download}.`
-    + `${whole ? '' : ' A board is absent, so some may be missing: plug it in and save again.'}`);
+  say(done, `${contents(lines, program)} in ${link.download}.`
+    + `${whole ? '' : ' A board is absent, so some may be missing: plug it in and save again.'}`
+    + `${program.includes('"devices":[{') ? ' Keep it private: devices may have passwords.' : ''}`
+    + ` Not in it: ${omitted.join('; ')}.`);
+}
+
+/** @type {(items: string[], program: string) => string} */
+function contents(items, program) {
+  const count = Object.values(JSON.parse(program)).filter(Array.isArray).flat().length;
+  return `${many(items.length, 'item')}${count ? ` and ${many(count, 'definition')}` : ''}`;
 }
 
 /** Asks before anything of the file is stored. */
 async function read(file) {
   const text = await file.text();
   const items = [];
+  let header = null;
+  let trailer = null;
   for (const [at, line] of text.split(/\r?\n/).entries()) {
-    if (line.trim() !== '') items.push(paramsOf(line, at + 1));
+    const members = frameOf(line);
+    if (members.backup === '1' && !header) header = members;
+    else if (members.end) trailer = members;
+    else if (line.trim() !== '') items.push(paramsOf(line, at + 1, header ? ',"triggers":false' : ''));
   }
-  if (items.length === 0) throw new Failure(`${file.name} has no items in it. Choose a file that was saved here.`, 0);
-  key.ask('Restore this backup?', [`${file.name} has ${many(items.length, 'item')}. What is stored under the `
-    + 'same keys now is replaced by them; everything else stays.'], 'Restore', () => store(items));
+  if (items.length === 0 && !header) throw new Failure(`${file.name} has no items in it. Choose a file that was saved here.`, 0);
+  const program = header?.program ?? '{}';
+  const texts = [`${file.name} has ${contents(items, program)}. What is stored under the `
+    + 'same keys and names now is replaced by them; everything else stays.'];
+  if (header && trailer?.complete !== 'true') texts.push('This backup is incomplete: items may be missing.');
+  key.ask('Restore this backup?', texts, 'Restore', () => store(items, program));
+}
+
+/**
+ * The members of a backup's first or last line; none for any other.
+ * @param {string} line
+ */
+function frameOf(line) {
+  try {
+    return 'key' in JSON.parse(line) ? {} : membersOf(line);
+  } catch {
+    return {};
+  }
+}
+
+/**
+ * Defines what runs by itself last, and devices one by one. Returns why devices were left out.
+ * @param {string} program
+ * @returns {Promise<string>}
+ */
+async function define(program) {
+  const { devices = '[]', timers, triggers, routes, methods, aliases, zone } = membersOf(program);
+  const set = async (lists) => {
+    const given = Object.entries(lists).filter(([, it]) => it && it !== '[]');
+    if (given.length > 0) await callText('set_program', objectOf(given));
+  };
+  let refused = '';
+  await set({ methods, aliases, zone });
+  for (const device of elementsOf(devices)) {
+    await callText('set_device', device).catch((error) => { refused += ` A device is left out. ${error.message}`; });
+  }
+  await set({ timers, triggers, routes });
+  return refused;
 }
 
 /** What is asked of the ring for a line; values stay as they are written. */
-function paramsOf(line, number) {
+function paramsOf(line, number, more) {
   try {
     const item = membersOf(line);
     JSON.parse(line);
     const name = item.value_base64 === undefined ? 'value' : 'value_base64';
     const expiry = item.ttl_s === undefined ? '' : `,"ttl_s":${item.ttl_s}`;
-    if (item.key !== undefined && item[name] !== undefined) return `{"key":${item.key},"${name}":${item[name]}${expiry}}`;
+    if (item.key !== undefined && item[name] !== undefined) return `{"key":${item.key},"${name}":${item[name]}${expiry}${more}}`;
   } catch {
     // It is no JSON: the same is said of it as of a line without key or value.
   }
@@ -91,7 +169,7 @@ function paramsOf(line, number) {
     + 'roundel export.', 0);
 }
 
-async function store(items) {
+async function store(items, program) {
   const waiting = [...items];
   let stored = 0;
   const worker = async () => {
@@ -107,5 +185,9 @@ async function store(items) {
     if (!(error instanceof Failure)) throw error;
     throw new Failure(`${stored} of ${items.length} are restored. ${error.message} Restoring again goes on.`, 0);
   }
-  changed(`${many(stored, 'item')} restored.`);
+  const refused = await define(program).catch((error) => {
+    throw new Failure(`The items are restored, but not the scripts. ${error.message}`, 0);
+  });
+  changed(`${contents(items, program)} restored.${refused}`);
+  loadScripts();
 }

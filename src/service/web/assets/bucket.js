@@ -160,7 +160,8 @@ function paint(degraded) {
     degraded && 'a board is absent, some may be missing'].filter(Boolean).join('; '));
   const empty = find('items-empty');
   empty.hidden = shown.length > 0;
-  say(empty, wanted === '' ? `The bucket is empty.${owner.writes() ? ' New item puts something into it.' : ''}`
+  if (degraded) say(empty, 'The boards that answered have none. A board is absent, and may have some.');
+  else say(empty, wanted === '' ? `The bucket is empty.${owner.writes() ? ' New item puts something into it.' : ''}`
     : `No key has ${keyText(wanted, 60)} in it.`);
   find('items-back').disabled = starts.length === 1;
   find('items-on').disabled = next === null;

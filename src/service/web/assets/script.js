@@ -14,13 +14,14 @@ const LISTS = [
   ['aliases', 'alias'], ['devices', 'device'],
 ];
 /** Members that tell of a definition and do not belong to it. */
-const ABOUT = ['version', 'board', 'by', 'key', 'duty', 'last'];
+export const ABOUT = ['version', 'board', 'by', 'key', 'duty', 'last'];
 const WHEN = {
   method: () => 'when called',
   timer: (it) => {
-    const at = it.at ? `at ${it.at}` : `after ${duration(it.duration)}`;
-    if (!it.loop) return `once, ${at}`;
-    return it.at ? `every day ${at}` : `every ${duration(it.duration)}`;
+    const at = it.at ? `at ${it.at} ${it.zone ?? 'UTC'}` : `after ${duration(it.duration)}`;
+    const days = it.weekdays?.join(', ');
+    if (!it.loop) return `once, ${days ? `on ${days} ` : ''}${at}`;
+    return it.at ? `every ${days ?? 'day'} ${at}` : `every ${duration(it.duration)}`;
   },
   trigger: (it) => (it.event ? `on ${it.event}` : `when ${it.prefix}… changes`),
   route: (it) => `after ${it.src}`,
@@ -40,6 +41,7 @@ let openedKind = 'method';
 /** The definitions in the table, by their versions. */
 let listed = '';
 let asking = 0;
+const { timeZone } = Intl.DateTimeFormat().resolvedOptions();
 
 export function start() {
   find('script-new').addEventListener('click', () => open(null, 'method'));
@@ -47,6 +49,7 @@ export function start() {
   find('script-try').addEventListener('click', tryOut);
   find('script-cancel').addEventListener('click', () => dialog.close());
   find('script-remove').addEventListener('click', remove);
+  find('script-zone-set').addEventListener('click', setZone);
   find('script-log').addEventListener('toggle', load);
   setInterval(() => {
     if (!document.hidden && !asking && (listed || find('script-log').open)) load();
@@ -62,6 +65,9 @@ export async function load() {
     const program = await call('get_program', {});
     const all = LISTS.flatMap(([member, kind]) => (program[member] ?? []).map((it) => [it, kind]));
     list(all);
+    say(find('script-zone'), program.zone ? `Date follows ${program.zone}.` : '');
+    say(find('script-zone-set'), `Use time zone ${timeZone}`);
+    find('script-zone-set').hidden = program.zone === timeZone || all.length === 0;
     const isOpen = find('script-log').open;
     const runs = isOpen || all.length > 0 ? await run.ask(!isOpen) : [];
     if (isOpen) run.show(runs);
@@ -76,6 +82,14 @@ export async function load() {
   } finally {
     asking -= 1;
   }
+}
+
+function setZone() {
+  const texts = [`In scripts, Date will follow ${timeZone} on every board. Timers keep their own zones.`];
+  key.ask('Set the time zone?', texts, 'Set', async () => {
+    await call('set_program', { zone: timeZone });
+    await load();
+  });
 }
 
 /** Rows stay while their definitions do, and so does the focus. */
@@ -182,15 +196,17 @@ function tryOut() {
 function save(event) {
   event.preventDefault();
   attempt(async () => {
+    // Settings may have changed since the editor was opened.
+    const { methods } = await call('get_program', {});
+    const current = (wanted) => methods.find((it) => it.name === wanted);
     const definition = openedKind === 'method'
-      ? { ...opened, name: name.value, code: typed() } : JSON.parse(code.value);
-    const isTaken = (it) => it.name === definition.name;
-    if (!opened && (await call('get_program', {})).methods.some(isTaken)) {
+      ? { ...own(current(name.value) ?? opened ?? {}), name: name.value, code: typed() } : JSON.parse(code.value);
+    if (!opened && current(definition.name)) {
       throw new Failure(`${definition.name} is defined already. Choose another name, or edit that.`);
     }
-    await call(`set_${openedKind}`, definition);
+    const { warning } = await call(`set_${openedKind}`, definition);
     dialog.close();
-    say(find('script-done'), `${definition.name} is saved on every board.`);
+    say(find('script-done'), `${definition.name} is saved on every board.${warning ? ` Warning: ${warning}.` : ''}`);
     await load();
   });
 }
