@@ -473,7 +473,7 @@ impl<B: Backend> Service<B> {
                     return result(self.facts(), args, Reply::Overview(self.overview().await?));
                 }
                 if method.scope != Scope::Write || !self.has_triggers() {
-                    let reply = self.call_board(call).await?;
+                    let reply = self.call_board(call, args).await?;
                     return result(self.facts(), args, reply);
                 }
                 let skips_triggers = args.skips_triggers()?;
@@ -484,7 +484,7 @@ impl<B: Backend> Service<B> {
                          owner, or use --key FILE",
                     ));
                 }
-                let reply = self.call_board(call.clone()).await?;
+                let reply = self.call_board(call.clone(), args).await?;
                 if !skips_triggers {
                     self.tell_triggers(&call, &reply, asker.hops).await;
                 }

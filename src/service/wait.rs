@@ -11,7 +11,7 @@ use roundel_base::call::{Call, Reply, StrongCall};
 use roundel_wire::jsonrpc::{Dest, Json, Request};
 
 use super::asker::Asker;
-use super::method::Outcome;
+use super::method::{Args, Outcome, watches_one_key};
 use super::program::params_of;
 use super::watches::Watch;
 use super::{Backend, Failure, Service};
@@ -30,10 +30,13 @@ fn may_wait(call: &Call) -> bool {
 
 impl<B: Backend> Service<B> {
     /// Has the board carry out a call of a method.
-    pub(super) async fn call_board(&self, call: Call) -> Result<Reply, Failure> {
+    pub(super) async fn call_board(&self, call: Call, args: &Args<'_>) -> Result<Reply, Failure> {
         match may_wait(&call) {
             // Boxed, so that the future of every other call stays small.
-            true => Box::pin(self.call_waiting(call)).await,
+            true => {
+                let is_exact = watches_one_key(&call, args);
+                Box::pin(self.call_waiting(call, is_exact)).await
+            }
             false => Ok(self.board.call(call).await?),
         }
     }
@@ -44,8 +47,8 @@ impl<B: Backend> Service<B> {
             matches!(request.dest, Dest::Node(_)) && !request.forward && !request.is_for_several();
         let call = self
             .waiting_call(request)
-            .filter(|call| may_wait(call) && !is_redirected);
-        let Some(call) = call else {
+            .filter(|(call, _)| may_wait(call) && !is_redirected);
+        let Some((call, is_exact)) = call else {
             return self.spread(request, asker).await;
         };
         self.permit_request(request, asker.caller)?;
@@ -55,8 +58,12 @@ impl<B: Backend> Service<B> {
         };
         // Every board sees the same changes. So the watch waits here, where its client is charged,
         // and the other boards are asked once there is something to tell.
-        let text = json!({"prefix": watch.prefix, "since": watch.since.0, "wait_s": 0}).to_string();
-        self.call_waiting(call).await?;
+        let mut params = json!({"prefix": watch.prefix, "since": watch.since.0, "wait_s": 0});
+        if is_exact {
+            params["exact"] = true.into();
+        }
+        let text = params.to_string();
+        self.call_waiting(call, is_exact).await?;
         let params = Json::parse(&text).ok();
         let request = Request {
             params: params.map(params_of).unwrap_or_default(),
@@ -77,10 +84,11 @@ impl<B: Backend> Service<B> {
         }
     }
 
-    async fn call_waiting(&self, call: Call) -> Result<Reply, Failure> {
+    async fn call_waiting(&self, call: Call, is_exact: bool) -> Result<Reply, Failure> {
         self.keep_copies(&call);
         match Watch::of(&call) {
             // The slot is kept until there is a permit: it bounds the replies that are in memory.
+            Some(watch) if is_exact => Ok(self.waiting(self.watch_key(watch)).await?.0),
             Some(watch) => Ok(self.waiting(self.watch(watch)).await?.0),
             None => {
                 let reply = async { Ok(self.board.call(call).await?) };

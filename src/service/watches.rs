@@ -31,6 +31,7 @@ const SHARED_WAIT: Duration = Duration::from_secs(10);
 const RETRY_DELAY: Duration = Duration::from_millis(250);
 
 /// A call that waits for a change.
+#[derive(Clone)]
 pub(super) struct Watch {
     pub(super) prefix: String,
     pub(super) since: Revision,
@@ -143,6 +144,27 @@ impl<B: Backend> Service<B> {
             drop(slot);
             let changed = race(registration.changed.notified(), self.share_watch(revision));
             is_late = race(changed, deadline.as_mut()).await.is_none();
+        }
+    }
+
+    /// As [`Service::watch`], for the key whose name is the prefix. The leader knows only prefixes,
+    /// so the wait continues after changes of keys with longer names.
+    pub(super) async fn watch_key(
+        &self,
+        mut watch: Watch,
+    ) -> Result<(Reply, Option<SemaphorePermit<'_>>), Failure> {
+        let now = || (self.facts().entrance.now)().time;
+        let until = now() + watch.wait;
+        loop {
+            let (reply, slot) = self.watch(watch.clone()).await?;
+            let Reply::Strong(StrongReply::Seen(seen)) = &reply else {
+                return Ok((reply, slot));
+            };
+            let has_key = seen.items.iter().any(|it| it.0.as_str() == watch.prefix);
+            if seen.whole || seen.items.is_empty() || has_key || now() >= until {
+                return Ok((reply, slot));
+            }
+            (watch.since, watch.wait) = (seen.since, until.since(now()));
         }
     }
 

@@ -19,12 +19,15 @@ use roundel_base::id::Id;
 use roundel_base::item::Key;
 use roundel_base::limit;
 use roundel_base::strong::is_strong;
+use roundel_base::strong::request::Revision;
 use roundel_wire::jsonrpc::{Code, Json, Params, Request, nearest};
 
 use super::{Method, Param, Takes};
 
 /// Parameters this version does not carry out, wherever they are given.
 const NOT_SUPPORTED: [&str; 1] = ["expect"];
+/// A revision is a whole number that every JSON reader has exactly.
+const REVISION_MAX: u64 = (1 << 53) - 1;
 
 /// The arguments of a request.
 pub struct Args<'a> {
@@ -308,6 +311,12 @@ impl<'a> Args<'a> {
         }
         Ok(prefix.into_owned())
     }
+}
+
+/// An argument that is a revision or a lease.
+pub(super) fn revision(args: &Args<'_>, name: &str) -> Result<Option<Revision>, Failure> {
+    let number = args.number(name, 0, REVISION_MAX)?;
+    Ok(number.map(Revision))
 }
 
 fn null(name: &str) -> Failure {

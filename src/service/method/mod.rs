@@ -17,6 +17,7 @@ mod shape;
 mod state;
 mod strong;
 mod update;
+mod watch;
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -29,6 +30,7 @@ pub use program::Verb;
 pub use roundel_base::access::Scope;
 pub(crate) use shape::standing;
 pub(crate) use state::{events, shown};
+pub(crate) use watch::watches_one_key;
 
 use roundel_base::call::{Call, Reply};
 use roundel_wire::jsonrpc::nearest;

@@ -21,9 +21,9 @@ use roundel_base::strong::{LOCKS, PREFIX, is_strong};
 use roundel_base::version::Version;
 use roundel_wire::jsonrpc::Code;
 
-use super::argument::Args;
+use super::argument::{Args, revision};
 use super::shape::{Content, json, misplaced};
-use super::{Method, Outcome, Param, Run, Scope, Takes};
+use super::{Method, Outcome, Param, Run, Scope, Takes, watch};
 
 /// Steps of a transaction, conditions among them.
 const STEPS_MAX: usize = 64;
@@ -32,12 +32,8 @@ const LOCK_TTL_S: (usize, usize) = (5, 3_600);
 const LOCK_TTL_S_USUAL: u32 = 15;
 /// Seconds that a key stays: up to thirty days.
 const TTL_S: (usize, usize) = (1, 30 * 86_400);
-/// Seconds that a lock, or a change, is waited for.
+/// Seconds that a lock is waited for.
 const LOCK_WAIT_S_MAX: usize = 30;
-const WATCH_WAIT_S_MAX: usize = 60;
-const WATCH_WAIT_S_USUAL: usize = 30;
-/// A revision is a whole number that every JSON reader has exactly.
-const REVISION_MAX: u64 = (1 << 53) - 1;
 
 /// What a put takes beside a value; remove has the first and the last.
 pub(super) const EXPECT: Param = Param::optional(
@@ -84,12 +80,13 @@ pub(super) const METHODS: &[Method] = &[
             Param::optional("since", "the `since` of the answer before"),
             Param::optional("wait_s", "0 to 60 seconds, 30 without it"),
             Param::optional("after", "the `next` of the answer before"),
+            Param::optional("exact", "true: `prefix` is the whole name of one key"),
         ]),
         result: "{items: [{key, value | value_base64 | removed, version}], since, whole, next}",
-        doc: "Waits until something changes below a prefix of strong keys.",
+        doc: "Waits until something changes below a prefix of strong keys, or one of them does.",
         run: Run::Board {
-            call: watch,
-            result: seen,
+            call: watch::call,
+            result: watch::seen,
         },
     },
     Method {
@@ -157,11 +154,6 @@ pub(super) const METHODS: &[Method] = &[
         },
     },
 ];
-
-fn revision(args: &Args<'_>, name: &str) -> Result<Option<Revision>, Failure> {
-    let number = args.number(name, 0, REVISION_MAX)?;
-    Ok(number.map(Revision))
-}
 
 fn lease_required(args: &Args<'_>) -> Result<Revision, Failure> {
     let lease = revision(args, "lease")?;
@@ -434,66 +426,6 @@ fn step_row(result: &StepOutcome, revision: Revision) -> Result<Option<StepRow<'
             content: Content::of(value)?,
             version: (*revision).into(),
         }),
-    })
-}
-
-fn watch(args: &Args<'_>) -> Result<Call, Failure> {
-    let prefix = args.prefix()?;
-    if !prefix.starts_with(PREFIX) {
-        return Err(Failure::params(format!(
-            "only strong keys can be watched; name the keys, and parameter 'prefix', \
-             '{PREFIX}{prefix}'"
-        )));
-    }
-    let wait_s = args.number("wait_s", 0, WATCH_WAIT_S_MAX)?;
-    Ok(Call::Strong(StrongCall::Watch {
-        prefix,
-        since: revision(args, "since")?,
-        after: args.key("after")?,
-        wait: Duration::from_secs(wait_s.unwrap_or(WATCH_WAIT_S_USUAL) as u64),
-    }))
-}
-
-#[derive(Serialize)]
-struct SeenRows<'a> {
-    items: Vec<SeenRow<'a>>,
-    since: u64,
-    whole: bool,
-    next: Option<&'a Key>,
-}
-
-#[derive(Serialize)]
-struct SeenRow<'a> {
-    key: &'a Key,
-    #[serde(flatten)]
-    content: Option<Content<'a>>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    removed: Option<bool>,
-    version: Version,
-}
-
-fn seen(_: &Facts, args: &Args<'_>, reply: Reply) -> Outcome {
-    let Reply::Strong(StrongReply::Seen(seen)) = reply else {
-        return Err(misplaced());
-    };
-    let items = seen.items.iter().map(|(key, value, revision)| {
-        Ok(SeenRow {
-            key,
-            content: value.as_ref().map(Content::of).transpose()?,
-            removed: value.is_none().then_some(true),
-            version: (*revision).into(),
-        })
-    });
-    // What changes while the pages are read is told after them.
-    let since = match args.key("after")? {
-        Some(_) => revision(args, "since")?.unwrap_or(seen.since),
-        None => seen.since,
-    };
-    json(&SeenRows {
-        items: items.collect::<Result<_, Failure>>()?,
-        since: since.0,
-        whole: seen.whole,
-        next: seen.next.as_ref(),
     })
 }
 

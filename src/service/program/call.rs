@@ -12,7 +12,7 @@ use super::alias::merge;
 use super::route::params_of;
 use super::{Callee, Target};
 use crate::asker::Asker;
-use crate::method::{Args, Outcome, Run};
+use crate::method::{Args, Outcome, Run, watches_one_key};
 use crate::{Backend, Service};
 
 impl<B: Backend> Service<B> {
@@ -41,8 +41,9 @@ impl<B: Backend> Service<B> {
         self.call_target(callee, &request, asker).await
     }
 
-    /// The call that a request stands for, if its method is one that can wait.
-    pub(crate) fn waiting_call(&self, request: &Request<'_>) -> Option<Call> {
+    /// The call that a request stands for, if its method is one that can wait, and whether it
+    /// watches one key.
+    pub(crate) fn waiting_call(&self, request: &Request<'_>) -> Option<(Call, bool)> {
         let callee = self.resolve(&request.method)?;
         let Target::BuiltIn(method) = callee.target else {
             return None;
@@ -60,7 +61,9 @@ impl<B: Backend> Service<B> {
             ..Request::default()
         };
         let args = Args::bind(method, &request).ok()?;
-        call(&args).ok()
+        let call = call(&args).ok()?;
+        let is_exact = watches_one_key(&call, &args);
+        Some((call, is_exact))
     }
 
     async fn call_target(&self, callee: &Callee, request: &Request<'_>, asker: &Asker) -> Outcome {

@@ -1,0 +1,102 @@
+//! The arguments and the result of `watch_items`.
+
+use std::time::Duration;
+
+use serde::Serialize;
+
+use crate::{Facts, Failure};
+use roundel_base::call::{Call, Reply, StrongCall, StrongReply};
+use roundel_base::item::Key;
+use roundel_base::strong::PREFIX;
+use roundel_base::version::Version;
+
+use super::Outcome;
+use super::argument::{Args, revision};
+use super::shape::{Content, json, misplaced};
+
+/// Seconds that a change is waited for.
+const WAIT_S_MAX: usize = 60;
+const WAIT_S_USUAL: usize = 30;
+
+pub(super) fn call(args: &Args<'_>) -> Result<Call, Failure> {
+    let prefix = args.prefix()?;
+    if !prefix.starts_with(PREFIX) {
+        return Err(Failure::params(format!(
+            "only strong keys can be watched; name the keys, and parameter 'prefix', \
+             '{PREFIX}{prefix}'"
+        )));
+    }
+    if is_exact(args)? && args.key("after")?.is_some() {
+        return Err(Failure::params(
+            "a watch of one key has no further pages; leave 'after' or 'exact' out",
+        ));
+    }
+    let wait_s = args.number("wait_s", 0, WAIT_S_MAX)?;
+    Ok(Call::Strong(StrongCall::Watch {
+        prefix,
+        since: revision(args, "since")?,
+        after: args.key("after")?,
+        wait: Duration::from_secs(wait_s.unwrap_or(WAIT_S_USUAL) as u64),
+    }))
+}
+
+/// Whether a call, made from these arguments, watches one key instead of a prefix.
+pub(crate) fn watches_one_key(call: &Call, args: &Args<'_>) -> bool {
+    matches!(call, Call::Strong(StrongCall::Watch { .. })) && is_exact(args).unwrap_or(false)
+}
+
+/// Whether the arguments of `watch_items` name one key instead of a prefix.
+fn is_exact(args: &Args<'_>) -> Result<bool, Failure> {
+    let Some(value) = args.raw("exact").filter(|value| !value.is_null()) else {
+        return Ok(false);
+    };
+    let exact = value.as_bool();
+    exact.ok_or_else(|| Failure::params("parameter 'exact' is true or false"))
+}
+
+#[derive(Serialize)]
+struct SeenRows<'a> {
+    items: Vec<SeenRow<'a>>,
+    since: u64,
+    whole: bool,
+    next: Option<&'a Key>,
+}
+
+#[derive(Serialize)]
+struct SeenRow<'a> {
+    key: &'a Key,
+    #[serde(flatten)]
+    content: Option<Content<'a>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    removed: Option<bool>,
+    version: Version,
+}
+
+pub(super) fn seen(_: &Facts, args: &Args<'_>, reply: Reply) -> Outcome {
+    let Reply::Strong(StrongReply::Seen(seen)) = reply else {
+        return Err(misplaced());
+    };
+    // A key sorts before all that begin with it, so it is on the first page.
+    let only = is_exact(args)?.then_some(args.prefix()?);
+    let is_wanted = |key: &Key| only.as_ref().is_none_or(|only| key.as_str() == only);
+    let items = seen.items.iter().filter(|(key, ..)| is_wanted(key));
+    let items = items.map(|(key, value, revision)| {
+        Ok(SeenRow {
+            key,
+            content: value.as_ref().map(Content::of).transpose()?,
+            removed: value.is_none().then_some(true),
+            version: (*revision).into(),
+        })
+    });
+    // What changes while the pages are read is told after them.
+    let since = match args.key("after")? {
+        Some(_) => revision(args, "since")?.unwrap_or(seen.since),
+        None => seen.since,
+    };
+    json(&SeenRows {
+        items: items.collect::<Result<_, Failure>>()?,
+        since: since.0,
+        whole: seen.whole,
+        next: seen.next.as_ref().filter(|_| only.is_none()),
+    })
+}
