@@ -50,6 +50,8 @@ impl Pty {
         let mut command = Command::new("setpriv");
         command
             .args(["--pdeathsig", "KILL", "setsid", "--ctty"])
+            // The tests may run under `nohup`, or in the background of a script.
+            .args(["env", "--default-signal"])
             .arg(program)
             .args(args)
             .env("ROUNDEL_NODE", ASKED)
