@@ -40,6 +40,8 @@ pub struct Failure {
     next: String,
     /// The board's own error object, for machines.
     answer: Option<Value>,
+    /// It may pass by itself, although its kind is not `Unavailable`.
+    is_transient: bool,
 }
 
 impl Failure {
@@ -50,6 +52,7 @@ impl Failure {
             what: what.into(),
             next: next.into(),
             answer: None,
+            is_transient: false,
         }
     }
 
@@ -86,6 +89,17 @@ impl Failure {
     /// Which exit code it means.
     pub fn kind(&self) -> Kind {
         self.kind
+    }
+
+    /// Whether a later attempt may succeed without anybody's help.
+    pub(crate) fn is_transient(&self) -> bool {
+        self.is_transient || self.kind == Kind::Unavailable
+    }
+
+    /// The same, marked as one that may pass, such as while the network starts.
+    pub(crate) fn transient(mut self) -> Self {
+        self.is_transient = true;
+        self
     }
 
     /// The same, with the error object of the board that answered it, for machines.

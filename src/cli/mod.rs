@@ -5,7 +5,8 @@
 //! everything else to standard error; a failure says what was wrong and what to do
 //! ([`failure`]). No verb holds state of the ring: what it shows is what a board answered.
 //!
-//! `run` hands over to [`roundel_node`]; `demo` starts this same program several times.
+//! `run` hands over to [`roundel_node`]; `demo` starts this same program several times. `lock` and
+//! `watch` start it as the supervisor of their command.
 
 use std::ffi::OsString;
 use std::io::Write;
@@ -52,6 +53,7 @@ pub mod shape;
 pub mod shell;
 pub mod span;
 pub mod status;
+mod supervisor;
 pub mod target;
 pub mod terminal;
 pub mod tls;
@@ -148,7 +150,11 @@ enum Verb {
 ///
 /// Called by `main` and by nobody else; blocks until the verb has ended.
 pub fn main(args: impl IntoIterator<Item = OsString>) -> ExitCode {
-    let cli = match parse(&args.into_iter().collect::<Vec<_>>()) {
+    let args: Vec<_> = args.into_iter().collect();
+    if args.first().is_some_and(|name| name == supervisor::NAME) {
+        return supervisor::supervise(&args[1..]);
+    }
+    let cli = match parse(&args) {
         Ok(cli) => cli,
         Err(error) => {
             // A closed pipe is no reason to complain: there is nobody to read the complaint.

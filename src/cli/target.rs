@@ -95,6 +95,7 @@ pub async fn resolve(text: &str) -> Result<SocketAddr, Failure> {
             format!("the name '{host}' has no address{why}"),
             "use the board's address instead; `roundel search` lists the boards of the LAN",
         )
+        .transient()
     };
     let mut addresses = tokio::net::lookup_host((host, port))
         .await
@@ -179,6 +180,7 @@ pub async fn discover(interfaces: &[String], cluster: Option<&str>) -> Result<Ve
             format!("the LAN cannot be searched: {error}"),
             "name a board with --node HOST:PORT, or ask `roundel doctor` about the network",
         )
+        .transient()
     })?;
     let mut boards: BTreeMap<(String, Id), Found> = BTreeMap::new();
     for answer in answers {

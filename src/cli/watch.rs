@@ -2,45 +2,43 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
+use std::pin::pin;
 use std::process::Stdio;
-use std::time::Duration;
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
+use nix::sys::signal::Signal;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use tokio::io::AsyncWriteExt;
-use tokio::process::Command;
 
 use super::args::ClientArgs;
-use super::failure::{Failure, Kind};
+use super::failure::Failure;
 use super::fleet::Fleet;
 use super::out::{Out, note, shown};
 use super::shape::Item;
+use super::supervisor::{Event, GRACE, Launch, Signals, Supervisor};
 use roundel_base::strong::request::Revision;
 use roundel_base::version::Version;
-
-/// A board waits so long for a change. A board that lost its power is missed no sooner.
-const WAIT_S: u64 = 10;
-/// And answers within this.
-const ANSWER_TIME_MAX: Duration = Duration::from_secs(WAIT_S + 10);
-/// When nobody can answer, it is asked again after this.
-const AGAIN_TIME: Duration = Duration::from_secs(1);
 
 /// Arguments of `roundel watch`.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-First it says what is there, then each change, until it is ended. It goes on through the death of \
-the board that it asks.
+First it says what is there, then what has changed, until it is ended. Of a key that changes \
+several times in quick succession it may say only the newest value. It waits for a board that is \
+not up yet, and moves to another when its board fails.
 
 COMMAND is run for each of these, one after the other. It has the value on its standard input, \
 ROUNDEL_KEY and ROUNDEL_VERSION in its environment, and ROUNDEL_REMOVED=1 where the key is gone:
 
   roundel watch strong/heating/
-  roundel watch strong/heating/target -- ./set-valve.sh")]
+  roundel watch --exact strong/heating/target -- ./set-valve.sh")]
 pub struct Args {
     /// What the names begin with: strong/, or more of them.
     prefix: String,
+    /// Watch only the key of exactly this name.
+    #[arg(long)]
+    exact: bool,
     /// Run this for each key that has changed.
     #[arg(last = true, value_name = "COMMAND")]
     command: Vec<String>,
@@ -94,6 +92,42 @@ impl Told {
     }
 }
 
+/// The changes of the watched keys, from whichever board answers.
+struct Feed<'a> {
+    args: &'a Args,
+    fleet: Fleet,
+    since: Option<u64>,
+    after: Option<String>,
+    /// The board is asked for one key. An older one is asked for the prefix instead.
+    is_exact: bool,
+    told: Told,
+}
+
+impl Feed<'_> {
+    /// Waits for the next answer, and returns the changes in it.
+    async fn next(&mut self) -> Result<Vec<Item>, Failure> {
+        let prefix = &self.args.prefix;
+        loop {
+            let mut params = json!({"prefix": prefix, "since": self.since, "after": self.after});
+            if self.is_exact {
+                params["exact"] = true.into();
+            }
+            match self.fleet.poll::<Seen>(params).await {
+                Ok(mut seen) => {
+                    (self.since, self.after) = (Some(seen.since), seen.next.clone());
+                    seen.items
+                        .retain(|it| !self.args.exact || it.key == *prefix);
+                    return Ok(self.told.news(seen));
+                }
+                Err(failure) if failure.is_transient() => self.fleet.recover(&failure).await,
+                // If the parameter was not the cause, the failure repeats without it.
+                Err(_) if self.is_exact => self.is_exact = false,
+                Err(failure) => return Err(failure),
+            }
+        }
+    }
+}
+
 /// A line of `--json`.
 #[derive(Serialize)]
 struct Row<'a> {
@@ -120,43 +154,36 @@ fn bytes_of(item: &Item) -> Vec<u8> {
 /// # Errors
 /// [`Failure`] of the target, the call or the command.
 pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
-    let mut fleet = Fleet::connect(&args.client, ANSWER_TIME_MAX).await?;
-    let (mut since, mut after) = (None, None);
-    let mut told = Told::default();
-    let mut has_warned = false;
-    loop {
-        let params = json!({
-            "prefix": args.prefix, "since": since, "after": after, "wait_s": WAIT_S,
-        });
-        let seen: Seen = match fleet.call("watch_items", &params).await {
-            Ok(seen) => seen,
-            Err(error) => {
-                let failure = Failure::from(error);
-                if failure.kind() != Kind::Unavailable {
-                    return Err(failure);
-                }
-                if !std::mem::replace(&mut has_warned, true) {
-                    note(&format!("{}; it is asked again", failure.what()));
-                }
-                // Another board may be on the larger side of a split.
-                fleet.go_on();
-                tokio::time::sleep(AGAIN_TIME).await;
-                continue;
+    let mut feed = Feed {
+        args: &args,
+        fleet: Fleet::connect_until(&args.client, None).await?,
+        since: None,
+        after: None,
+        is_exact: args.exact,
+        told: Told::default(),
+    };
+    if args.command.is_empty() {
+        loop {
+            for item in feed.next().await? {
+                print(&args, &item, out)?;
             }
-        };
-        has_warned = false;
-        (since, after) = (Some(seen.since), seen.next.clone());
-        for item in told.news(seen) {
-            tell(&args, &item, out).await?;
+            out.flush()?;
         }
-        out.flush()?;
+    }
+    let mut signals = Signals::unless_ignored()?;
+    loop {
+        let items = tokio::select! {
+            biased;
+            caught = signals.next() => caught.exit(),
+            items = feed.next() => items?,
+        };
+        for item in items {
+            run_for(&item, &args.command, &mut signals).await?;
+        }
     }
 }
 
-async fn tell(args: &Args, item: &Item, out: &mut Out) -> Result<(), Failure> {
-    if let Some((program, arguments)) = args.command.split_first() {
-        return run_for(item, program, arguments).await;
-    }
+fn print(args: &Args, item: &Item, out: &mut Out) -> Result<(), Failure> {
     if args.client.json {
         let removed = is_removed(item);
         let text = serde_json::to_string(&Row { item, removed }).expect("an item is JSON");
@@ -174,7 +201,8 @@ async fn tell(args: &Args, item: &Item, out: &mut Out) -> Result<(), Failure> {
     Ok(())
 }
 
-async fn run_for(item: &Item, program: &str, arguments: &[String]) -> Result<(), Failure> {
+/// Runs the command for one change. A signal ends the command, its descendants and this program.
+async fn run_for(item: &Item, command: &[String], signals: &mut Signals) -> Result<(), Failure> {
     if item.key.contains('\0') {
         let key = shown(&item.key);
         note(&format!(
@@ -182,39 +210,46 @@ async fn run_for(item: &Item, program: &str, arguments: &[String]) -> Result<(),
         ));
         return Ok(());
     }
-    let mut command = Command::new(program);
-    command
-        .args(arguments)
-        .env("ROUNDEL_KEY", &item.key)
-        .env(
-            "ROUNDEL_VERSION",
-            item.version.as_deref().unwrap_or_default(),
-        )
-        .env_remove("ROUNDEL_REMOVED")
-        .envs(is_removed(item).then_some(("ROUNDEL_REMOVED", "1")))
-        .stdin(Stdio::piped());
-    let mut child = command
-        .spawn()
-        .map_err(|error| cannot_run(program, &error))?;
-    if let Some(mut stdin) = child.stdin.take() {
-        // A command need not read it.
-        let _ = stdin.write_all(&bytes_of(item)).await;
-    }
-    let status = child.wait().await?;
+    let mut supervisor = Supervisor::spawn(Launch {
+        command,
+        variables: &[
+            ("ROUNDEL_KEY", Some(&item.key)),
+            ("ROUNDEL_VERSION", item.version.as_deref().or(Some(""))),
+            ("ROUNDEL_REMOVED", is_removed(item).then_some("1")),
+        ],
+        stdin: Stdio::piped(),
+        has_own_group: false,
+        deadline: None,
+    })?;
+    supervisor.start().await?;
+    let mut stdin = supervisor.take_stdin().expect("the input is a pipe");
+    // A command need not read it.
+    let mut input = pin!(async move { drop(stdin.write_all(&bytes_of(item)).await) });
+    let mut is_written = false;
+    let status = loop {
+        tokio::select! {
+            biased;
+            caught = signals.next() => {
+                supervisor.end(Some(caught.signal), GRACE).await;
+                caught.exit();
+            }
+            () = &mut input, if !is_written => is_written = true,
+            event = supervisor.event() => match event {
+                Event::Exited(status) => {
+                    supervisor.release().await;
+                    break status;
+                }
+                Event::Interrupted(status) => {
+                    supervisor.end(Some(Signal::SIGTERM), GRACE).await;
+                    break status;
+                }
+                Event::Stopped(_) | Event::Expired => {}
+            },
+        }
+    };
     if !status.success() {
-        note(&format!(
-            "{program} ended with {status} for {}",
-            shown(&item.key)
-        ));
+        let (program, key) = (&command[0], shown(&item.key));
+        note(&format!("{program} ended with {status} for {key}"));
     }
     Ok(())
-}
-
-/// A program that does not start.
-pub(super) fn cannot_run(program: &str, error: &std::io::Error) -> Failure {
-    Failure::new(
-        Kind::Failed,
-        format!("{program} cannot be run: {error}"),
-        "check its name and whether it may be executed",
-    )
 }

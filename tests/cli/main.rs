@@ -9,6 +9,7 @@ mod fake;
 mod key;
 mod shell;
 mod strong;
+mod supervisor;
 
 use std::io::{Read, Write};
 use std::net::TcpListener;

@@ -2,7 +2,7 @@
 
 use std::io::{BufRead, BufReader, Read};
 use std::net::SocketAddr;
-use std::process::Child;
+use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::thread;
@@ -19,7 +19,7 @@ const TTL: Duration = Duration::from_secs(5);
 /// Starts a process that heeds no SIGTERM, and has the output open for as long as it lives.
 const STUBBORN: &str = "trap '' TERM; sleep 30 & echo in; wait";
 
-fn cluster(other: Option<SocketAddr>) -> String {
+pub fn cluster(other: Option<SocketAddr>) -> String {
     let node = |at: SocketAddr| {
         json!({"hash": "ab", "addr": at.ip(), "port": at.port(), "state": "active",
             "alive": true, "for_ms": 1})
@@ -48,9 +48,19 @@ fn granting(renewals: usize, other: Option<SocketAddr>) -> (Fake, Arc<OnceLock<I
     (board, first)
 }
 
+/// The program, with signals set by this option of `env`, whatever the tests have inherited.
+pub fn with_signals(option: &str) -> Command {
+    let mut command = Command::new("env");
+    command.args([option, env!("CARGO_BIN_EXE_roundel")]);
+    command.stdin(Stdio::null());
+    command.stdout(Stdio::piped()).stderr(Stdio::piped());
+    command
+}
+
 fn lock(board: &Fake, script: &str) -> Child {
     let at = board.address.to_string();
-    let mut lock = command(&["lock", "backup", "--ttl", "5s", "--node", &at]);
+    let mut lock = with_signals("--default-signal");
+    lock.args(["lock", "backup", "--ttl", "5s", "--node", &at]);
     lock.args(["--", "sh", "-c", script]).spawn().unwrap()
 }
 
@@ -173,4 +183,57 @@ fn a_key_that_no_environment_can_hold_does_not_end_a_watch() {
     let seen = [json!({"since": 1, "whole": true, "items": [item("a\0"), item("b")]})];
     let run = ["--", "sh", "-c", "echo $ROUNDEL_KEY"];
     assert_eq!(watched(&seen, &run), "b\n");
+}
+
+#[test]
+fn an_exact_watch_filters_by_itself_at_a_board_that_lacks_the_parameter() {
+    let board = Fake::new(|method, params| {
+        let item = |key: &str| json!({"key": key, "value": 1, "version": "1"});
+        let items = [item("strong/door"), item("strong/doorbell")];
+        match method {
+            "get_cluster_state" => cluster(None),
+            _ if params["exact"] == true => error(-32_602, json!({"reason": "unknown parameter"})),
+            _ if params["since"] == 1 => error(-32_602, json!({"reason": "that was all"})),
+            _ => result(json!({"since": 1, "whole": true, "items": items})),
+        }
+    });
+    let output = board.run(&["watch", "--exact", "strong/door"]);
+    assert_eq!(text(&output.stdout), "strong/door 1\n");
+    assert!(text(&output.stderr).contains("that was all"));
+}
+
+#[test]
+fn a_lock_waits_for_a_board_only_as_long_as_it_was_told_to() {
+    let closed = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let at = closed.local_addr().unwrap().to_string();
+    drop(closed);
+    for (wait, least_s) in [(&[][..], 0), (&["--wait", "2s"], 2)] {
+        let began = Instant::now();
+        let mut lock = command(&["lock", "a", "--node", &at]);
+        let output = lock.args(wait).args(["--", "true"]).output().unwrap();
+        assert_eq!(code(&output), 4);
+        assert!(began.elapsed().as_secs() >= least_s);
+        assert_eq!(text(&output.stderr).contains("asked again"), least_s > 0);
+    }
+}
+
+#[test]
+fn a_run_is_not_skipped_because_of_its_own_record_whose_answer_was_lost() {
+    let record = OnceLock::new();
+    let board = Fake::new(move |method, params| match (method, record.get()) {
+        ("get_cluster_state", _) => cluster(None),
+        ("get", None) => error(-32_004, json!({"reason": "no such key"})),
+        ("get", Some(value)) => result(json!({"value": value})),
+        ("put", None) | ("remove", _) => {
+            record.get_or_init(|| params["value"].clone());
+            error(
+                -32_003,
+                json!({"reason": "no quorum", "outcome": "unknown"}),
+            )
+        }
+        _ => result(json!({"lease": 7})),
+    });
+    let mut lock = command(&["lock", "a", "--once-per", "1d", "--wait", "1m", "--node"]);
+    lock.args([&board.address.to_string(), "--", "echo", "ran"]);
+    assert_eq!(text(&lock.output().unwrap().stdout), "ran\n");
 }

@@ -11,6 +11,7 @@ mod card;
 mod damage;
 mod diskless;
 mod failing;
+mod failover;
 mod flood;
 mod forgery;
 mod forming;

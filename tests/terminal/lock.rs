@@ -63,3 +63,27 @@ fn a_job_in_the_background_leaves_the_terminal_to_the_shell() {
         answer(shell);
     });
 }
+
+#[test]
+fn ctrl_c_ends_a_detached_process_although_the_command_exits_by_itself() {
+    let trap = r#"trap \"echo gone-\$((4+4)); exit\" TERM"#;
+    let detached = format!(r#"setsid sh -c "{trap}; echo in-\$((6*7)); sleep 60 & wait""#);
+    let line =
+        format!("$R lock a -- sh -c 'trap \"exit 1\" INT; {detached} & wait'; echo ended-$?");
+    typed(&line, |shell| {
+        shell.types("\x03");
+        shell.shows(&["gone-8", "ended-1"]);
+    });
+}
+
+#[test]
+fn the_command_of_a_watch_reads_the_terminal_and_ctrl_c_ends_the_watch() {
+    let line = format!("$R put strong/a 1; $R watch strong/ -- {ASK}");
+    typed(&line, |shell| {
+        answer(shell);
+        shell.types("\x03");
+        shell.shows(&["^C"]);
+        shell.types("echo ended-$?\n");
+        shell.shows(&["ended-130"]);
+    });
+}

@@ -1,112 +1,126 @@
-//! The command that runs under a lock: a process group that does not outlive this program.
+//! The command that runs under a lock. It does not outlive the lease.
 
+use std::pin::pin;
 use std::process::{ExitStatus, Stdio};
-use std::time::Duration;
 
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
-use tokio::io::AsyncWriteExt;
-use tokio::process::{Child, Command};
-use tokio::time::timeout;
 
-use super::terminal::Terminal;
-use crate::failure::Failure;
+use super::lease::Lease;
+use super::terminal::{Terminal, Unshared};
+use crate::failure::{Failure, Kind};
 use crate::out::note;
-use crate::watch::cannot_run;
+use crate::supervisor::{Caught, Event, GRACE, Launch, Signals, Supervisor};
 
-/// Reads a process group, and ends it when its input closes without a second line. A lease that
-/// is still renewed has a third of its time left, which is more than this second.
-const GUARD: &str = "read -r group || exit; read -r ended && exit
-kill -TERM \"-$group\" || exit; sleep 1; kill -KILL \"-$group\"";
-
-/// A command and all that it has started.
-pub(super) struct Group {
-    child: Child,
-    id: Pid,
-    guard: Guard,
+/// A command that has started.
+pub(super) struct Running {
+    supervisor: Supervisor,
+    /// The command's process group.
+    group: Pid,
+    signals: Signals,
     terminal: Option<Terminal>,
+    /// The last signal that asked the command to end.
+    passed: Option<Signal>,
 }
 
-impl Group {
+impl Running {
     /// Starts the command with the number of its lease.
-    pub(super) async fn start(command: &[String], lease: u64) -> Result<Self, Failure> {
-        let (program, arguments) = command.split_first().expect("clap asks for a command");
-        let mut guard = Guard::start();
-        let child = Command::new(program)
-            .args(arguments)
-            .env("ROUNDEL_LEASE", lease.to_string())
-            .process_group(0)
-            .spawn()
-            .map_err(|error| cannot_run(program, &error))?;
-        let id = child.id().expect("nobody has waited for it yet");
-        guard.tell(&format!("{id}\n")).await;
-        let id = Pid::from_raw(id as i32);
-        Ok(Group {
-            child,
-            id,
-            guard,
-            terminal: Terminal::share(id),
-        })
-    }
-
-    /// Waits until the command has ended.
-    pub(super) async fn wait(&mut self) -> std::io::Result<ExitStatus> {
-        let Some(terminal) = &mut self.terminal else {
-            return self.child.wait().await;
-        };
-        tokio::select! {
-            status = self.child.wait() => status,
-            never = terminal.tend() => never,
+    pub(super) async fn start(command: &[String], lease: &Lease) -> Result<Self, Failure> {
+        let mut supervisor = Supervisor::spawn(Launch {
+            command,
+            variables: &[("ROUNDEL_LEASE", Some(&lease.number.to_string()))],
+            stdin: Stdio::inherit(),
+            has_own_group: true,
+            deadline: Some(lease.deadline()),
+        })?;
+        // Only now, so that the command ignores the signals that `nohup` has this program ignore.
+        let signals = Signals::all()?;
+        let terminal = Unshared::open();
+        match supervisor.start().await {
+            Ok(group) => Ok(Running {
+                supervisor,
+                group,
+                signals,
+                terminal: terminal.map(|it| it.share(group)),
+                passed: None,
+            }),
+            Err(failure) => {
+                supervisor.end(Some(Signal::SIGTERM), GRACE).await;
+                Err(failure)
+            }
         }
     }
 
-    /// Sends a signal to all of it.
-    pub(super) fn signal(&self, signal: Signal) {
-        // A group that has ended needs no word.
-        let _ = killpg(self.id, signal);
-        // One that waits for the terminal heeds nothing until it runs.
-        let _ = killpg(self.id, Signal::SIGCONT);
-    }
-
-    /// Tells all of it to end, and kills what is left after `grace` or after the command.
-    pub(super) async fn end(&mut self, grace: Duration) -> std::io::Result<()> {
-        self.signal(Signal::SIGTERM);
-        let _ = timeout(grace, self.child.wait()).await;
-        self.signal(Signal::SIGKILL);
-        self.child.wait().await.map(drop)
-    }
-
-    /// The command has ended: the guard has nothing to do.
-    pub(super) async fn release(mut self) {
-        self.guard.tell("\n").await;
-    }
-}
-
-/// A process that ends the command when this program is killed. The kernel's signal for a parent's
-/// death would reach the command alone, and not what a script has started.
-struct Guard(Option<Child>);
-
-impl Guard {
-    fn start() -> Self {
-        let spawned = Command::new("/bin/sh")
-            .args(["-c", GUARD])
-            .process_group(0)
-            .stdin(Stdio::piped())
-            .stdout(Stdio::null())
-            .stderr(Stdio::null())
-            .spawn();
-        let warn = |error: &std::io::Error| {
-            note(&format!(
-                "/bin/sh cannot be run ({error}): the command goes on if this program is killed"
+    /// Renews the lease until the command has ended, or ends it while the lock is still held.
+    /// Unless the command has exited by itself, none of its descendants is left afterwards.
+    pub(super) async fn hold(mut self, lease: &mut Lease) -> Result<ExitStatus, Failure> {
+        let (orders, grace) = (self.supervisor.orders(), lease.deadline().grace);
+        let mut kept = pin!(lease.keep(|deadline| orders.set_deadline(deadline)));
+        let exited = tokio::select! {
+            biased;
+            exited = self.wait() => exited,
+            () = &mut kept => None,
+        };
+        let Some((status, is_interrupted)) = exited else {
+            orders.end(Some(Signal::SIGTERM), grace);
+            note("the lock could not be renewed: the command is ended before another takes it");
+            self.supervisor.end(None, grace).await;
+            return Err(Failure::new(
+                Kind::Unmet,
+                "the lock was lost, and the command was ended",
+                "`roundel status` says who decides on locks; run it again",
             ));
         };
-        Guard(spawned.inspect_err(warn).ok())
+        if !is_interrupted && self.passed.is_none() {
+            self.supervisor.release().await;
+            return Ok(status);
+        }
+        // A second SIGTERM would interrupt those that are cleaning up after the first.
+        let signal = Some(Signal::SIGTERM).filter(|it| Some(*it) != self.passed);
+        let mut ended = pin!(self.supervisor.end(signal, GRACE));
+        tokio::select! {
+            () = &mut ended => {}
+            () = kept => ended.await,
+        }
+        Ok(status)
     }
 
-    async fn tell(&mut self, line: &str) {
-        if let Some(input) = self.0.as_mut().and_then(|it| it.stdin.as_mut()) {
-            // Whoever has killed the guard does without it.
-            let _ = input.write_all(line.as_bytes()).await;
+    /// Returns the command's status, and whether it was interrupted. None: the deadline has passed.
+    async fn wait(&mut self) -> Option<(ExitStatus, bool)> {
+        loop {
+            let event = tokio::select! {
+                biased;
+                caught = self.signals.next() => {
+                    self.pass_on(caught);
+                    continue;
+                }
+                event = self.supervisor.event() => event,
+                never = tend(self.terminal.as_mut()) => never,
+            };
+            match (event, &mut self.terminal) {
+                (Event::Stopped(signal), Some(terminal)) => terminal.handle_stop(signal),
+                (Event::Stopped(_), None) => {}
+                (Event::Exited(status), _) => return Some((status, false)),
+                (Event::Interrupted(status), _) => return Some((status, true)),
+                (Event::Expired, _) => return None,
+            }
         }
+    }
+
+    fn pass_on(&mut self, caught: Caught) {
+        if caught.was_ignored {
+            // The command ignores it too, unless it has installed a handler.
+            let _ = killpg(self.group, caught.signal);
+        } else {
+            self.passed = Some(caught.signal);
+            self.supervisor.orders().signal(caught.signal);
+        }
+    }
+}
+
+async fn tend(terminal: Option<&mut Terminal>) -> ! {
+    match terminal {
+        Some(terminal) => terminal.tend().await,
+        None => std::future::pending().await,
     }
 }

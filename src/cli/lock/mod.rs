@@ -2,37 +2,32 @@
 
 mod command;
 mod lease;
+mod period;
 mod terminal;
 
 use std::os::unix::process::ExitStatusExt;
-use std::pin::pin;
 use std::process::ExitStatus;
 use std::time::Duration;
 
-use nix::sys::signal::Signal;
-use tokio::signal::unix::{SignalKind, signal};
-
-use self::command::Group;
-use self::lease::Lease;
+use self::command::Running;
+use self::lease::{Lease, Taken};
 use super::args::ClientArgs;
 use super::failure::{Failure, Kind};
 use super::out::note;
 use super::span;
-
-/// A command that is told to end has so long, or half of what is left of its lease.
-const END_TIME_MAX: Duration = Duration::from_secs(2);
 
 /// Arguments of `roundel lock`.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 COMMAND runs while the lock is held, and this ends as it does. The lock is renewed meanwhile. If \
 that cannot be done, COMMAND and all that it has started are ended before another can take the \
-lock, with exit code 6.
+lock, with exit code 6. After a signal they are all ended too, before the lock is released.
 
 COMMAND has the number of its lease in ROUNDEL_LEASE. A later holder has a higher one, and \
 `roundel put --held $ROUNDEL_LEASE` writes nothing once it is over:
 
   roundel lock backup -- ./backup.sh
+  roundel lock backup --once-per 1d -- ./backup.sh
   roundel lock backup --wait 5m --ttl 30s -- ./backup.sh")]
 pub struct Args {
     /// The name of the lock.
@@ -40,9 +35,12 @@ pub struct Args {
     /// Without a word of this program the lock is free again after this (5s to 1h).
     #[arg(long, value_name = "TIME", default_value = "15s", value_parser = span::parse)]
     ttl: Duration,
-    /// While another holds it, wait for it so long.
+    /// While another holds it, or no board answers, wait so long.
     #[arg(long, value_name = "TIME", value_parser = span::parse)]
     wait: Option<Duration>,
+    /// Skip COMMAND, with exit code 0, if any device has run it in this period (2s to 30d).
+    #[arg(long, value_name = "PERIOD", value_parser = period::parse)]
+    once_per: Option<Duration>,
     /// What to run.
     #[arg(last = true, required = true, value_name = "COMMAND")]
     command: Vec<String>,
@@ -55,43 +53,22 @@ pub struct Args {
 /// # Errors
 /// [`Failure`] of the target, the call or the command; of the command's own kind when that failed.
 pub async fn run(args: Args) -> Result<(), Failure> {
-    let mut lease = Lease::take(&args).await?;
-    let status = hold(&mut lease, &args.command).await;
-    lease.end().await;
-    exit_as(status?)
-}
-
-/// Renews the lock until the command has ended, or ends it while the lock is still held.
-async fn hold(lease: &mut Lease, command: &[String]) -> Result<ExitStatus, Failure> {
-    // The command starts first, and so ignores the signals that `nohup` has this program ignore.
-    let mut group = Group::start(command, lease.number).await?;
-    let mut terminate = signal(SignalKind::terminate())?;
-    let mut interrupt = signal(SignalKind::interrupt())?;
-    let mut hangup = signal(SignalKind::hangup())?;
-    let mut kept = pin!(lease.keep());
-    let status = loop {
-        tokio::select! {
-            status = group.wait() => break Ok(status?),
-            _ = terminate.recv() => group.signal(Signal::SIGTERM),
-            _ = interrupt.recv() => group.signal(Signal::SIGINT),
-            _ = hangup.recv() => group.signal(Signal::SIGHUP),
-            left = &mut kept => {
-                note("the lock could not be renewed: the command is ended before another takes it");
-                group.end(END_TIME_MAX.min(left / 2)).await?;
-                break Err(lost());
-            }
+    let mut lease = match Lease::take(&args).await? {
+        Taken::Held(lease) => lease,
+        Taken::Skipped(reason) => {
+            note(&reason);
+            return Ok(());
         }
     };
-    group.release().await;
-    status
-}
-
-fn lost() -> Failure {
-    Failure::new(
-        Kind::Unmet,
-        "the lock was lost, and the command was ended",
-        "`roundel status` says who decides on locks; run it again",
-    )
+    let status = match Running::start(&args.command, &lease).await {
+        Ok(running) => running.hold(&mut lease).await,
+        Err(failure) => {
+            lease.cancel_period().await;
+            Err(failure)
+        }
+    };
+    lease.end().await;
+    exit_as(status?)
 }
 
 fn exit_as(status: ExitStatus) -> Result<(), Failure> {

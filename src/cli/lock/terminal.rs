@@ -9,7 +9,6 @@ use std::io::{IsTerminal, stdin, stdout};
 use std::time::Duration;
 
 use nix::sys::signal::{SigSet, Signal, killpg};
-use nix::sys::wait::{Id, WaitPidFlag, WaitStatus, waitid};
 use nix::unistd::{Pid, getpgrp, tcgetpgrp, tcsetpgrp};
 use tokio::signal::unix::{self, SignalKind};
 
@@ -27,9 +26,15 @@ pub(super) struct Terminal {
     suspend: unix::Signal,
 }
 
-impl Terminal {
-    /// Shares the terminal with a command that has started. None: there is no terminal.
-    pub(super) fn share(command: Pid) -> Option<Self> {
+/// The terminal before the command has started.
+pub(super) struct Unshared {
+    device: File,
+    suspend: unix::Signal,
+}
+
+impl Unshared {
+    /// From now on the terminal does not suspend this program. None: there is no terminal.
+    pub(super) fn open() -> Option<Self> {
         let device = File::open("/dev/tty").ok()?;
         let catch = |signal: Signal| unix::signal(SignalKind::from_raw(signal as i32)).ok();
         // Another program of the pipeline may cause these; a signal stays caught for good.
@@ -37,35 +42,51 @@ impl Terminal {
         catch(Signal::SIGTTOU);
         // Only with this may the terminal be taken back from the background.
         let _ = SigSet::from(Signal::SIGTTOU).thread_block();
+        let suspend = catch(Signal::SIGTSTP)?;
+        Some(Unshared { device, suspend })
+    }
+
+    /// Shares the terminal with a command that has started.
+    pub(super) fn share(self, command: Pid) -> Terminal {
         let mut terminal = Terminal {
-            device,
+            device: self.device,
             command,
             // In a pipeline a pager keeps it, until the command asks for it.
             is_wanted: stdin().is_terminal() && stdout().is_terminal(),
-            suspend: catch(Signal::SIGTSTP)?,
+            suspend: self.suspend,
         };
         terminal.hand_on();
-        Some(terminal)
+        terminal
     }
+}
 
+impl Terminal {
     /// Keeps both programs running. Never ends; may be dropped and begun anew.
     pub(super) async fn tend(&mut self) -> ! {
         loop {
             if let Ok(Some(())) = tokio::time::timeout(LOOK_PERIOD, self.suspend.recv()).await {
                 resume(getpgrp());
             }
-            let stopped = WaitPidFlag::WSTOPPED | WaitPidFlag::WNOHANG;
-            match waitid(Id::Pid(self.command), stopped) {
-                Ok(WaitStatus::Stopped(_, Signal::SIGTSTP)) => resume(self.command),
-                Ok(WaitStatus::Stopped(_, Signal::SIGTTIN | Signal::SIGTTOU)) => {
-                    self.is_wanted = true;
-                    if !self.is_with(getpgrp()) {
-                        note("the command waits for the terminal and keeps the lock; type `fg`");
-                    }
-                }
-                _ => {}
-            }
             self.hand_on();
+        }
+    }
+
+    /// Handles a signal that has stopped the command.
+    pub(super) fn handle_stop(&mut self, signal: Signal) {
+        match signal {
+            Signal::SIGTSTP => resume(self.command),
+            Signal::SIGTTIN | Signal::SIGTTOU if self.is_with(self.command) => {
+                // It read before it was given the terminal.
+                let _ = killpg(self.command, Signal::SIGCONT);
+            }
+            Signal::SIGTTIN | Signal::SIGTTOU => {
+                self.is_wanted = true;
+                if !self.is_with(getpgrp()) {
+                    note("the command waits for the terminal and keeps the lock; type `fg`");
+                }
+                self.hand_on();
+            }
+            _ => {}
         }
     }
 

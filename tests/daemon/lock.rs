@@ -1,0 +1,93 @@
+//! `roundel lock --once-per` against a real board.
+
+use std::process::{Child, Command, Output, Stdio};
+use std::thread::sleep;
+use std::time::Duration;
+
+use serde_json::json;
+
+use crate::keyed::{ask, keyed};
+use crate::process::{Daemon, until};
+
+const RECORD: &str = "strong/lock/once-per/backup";
+
+/// Starts the verb on a device of that name, which has clocks of its own as far as the verb knows.
+fn start(board: &Daemon, device: &str, period: &str, command: &[&str]) -> Child {
+    let mut lock = Command::new("unshare");
+    lock.args(["--uts", "sh", "-c", r#"hostname "$0" && exec "$@""#, device]);
+    lock.args([env!("CARGO_BIN_EXE_roundel"), "lock", "backup"]);
+    lock.args(["--once-per", period, "--node", &board.at.to_string(), "--"]);
+    lock.args(command).stdin(Stdio::piped());
+    lock.stdout(Stdio::piped()).stderr(Stdio::piped());
+    lock.spawn().unwrap()
+}
+
+fn has_run(lock: Child) -> bool {
+    let Output {
+        status,
+        stdout,
+        stderr,
+    } = lock.wait_with_output().unwrap();
+    let said = String::from_utf8(stderr).unwrap();
+    assert!(status.success(), "{said}");
+    assert_eq!(
+        stdout.is_empty(),
+        said.contains("has run it in this period")
+    );
+    !stdout.is_empty()
+}
+
+#[test]
+fn of_devices_that_start_together_or_one_after_the_other_one_runs() {
+    keyed(|board| {
+        let together = ["a", "b", "c"].map(|it| start(board, it, "1d", &["echo"]));
+        assert_eq!(together.map(has_run).iter().filter(|it| **it).count(), 1);
+        for device in ["a", "b", "c", "d"] {
+            assert!(!has_run(start(board, device, "1d", &["echo"])));
+        }
+        ask(board, "remove", json!({"key": RECORD})).unwrap();
+        assert!(has_run(start(board, "d", "1d", &["echo"])));
+    });
+}
+
+#[test]
+fn the_record_expires_before_the_period_ends_and_another_device_runs_then() {
+    keyed(|board| {
+        assert!(has_run(start(board, "a", "1m", &["echo"])));
+        let listed = ask(board, "scan_items", json!({"prefix": RECORD})).unwrap();
+        let ttl_s = listed["items"][0]["ttl_s"].as_u64().unwrap();
+        assert!((24..=54).contains(&ttl_s), "{listed}");
+        ask(board, "remove", json!({"key": RECORD})).unwrap();
+
+        assert!(has_run(start(board, "a", "2s", &["echo"])));
+        until("the record expires", Duration::from_secs(20), || {
+            let record = ask(board, "get", json!({"key": RECORD}));
+            record.map_or(Ok(()), |record| Err(record.to_string()))
+        });
+        assert!(has_run(start(board, "b", "2s", &["echo"])));
+    });
+}
+
+#[test]
+fn a_record_that_expires_late_does_not_delay_the_device_that_wrote_it() {
+    keyed(|board| {
+        assert!(has_run(start(board, "a", "1d", &["echo"])));
+        // The record of a short period, which the ring keeps for too long.
+        let mut record = ask(board, "get", json!({"key": RECORD})).unwrap()["value"].take();
+        record["ttl_s"] = 1.into();
+        ask(board, "put", json!({"key": RECORD, "value": record})).unwrap();
+        sleep(Duration::from_millis(1_100));
+        assert!(!has_run(start(board, "b", "1d", &["echo"])));
+        assert!(has_run(start(board, "a", "1d", &["echo"])));
+    });
+}
+
+#[test]
+fn a_command_that_fails_uses_its_period_and_one_that_is_missing_does_not() {
+    keyed(|board| {
+        let code = |command| start(board, "a", "1d", command).wait().unwrap().code();
+        assert_eq!(code(&["/no/such/program"]), Some(1));
+        assert_eq!(code(&["sh", "-c", "exit 9"]), Some(9));
+        assert!(!has_run(start(board, "b", "1d", &["echo"])));
+    });
+}

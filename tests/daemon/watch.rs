@@ -1,0 +1,104 @@
+//! Watches of one strong key on a real board.
+
+use std::io::{BufRead, BufReader};
+use std::process::{Command, Stdio};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use serde_json::{Value, json};
+
+use crate::keyed::{ask, code, keyed, reason, rpc};
+use crate::process::Daemon;
+
+fn put(board: &Daemon, key: &str, value: impl Into<Value>) {
+    ask(board, "put", json!({"key": key, "value": value.into()})).unwrap();
+}
+
+fn keys(seen: &Value) -> Vec<&str> {
+    let items = seen["items"].as_array().unwrap().iter();
+    items.map(|item| item["key"].as_str().unwrap()).collect()
+}
+
+#[test]
+fn longer_names_neither_appear_in_an_exact_watch_nor_end_its_wait() {
+    keyed(|board| {
+        put(board, "strong/door", 0);
+        for key in ["strong/door1", "strong/door2"] {
+            put(board, key, "x".repeat(400_000));
+        }
+        let mut params = json!({"prefix": "strong/door", "exact": true});
+        let all = ask(board, "watch_items", params.clone()).unwrap();
+        assert_eq!(
+            (keys(&all), &all["next"]),
+            (vec!["strong/door"], &Value::Null)
+        );
+
+        (params["since"], params["wait_s"]) = (all["since"].clone(), 1.into());
+        put(board, "strong/doorbell", 1);
+        let began = Instant::now();
+        let quiet = ask(board, "watch_items", params.clone()).unwrap();
+        assert!(keys(&quiet).is_empty() && began.elapsed() > Duration::from_millis(900));
+
+        params["wait_s"] = 30.into();
+        let plain = json!({"jsonrpc": "2.0", "id": 1, "method": "watch_items", "params": params});
+        let mut everywhere = plain.clone();
+        everywhere["dest"] = "*".into();
+        let at = board.at;
+        let waiting = [plain, everywhere].map(|it| thread::spawn(move || rpc(at, &it).to_string()));
+        for value in 2..10 {
+            put(board, "strong/doorbell", value);
+        }
+        put(board, "strong/door", "open");
+        for answer in waiting.map(|it| it.join().unwrap()) {
+            assert!(
+                answer.contains("open") && !answer.contains("bell"),
+                "{answer}"
+            );
+        }
+    });
+}
+
+#[test]
+fn wrong_parameters_of_an_exact_watch_are_named() {
+    keyed(|board| {
+        for params in [
+            json!({"prefix": "strong/a", "exact": "yes"}),
+            json!({"prefix": "strong/a", "exact": true, "after": "strong/a"}),
+        ] {
+            let error = ask(board, "watch_items", params).unwrap_err();
+            assert!(code(&error) == -32_602 && reason(&error).contains("'exact'"));
+        }
+    });
+}
+
+#[test]
+fn the_verb_follows_one_key_to_its_newest_value_and_its_removal() {
+    keyed(|board| {
+        put(board, "strong/door", 0);
+        let mut watch = Command::new(env!("CARGO_BIN_EXE_roundel"));
+        watch.args([
+            "watch",
+            "--exact",
+            "strong/door",
+            "--node",
+            &board.at.to_string(),
+        ]);
+        let mut watch = watch.stdout(Stdio::piped()).spawn().unwrap();
+        let mut lines = BufReader::new(watch.stdout.take().unwrap()).lines();
+        let mut read_until = |last: &str| {
+            let lines = lines.by_ref().map(Result::unwrap);
+            let mut lines = lines.inspect(|it| assert!(it.starts_with("strong/door "), "{it}"));
+            assert!(lines.any(|line| line.ends_with(last)));
+        };
+        read_until(" 0");
+        for value in 1..=4 {
+            put(board, "strong/doorbell", value);
+            put(board, "strong/door", value);
+        }
+        read_until(" 4");
+        ask(board, "remove", json!({"key": "strong/door"})).unwrap();
+        read_until(" removed");
+        watch.kill().unwrap();
+        watch.wait().unwrap();
+    });
+}

@@ -1,0 +1,117 @@
+//! `roundel watch` and `roundel lock --wait` on a laptop, while their board is not there.
+
+use std::fs::{self, File};
+use std::path::PathBuf;
+use std::process::{Child, Command, Stdio};
+use std::thread::sleep;
+use std::time::Duration;
+
+use serde_json::json;
+
+use crate::lab::Lab;
+use crate::node::{Node, binary};
+use crate::strong::{ring_of, wait_for_voters};
+use crate::wait;
+
+const PATIENCE: Duration = Duration::from_secs(30);
+/// Twice the promised time, for a busy machine. A client that only timed out would take longer.
+const MOVE_TIME_MAX: Duration = Duration::from_secs(10);
+
+/// A verb that runs on a host without a board.
+struct Client {
+    process: Child,
+    output: PathBuf,
+}
+
+impl Client {
+    fn start(lab: &Lab, host: usize, name: &str, line: &str) -> Self {
+        let output = lab.directory().join(name);
+        let file = File::create(&output).expect("the lab's directory is there");
+        let mut command = Command::new(binary());
+        command.args(line.split_whitespace()).stdin(Stdio::null());
+        command.env_remove("ROUNDEL_NODE");
+        command
+            .stderr(file.try_clone().expect("a file"))
+            .stdout(file);
+        let process = lab.board(host).agent().run(move || command.spawn());
+        let process = process.expect("the program starts");
+        Client { process, output }
+    }
+
+    fn prints(&self, text: &str, deadline: Duration) {
+        let ((), took) = wait::until(text, deadline, || {
+            let output = fs::read_to_string(&self.output).unwrap_or_default();
+            output.contains(text).then_some(()).ok_or(output)
+        });
+        println!("{}: '{text}' after {took:?}", self.output.display());
+    }
+}
+
+impl Drop for Client {
+    fn drop(&mut self) {
+        let _ = self.process.kill();
+        let _ = self.process.wait();
+    }
+}
+
+#[test]
+fn clients_that_start_before_the_board_wait_for_it() {
+    let lab = Lab::new("failover-early", 2);
+    let named = format!("--node {}", lab.board(0).address());
+    let clients = [("named", &*named), ("searching", "")].map(|(name, target)| {
+        let watch = format!("watch strong/a {target}");
+        let lock = format!("lock {name} --wait 10m {target} -- echo locked");
+        let watch = Client::start(&lab, 1, &format!("watch-{name}"), &watch);
+        (
+            watch,
+            Client::start(&lab, 1, &format!("lock-{name}"), &lock),
+        )
+    });
+    for (watch, lock) in &clients {
+        watch.prints("it is asked again", PATIENCE);
+        lock.prints("it is asked again", PATIENCE);
+    }
+    let node = Node::start(&lab, 0);
+    wait::until("a put", PATIENCE, || {
+        node.put("strong/a", "up").map_err(|it| format!("{it:?}"))
+    });
+    for (watch, lock) in &clients {
+        watch.prints("strong/a \"up\"", MOVE_TIME_MAX);
+        lock.prints("locked", MOVE_TIME_MAX);
+    }
+}
+
+/// A watcher and a waiter use board 0 when `fail` happens. The laptop is host 3.
+fn clients_move_after(test: &str, fail: impl Fn(&Lab)) {
+    let lab = Lab::new(test, 4);
+    let nodes = ring_of(&lab, 3);
+    nodes[1].put("strong/a", "before").expect("a put");
+    wait_for_voters(&nodes[1], 3);
+    let held = nodes[1].call("take_lock", json!({"name": "door", "ttl_s": 600}));
+    let lease = held.expect("it is free")["lease"].clone();
+    let target = format!("--node {}", nodes[0].endpoint());
+    let lock = format!("lock door --wait 10m {target} -- echo locked");
+    let lock = Client::start(&lab, 3, "lock", &lock);
+    let watch = Client::start(&lab, 3, "watch", &format!("watch strong/a {target}"));
+    watch.prints("before", PATIENCE);
+    // Nothing shows that a call has begun to wait.
+    sleep(Duration::from_secs(2));
+    fail(&lab);
+    wait::until("the others decide", PATIENCE, || {
+        let ended = nodes[1].call("end_lease", json!({"lease": lease}));
+        let put = ended.and_then(|_| nodes[1].put("strong/a", "after"));
+        put.map_err(|error| format!("{error:?}"))
+    });
+    lock.prints("locked", MOVE_TIME_MAX);
+    watch.prints("after", MOVE_TIME_MAX);
+}
+
+#[test]
+fn clients_move_when_their_board_loses_its_cable() {
+    clients_move_after("failover-cable", |lab| lab.set_cable(0, false));
+}
+
+#[test]
+fn clients_move_when_their_board_answers_them_but_cannot_reach_the_voters() {
+    clients_move_after("failover-split", |lab| lab.partition(&[&[0], &[1, 2]]));
+}
