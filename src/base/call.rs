@@ -155,6 +155,23 @@ pub enum Call {
         /// So many runs have led to it.
         hops: u8,
     },
+    /// Like [`Call::Touched`] for a put, with the value for triggers that run every change.
+    Wrote {
+        /// The key.
+        key: Key,
+        /// Of the write.
+        version: Version,
+        /// What was stored.
+        value: Value,
+        /// The number of runs that led to the write.
+        hops: u8,
+    },
+    /// The method of this trigger is `parallel`, so several of its runs may be due at once.
+    /// Answered by [`Reply::Done`].
+    Parallel {
+        /// The trigger.
+        name: String,
+    },
     /// Something has happened on this board that triggers may wait for. Answered by
     /// [`Reply::Done`].
     Raised {

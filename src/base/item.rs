@@ -85,7 +85,7 @@ impl fmt::Debug for Key {
 }
 
 /// A value as it was received: the text of any JSON value, or bytes.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Value {
     /// JSON text, never re-encoded.
     Json(Bytes),

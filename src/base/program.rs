@@ -145,6 +145,17 @@ pub enum When {
         /// It fires on each of these days, not only on the next one.
         again: bool,
     },
+    /// Like [`When::Touched`], with options that need protocol 5.
+    Changed {
+        /// The prefix of the keys.
+        prefix: String,
+        /// As in [`When::Touched`].
+        sweep: bool,
+        /// Every change of a key runs, in order, and not only the newest.
+        each: bool,
+        /// The trigger also runs when the lease of a key runs out.
+        expired: bool,
+    },
 }
 
 /// A set of weekdays. Bit 0 is Monday and bit 6 is Sunday.

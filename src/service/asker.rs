@@ -2,6 +2,7 @@
 
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use roundel_base::access::{Caller, Scope};
 use roundel_base::limit;
@@ -36,6 +37,24 @@ pub(super) struct Asker {
     pub(super) duty: Option<Arc<str>>,
     /// Who its runs of scripts are charged to.
     pub(super) source: Source,
+    /// Set where a timer or trigger calls its method.
+    pub(super) attempt: Option<Arc<Attempt>>,
+}
+
+/// One attempt to run the method of a timer or trigger.
+#[derive(Debug, Default)]
+pub(super) struct Attempt {
+    /// A run that cannot begin is postponed, and not skipped.
+    pub(super) can_wait: bool,
+    /// The method has returned, so a later refusal is that of a route.
+    pub(super) has_run: AtomicBool,
+}
+
+impl Attempt {
+    /// Whether a refusal at this point leads to another attempt on this board.
+    pub(super) fn is_repeated(&self) -> bool {
+        self.can_wait && !self.has_run.load(Ordering::Relaxed)
+    }
 }
 
 impl From<&Visitor> for Asker {
@@ -63,6 +82,7 @@ impl From<Caller> for Asker {
             event: None,
             is_awaited: true,
             duty: None,
+            attempt: None,
             source: match caller {
                 // Until the relaying board names the source, it may be anybody who may only read.
                 Caller::Relayed(scope) => Source::new(scope > Scope::Read, scope as u8),

@@ -12,6 +12,14 @@ fn script_fails(name: &str, failures: u32, wait_s: u64) -> String {
     )
 }
 
+fn trigger_overflowed(name: &str) -> String {
+    format!(
+        "Trigger {name:?} has dropped changes in the last 24 hours, because its queue was full \
+         (1,024 changes or 2 MiB). Write less often, or make its method faster. Setting the \
+         trigger again clears this message."
+    )
+}
+
 /// Definitions that are named; the rest is counted.
 const NAMED_MAX: usize = 4;
 
@@ -57,6 +65,7 @@ pub(super) fn trouble(trouble: &Trouble) -> String {
             failures,
             wait,
         } => script_fails(name, *failures, wait.as_secs()),
+        Trouble::TriggerOverflowed(name) => trigger_overflowed(name),
         Trouble::NamesUnknown(lacking) => names_unknown(lacking),
         Trouble::ProgramPassedOver(names) => format!(
             "No script runs on {}, of an older release, and what is written there sets off no \

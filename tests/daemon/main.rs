@@ -31,6 +31,7 @@ mod stop;
 mod strong;
 mod tls;
 mod tolerant;
+mod trigger;
 mod watch;
 mod worker;
 mod zeromq;

@@ -289,6 +289,9 @@ fn run_all() {
         let asked = devices.asked();
         asked.contains("GET /relay/0?turn=on ") && asked.contains("sensor/attic has 34 degrees")
     });
+    until("the phone hears of the silent sensor", || {
+        devices.asked().contains("strong/alive/cellar is silent")
+    });
     stops_on_sigterm(&mut boards.0[0], directory.path());
 }
 

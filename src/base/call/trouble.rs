@@ -57,6 +57,8 @@ pub enum Trouble {
         /// It begins again after this.
         wait: Duration,
     },
+    /// The queue of this trigger was full on some board, and changes were dropped.
+    TriggerOverflowed(String),
     /// Definitions name what is not defined: each one's name, and what it lacks.
     NamesUnknown(Vec<(String, String)>),
     /// There is a program, and these boards are of a release that has none.

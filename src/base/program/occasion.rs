@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::id::Id;
-use crate::item::Key;
+use crate::item::{Key, Value};
 use crate::version::Version;
 
 /// Why something runs.
@@ -44,6 +44,47 @@ pub enum Cause {
         /// Which one it was, on the board that saw it.
         number: u64,
     },
+    /// The lease of a key ran out. Needs protocol 5.
+    Expired {
+        /// The key.
+        key: Key,
+        /// Of the removal.
+        version: Version,
+    },
+    /// One change of a key, for a trigger that runs every change. Needs protocol 5.
+    Changed {
+        /// The key.
+        key: Key,
+        /// Of the change.
+        version: Version,
+        /// What happened to the key.
+        change: Change,
+    },
+}
+
+impl Cause {
+    /// The key that the cause is about, with the version of its change.
+    pub fn key(&self) -> Option<(&Key, Version)> {
+        match self {
+            Cause::Written { key, version }
+            | Cause::Removed { key, version }
+            | Cause::Sweep { key, version }
+            | Cause::Expired { key, version }
+            | Cause::Changed { key, version, .. } => Some((key, *version)),
+            Cause::Timer { .. } | Cause::Event { .. } => None,
+        }
+    }
+}
+
+/// What happened to a key.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Change {
+    /// This value was stored.
+    Written(Value),
+    /// A client or a script removed it.
+    Removed,
+    /// Its lease ran out.
+    Expired,
 }
 
 /// A run that is due on this board.
@@ -74,6 +115,8 @@ pub enum Ended {
     Failed,
     /// It was not begun here: scripts are off on this board, or there is no room.
     Refused,
+    /// It could not begin yet: its method is busy or has used up a budget. It is due again shortly.
+    Postponed,
 }
 
 /// An occasion that did not run once and to its end.
@@ -100,6 +143,8 @@ pub enum Mishap {
     Interrupted(Id),
     /// It ran while this board was behind a split.
     Split(Id),
+    /// It waits, because its method is busy or has used up a budget.
+    Postponed,
 }
 
 /// How a timer or a trigger stands, as one board knows it.

@@ -79,7 +79,12 @@ impl Board {
                 let defined = self.program.define(&mut self.cx, now, id, changes);
                 defined.map(|()| None)
             }
-            Call::Touched { .. } | Call::Raised { .. } | Call::Ran { .. } | Call::Duties => {
+            Call::Touched { .. }
+            | Call::Wrote { .. }
+            | Call::Parallel { .. }
+            | Call::Raised { .. }
+            | Call::Ran { .. }
+            | Call::Duties => {
                 self.duty.call(&mut self.cx, now, id, call);
                 Ok(None)
             }

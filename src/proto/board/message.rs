@@ -146,6 +146,9 @@ impl Board {
             Notice::TimerOver { name, version } => {
                 self.program.expire(&mut self.cx, now, name, version);
             }
+            Notice::KeysExpired { keys, version } => {
+                self.duty.expired(&mut self.cx, now, keys, version);
+            }
             Notice::Ordinary { id, call } => match self.ordinary(now, id, *call) {
                 Ok(Some(reply)) => self.cx.out.answer(id, Ok(reply)),
                 Ok(None) => {}

@@ -23,6 +23,8 @@ use roundel_wire::peer::duty as wire;
 const KEPT_MS_MIN: u64 = 3_600_000;
 /// What was missed while all boards were off runs after this: others may have run it.
 const MISSED_TIME: Duration = Duration::from_secs(10);
+/// A board that starts has found the others within this.
+const DISCOVERY_TIME: Duration = Duration::from_secs(2);
 /// A board that is so far behind has missed firings of others, and counts anew.
 const BEHIND_TIME: Duration = Duration::from_secs(20);
 /// The time of day is looked at this often, as clocks are set.
@@ -197,7 +199,7 @@ impl Duties {
                     0
                 };
             }
-            When::Touched { .. } | When::Event(_) => return,
+            When::Touched { .. } | When::Changed { .. } | When::Event(_) => return,
         }
         (count.has_news, count.wall_ms) = (is_new, now.wall.0);
         match kept.filter(|_| count.is_kept) {
@@ -246,6 +248,11 @@ impl Duties {
             self.out.push_back(expire);
             return self.wake_count(name, None);
         }
+        let found = self.began + DISCOVERY_TIME;
+        if self.is_discovering && now.time < found {
+            // It would fire without telling the boards that fire in its place.
+            return self.wake_count(name, Some(found));
+        }
         match defined.look(now, settled) {
             Err(at) => self.wake_count(name, at),
             Ok(firing) => {
@@ -278,7 +285,7 @@ impl Duties {
         defined.count.set(now, firing.number, next);
         defined.count.has_fired = true;
         self.is_unkept |= defined.count.is_kept;
-        let is_held = defined.held_until.is_some_and(|until| until > now.time);
+        let is_held = defined.backoff.until(now.time, None).is_some();
         let again = match defined.duty.when {
             When::At { .. } | When::Weekly { .. } => Some(now.time + LOOK_TIME),
             _ => next,

@@ -23,6 +23,7 @@
 //!
 //! Without timers and triggers nothing is sent, kept or waited for.
 
+mod backoff;
 mod count;
 mod incident;
 mod kept;
@@ -40,21 +41,20 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
+use self::backoff::Backoff;
 use self::count::Countdown;
 use self::kept::Kept;
-use self::run::{Past, Run, Subject};
+use self::run::{Load, Past, Queue, Run, Subject};
 use self::touch::Waiting;
 use roundel_base::call::CallId;
 use roundel_base::id::Id;
 use roundel_base::item::Key;
 use roundel_base::program::occasion::{Ended, Incident, Mishap, Occasion};
-use roundel_base::program::{Duty, On, Program, Shelf, Split, When};
+use roundel_base::program::{Duty, Kind, On, Program, Shelf, Split, When};
 use roundel_base::time::{Now, Time};
 use roundel_base::version::Version;
 use roundel_wire::peer::duty as wire;
 
-/// Occasions that wait or run, in all.
-const OCCASIONS_MAX: usize = 1_024;
 /// Runs that lead to each other: longer chains are taken for circles.
 const HOPS_MAX: u8 = 8;
 /// Boards that know of an occasion: the one that runs it, and the next two.
@@ -64,8 +64,6 @@ const TOLD_MAX: usize = 3;
 const TAKE_OVER_TIME: Duration = Duration::from_secs(10);
 /// A board knows who is there this long after its start.
 const SETTLE_TIME: Duration = Duration::from_secs(5);
-/// A run that failed is followed by another after this, doubled each time.
-const FAILED_TIME: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(3_600));
 
 /// Where keys lie.
 pub trait Ring {
@@ -103,9 +101,13 @@ struct Defined {
     /// Those of the boards that are there who come first.
     order: Vec<Id>,
     count: Countdown,
-    failures: u32,
-    /// After a failure.
-    held_until: Option<Time>,
+    backoff: Backoff,
+    /// Its method is `parallel`, as far as the service has said since that was last edited.
+    is_parallel: bool,
+    /// When its queue last overflowed, on any board.
+    overflowed: Option<Time>,
+    /// When a postponed run was last recorded.
+    postponed: Option<Time>,
     skipped: u64,
     /// When its last run began on this board.
     began: Option<Time>,
@@ -135,12 +137,22 @@ pub struct Duties {
     defined: BTreeMap<String, Defined>,
     /// The boards that are there, with the number of their start.
     boards: BTreeMap<Id, u64>,
+    /// Those of them that lack protocol 5.
+    outdated: BTreeSet<Id>,
+    /// The versions of all methods, aliases, routes and devices.
+    callees: Vec<Version>,
+    /// A board that this one had not found yet has sent it a message.
+    is_discovering: bool,
     has_majority: bool,
     /// When a board was last lost.
     lost: Option<Time>,
     /// Boards that are gone, with the number of their start, and since when.
     apart: Vec<(Id, u64, Time)>,
     runs: BTreeMap<Subject, Run>,
+    /// By definition; only those that have subjects.
+    queues: BTreeMap<String, Queue>,
+    /// Of all queues.
+    load: Load,
     past: Past,
     /// Runs by the numbers under which others and the service know them.
     numbers: BTreeMap<u64, Subject>,
@@ -166,10 +178,15 @@ impl Duties {
             began: now,
             defined: BTreeMap::new(),
             boards: BTreeMap::new(),
+            outdated: BTreeSet::new(),
+            callees: Vec::new(),
+            is_discovering: false,
             has_majority: false,
             lost: None,
             apart: Vec::new(),
             runs: BTreeMap::new(),
+            queues: BTreeMap::new(),
+            load: Load::default(),
             past: Past::default(),
             numbers: BTreeMap::new(),
             touches: BTreeMap::new(),
@@ -204,7 +221,23 @@ impl Duties {
             self.stop_counting(&name, &gone.count);
             self.is_unkept |= gone.count.is_kept;
         }
+        self.note_edits(program);
         self.look_at_all(now, ring);
+    }
+
+    /// Names the boards that lack protocol 5, before [`Duties::handle_boards`] lists them.
+    pub fn handle_outdated(&mut self, boards: BTreeSet<Id>) {
+        self.outdated = boards;
+    }
+
+    /// The method of this trigger is `parallel`.
+    pub fn handle_parallel(&mut self, now: Now, name: &str, ring: &mut dyn Ring) {
+        if let Some(defined) = self.defined.get_mut(name) {
+            defined.is_parallel = true;
+        }
+        if let Some(subject) = self.next_ready(name) {
+            self.look_at(now, &subject, ring);
+        }
     }
 
     /// Who is there, this board included, with the numbers of their starts; nobody: this board is
@@ -234,18 +267,30 @@ impl Duties {
 
     /// Another board says something.
     pub fn handle_message(&mut self, now: Now, from: Id, message: wire::Duty, ring: &mut dyn Ring) {
+        self.is_discovering |= !self.boards.contains_key(&from);
         match message {
             wire::Duty::Touched {
                 number,
                 touch,
                 told,
             } => {
-                self.touched(now, &touch, &told, ring);
-                let heard = wire::Duty::Heard {
-                    number,
-                    is_taken: false,
-                };
-                self.send(from, heard);
+                self.touched(now, (&touch, None), &told, ring);
+                self.acknowledge(from, number);
+            }
+            wire::Duty::Changed {
+                number,
+                touch,
+                change,
+                told,
+            } => {
+                self.touched(now, (&touch, Some(&change)), &told, ring);
+                self.acknowledge(from, number);
+            }
+            wire::Duty::Blocked { number } => self.blocked(now, number, ring),
+            wire::Duty::Overflowed(name) => {
+                if let Some(defined) = self.defined.get_mut(&name) {
+                    defined.overflowed = Some(now.time);
+                }
             }
             wire::Duty::Begun {
                 number,
@@ -268,8 +313,10 @@ impl Duties {
 
     /// The service has done what was due, or has not.
     pub fn handle_ran(&mut self, now: Now, number: u64, ended: Ended, ring: &mut dyn Ring) {
-        if let Some(subject) = self.numbers.get(&number).cloned() {
-            self.end(now, &subject, ended, ring);
+        match (self.numbers.get(&number).cloned(), ended) {
+            (Some(subject), Ended::Postponed) => self.postpone(now, &subject, ring),
+            (Some(subject), ended) => self.end(now, &subject, ended, ring),
+            (None, _) => {}
         }
     }
 
@@ -320,10 +367,7 @@ impl Duties {
     /// # Panics
     /// When an invariant of ours is broken.
     pub fn check_invariants(&self) {
-        assert!(
-            self.defined.is_empty() || self.runs.len() <= OCCASIONS_MAX,
-            "occasions are bounded"
-        );
+        self.check_queues();
         let is_known = |subject: &Subject| self.runs.contains_key(subject);
         assert!(
             self.numbers.values().all(is_known),
@@ -338,10 +382,12 @@ impl Duties {
         let mut defined = Defined {
             version,
             duty: duty.clone(),
-            order: self.ranked(name),
+            order: self.ranked(name, &duty.when),
             count: Countdown::default(),
-            failures: 0,
-            held_until: None,
+            backoff: Backoff::default(),
+            is_parallel: false,
+            overflowed: None,
+            postponed: None,
             skipped: 0,
             began: None,
         };
@@ -351,6 +397,20 @@ impl Duties {
             .filter(|kept| kept.defined == version);
         self.begin_count(now, &mut defined, kept);
         defined
+    }
+
+    /// Ends every back-off if a method, alias, route or device has changed. Which of them a run
+    /// uses is only known while it runs.
+    fn note_edits(&mut self, program: &Program) {
+        let callees = program.definitions();
+        let callees = callees.filter(|(_, it, _)| !matches!(it.kind, Kind::Timer | Kind::Trigger));
+        let callees: Vec<Version> = callees.map(|(.., version)| version).collect();
+        if callees != self.callees {
+            self.callees = callees;
+            for defined in self.defined.values_mut() {
+                (defined.backoff, defined.is_parallel) = (Backoff::default(), false);
+            }
+        }
     }
 
     /// The boards or the program have changed: another may be first.
@@ -378,7 +438,21 @@ impl Duties {
         self.drawn
     }
 
+    /// The other boards that are online and have protocol 5.
+    fn current_others(&self) -> Vec<Id> {
+        let is_current = |id: &Id| *id != self.me && !self.outdated.contains(id);
+        self.boards.keys().copied().filter(is_current).collect()
+    }
+
+    fn acknowledge(&mut self, to: Id, number: u64) {
+        let is_taken = false;
+        self.send(to, wire::Duty::Heard { number, is_taken });
+    }
+
     fn send(&mut self, to: Id, message: wire::Duty) {
-        self.out.push_back(Output::Send(to, message));
+        // An older board would answer with an error, and be taken for one without scripts.
+        if !(message.needs_protocol_5() && self.outdated.contains(&to)) {
+            self.out.push_back(Output::Send(to, message));
+        }
     }
 }

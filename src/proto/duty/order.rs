@@ -1,7 +1,7 @@
 //! Which board comes first, as every board finds by itself.
 
 use super::run::{Of, Subject};
-use super::{Duties, On, Ring, TOLD_MAX};
+use super::{Duties, On, Ring, TOLD_MAX, When};
 use roundel_base::id::Id;
 use roundel_base::time::Now;
 use roundel_wire::peer::duty as wire;
@@ -11,8 +11,17 @@ const ORDER_MAX: usize = 8;
 
 impl Duties {
     /// The boards that are there, by SHA-256(name ‖ id), so that duties are spread over them.
-    pub(super) fn ranked(&self, name: &str) -> Vec<Id> {
-        ranked(name, self.boards.keys())
+    pub(super) fn ranked(&self, name: &str, when: &When) -> Vec<Id> {
+        ranked(name, self.boards.keys().filter(|id| self.can_run(id, when)))
+    }
+
+    /// A board without protocol 5 cannot read the newer kinds of definitions.
+    pub(super) fn can_run(&self, id: &Id, when: &When) -> bool {
+        let is_released = matches!(
+            when,
+            When::After { .. } | When::At { .. } | When::Touched { .. } | When::Event(_)
+        );
+        is_released || !self.outdated.contains(id)
     }
 
     /// The boards that may run this, the one that does first. `told`: those who know of it; nobody:
@@ -27,17 +36,18 @@ impl Duties {
             return Vec::new();
         };
         let is_there = |id: &Id| match told.contains(id) {
+            _ if !self.can_run(id, &defined.duty.when) => false,
             true => believes || self.boards.contains_key(id),
             false => told.is_empty() && self.boards.contains_key(id),
         };
         let mut order = match (defined.duty.on, &subject.of) {
             (On::Board(id), _) => vec![id],
             (On::Each, _) | (On::One, Of::Own(_)) => vec![self.me],
-            (On::One, Of::Key(key)) => ring.copies(key),
+            (On::One, Of::Key(key) | Of::Change(key, _)) => ring.copies(key),
             (On::One, Of::Timer | Of::Event { .. }) => defined.order.clone(),
         };
         order.retain(is_there);
-        if order.is_empty() && defined.duty.on == On::One && matches!(subject.of, Of::Key(_)) {
+        if order.is_empty() && defined.duty.on == On::One && subject.key().is_some() {
             // None of its copies is there, or can run it.
             order = match told {
                 [] => defined.order.clone(),
@@ -66,7 +76,7 @@ impl Duties {
         let names: Vec<String> = self.defined.keys().cloned().collect();
         let mut told: Vec<(Id, wire::Count)> = Vec::new();
         for name in names {
-            let order = self.ranked(&name);
+            let order = self.ranked(&name, &self.defined[&name].duty.when);
             let Some(defined) = self.defined.get_mut(&name) else {
                 continue;
             };

@@ -1,4 +1,4 @@
-//! What sets triggers off: keys that clients and scripts write, and events.
+//! What sets triggers off: keys that clients and scripts write, keys that expire, and events.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -7,8 +7,8 @@ use super::run::{Of, Subject, Wish};
 use super::{Duties, HOPS_MAX, Mishap, On, Output, Ring, TOLD_MAX, Wake, When};
 use roundel_base::call::CallId;
 use roundel_base::id::Id;
-use roundel_base::item::Key;
-use roundel_base::program::occasion::Cause;
+use roundel_base::item::{Key, Value};
+use roundel_base::program::occasion::{Cause, Change};
 use roundel_base::time::Now;
 use roundel_base::version::Version;
 use roundel_wire::peer::duty as wire;
@@ -26,6 +26,13 @@ pub(super) struct Waiting {
     boards: BTreeSet<Id>,
 }
 
+/// A trigger that waits for a key.
+struct Listener {
+    name: String,
+    /// It runs every change.
+    each: bool,
+}
+
 impl Duties {
     /// This board has taken a write, and answers its client once the others have heard.
     pub fn handle_touched(
@@ -35,37 +42,89 @@ impl Duties {
         touch: wire::Touch,
         ring: &mut dyn Ring,
     ) {
-        let names = self.touched_by(&touch.key);
-        if touch.hops >= HOPS_MAX {
-            names
-                .iter()
-                .for_each(|name| self.skip(name, Some(Mishap::Circle)));
-        }
+        self.spread(now, Some(call), (&touch, None), ring);
+    }
+
+    /// Like [`Duties::handle_touched`] for a put, with the value for triggers that run every change.
+    pub fn handle_wrote(
+        &mut self,
+        now: Now,
+        call: CallId,
+        (touch, value): (wire::Touch, Value),
+        ring: &mut dyn Ring,
+    ) {
+        let change = Change::Written(value);
+        self.spread(now, Some(call), (&touch, Some(&change)), ring);
+    }
+
+    /// This board has removed a key whose lease ran out.
+    pub fn handle_expired(&mut self, now: Now, key: Key, version: Version, ring: &mut dyn Ring) {
+        let touch = wire::Touch {
+            key,
+            version,
+            removed: true,
+            hops: 0,
+        };
+        self.spread(now, None, (&touch, Some(&Change::Expired)), ring);
+    }
+
+    /// Tells the boards that may have to run a trigger for a change. `call` waits for them.
+    fn spread(
+        &mut self,
+        now: Now,
+        call: Option<CallId>,
+        (touch, change): (&wire::Touch, Option<&Change>),
+        ring: &mut dyn Ring,
+    ) {
         let mut boards = BTreeSet::new();
-        for name in names.into_iter().filter(|_| touch.hops < HOPS_MAX) {
-            boards.extend(self.concerned(&name, &touch.key, ring));
+        for Listener { name, .. } in self.listeners(&touch.key, change) {
+            match touch.hops < HOPS_MAX {
+                true => boards.extend(self.concerned(&name, &touch.key, ring)),
+                false => self.skip(&name, Some(Mishap::Circle)),
+            }
         }
         let told: Vec<Id> = boards.iter().copied().collect();
         let is_mine = boards.remove(&self.me);
-        if boards.is_empty() {
-            self.out.push_back(Output::Answer(call));
-        } else {
-            let number = self.draw();
-            for id in &boards {
-                let touched = wire::Duty::Touched {
+        let number = self.draw();
+        for id in &boards {
+            let (touch, told) = (touch.clone(), told.clone());
+            let message = match change.filter(|_| !self.outdated.contains(id)).cloned() {
+                Some(change) => wire::Duty::Changed {
                     number,
-                    touch: touch.clone(),
-                    told: told.clone(),
-                };
-                self.send(*id, touched);
-            }
-            self.touches.insert(number, Waiting { call, boards });
-            let until = now.time + TOUCH_TIME;
-            self.wakes.insert((until, Wake::Touch(number)));
+                    touch,
+                    change,
+                    told,
+                },
+                None => wire::Duty::Touched {
+                    number,
+                    touch,
+                    told,
+                },
+            };
+            self.send(*id, message);
+        }
+        if let Some(call) = call {
+            self.answer_when_heard(now, call, number, boards);
         }
         if is_mine {
-            self.touched(now, &touch, &told, ring);
+            self.touched(now, (touch, change), &told, ring);
         }
+    }
+
+    /// Answers a call once these boards have acknowledged the message with this number.
+    pub(super) fn answer_when_heard(
+        &mut self,
+        now: Now,
+        call: CallId,
+        number: u64,
+        boards: BTreeSet<Id>,
+    ) {
+        if boards.is_empty() {
+            return self.out.push_back(Output::Answer(call));
+        }
+        self.touches.insert(number, Waiting { call, boards });
+        let until = now.time + TOUCH_TIME;
+        self.wakes.insert((until, Wake::Touch(number)));
     }
 
     /// Something has happened on this board.
@@ -138,53 +197,69 @@ impl Duties {
         }
     }
 
-    /// A key was written, and this board is to know.
+    /// A key has changed, and this board is to know.
     pub(super) fn touched(
         &mut self,
         now: Now,
-        touch: &wire::Touch,
+        (touch, change): (&wire::Touch, Option<&Change>),
         told: &[Id],
         ring: &mut dyn Ring,
     ) {
-        for name in self.touched_by(&touch.key) {
-            let subject = Subject {
-                name,
-                of: Of::Key(touch.key.clone()),
-            };
-            if !self.order(&subject, (told, true), ring).contains(&self.me) {
-                continue;
-            }
+        let change = change.or(touch.removed.then_some(&Change::Removed));
+        for Listener { name, each } in self.listeners(&touch.key, change) {
             let (key, version) = (touch.key.clone(), touch.version);
-            let cause = match touch.removed {
-                true => Cause::Removed { key, version },
-                false => Cause::Written { key, version },
+            // A board that does not know the trigger yet sends no value: the newest one is read.
+            let cause = match change.cloned() {
+                Some(change) if each => Cause::Changed {
+                    key,
+                    version,
+                    change,
+                },
+                Some(Change::Expired) => Cause::Expired { key, version },
+                Some(Change::Removed) => Cause::Removed { key, version },
+                Some(Change::Written(_)) | None => Cause::Written { key, version },
             };
-            let wish = Wish {
-                told: told.to_vec(),
-                ..Wish::new(cause, touch.hops, now.time)
-            };
-            self.want(now, subject, wish, ring);
+            let subject = Subject::of(&name, &cause);
+            let order = self.order(&subject, (told, true), ring);
+            if order.iter().take(TOLD_MAX).any(|id| *id == self.me) {
+                let wish = Wish {
+                    told: told.to_vec(),
+                    ..Wish::new(cause, touch.hops, now.time)
+                };
+                self.want(now, subject, wish, ring);
+            }
         }
     }
 
-    /// The triggers that wait for a key.
-    fn touched_by(&self, key: &Key) -> Vec<String> {
-        let waits = |when: &When| match when {
-            When::Touched { prefix, .. } => key.as_str().starts_with(prefix),
-            _ => false,
-        };
-        let defined = self.defined.iter().filter(|(_, it)| waits(&it.duty.when));
-        defined.map(|(name, _)| name.clone()).collect()
+    /// The triggers that wait for this change of a key.
+    fn listeners(&self, key: &Key, change: Option<&Change>) -> Vec<Listener> {
+        let listeners = self.defined.iter().filter_map(|(name, defined)| {
+            let (prefix, each, expired) = match &defined.duty.when {
+                When::Touched { prefix, .. } => (prefix, false, false),
+                When::Changed {
+                    prefix,
+                    each,
+                    expired,
+                    ..
+                } => (prefix, *each, *expired),
+                _ => return None,
+            };
+            let is_wanted = expired || change != Some(&Change::Expired);
+            (is_wanted && key.as_str().starts_with(prefix)).then(|| Listener {
+                name: name.clone(),
+                each,
+            })
+        });
+        listeners.collect()
     }
 
     /// The boards that are to hear of a write.
     fn concerned(&self, name: &str, key: &Key, ring: &mut dyn Ring) -> Vec<Id> {
-        if self
-            .defined
-            .get(name)
-            .is_some_and(|it| it.duty.on == On::Each)
-        {
-            return self.boards.keys().copied().collect();
+        if let Some(defined) = self.defined.get(name).filter(|it| it.duty.on == On::Each) {
+            let boards = self.boards.keys().copied();
+            return boards
+                .filter(|id| self.can_run(id, &defined.duty.when))
+                .collect();
         }
         let subject = Subject {
             name: name.to_owned(),

@@ -1,13 +1,25 @@
 //! How timers and triggers stand, for people.
 
+use std::time::Duration;
+
 use super::run::Subject;
 use super::{Duties, On, When, count, zone};
 use roundel_base::program::occasion::DutyView;
 use roundel_base::time::Now;
 
 const MINUTE_MS: u64 = 60_000;
+/// An overflow is reported for this long, so that one at night is seen the next day.
+const OVERFLOW_TIME: Duration = Duration::from_secs(24 * 3_600);
 
 impl Duties {
+    /// The triggers whose queue has recently overflowed on some board.
+    pub fn overflowed(&self, now: Now) -> impl Iterator<Item = &str> {
+        let is_recent = move |at| now.time.since(at) < OVERFLOW_TIME;
+        let defined = self.defined.iter();
+        let recent = defined.filter(move |(_, it)| it.overflowed.is_some_and(is_recent));
+        recent.map(|(name, _)| name.as_str())
+    }
+
     /// All of them, by their names.
     pub fn views(&self, now: Now) -> Vec<DutyView> {
         let defined = self.defined.iter();
@@ -36,15 +48,14 @@ impl Duties {
                 On::Each => Some(self.me),
                 On::One => it.order.first().copied(),
             };
-            let waits = it
-                .held_until
-                .map(|until| until.since(now.time).as_millis() as u64);
+            let streak = it.backoff.worst(now.time);
+            let waits = Some(streak.until.since(now.time).as_millis() as u64);
             DutyView {
                 name: name.clone(),
                 next_ms: at.or(left),
                 board: board.filter(|_| it.is_timer()),
                 runs_on: runs.and_then(|run| run.runs_on(self.me)),
-                failures: it.failures,
+                failures: streak.failures,
                 waits_ms: waits.filter(|ms| *ms > 0),
                 skipped: it.skipped,
                 lacks_clock,

@@ -146,6 +146,8 @@ pub(super) const METHODS: &[Method] = &[
             Param::optional("prefix", "how the names of keys begin; \"\" for all"),
             Param::optional("event", "an event, in place of prefix"),
             Param::optional("sweep", "true: keys that are there count as well"),
+            Param::optional("each", "true: every value of a key runs, in order"),
+            Param::optional("expired", "true: it also runs when a key's ttl runs out"),
             METHOD,
             PARAMS,
             DEST,

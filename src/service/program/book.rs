@@ -66,6 +66,12 @@ pub(super) struct Job {
     pub(super) event: Option<String>,
     #[serde(default, skip_serializing_if = "is_false")]
     pub(super) sweep: bool,
+    /// Every change of a key runs, and not only the newest.
+    #[serde(default, skip_serializing_if = "is_false")]
+    pub(super) each: bool,
+    /// It also runs when the lease of a key runs out.
+    #[serde(default, skip_serializing_if = "is_false")]
+    pub(super) expired: bool,
     /// What is called; none: its routes alone.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) method: Option<String>,
@@ -188,6 +194,8 @@ pub(super) struct Book {
     pub(super) devices: BTreeMap<Arc<str>, Arc<Device>>,
     /// Prefixes of keys that triggers wait for.
     pub(super) prefixes: Vec<String>,
+    /// Those of triggers that run every change.
+    each_prefixes: Vec<String>,
     /// Events that triggers or routes wait for.
     pub(super) events: Vec<String>,
     /// The POSIX rule of the ring's time zone.
@@ -212,6 +220,8 @@ impl Book {
                 Kind::Timer | Kind::Trigger => {
                     if let Some(job) = read::<Job>(text).filter(|it| !it.paused) {
                         book.prefixes.extend(job.prefix.clone());
+                        let each = job.prefix.clone().filter(|_| job.each);
+                        book.each_prefixes.extend(each);
                         book.events.extend(job.event.clone());
                         book.jobs.insert(job.name.clone(), Arc::new(job));
                     }
@@ -243,6 +253,12 @@ impl Book {
     /// Triggers wait for changes of this key.
     pub(super) fn wants(&self, key: &str) -> bool {
         let mut prefixes = self.prefixes.iter();
+        prefixes.any(|prefix| key.starts_with(prefix.as_str()))
+    }
+
+    /// A trigger needs every value of this key.
+    pub(super) fn wants_values(&self, key: &str) -> bool {
+        let mut prefixes = self.each_prefixes.iter();
         prefixes.any(|prefix| key.starts_with(prefix.as_str()))
     }
 }

@@ -44,7 +44,17 @@ pub(super) struct Budgets {
 /// A write, as a bucket of writes counts it.
 const WRITE: Duration = Duration::from_secs(1);
 
+/// Writes or requests that must be left for a queued run to begin: enough for most runs to finish.
+const RESERVE: u32 = 8;
+
 impl Budgets {
+    /// Whether a bucket of writes or requests has enough left for another run.
+    pub(super) fn has_reserve(&self, now: Time, name: &str) -> bool {
+        let size = WRITE * limit::SCRIPT_WRITES_PER_MINUTE;
+        let bucket = self.writes.get(name);
+        bucket.is_none_or(|bucket| bucket.level(now, size) + WRITE * RESERVE <= size)
+    }
+
     /// A definition has processor time left.
     pub(super) fn may_run(&self, now: Time, name: &str) -> bool {
         let size = limit::SCRIPT_CPU_PER_MINUTE;

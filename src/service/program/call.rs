@@ -1,6 +1,7 @@
 //! Calls of a name, on this board: what it stands for runs, and then its routes.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use serde_json::value::RawValue;
 
@@ -74,6 +75,9 @@ impl<B: Backend> Service<B> {
                 None => self.run_method(method, request, asker).await?,
             },
         };
+        if let Some(attempt) = &asker.attempt {
+            attempt.has_run.store(true, Ordering::Relaxed);
+        }
         self.routed(callee, request, result, asker).await
     }
 

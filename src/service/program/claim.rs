@@ -10,6 +10,7 @@ use roundel_base::item::{Key, Value};
 use roundel_base::program::occasion::{Cause, Occasion};
 use roundel_base::strong::PREFIX;
 use roundel_base::strong::request::{Answer, Condition, Outcome, Revision, Step, Tie, Transaction};
+use roundel_wire::jsonrpc::Code;
 
 use super::lock;
 use crate::{Backend, Failure, Service};
@@ -18,6 +19,8 @@ use crate::{Backend, Failure, Service};
 const FOLDER: &str = "script/";
 /// Boards that see an event within the same span of so many milliseconds see the same event.
 const EVENT_MS: u64 = 10_000;
+/// Attempts to claim a key's change. One fails only when that of another board succeeds.
+const ATTEMPTS_MAX: usize = 64;
 
 /// An occasion that this board may begin.
 pub(super) struct Claim(Key, Revision);
@@ -28,25 +31,30 @@ impl<B: Backend> Service<B> {
         let key = Key::new(&format!("{PREFIX}{FOLDER}{}", occasion.name))
             .map_err(|error| Failure::params(error.to_string()))?;
         let mark = json!(mark(occasion, self.now().wall.0)).to_string();
-        let stands = match self.step(None, Step::Get(key.clone())).await? {
-            Some((Outcome::Found(found), _)) => found,
-            _ => None,
-        };
-        if let Some((last, revision)) = &stands {
-            let seen = lock(&self.desk().claims).insert(occasion.name.clone(), *revision);
-            if !is_free(
-                occasion,
-                mark.as_bytes(),
-                last.bytes(),
-                seen == Some(*revision),
-            ) {
+        // Other boards claim other keys of the same trigger, in the same strong key.
+        for _ in 0..ATTEMPTS_MAX {
+            let stands = match self.step(None, Step::Get(key.clone())).await? {
+                Some((Outcome::Found(found), _)) => found,
+                _ => None,
+            };
+            if let Some((last, revision)) = &stands {
+                let seen = lock(&self.desk().claims).insert(occasion.name.clone(), *revision);
+                let is_stale = seen == Some(*revision);
+                if !is_free(occasion, mark.as_bytes(), last.bytes(), is_stale) {
+                    return Ok(None);
+                }
+            }
+            let unchanged = Condition::Version(key.clone(), stands.map(|(_, revision)| revision));
+            let put = Step::Put(key.clone(), Value::Json(mark.clone().into()), Tie::Free);
+            if let Some((_, revision)) = self.step(Some(unchanged), put).await? {
+                return Ok(Some(Claim(key, revision)));
+            }
+            if occasion.cause.key().is_none() {
                 return Ok(None);
             }
         }
-        let unchanged = Condition::Version(key.clone(), stands.map(|(_, revision)| revision));
-        let put = Step::Put(key.clone(), Value::Json(mark.into()), Tie::Free);
-        let done = self.step(Some(unchanged), put).await?;
-        Ok(done.map(|(_, revision)| Claim(key, revision)))
+        let reason = "other boards keep claiming other keys of this trigger";
+        Err(Failure::new(Code::Unavailable, reason))
     }
 
     /// Leaves an occasion that this board cannot begin to the next one.
@@ -88,7 +96,9 @@ fn mark(occasion: &Occasion, wall_ms: u64) -> String {
         Cause::Timer { number } => format!("{defined} {number:020}"),
         Cause::Written { key, version }
         | Cause::Removed { key, version }
-        | Cause::Sweep { key, version } => format!("{defined} {version} {key}"),
+        | Cause::Sweep { key, version }
+        | Cause::Expired { key, version }
+        | Cause::Changed { key, version, .. } => format!("{defined} {version} {key}"),
         Cause::Event { name, board, .. } => {
             let board = board.map(|id| id.to_string()).unwrap_or_default();
             format!("{defined} {name} {board} {}", wall_ms / EVENT_MS)

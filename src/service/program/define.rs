@@ -275,7 +275,24 @@ fn happening(args: &Args<'_>, job: &mut Job) -> Result<When, Failure> {
     job.sweep = flag(args, "sweep")?;
     job.prefix = owned(args, "prefix")?;
     job.event = owned(args, "event")?.map(|event| event.trim_start_matches('_').to_owned());
+    job.each = flag(args, "each")?;
+    job.expired = flag(args, "expired")?;
+    let strong = roundel_base::strong::PREFIX;
+    let can_expire = |prefix: &str| prefix.starts_with(strong) || strong.starts_with(prefix);
     match (&job.prefix, &job.event) {
+        (Some(prefix), None) if job.expired && !can_expire(prefix) => Err(Failure::params(
+            "only keys below strong/ have a ttl and can expire; give such a 'prefix', or leave \
+             'expired' out",
+        )),
+        (Some(prefix), None) if job.each || job.expired => Ok(When::Changed {
+            prefix: prefix.clone(),
+            sweep: job.sweep,
+            each: job.each,
+            expired: job.expired,
+        }),
+        (None, Some(_)) if job.each || job.expired => Err(Failure::params(
+            "'each' and 'expired' are for triggers on keys; leave them out, or give a 'prefix'",
+        )),
         (Some(prefix), None) => Ok(When::Touched {
             prefix: prefix.clone(),
             sweep: job.sweep,

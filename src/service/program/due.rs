@@ -1,25 +1,27 @@
 //! What runs by itself: timers and triggers that are due on this board, and events.
 
 use std::borrow::Cow;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use serde_json::value::RawValue;
 use serde_json::{Value as Tree, json};
 
-use roundel_base::call::{Call, Consistency, Reply, StrongCall, StrongReply};
+use roundel_base::call::{Call, Consistency, Reply};
 use roundel_base::id::Id;
 use roundel_base::item::{Key, Value};
 use roundel_base::program::Split;
-use roundel_base::program::occasion::{Cause, Ended, Incident, Mishap, Occasion};
-use roundel_base::strong::request::{Answer, Outcome as StepOutcome, Step};
+use roundel_base::program::occasion::{Cause, Change, Ended, Incident, Mishap, Occasion};
 use roundel_base::version::Version;
 use roundel_script::queue::Source;
 use roundel_wire::jsonrpc::{Code, Json, Request};
 
-use super::book::Job;
+use super::book::{Job, Script};
 use super::log::End;
 use super::route::params_of;
-use crate::asker::Asker;
+use super::{Target, lock};
+use crate::asker::{Asker, Attempt};
 use crate::destination::race;
 use crate::method::Outcome;
 use crate::{Backend, Failure, Service};
@@ -33,8 +35,32 @@ fn cause_word(cause: &Cause) -> &str {
         Cause::Written { .. } => "written",
         Cause::Removed { .. } => "removed",
         Cause::Sweep { .. } => "sweep",
+        Cause::Expired { .. } => "expired",
+        Cause::Changed { change, .. } => match change {
+            Change::Written(_) => "written",
+            Change::Removed => "removed",
+            Change::Expired => "expired",
+        },
         Cause::Event { name, .. } => name,
     }
+}
+
+/// A value as a function sees it: bytes are given in base64.
+fn tree_of(value: &Value) -> Option<Tree> {
+    use base64::Engine;
+    match value {
+        Value::Json(json) => serde_json::from_slice(json).ok(),
+        Value::Binary(bytes) => Some(
+            base64::engine::general_purpose::STANDARD
+                .encode(bytes)
+                .into(),
+        ),
+    }
+}
+
+/// Whether a run waits until it can begin. A timer's firing goes to the next board, or is skipped.
+fn can_wait(cause: &Cause) -> bool {
+    !matches!(cause, Cause::Timer { .. })
 }
 
 /// The outcome and the reason that the record has.
@@ -42,7 +68,12 @@ fn mishap_words(mishap: Mishap) -> (&'static str, String) {
     let skipped = |reason: &str| ("skipped", reason.to_owned());
     match mishap {
         Mishap::Overlap => skipped("the run before it had not ended"),
-        Mishap::Full => skipped("too many occasions were waiting"),
+        Mishap::Full => skipped("the trigger's queue was full"),
+        Mishap::Postponed => (
+            "postponed",
+            "its method is busy, or has used this minute's processor time, writes or requests"
+                .to_owned(),
+        ),
         Mishap::Circle => skipped("8 runs have led to this one: they set off each other"),
         Mishap::Minority => skipped("it needs most of the boards, and too few are there"),
         Mishap::Interrupted(id) => (
@@ -87,13 +118,20 @@ impl<B: Backend> Service<B> {
         let Some(job) = job else {
             return skip("its definition is gone, or was replaced");
         };
+        if can_wait(&occasion.cause) && !self.has_budget(&job) {
+            return Ended::Postponed;
+        }
+        if can_wait(&occasion.cause) && self.script_of(&job).is_some_and(|it| it.parallel) {
+            let name = occasion.name.clone();
+            let _ = self.board.call(Call::Parallel { name }).await;
+        }
         if job.split() != Some(Split::Lock) {
             return self.carry_out(&job, occasion).await;
         }
         match self.claim(occasion).await {
             Ok(Some(claim)) => {
                 let ended = self.carry_out(&job, occasion).await;
-                if ended == Ended::Refused {
+                if matches!(ended, Ended::Refused | Ended::Postponed) {
                     self.withdraw(claim).await;
                 }
                 ended
@@ -112,12 +150,24 @@ impl<B: Backend> Service<B> {
 
     async fn carry_out(&self, job: &Job, occasion: &Occasion) -> Ended {
         let event = self.event(job, occasion).await;
-        let asker = Asker::of_duty(&job.name, occasion.hops, event.to_string());
-        let (is_script, began) = (self.is_script(job), self.now());
+        let attempt = Arc::new(Attempt {
+            can_wait: can_wait(&occasion.cause),
+            ..Attempt::default()
+        });
+        let asker = Asker {
+            attempt: Some(attempt.clone()),
+            ..Asker::of_duty(&job.name, occasion.hops, event.to_string())
+        };
+        // A run of a script has a record of its own.
+        let (is_script, began) = (self.script_of(job).is_some(), self.now());
         let outcome = match self.run_job(job, &event, &asker).await {
             Ok(result) => self.routes_of(job, result, &asker).await,
+            Err(failure) if !is_script || attempt.has_run.load(Ordering::Relaxed) => Err(failure),
+            Err(failure) if attempt.can_wait && failure.code == Code::Unavailable.number() => {
+                return Ended::Postponed;
+            }
             // No room, no processor time or no engine: another board may have them.
-            Err(failure) if is_script && was_refused(&failure) => return Ended::Refused,
+            Err(failure) if was_refused(&failure) => return Ended::Refused,
             Err(failure) => Err(failure),
         };
         let failed = outcome.as_ref().err().map(Failure::reason);
@@ -152,10 +202,25 @@ impl<B: Backend> Service<B> {
         log.note(self.now(), &incident.name, (cause, None), outcome, &reason);
     }
 
-    /// A run of a script has a record of its own.
-    fn is_script(&self, job: &Job) -> bool {
-        let method = job.method.as_deref().and_then(|name| self.resolve(name));
-        method.is_some_and(|callee| callee.label() == "script")
+    /// The method of a timer or trigger, if it is a script.
+    fn script_of(&self, job: &Job) -> Option<Arc<Script>> {
+        match self.resolve(job.method.as_deref()?)?.target {
+            Target::Script(script) => Some(script),
+            Target::BuiltIn(_) => None,
+        }
+    }
+
+    /// Whether a run has what it needs to finish. A queue is paced by this, and so does not fail
+    /// at the limits of a minute.
+    fn has_budget(&self, job: &Job) -> bool {
+        let (now, script) = (self.now().time, self.script_of(job));
+        let budgets = lock(&self.desk().budgets);
+        budgets.has_reserve(now, &job.name)
+            && script.is_none_or(|script| {
+                budgets.may_run(now, &script.name)
+                    && budgets.has_reserve(now, &script.name)
+                    && budgets.has_reserve(now, &format!("{} devices", script.name))
+            })
     }
 
     async fn run_job(&self, job: &Job, event: &Tree, asker: &Asker) -> Outcome {
@@ -186,15 +251,18 @@ impl<B: Backend> Service<B> {
     /// What a function is told of its cause.
     async fn event(&self, job: &Job, occasion: &Occasion) -> Tree {
         let mut event = json!({"cause": cause_word(&occasion.cause), "name": &*job.name});
+        if let Some((key, version)) = occasion.cause.key() {
+            event["key"] = key.as_str().into();
+            event["version"] = version.to_string().into();
+        }
         match &occasion.cause {
             Cause::Timer { .. } => event["late_ms"] = occasion.late_ms.into(),
-            Cause::Removed { key, version } => {
-                event["key"] = key.as_str().into();
-                event["version"] = version.to_string().into();
-            }
+            Cause::Changed {
+                change: Change::Written(value),
+                ..
+            } => event["value"] = tree_of(value).unwrap_or_default(),
+            Cause::Removed { .. } | Cause::Expired { .. } | Cause::Changed { .. } => {}
             Cause::Written { key, version } | Cause::Sweep { key, version } => {
-                event["key"] = key.as_str().into();
-                event["version"] = version.to_string().into();
                 if let Some((value, version)) = self.newest(key, *version).await {
                     event["value"] = value;
                     event["version"] = version.to_string().into();
@@ -212,7 +280,7 @@ impl<B: Backend> Service<B> {
         event
     }
 
-    /// What is under a key, as new as the write that is the cause. Bytes are told in base64.
+    /// What is under a key, as new as the write that is the cause.
     async fn newest(&self, key: &Key, since: Version) -> Option<(Tree, Version)> {
         for consistency in [Consistency::One, Consistency::Quorum] {
             let key = key.clone();
@@ -220,16 +288,7 @@ impl<B: Backend> Service<B> {
             if let Ok(Reply::Value { value, version, .. }) = found
                 && version >= since
             {
-                let value = match value {
-                    Value::Json(json) => serde_json::from_slice(&json).ok()?,
-                    Value::Binary(bytes) => {
-                        use base64::Engine;
-                        base64::engine::general_purpose::STANDARD
-                            .encode(&bytes)
-                            .into()
-                    }
-                };
-                return Some((value, version));
+                return Some((tree_of(&value)?, version));
             }
         }
         None
@@ -310,81 +369,5 @@ impl<B: Backend> Service<B> {
             race(told, self.sleep(LEAVING_TIME)).await;
             self.sleep(LEAVING_TIME).await;
         }
-    }
-
-    /// Triggers wait for keys.
-    pub(crate) fn has_triggers(&self) -> bool {
-        self.book().is_some_and(|book| !book.prefixes.is_empty())
-    }
-
-    /// Tells triggers of the keys that a call has changed, before it is answered.
-    pub(crate) async fn tell_triggers(&self, call: &Call, reply: &Reply, hops: u8) {
-        let Some(book) = self.book().filter(|book| !book.prefixes.is_empty()) else {
-            return;
-        };
-        for (key, version, removed) in changed(call, reply) {
-            if book.wants(key.as_str()) {
-                let touched = Call::Touched {
-                    key,
-                    version,
-                    removed,
-                    hops,
-                };
-                // The write stands, whoever hears of it.
-                let _ = self.board.call(touched).await;
-            }
-        }
-    }
-}
-
-/// The keys that a call has changed.
-fn changed(call: &Call, reply: &Reply) -> Vec<(Key, Version, bool)> {
-    let step = |step: &Step, version, existed: bool| match step {
-        Step::Put(key, ..) => Some((key.clone(), version, false)),
-        Step::Remove(key) => existed.then(|| (key.clone(), version, true)),
-        Step::Get(_) => None,
-    };
-    match (call, reply) {
-        (Call::Put { key, .. }, Reply::Written { version, .. }) => {
-            vec![(key.clone(), *version, false)]
-        }
-        (
-            Call::Remove { key, .. },
-            Reply::Written {
-                version,
-                existed: true,
-                ..
-            },
-        ) => vec![(key.clone(), *version, true)],
-        (
-            Call::Strong(StrongCall::Write { step: it, .. }),
-            Reply::Written {
-                version, existed, ..
-            },
-        ) => step(it, *version, *existed).into_iter().collect(),
-        (
-            Call::Strong(StrongCall::Transact(transaction)),
-            Reply::Strong(StrongReply::Done {
-                answer:
-                    Answer::Done {
-                        revision,
-                        unmet,
-                        results,
-                    },
-                ..
-            }),
-        ) => {
-            let steps = match unmet {
-                None => &transaction.then,
-                Some(_) => &transaction.otherwise,
-            };
-            let version = Version::from(*revision);
-            let existed = results.iter().map(|it| *it == StepOutcome::Removed(true));
-            let steps = steps.iter().zip(existed);
-            steps
-                .filter_map(|(it, existed)| step(it, version, existed))
-                .collect()
-        }
-        _ => Vec::new(),
     }
 }

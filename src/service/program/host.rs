@@ -137,6 +137,7 @@ impl<B: Backend> Service<B> {
             is_awaited: running.asker.is_awaited,
             duty: running.asker.duty.clone(),
             source: running.asker.source,
+            attempt: None,
         };
         let outcome = self.ask_boards(&request, &asker).await;
         if writes && !is_dry && outcome.is_ok() {

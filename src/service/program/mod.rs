@@ -16,6 +16,7 @@ mod alias;
 mod book;
 mod budget;
 mod call;
+mod change;
 mod claim;
 mod define;
 pub mod device;

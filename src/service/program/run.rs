@@ -213,7 +213,7 @@ impl<B: Backend> Service<B> {
         let admitted = self.admit(&work, &asker, &account, time_max).await;
         let turn = admitted.inspect_err(|failure| {
             // Whoever calls is told; of what runs by itself the record tells.
-            if asker.duty.is_some() {
+            if asker.duty.is_some() && !asker.attempt.as_ref().is_some_and(|it| it.is_repeated()) {
                 let log = &self.desk().log;
                 let why = (cause.as_str(), via.clone());
                 log.note(self.now(), &work.name, why, "skipped", &failure.reason());

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use roundel_base::id::Id;
 use roundel_base::item::Key;
-use roundel_base::program::occasion::Cause;
+use roundel_base::program::occasion::{Cause, Change};
 use roundel_base::version::Version;
 
 /// What boards tell each other of timers and triggers.
@@ -46,6 +46,44 @@ pub enum Duty {
     },
     /// How far timers are. Sent to boards that may come to fire them.
     Counts(Vec<Count>),
+    /// Like [`Duty::Touched`], for triggers that need the value or the reason for a removal. Needs
+    /// protocol 5.
+    Changed {
+        /// Chosen by the sender.
+        number: u64,
+        /// The key and its version.
+        touch: Touch,
+        /// What happened to the key.
+        change: Change,
+        /// As in [`Duty::Touched`].
+        told: Vec<Id>,
+    },
+    /// Answers [`Duty::Begun`] in place of [`Duty::Heard`]: an earlier change of the key has not
+    /// finished, so the receiver must try again later. Needs protocol 5.
+    Blocked {
+        /// As in the request.
+        number: u64,
+    },
+    /// The sender has dropped a run of this trigger, whose queue is full. Needs protocol 5.
+    Overflowed(String),
+}
+
+impl Duty {
+    /// Whether a board without protocol 5 cannot read the message.
+    pub fn needs_protocol_5(&self) -> bool {
+        match self {
+            Duty::Touched { .. } | Duty::Heard { .. } | Duty::Counts(_) => false,
+            Duty::Begun { run, .. } | Duty::Ended(run) | Duty::Take { run, .. } => !matches!(
+                run.cause,
+                Cause::Timer { .. }
+                    | Cause::Written { .. }
+                    | Cause::Removed { .. }
+                    | Cause::Sweep { .. }
+                    | Cause::Event { .. }
+            ),
+            _ => true,
+        }
+    }
 }
 
 /// A key that was written or removed.

@@ -98,6 +98,9 @@ fn program_variant(body: &program::Body) -> u8 {
             duty::Duty::Ended(_) => 8,
             duty::Duty::Take { .. } => 9,
             duty::Duty::Counts(_) => 10,
+            duty::Duty::Changed { .. } => 11,
+            duty::Duty::Blocked { .. } => 12,
+            duty::Duty::Overflowed(_) => 13,
         },
     }
 }
@@ -196,7 +199,7 @@ fn every_variant_is_drawn() {
     let drawn: std::collections::BTreeSet<_> = (0..8_000).map(draw).collect();
     assert_eq!(
         drawn.len(),
-        18 + 8 + 8 + 5 + 4 + 5 + 1 + 4 + 3 + 27 + 11 + 3 + 1,
+        18 + 8 + 8 + 5 + 4 + 5 + 1 + 4 + 3 + 27 + 14 + 3 + 1,
         "{drawn:?}"
     );
 }

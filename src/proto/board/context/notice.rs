@@ -150,6 +150,8 @@ pub(in crate::board) enum Notice {
     StrongPage { scan: u64, page: Option<StrongPage> },
     /// A timer of this version has fired for the last time.
     TimerOver { name: String, version: Version },
+    /// This board, as the leader, has removed strong keys whose leases ran out.
+    KeysExpired { keys: Vec<Key>, version: Version },
     /// A call on a key that is an ordinary one in this ring.
     Ordinary { id: CallId, call: Box<Call> },
 }

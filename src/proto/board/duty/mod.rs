@@ -14,6 +14,7 @@ use self::sweep::Sweep;
 use super::context::{Context, Notice, Phase, StorePurpose, Timer};
 use crate::duty::{Duties, Output, Ring};
 use crate::ring::Pointers;
+use crate::session::VERSION_ENCRYPTED;
 use roundel_base::call::{Call, CallId, Reply, Trouble};
 use roundel_base::id::Id;
 use roundel_base::item::Key;
@@ -21,6 +22,7 @@ use roundel_base::program::Program;
 use roundel_base::program::occasion::{Incident, Occasion};
 use roundel_base::store::{Batch, Change, META_DUTY};
 use roundel_base::time::{Now, Time};
+use roundel_base::version::Version;
 use roundel_wire::peer::duty::{Duty as Wire, Touch};
 use roundel_wire::peer::program::{Body, Program as Envelope};
 use roundel_wire::peer::{Knowledge, Message};
@@ -57,15 +59,17 @@ impl Ring for Copies<'_> {
 const FAILURES_TOLD: u32 = 3;
 
 impl Duty {
-    /// Timers and triggers that fail again and again.
+    /// Timers and triggers that fail again and again, or whose queue has overflowed.
     pub(super) fn troubles(&self, now: Now) -> impl Iterator<Item = Trouble> {
         let views = self.machine.views(now).into_iter();
         let failing = views.filter(|view| view.failures >= FAILURES_TOLD);
-        failing.map(|view| Trouble::ScriptFails {
+        let failing = failing.map(|view| Trouble::ScriptFails {
             name: view.name,
             failures: view.failures,
             wait: Duration::from_millis(view.waits_ms.unwrap_or_default()),
-        })
+        });
+        let overflowed = self.machine.overflowed(now);
+        failing.chain(overflowed.map(|name| Trouble::TriggerOverflowed(name.to_owned())))
     }
 
     pub(super) fn new(me: Id, now: Time) -> Self {
@@ -112,6 +116,22 @@ impl Duty {
                 let ring = &mut Copies(cx);
                 return self.machine.handle_touched(now, id, touch, ring);
             }
+            Call::Wrote {
+                key,
+                version,
+                value,
+                hops,
+            } => {
+                let touch = Touch {
+                    key,
+                    version,
+                    removed: false,
+                    hops,
+                };
+                let ring = &mut Copies(cx);
+                return self.machine.handle_wrote(now, id, (touch, value), ring);
+            }
+            Call::Parallel { name } => self.machine.handle_parallel(now, &name, &mut Copies(cx)),
             Call::Raised { event, board, hops } => {
                 let ring = &mut Copies(cx);
                 self.machine.handle_raised(now, &event, board, hops, ring);
@@ -125,6 +145,14 @@ impl Duty {
             }
         }
         cx.out.answer(id, Ok(Reply::Done));
+    }
+
+    /// This board has removed strong keys whose leases ran out.
+    pub(super) fn expired(&mut self, cx: &mut Context, now: Now, keys: Vec<Key>, version: Version) {
+        for key in keys {
+            let ring = &mut Copies(cx);
+            self.machine.handle_expired(now, key, version, ring);
+        }
     }
 
     /// Another board speaks of runs.
@@ -158,7 +186,7 @@ impl Duty {
     pub(super) fn work(&mut self, cx: &mut Context, now: Now) {
         if !self.machine.is_idle() {
             self.look_around(cx, now);
-            self.sweep.work(cx, now);
+            self.sweep.work(cx, now, &self.machine);
         }
         while let Some(output) = self.machine.poll() {
             match output {
@@ -213,6 +241,8 @@ impl Duty {
             boards.insert(cx.me, cx.settings.boot);
         }
         let has_majority = boards.len() * 2 > cx.member_ids().len();
+        let outdated = boards.keys().filter(|id| is_outdated(cx, id));
+        self.machine.handle_outdated(outdated.copied().collect());
         let ring = &mut Copies(cx);
         self.machine.handle_boards(now, boards, has_majority, ring);
         self.sweep.boards_changed(&self.program);
@@ -222,6 +252,11 @@ impl Duty {
 fn start_of(cx: &Context, id: &Id) -> u64 {
     let contact = cx.roster.as_ref().and_then(|roster| roster.contact(id));
     contact.map_or(0, |contact| contact.boot)
+}
+
+fn is_outdated(cx: &Context, id: &Id) -> bool {
+    let contact = cx.roster.as_ref().and_then(|roster| roster.contact(id));
+    *id != cx.me && !contact.is_some_and(|it| it.lists_protocol(VERSION_ENCRYPTED))
 }
 
 fn say(cx: &mut Context, now: Now, to: &Id, message: Wire) {

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use super::{Copies, Duty};
 use crate::board::context::{Context, LoadPurpose, Phase, Timer};
+use crate::duty::Duties;
 use crate::placement::View;
 use roundel_base::id::Id;
 use roundel_base::item::{Head, Key};
@@ -80,6 +81,11 @@ fn sweeps(program: &Program) -> impl Iterator<Item = (&str, &str, On, Version)> 
             When::Touched {
                 prefix,
                 sweep: true,
+            }
+            | When::Changed {
+                prefix,
+                sweep: true,
+                ..
             } => Some((slot.name.as_str(), prefix.as_str(), duty.on, version)),
             _ => None,
         }
@@ -124,12 +130,16 @@ impl Sweep {
         }
     }
 
-    /// Reads the next page, if it is time.
-    pub(super) fn work(&mut self, cx: &mut Context, now: Now) {
+    /// Reads the next page, if it is time and the trigger has worked off the pages before.
+    pub(super) fn work(&mut self, cx: &mut Context, now: Now, machine: &Duties) {
         let is_free = !self.is_loading && cx.phase == Phase::Joined;
         let Some(task) = self.tasks.front().filter(|_| is_free) else {
             return;
         };
+        if machine.backlog(&task.name) > ITEMS_MAX {
+            // The other triggers sweep meanwhile.
+            return self.tasks.rotate_left(1);
+        }
         let next = self.next.max(cx.started + SETTLE_TIME);
         if next > now.time {
             return cx.arm(next, Timer::Sweep);

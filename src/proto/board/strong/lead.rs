@@ -13,7 +13,7 @@ use roundel_wire::peer::strong::{Ask, Body, Figures, Told, Wish};
 use super::term::Terms;
 use super::voter::{Ran, Voter};
 use super::{Strong, size};
-use crate::board::context::Context;
+use crate::board::context::{Context, Notice};
 use crate::consensus::state::Term;
 
 /// Whoever asked is told that the leader has it, unless the answer comes before then.
@@ -67,6 +67,8 @@ pub(super) struct Lead {
     pub(super) terms: Terms,
     /// Renewals that the log has to have before they are answered.
     renewals: BTreeMap<u64, Asked>,
+    /// This board's calls that end leases which ran out, until they are applied.
+    expiries: BTreeSet<u64>,
     /// A scan for ordinary items is under way.
     pub(super) adopting: bool,
     /// One that failed begins again then.
@@ -263,6 +265,10 @@ impl Strong {
             if let Some(ttl_s) = voter.state.lease(lease) {
                 lead.terms.run(now.time, lease, Term::new(ttl_s));
             }
+            if call.board == cx.me && lead.expiries.remove(&call.number) {
+                let (keys, version) = (voter.state.changed_at(lease), lease.into());
+                cx.notify(Notice::KeysExpired { keys, version });
+            }
             let caller = (call.board, call.number);
             if call.board == cx.me
                 && let Some(asked) = lead.renewals.remove(&call.number)
@@ -328,8 +334,11 @@ impl Strong {
             return;
         };
         let (over, passed) = lead.terms.late(now.time, &voter.state);
-        if !over.is_empty() {
-            self.enter(cx, Request::End(over));
+        if !over.is_empty()
+            && let Some(number) = self.enter(cx, Request::End(over))
+            && let Some(lead) = &mut self.lead
+        {
+            lead.expiries.insert(number);
         }
         if !passed.is_empty() {
             self.enter(cx, Request::Pass(passed));

@@ -55,3 +55,13 @@ impl Changes {
         Some(seen.map(|(at, key)| (key.clone(), *at)).collect())
     }
 }
+
+impl super::State {
+    /// The keys that the entry with this revision has changed, if it is a recent one.
+    pub fn changed_at(&self, revision: Revision) -> Vec<Key> {
+        let list = &self.changes.list;
+        let changes = list.range(list.partition_point(|(at, _)| *at < revision)..);
+        let changes = changes.take_while(|(at, _)| *at == revision);
+        changes.map(|(_, key)| key.clone()).collect()
+    }
+}

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use super::{Begun, Going, Subject};
-use crate::duty::{Duties, Ended, FAILED_TIME, Output, Ring, Wake};
+use super::{Begun, Going, Subject, Wish};
+use crate::duty::{Duties, Ended, Mishap, Output, Ring, Wake};
 use roundel_base::id::Id;
 use roundel_base::program::occasion::Occasion;
 use roundel_base::time::Now;
@@ -13,6 +13,12 @@ use roundel_wire::peer::duty as wire;
 const RUN_TIME: Duration = Duration::from_secs(65);
 /// The service reads a timer that fires once for so long before it is removed.
 const EXPIRE_TIME: Duration = Duration::from_secs(1);
+/// A run that the service has postponed is due again after this.
+const POSTPONED_TIME: Duration = Duration::from_millis(250);
+/// The next two are reminded of a postponed run this often, before they forget it.
+const REMINDER_TIME: Duration = Duration::from_secs(10);
+/// That runs of a trigger are postponed is recorded at most this often.
+const POSTPONED_NOTICE_TIME: Duration = Duration::from_secs(60);
 
 impl Duties {
     /// A run under way may have come to its next step.
@@ -31,11 +37,11 @@ impl Duties {
                     self.start(now, subject);
                 }
             }
-            Begun::Here { until } => {
-                if *until <= now.time {
-                    self.end(now, subject, Ended::Failed, ring);
-                }
-            }
+            Begun::Here { until, .. } if *until > now.time => {}
+            Begun::Here { is_postponed, .. } => match is_postponed {
+                true => self.start(now, subject),
+                false => self.end(now, subject, Ended::Failed, ring),
+            },
             Begun::There {
                 board,
                 start,
@@ -61,7 +67,10 @@ impl Duties {
             return;
         };
         let until = now.time + RUN_TIME;
-        going.begun = Begun::Here { until };
+        going.begun = Begun::Here {
+            until,
+            is_postponed: false,
+        };
         let (number, wish) = (going.number, going.wish.clone());
         let Some(defined) = self.defined.get_mut(&subject.name) else {
             // It was removed meanwhile; the others find that out as well.
@@ -88,6 +97,34 @@ impl Duties {
         });
     }
 
+    /// The service cannot begin a run yet. It keeps its slot, so that later runs stay behind it.
+    pub(in crate::duty) fn postpone(&mut self, now: Now, subject: &Subject, ring: &mut dyn Ring) {
+        let run = self.runs.get_mut(subject);
+        let going = run.and_then(|run| run.going.as_mut());
+        let Some(going) = going.filter(|it| matches!(it.begun, Begun::Here { .. })) else {
+            return;
+        };
+        going.begun = Begun::Here {
+            until: now.time + POSTPONED_TIME,
+            is_postponed: true,
+        };
+        if now.time.since(going.told_at) >= REMINDER_TIME {
+            going.told_at = now.time;
+            let (number, wish) = (going.number, going.wish.clone());
+            for id in going.told.clone() {
+                self.tell_begun(now, id, number, subject, &wish);
+            }
+        }
+        let is_old = |at| now.time.since(at) >= POSTPONED_NOTICE_TIME;
+        if let Some(defined) = self.defined.get_mut(&subject.name)
+            && defined.postponed.is_none_or(is_old)
+        {
+            defined.postponed = Some(now.time);
+            self.report(&subject.name, Mishap::Postponed);
+        }
+        self.look_at(now, subject, ring);
+    }
+
     /// A run has ended here.
     pub(in crate::duty) fn end(
         &mut self,
@@ -103,24 +140,19 @@ impl Duties {
         let Some(going) = run.going.take_if(is_here) else {
             return;
         };
-        self.past.note(now.time, subject, &going.wish.cause);
         self.numbers.remove(&going.number);
         if let Some(defined) = self.defined.get_mut(&subject.name) {
-            let (first, longest) = FAILED_TIME;
+            let (backoff, key) = (&mut defined.backoff, subject.key());
             match ended {
-                Ended::Done => (defined.failures, defined.held_until) = (0, None),
-                Ended::Failed => {
-                    let doubled = first * (1 << defined.failures.min(12));
-                    defined.held_until = Some(now.time + doubled.min(longest));
-                    defined.failures += 1;
-                }
-                Ended::Refused => {}
+                Ended::Done => backoff.succeed(key),
+                Ended::Failed => backoff.fail(now.time, key, going.wish.since),
+                Ended::Refused | Ended::Postponed => {}
             }
         }
         if ended != Ended::Refused || !self.pass_on(now, subject, &going, ring) {
-            let run = going.wish.told(&subject.name);
+            self.past.note(now.time, subject, &going.wish.cause);
             for id in &going.told {
-                self.send(*id, wire::Duty::Ended(run.clone()));
+                self.send(*id, going.wish.ended(&subject.name));
             }
             self.expire(&subject.name);
         }
@@ -137,15 +169,23 @@ impl Duties {
     ) -> bool {
         let mut without = going.wish.without.clone();
         without.push(self.me);
-        let order = self.order(subject, (&going.wish.told, false), ring);
+        let mut order = self.order(subject, (&going.wish.told, false), ring);
+        if !self.is_settled(now) {
+            // It may not have found the others yet.
+            order.extend(self.order(subject, (&going.wish.told, true), ring));
+        }
         let next = order.into_iter().find(|id| !without.contains(id));
         let Some(next) = next.filter(|_| !going.wish.is_quiet) else {
             self.skip(&subject.name, None);
             return false;
         };
         let run = going.wish.told(&subject.name);
+        let wish = Wish {
+            without: without.clone(),
+            ..going.wish.clone()
+        };
         self.send(next, wire::Duty::Take { run, without });
-        self.note_there(now, subject, next, going.wish.clone());
+        self.note_there(now, subject, next, wish);
         true
     }
 
@@ -177,13 +217,13 @@ impl Duties {
         {
             waits.retain(|id| *id != from);
             if is_taken {
-                let told = going.wish.told(&subject.name);
+                let ended = going.wish.ended(&subject.name);
+                self.past.note(now.time, &subject, &going.wish.cause);
                 let others = std::mem::take(&mut going.told);
                 run.going = None;
-                self.past.note(now.time, &subject, &told.cause);
                 self.numbers.remove(&number);
                 for id in others.into_iter().filter(|id| *id != from) {
-                    self.send(id, wire::Duty::Ended(told.clone()));
+                    self.send(id, ended.clone());
                 }
             }
         }

@@ -2,22 +2,23 @@
 //!
 //! Of each subject one run goes on at a time, and one more may wait: of a key's versions only the
 //! newest. The first in order tells the next two before it begins. Whoever hears of the same run
-//! from two boards that both think themselves first says so to one of them.
+//! from two boards that both think themselves first says so to one of them. `queue` bounds the
+//! subjects of a trigger, and decides which of them begins next.
 
 mod here;
+mod queue;
 mod there;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use super::{
-    Defined, Duties, Mishap, OCCASIONS_MAX, Ring, SETTLE_TIME, Split, TAKE_OVER_TIME, TOLD_MAX,
-    Wake,
-};
+pub(super) use self::queue::{Load, Queue, TRIGGER_RUNS_MAX};
+use super::{Duties, Mishap, Ring, SETTLE_TIME, Split, TAKE_OVER_TIME, TOLD_MAX, Wake};
 use roundel_base::id::Id;
 use roundel_base::item::Key;
-use roundel_base::program::occasion::Cause;
+use roundel_base::program::occasion::{Cause, Change};
 use roundel_base::time::{Now, Time};
+use roundel_base::version::Version;
 use roundel_wire::peer::duty as wire;
 
 /// The next two say within this that they have heard, or are not waited for: a board that is gone
@@ -25,6 +26,10 @@ use roundel_wire::peer::duty as wire;
 const HEARD_TIME: Duration = Duration::from_secs(4);
 /// What waits for another board is forgotten after this.
 const WAIT_TIME: Duration = Duration::from_secs(300);
+/// The same for a key, which may wait there for a full queue or for the longest back-off.
+const KEY_WAIT_TIME: Duration = Duration::from_secs(3_900);
+/// Runs that are remembered after their end.
+const PAST_MAX: usize = 1_024;
 /// Boards hear of the same event within this.
 const EVENT_TIME: Duration = Duration::from_secs(10);
 /// An event that the first in order does not run goes to the next after this.
@@ -42,6 +47,8 @@ pub(super) struct Subject {
 pub(super) enum Of {
     Timer,
     Key(Key),
+    /// One change of a key, for a trigger that runs every change.
+    Change(Key, Version),
     /// Every board sees it.
     Event {
         event: String,
@@ -59,12 +66,14 @@ impl Subject {
         }
     }
 
-    fn of(run: &wire::Run) -> Subject {
-        let of = match &run.cause {
+    pub(super) fn of(name: &str, cause: &Cause) -> Subject {
+        let of = match cause {
             Cause::Timer { .. } => Of::Timer,
-            Cause::Written { key, .. } | Cause::Removed { key, .. } | Cause::Sweep { key, .. } => {
-                Of::Key(key.clone())
-            }
+            Cause::Written { key, .. }
+            | Cause::Removed { key, .. }
+            | Cause::Sweep { key, .. }
+            | Cause::Expired { key, .. } => Of::Key(key.clone()),
+            Cause::Changed { key, version, .. } => Of::Change(key.clone(), *version),
             Cause::Event {
                 name,
                 board,
@@ -77,8 +86,16 @@ impl Subject {
                 None => Of::Own(*number),
             },
         };
-        let name = run.name.clone();
+        let name = name.to_owned();
         Subject { name, of }
+    }
+
+    /// The key that it is about.
+    pub(super) fn key(&self) -> Option<&Key> {
+        match &self.of {
+            Of::Key(key) | Of::Change(key, _) => Some(key),
+            Of::Timer | Of::Event { .. } | Of::Own(_) => None,
+        }
     }
 }
 
@@ -100,6 +117,8 @@ pub(super) struct Wish {
     pub(super) is_assigned: bool,
     /// Nobody else is told.
     pub(super) is_quiet: bool,
+    /// It does not begin before this, because another board has blocked it.
+    pub(super) not_before: Time,
 }
 
 impl Wish {
@@ -114,6 +133,7 @@ impl Wish {
             told: Vec::new(),
             is_assigned: false,
             is_quiet: false,
+            not_before: Time::ZERO,
         }
     }
 
@@ -125,18 +145,25 @@ impl Wish {
             again: self.again,
         }
     }
+
+    /// The message that this run has ended, or will not take place.
+    fn ended(&self, name: &str) -> wire::Duty {
+        wire::Duty::Ended(wire::Run {
+            cause: without_value(&self.cause),
+            ..self.told(name)
+        })
+    }
 }
 
 /// A run under way.
 #[derive(Debug)]
 enum Begun {
     /// These are to hear of it first.
-    Telling {
-        waits: Vec<Id>,
-        until: Time,
-    },
+    Telling { waits: Vec<Id>, until: Time },
     Here {
         until: Time,
+        /// The service could not begin it, and gets it again at `until`.
+        is_postponed: bool,
     },
     /// On that board, in that start of it.
     There {
@@ -154,6 +181,8 @@ struct Going {
     number: u64,
     /// Boards that know of it.
     told: Vec<Id>,
+    /// When they were last told.
+    told_at: Time,
 }
 
 /// What there is to know of a subject.
@@ -161,8 +190,10 @@ struct Going {
 pub(super) struct Run {
     going: Option<Going>,
     next: Option<Wish>,
-    /// Why the next has to wait.
-    held_until: Option<Time>,
+    /// Its place in the order of arrival. A newer version of a key inherits it.
+    place: u64,
+    /// What its queue has been charged for it.
+    load: Load,
     wake: Option<Time>,
 }
 
@@ -195,13 +226,12 @@ impl Past {
 
     fn note(&mut self, now: Time, subject: &Subject, cause: &Cause) {
         let is_old = |at: Time| now.since(at) >= EVENT_TIME;
-        while self.order.len() >= OCCASIONS_MAX || self.order.front().is_some_and(|it| is_old(it.0))
-        {
+        while self.order.len() >= PAST_MAX || self.order.front().is_some_and(|it| is_old(it.0)) {
             if let Some((_, subject)) = self.order.pop_front() {
                 self.causes.remove(&subject);
             }
         }
-        let before = self.causes.insert(subject.clone(), cause.clone());
+        let before = self.causes.insert(subject.clone(), without_value(cause));
         if before.is_some() {
             self.order.retain(|(_, it)| it != subject);
         }
@@ -209,122 +239,175 @@ impl Past {
     }
 }
 
+/// A cause that names the same run and holds no value: a change is known by its version.
+fn without_value(cause: &Cause) -> Cause {
+    let mut cause = cause.clone();
+    if let Cause::Changed { change, .. } = &mut cause {
+        *change = Change::Removed;
+    }
+    cause
+}
+
 /// Whoever has run the one need not run the other.
 fn covers(one: &Cause, other: &Cause) -> bool {
-    let version = |cause: &Cause| match cause {
-        Cause::Written { version, .. }
-        | Cause::Removed { version, .. }
-        | Cause::Sweep { version, .. } => Some(*version),
-        Cause::Timer { .. } | Cause::Event { .. } => None,
-    };
+    let version = |cause: &Cause| cause.key().map(|(_, version)| version);
     match (one, other) {
         (Cause::Timer { number: one }, Cause::Timer { number: other }) => one >= other,
         _ => version(one) >= version(other),
     }
 }
 
+/// What this board is to do about a run that waits.
+enum Verdict {
+    Begin,
+    /// Look again at this time; none: when another run ends.
+    Wait(Option<Time>),
+    Forget,
+    Skip(Mishap),
+}
+
 /// What waits.
 impl Duties {
     /// Something is to run. Every board that knows of it comes here.
     pub(super) fn want(&mut self, now: Now, subject: Subject, wish: Wish, ring: &mut dyn Ring) {
-        if self.runs.len() >= OCCASIONS_MAX && !self.runs.contains_key(&subject) {
-            return self.skip(&subject.name, Some(Mishap::Full));
+        if !self.has_room(&subject, &wish.cause) {
+            return self.overflow(now, &subject, &wish, ring);
         }
+        self.leave_ready(&subject);
+        let place = self.draw();
         let run = self.runs.entry(subject.clone()).or_default();
         let going = run.going.as_ref().map(|going| &going.wish.cause);
         let past = self.past.get(&subject);
         let next = run.next.as_ref().map(|next| &next.cause);
         let mut known = going.into_iter().chain(past).chain(next);
         if wish.is_assigned || !known.any(|known| covers(known, &wish.cause)) {
-            run.next = Some(wish);
+            run.next = Some(match run.next.take() {
+                Some(waiting) => merge(waiting, wish),
+                None => {
+                    run.place = place;
+                    wish
+                }
+            });
         }
         self.look_at(now, &subject, ring);
     }
 
-    /// Does what there is to do about a subject.
+    /// Does what there is to do about a subject, and about those that waited for it.
     pub(super) fn look_at(&mut self, now: Now, subject: &Subject, ring: &mut dyn Ring) {
+        let mut next = Some(subject.clone());
+        while let Some(subject) = next {
+            self.advance(now, &subject, ring);
+            let sibling = self.oldest_sibling(&subject);
+            next = sibling.or_else(|| self.next_ready(&subject.name));
+        }
+    }
+
+    fn advance(&mut self, now: Now, subject: &Subject, ring: &mut dyn Ring) {
+        self.charge(subject);
         self.look_at_going(now, subject, ring);
-        self.begin_next(now, subject, ring);
+        self.leave_ready(subject);
+        let held_until = self.begin_next(now, subject, ring);
+        self.charge(subject);
         let Some(run) = self.runs.get_mut(subject) else {
             return;
         };
-        let at = match (&run.going, &run.next) {
-            (Some(going), _) => match going.begun {
+        let at = match run.going.as_ref().map(|going| &going.begun) {
+            Some(
                 Begun::Telling { until, .. }
-                | Begun::Here { until }
-                | Begun::There { until, .. } => until,
-            },
-            (None, Some(next)) => run.held_until.unwrap_or(next.since + WAIT_TIME),
-            (None, None) => {
-                let wake = run.wake;
-                self.runs.remove(subject);
-                return self.unwake(wake, subject);
+                | Begun::Here { until, .. }
+                | Begun::There { until, .. },
+            ) => Some(*until),
+            None => held_until,
+        };
+        let before = std::mem::replace(&mut run.wake, at);
+        if run.is_idle() {
+            self.runs.remove(subject);
+        }
+        if let Some(before) = before {
+            self.wakes.remove(&(before, Wake::Run(subject.clone())));
+        }
+        self.wakes
+            .extend(at.map(|at| (at, Wake::Run(subject.clone()))));
+    }
+
+    /// Begins the run that waits, if this board is to and may. Returns when to look again.
+    fn begin_next(&mut self, now: Now, subject: &Subject, ring: &mut dyn Ring) -> Option<Time> {
+        let run = self.runs.get(subject).filter(|run| run.going.is_none())?;
+        let (wish, place) = (run.next.clone()?, run.place);
+        match self.judge(now, subject, &wish, ring) {
+            Verdict::Wait(until) => return until,
+            Verdict::Begin => {
+                let is_blocked = self.adopt_earlier(subject) || self.is_key_busy(subject);
+                if is_blocked || !self.take_slot(subject, place) {
+                    return None;
+                }
+                self.announce(now, subject, wish, ring);
             }
-        };
-        let before = run.wake.replace(at);
-        if before != Some(at) {
-            self.unwake(before, subject);
+            Verdict::Skip(mishap) => self.abandon(now, subject, &wish, mishap),
+            Verdict::Forget => {}
         }
-        self.wakes.insert((at, Wake::Run(subject.clone())));
+        self.runs.get_mut(subject)?.next = None;
+        self.look_at_going(now, subject, ring);
+        None
     }
 
-    fn unwake(&mut self, at: Option<Time>, subject: &Subject) {
-        if let Some(at) = at {
-            self.wakes.remove(&(at, Wake::Run(subject.clone())));
-        }
-    }
-
-    /// Tells the next two, if this board is to run what waits.
-    fn begin_next(&mut self, now: Now, subject: &Subject, ring: &mut dyn Ring) {
-        let run = self.runs.get(subject).filter(|run| run.going.is_none());
-        let Some(wish) = run.and_then(|run| run.next.clone()) else {
-            return;
-        };
+    /// This board's place among those that may run something.
+    fn rank(&self, now: Now, subject: &Subject, wish: &Wish, ring: &mut dyn Ring) -> Option<usize> {
         // A board that has just started has not found the others, and believes who told it.
-        let mut order = self.order(subject, (&wish.told, !self.is_settled(now)), ring);
-        order.retain(|id| !wish.without.contains(id));
-        let rank = order.iter().position(|id| *id == self.me);
+        let order = self.order(subject, (&wish.told, !self.is_settled(now)), ring);
+        let mut able = order.iter().filter(|id| !wish.without.contains(id));
+        able.position(|id| *id == self.me)
+    }
+
+    fn judge(&self, now: Now, subject: &Subject, wish: &Wish, ring: &mut dyn Ring) -> Verdict {
+        let Some(defined) = self.defined.get(&subject.name) else {
+            return Verdict::Forget;
+        };
+        let rank = self.rank(now, subject, wish, ring);
         // Whoever is before this board may not have seen the event, as it has just come.
         let patience = rank.map(|rank| wish.since + EVENT_PATIENCE * rank as u32);
         let patience = patience.filter(|_| matches!(subject.of, Of::Event { .. }));
         let is_late = patience.is_some_and(|until| until <= now.time);
-        let is_mine = wish.is_assigned || rank == Some(0) || is_late;
-        let held = self.defined.get(&subject.name).map(|it| self.held(now, it));
-        let (settled, is_settled) = (self.began + SETTLE_TIME, self.is_settled(now));
-        let Some(run) = self.runs.get_mut(subject) else {
-            return;
-        };
-        run.held_until = None;
-        match held {
-            None => return run.next = None,
-            _ if !is_mine => {
-                run.next.take_if(|next| next.since + WAIT_TIME <= now.time);
-                run.held_until = patience.or((!is_settled).then_some(settled));
-                return;
-            }
-            Some(Err(())) => {
-                run.next = None;
-                return self.skip(&subject.name, Some(Mishap::Minority));
-            }
-            Some(Ok(Some(until))) => return run.held_until = Some(until),
-            Some(Ok(None)) => run.next = None,
+        if !(wish.is_assigned || rank == Some(0) || is_late) {
+            let end = wish.since + subject.key().map_or(WAIT_TIME, |_| KEY_WAIT_TIME);
+            let settled = (!self.is_settled(now)).then_some(self.began + SETTLE_TIME);
+            return match end <= now.time {
+                true => Verdict::Forget,
+                false => Verdict::Wait(patience.or(settled).or(Some(end))),
+            };
         }
-        if !wish.told.is_empty() {
-            // One that is not seen here may be there, and think itself first.
-            order = self.order(subject, (&wish.told, true), ring);
-            order.retain(|id| !wish.without.contains(id));
+        let needs_majority = defined.duty.split == Split::Majority;
+        let lost = self.lost.filter(|_| needs_majority);
+        let until = (lost.map(|lost| lost + TAKE_OVER_TIME))
+            .max(defined.backoff.until(now.time, subject.key()))
+            .max(Some(wish.not_before));
+        match until.filter(|until| *until > now.time) {
+            Some(until) => Verdict::Wait(Some(until)),
+            None if needs_majority && !self.has_majority => Verdict::Skip(Mishap::Minority),
+            None => Verdict::Begin,
         }
-        let others = order
-            .into_iter()
-            .filter(|id| *id != self.me && !wish.is_quiet);
-        let told: Vec<Id> = others.take(TOLD_MAX - 1).collect();
+    }
+
+    /// Tells the next two that a run begins here.
+    fn announce(&mut self, now: Now, subject: &Subject, wish: Wish, ring: &mut dyn Ring) {
+        let is_other = |id: &Id| *id != self.me && !wish.is_quiet;
+        // One that is not seen here may be there, and think itself first.
+        let mut told = self.order(subject, (&wish.told, true), ring);
+        told.retain(|id| is_other(id) && !wish.without.contains(id));
+        told.truncate(TOLD_MAX - 1);
+        // A board that has passed the run on, or has restarted, must not begin the next one early.
+        let is_event = matches!(subject.of, Of::Event { .. }) && !wish.is_assigned;
+        if !wish.without.is_empty() && !is_event {
+            let online = self.order(subject, (&[], false), ring).into_iter();
+            told.extend(online.filter(|id| is_other(id) && wish.without.contains(id)));
+        }
         let number = self.draw();
         for id in &told {
             self.tell_begun(now, *id, number, subject, &wish);
         }
         let until = now.time + HEARD_TIME;
         let mut waits = told.clone();
-        waits.retain(|id| !is_settled || self.boards.contains_key(id));
+        waits.retain(|id| !self.is_settled(now) || self.boards.contains_key(id));
         self.numbers.insert(number, subject.clone());
         if let Some(run) = self.runs.get_mut(subject) {
             run.going = Some(Going {
@@ -332,24 +415,21 @@ impl Duties {
                 wish,
                 number,
                 told,
+                told_at: now.time,
             });
         }
-        self.look_at_going(now, subject, ring);
     }
 
-    /// A run of this definition may begin now, or has to wait until then; an error: not here.
-    fn held(&self, now: Now, defined: &Defined) -> Result<Option<Time>, ()> {
-        let is_shared = defined.duty.split != Split::Majority;
-        let lost = self
-            .lost
-            .filter(|_| !is_shared)
-            .map(|lost| lost + TAKE_OVER_TIME);
-        let until = lost
-            .max(defined.held_until)
-            .filter(|until| *until > now.time);
-        match is_shared || self.has_majority || until.is_some() {
-            true => Ok(until),
-            false => Err(()),
+    /// Skips a run, and tells the boards that keep it as a backup.
+    fn abandon(&mut self, now: Now, subject: &Subject, wish: &Wish, mishap: Mishap) {
+        self.skip(&subject.name, Some(mishap));
+        let mut others: Vec<Id> = wish.told.iter().chain(&wish.without).copied().collect();
+        others.retain(|id| *id != self.me && self.boards.contains_key(id));
+        for id in others {
+            self.send(id, wish.ended(&subject.name));
+        }
+        if subject.key().is_some() {
+            self.past.note(now.time, subject, &wish.cause);
         }
     }
 
@@ -363,4 +443,23 @@ impl Duties {
         };
         self.send(to, begun);
     }
+}
+
+/// The one run that stands for two of a subject: the newer cause, and the duty of either.
+fn merge(waiting: Wish, new: Wish) -> Wish {
+    let (older, mut newer) = match covers(&new.cause, &waiting.cause) {
+        true => (waiting, new),
+        false => (new, waiting),
+    };
+    // The board that has passed the older one on waits for its end.
+    if older.is_assigned && !older.is_quiet && !newer.is_assigned {
+        (newer.is_assigned, newer.without) = (true, older.without);
+    }
+    // Boards that know only the older one cannot run this, and are told when it runs.
+    for id in older.told {
+        if !newer.told.is_empty() && !newer.told.contains(&id) && !newer.without.contains(&id) {
+            newer.without.push(id);
+        }
+    }
+    newer
 }

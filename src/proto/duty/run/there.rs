@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::{Begun, Going, Subject, Wish, covers};
-use crate::duty::{Duties, Mishap, OCCASIONS_MAX, Ring, TOLD_MAX};
+use crate::duty::{Duties, Mishap, Ring, TOLD_MAX};
 use roundel_base::id::Id;
 use roundel_base::program::occasion::Cause;
 use roundel_base::time::Now;
@@ -23,8 +23,12 @@ impl Duties {
         left_ms: Option<u64>,
         ring: &mut dyn Ring,
     ) {
-        let subject = Subject::of(told);
+        let subject = Subject::of(&told.name, &told.cause);
         let is_taken = self.is_taken(&subject, &from, told);
+        if !is_taken && self.adopt_earlier(&subject) {
+            self.send(from, wire::Duty::Blocked { number });
+            return self.look_at(now, &subject, ring);
+        }
         self.send(from, wire::Duty::Heard { number, is_taken });
         if is_taken {
             if let Some(defined) = self.defined.get(&told.name).filter(|it| it.is_timer())
@@ -38,7 +42,7 @@ impl Duties {
             self.fired_there(now, &told.name, number, left_ms);
             self.look_at_count(now, &told.name, ring);
         }
-        if self.runs.len() < OCCASIONS_MAX || self.runs.contains_key(&subject) {
+        if self.has_room(&subject, &told.cause) {
             let wish = Wish {
                 again: told.again,
                 ..Wish::new(told.cause.clone(), told.hops, now.time)
@@ -92,6 +96,7 @@ impl Duties {
             wish,
             number: 0,
             told: Vec::new(),
+            told_at: now.time,
         };
         if let Some(before) = run.going.replace(going) {
             self.numbers.remove(&before.number);
@@ -106,10 +111,13 @@ impl Duties {
         told: &wire::Run,
         ring: &mut dyn Ring,
     ) {
-        let subject = Subject::of(told);
+        let subject = Subject::of(&told.name, &told.cause);
         if let Some(run) = self.runs.get_mut(&subject) {
             let is_there = |going: &mut Going| match going.begun {
-                Begun::There { board, .. } => board == from,
+                // Of two boards that both announced it, the other one may have run it.
+                Begun::There { board, .. } => {
+                    board == from || covers(&told.cause, &going.wish.cause)
+                }
                 Begun::Telling { .. } | Begun::Here { .. } => false,
             };
             run.going.take_if(is_there);
@@ -128,7 +136,7 @@ impl Duties {
         without: Vec<Id>,
         ring: &mut dyn Ring,
     ) {
-        let subject = Subject::of(&told);
+        let subject = Subject::of(&told.name, &told.cause);
         if let Some(run) = self.runs.get_mut(&subject)
             && run.runs_on(self.me) == Some(from)
         {
@@ -150,12 +158,19 @@ impl Duties {
         };
         let Some(Going {
             begun: Begun::There { board, .. },
-            wish,
+            mut wish,
             ..
         }) = run.going.take()
         else {
             return;
         };
+        // This board passed it on, and would have been told if it had begun: it is passed on anew.
+        if wish.without.contains(&self.me) && !self.outdated.contains(&board) {
+            wish.without.push(board);
+            wish.is_assigned = true;
+            run.next.get_or_insert(wish);
+            return;
+        }
         let defined = self.defined.get(&subject.name);
         if !defined.is_some_and(|defined| defined.duty.retry) {
             self.past.note(now.time, subject, &wish.cause);

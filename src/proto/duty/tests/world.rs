@@ -1,7 +1,10 @@
 //! Five boards with their duties, a network that delays, and a service that runs what is due.
 //!
 //! Boards die, come back and are split. Each finds out about the others by itself, at most three
-//! seconds later. What a seed draws is the same in every run.
+//! seconds later. What a seed draws is the same in every run. `queue` plays bursts of writes in
+//! the same world.
+
+mod queue;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -94,7 +97,7 @@ enum Happening {
     Message(Id, wire::Duty),
     /// The board finds out how another one is.
     Look(usize),
-    Ended(u64),
+    Ended(u64, Ended),
     Program,
 }
 
@@ -103,7 +106,12 @@ struct Board {
     start: u64,
     is_up: bool,
     sees: BTreeMap<Id, u64>,
+    /// When it last started.
+    started: Time,
 }
+
+/// What the service does with an occasion on a board: after how many milliseconds it ends, and how.
+type Serve = Box<dyn FnMut(&mut Rng, Time, usize, &Occasion) -> (u64, Ended)>;
 
 struct World {
     now: Time,
@@ -130,6 +138,8 @@ struct World {
     written: BTreeMap<u64, (u64, Time)>,
     /// Wall clocks that were set, by milliseconds.
     wall_off_ms: [u64; BOARDS],
+    serve: Serve,
+    incidents: Vec<Incident>,
 }
 
 /// The copies of keys, whoever is there.
@@ -155,40 +165,68 @@ pub fn run(seed: u64, mutant: Mutant, is_verbose: bool) -> Result<(), String> {
         ("watch", trigger("")),
         ("care", care),
     ];
-    let mut world = World {
-        now: Time::ZERO,
-        rng: seeded([7; 32], seed),
-        mutant,
-        is_verbose,
-        boards: Vec::new(),
-        sides: [0; BOARDS],
-        era: 0,
-        apart: ([0; BOARDS], Time::ZERO),
-        program: program(&duties, WALL_MS),
-        queue: BTreeMap::new(),
-        links: BTreeMap::new(),
-        drawn: 0,
-        begun: Vec::new(),
-        written: BTreeMap::new(),
-        wall_off_ms: [0; BOARDS],
-    };
-    let all: BTreeMap<Id, u64> = (0..BOARDS).map(|it| (id(it as u8), 1)).collect();
-    let boards = (0..BOARDS).map(|index| Board {
-        duties: Duties::new(id(index as u8), Time::ZERO),
-        start: 1,
-        is_up: true,
-        sees: all.clone(),
-    });
-    world.boards = boards.collect();
-    for index in 0..BOARDS {
-        world.look(index, index);
-        world.hand_program(index);
-    }
-    world.play(seed.is_multiple_of(3));
+    let mut world = World::new(seed, &duties, mutant, is_verbose);
+    world.play(seed.is_multiple_of(3), World::write);
     world.check()
 }
 
+/// Fails with the seeds that `run` finds something wrong with. `ROUNDEL_SEEDS` sets their number,
+/// and `ROUNDEL_SEED` plays one aloud.
+fn campaign(seeds: u64, run: impl Fn(u64, bool) -> Result<(), String>) {
+    let number = |name| std::env::var(name).ok().and_then(|it| it.parse().ok());
+    let one: Option<u64> = number("ROUNDEL_SEED");
+    let seeds = one.map_or(0..number("ROUNDEL_SEEDS").unwrap_or(seeds), |it| it..it + 1);
+    let problems =
+        seeds.filter_map(|it| Some(format!("seed {it}: {}", run(it, one.is_some()).err()?)));
+    let problems: Vec<String> = problems.collect();
+    assert!(
+        problems.is_empty(),
+        "{}\n  replay: run this test with ROUNDEL_SEED=N and --nocapture",
+        problems.join("\n")
+    );
+}
+
 impl World {
+    /// Five boards that see each other and have this program.
+    fn new(seed: u64, duties: &[(&str, Duty)], mutant: Mutant, is_verbose: bool) -> World {
+        let mut world = World {
+            now: Time::ZERO,
+            rng: seeded([7; 32], seed),
+            mutant,
+            is_verbose,
+            boards: Vec::new(),
+            sides: [0; BOARDS],
+            era: 0,
+            apart: ([0; BOARDS], Time::ZERO),
+            program: program(duties, WALL_MS),
+            queue: BTreeMap::new(),
+            links: BTreeMap::new(),
+            drawn: 0,
+            begun: Vec::new(),
+            written: BTreeMap::new(),
+            wall_off_ms: [0; BOARDS],
+            serve: Box::new(|rng, _, _, _| match rng.random_range(0..10) {
+                0 => (4_000, Ended::Done),
+                _ => (30, Ended::Done),
+            }),
+            incidents: Vec::new(),
+        };
+        let all: BTreeMap<Id, u64> = (0..BOARDS).map(|it| (id(it as u8), 1)).collect();
+        let boards = (0..BOARDS).map(|index| Board {
+            duties: Duties::new(id(index as u8), Time::ZERO),
+            start: 1,
+            is_up: true,
+            sees: all.clone(),
+            started: Time::ZERO,
+        });
+        world.boards = boards.collect();
+        for index in 0..BOARDS {
+            world.look(index, index);
+            world.hand_program(index);
+        }
+        world
+    }
+
     fn tell(&self, what: impl FnOnce() -> String) {
         if self.is_verbose {
             println!("{:>11.6} {}", self.now.0 as f64 / 1e6, what());
@@ -214,15 +252,36 @@ impl World {
         self.queue.insert((at, self.drawn), (to, start, happening));
     }
 
-    fn play(&mut self, splits: bool) {
+    /// Has faults and clients take turns until the calm, and goes on to the end.
+    fn play(&mut self, splits: bool, mut client: impl FnMut(&mut World)) {
         let mut fault = Time(self.rng.random_range(5_000_000..25_000_000));
         let mut write = Time(1_000_000);
+        while fault.min(write) < END {
+            self.run_until(fault.min(write));
+            let (next, pause) = if fault <= write {
+                self.befall(splits);
+                (&mut fault, 8_000_000..30_000_000)
+            } else {
+                client(self);
+                (&mut write, 1_000..3_000_000)
+            };
+            *next = match self.now >= CALM {
+                true => END,
+                false => Time(self.now.0 + self.rng.random_range(pause)),
+            };
+        }
+        self.run_until(END);
+    }
+
+    fn run_for(&mut self, ms: u64) {
+        self.run_until(self.now + Duration::from_millis(ms));
+    }
+
+    /// Delivers messages and timeouts.
+    fn run_until(&mut self, until: Time) {
         loop {
-            let timeouts = self
-                .boards
-                .iter()
-                .enumerate()
-                .filter(|(_, board)| board.is_up);
+            let boards = self.boards.iter().enumerate();
+            let timeouts = boards.filter(|(_, board)| board.is_up);
             let timeouts = timeouts.filter_map(|(index, board)| {
                 let ahead = self.clock(index).time.since(self.now);
                 let due = board.duties.poll_timeout()?.since(Time::ZERO);
@@ -230,31 +289,10 @@ impl World {
             });
             let timeout = timeouts.min();
             let arrival = self.queue.first_key_value().map(|((at, _), _)| *at);
-            let due = timeout.map(|(at, _)| at);
-            let next = due
-                .into_iter()
-                .chain(arrival)
-                .chain([fault, write, END])
-                .min();
-            self.now = self.now.max(next.expect("the end is there"));
-            if self.now >= END {
+            let next = timeout.map(|(at, _)| at).into_iter().chain(arrival);
+            self.now = self.now.max(next.fold(until, Time::min));
+            if self.now >= until {
                 return;
-            } else if self.now >= fault {
-                self.befall(splits);
-                let pause = self.rng.random_range(8_000_000..30_000_000);
-                fault = if self.now >= CALM {
-                    END
-                } else {
-                    Time(self.now.0 + pause)
-                };
-            } else if self.now >= write {
-                self.write();
-                let pause = self.rng.random_range(1_000..3_000_000);
-                write = if self.now >= CALM {
-                    END
-                } else {
-                    Time(self.now.0 + pause)
-                };
             } else if arrival.is_some_and(|at| at <= self.now) {
                 self.happen();
             } else if let Some((_, index)) = timeout {
@@ -300,7 +338,7 @@ impl World {
         self.tell(|| format!("{index} starts"));
         let board = &mut self.boards[index];
         board.start += 1;
-        board.is_up = true;
+        (board.is_up, board.started) = (true, self.now);
         board.duties = Duties::new(id(index as u8), now);
         board.sees = BTreeMap::new();
         self.look(index, index);
@@ -397,8 +435,7 @@ impl World {
                 board.duties.handle_message(now, from, message, &mut Copies);
             }
             Happening::Look(about) => return self.look(to, about),
-            Happening::Ended(number) => {
-                let ended = Ended::Done;
+            Happening::Ended(number, ended) => {
                 board.duties.handle_ran(now, number, ended, &mut Copies);
             }
             Happening::Program => return self.hand_program(to),
@@ -436,12 +473,15 @@ impl World {
             self.queue
                 .insert((at, self.drawn), (there, start, happening));
         }
+        let incidents = std::iter::from_fn(|| self.boards[index].duties.poll_incident());
+        self.incidents.extend(incidents);
         while let Some(occasion) = self.boards[index].duties.poll_due() {
-            let ms = match self.rng.random_range(0..10) {
-                0 => 4_000,
-                _ => 30,
-            };
-            self.schedule(ms, index, Happening::Ended(occasion.number));
+            let (ms, ended) = (self.serve)(&mut self.rng, self.now, index, &occasion);
+            self.schedule(ms, index, Happening::Ended(occasion.number, ended));
+            if matches!(ended, Ended::Refused | Ended::Postponed) {
+                self.tell(|| format!("{index} {ended:?} {occasion:?}"));
+                continue;
+            }
             let sides = if self.now < self.apart.1 {
                 self.apart.0
             } else {
@@ -456,7 +496,8 @@ impl World {
 
 /// What must hold at the end.
 impl World {
-    fn check(&self) -> Result<(), String> {
+    /// Each occasion has begun once on each side of a split, unless it said that it began again.
+    fn check_once(&self) -> Result<(), String> {
         let mut seen = BTreeSet::new();
         let first = self.begun.iter().filter(|(_, _, it)| !it.again);
         for (at, side, occasion) in first {
@@ -468,6 +509,11 @@ impl World {
                 ));
             }
         }
+        Ok(())
+    }
+
+    fn check(&self) -> Result<(), String> {
+        self.check_once()?;
         if self.era > 0 {
             // What is written as the ring splits may be told to nobody who is left.
             return Ok(());

@@ -7,8 +7,9 @@ use proptest::prelude::*;
 use super::{bytes, id, key, text, version};
 use crate::peer::duty::{Count, Duty, Run, Touch};
 use crate::peer::program::{Body, Entry, Place, Program};
+use roundel_base::item::Value;
 use roundel_base::member::ClusterId;
-use roundel_base::program::occasion::Cause;
+use roundel_base::program::occasion::{Cause, Change};
 
 fn place() -> impl Strategy<Value = Place> {
     (any::<u8>(), text(12)).prop_map(|(shelf, name)| Place { shelf, name })
@@ -39,8 +40,22 @@ fn body() -> impl Strategy<Value = Body> {
     ]
 }
 
+fn change() -> impl Strategy<Value = Change> {
+    prop_oneof![
+        bytes(40).prop_map(|json| Change::Written(Value::Json(json))),
+        Just(Change::Removed),
+        Just(Change::Expired),
+    ]
+}
+
 fn cause() -> impl Strategy<Value = Cause> {
     prop_oneof![
+        (key(), version()).prop_map(|(key, version)| Cause::Expired { key, version }),
+        (key(), version(), change()).prop_map(|(key, version, change)| Cause::Changed {
+            key,
+            version,
+            change
+        }),
         any::<u64>().prop_map(|number| Cause::Timer { number }),
         (key(), version()).prop_map(|(key, version)| Cause::Written { key, version }),
         (key(), version()).prop_map(|(key, version)| Cause::Removed { key, version }),
@@ -64,13 +79,16 @@ fn run() -> impl Strategy<Value = Run> {
     })
 }
 
-fn duty() -> impl Strategy<Value = Duty> {
-    let touch = (key(), version(), any::<(bool, u8)>()).prop_map(|(key, version, it)| Touch {
+fn touch() -> impl Strategy<Value = Touch> {
+    (key(), version(), any::<(bool, u8)>()).prop_map(|(key, version, it)| Touch {
         key,
         version,
         removed: it.0,
         hops: it.1,
-    });
+    })
+}
+
+fn duty() -> impl Strategy<Value = Duty> {
     let count = (text(12), version(), any::<(u64, Option<u64>)>());
     let count = count.prop_map(|(name, defined, (number, left_ms))| Count {
         name,
@@ -79,7 +97,7 @@ fn duty() -> impl Strategy<Value = Duty> {
         left_ms,
     });
     prop_oneof![
-        (any::<u64>(), touch, vec(id(), 0..3)).prop_map(|(number, touch, told)| Duty::Touched {
+        (any::<u64>(), touch(), vec(id(), 0..3)).prop_map(|(number, touch, told)| Duty::Touched {
             number,
             touch,
             told,
@@ -93,6 +111,16 @@ fn duty() -> impl Strategy<Value = Duty> {
         run().prop_map(Duty::Ended),
         (run(), vec(id(), 0..3)).prop_map(|(run, without)| Duty::Take { run, without }),
         vec(count, 0..3).prop_map(Duty::Counts),
+        (any::<u64>(), touch(), change(), vec(id(), 0..3)).prop_map(
+            |(number, touch, change, told)| Duty::Changed {
+                number,
+                touch,
+                change,
+                told,
+            }
+        ),
+        any::<u64>().prop_map(|number| Duty::Blocked { number }),
+        text(12).prop_map(Duty::Overflowed),
     ]
 }
 

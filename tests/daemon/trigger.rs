@@ -1,0 +1,229 @@
+//! Triggers under bursts, slow devices and failures, and keys that expire.
+
+use std::io::{BufRead, BufReader, Write};
+use std::net::TcpListener;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
+use std::thread;
+use std::time::Duration;
+
+use serde_json::{Value, json};
+
+use crate::keyed::{ask, keyed, reason};
+use crate::process::{DEADLINE, Daemon, until};
+
+/// Sends the cause, the key and the value to the device.
+const TELL: &str = "function tell(params, event) { \
+    ring.request('phone', {path: [event.cause, event.key, event.value].join('/')}) }";
+
+/// A device that keeps the path of each request.
+struct Phone {
+    paths: Arc<Mutex<Vec<String>>>,
+    /// It hangs up without an answer.
+    is_away: Arc<AtomicBool>,
+}
+
+impl Phone {
+    /// Defines the device, which answers after `ms`, the method, and a trigger with these members.
+    fn start(board: &Daemon, ms: u64, mut trigger: Value) -> Phone {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let url = format!("http://{}/", listener.local_addr().unwrap());
+        let (paths, is_away) = (
+            Arc::<Mutex<Vec<_>>>::default(),
+            Arc::<AtomicBool>::default(),
+        );
+        let (kept, hangs_up) = (paths.clone(), is_away.clone());
+        thread::spawn(move || {
+            for mut stream in listener.incoming().flatten().take(200) {
+                let lines = BufReader::new(&stream).lines().map_while(Result::ok);
+                let head: Vec<_> = lines.take_while(|line| !line.is_empty()).collect();
+                if !hangs_up.load(Ordering::Relaxed) {
+                    thread::park_timeout(Duration::from_millis(ms));
+                    let path = head[0].split(' ').nth(1).unwrap();
+                    kept.lock().unwrap().push(path[1..].to_owned());
+                    let _ = write!(stream, "HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n");
+                }
+            }
+        });
+        (trigger["name"], trigger["method"]) = ("t".into(), "tell".into());
+        let program = json!({
+            "devices": [{"name": "phone", "url": url}],
+            "methods": [{"name": "tell", "code": TELL, "timeout": 2_000}],
+            "triggers": [trigger],
+        });
+        ask(board, "set_program", program).unwrap();
+        Phone { paths, is_away }
+    }
+
+    fn wait_for(&self, count: usize) -> Vec<String> {
+        until("the device has its messages", 2 * DEADLINE, || {
+            let paths = self.paths.lock().unwrap().clone();
+            (paths.len() >= count)
+                .then(|| paths.clone())
+                .ok_or(format!("{paths:?}"))
+        })
+    }
+}
+
+fn put(board: &Daemon, key: &str, value: impl Into<Value>) {
+    ask(board, "put", json!({"key": key, "value": value.into()})).unwrap();
+}
+
+fn wait_for_outcomes(board: &Daemon, outcome: &str, count: usize) {
+    until(outcome, 2 * DEADLINE, || {
+        let log = ask(board, "get_script_log", json!({"name": "t"})).unwrap();
+        let runs = log["runs"].as_array().unwrap().iter();
+        let found = runs.filter(|run| run["outcome"] == outcome).count();
+        (found >= count).then_some(()).ok_or(log.to_string())
+    });
+}
+
+fn duty(board: &Daemon) -> Value {
+    ask(board, "get_program", json!({})).unwrap()["triggers"][0]["duty"].clone()
+}
+
+#[test]
+fn a_burst_while_the_device_is_away_does_not_put_the_trigger_to_sleep() {
+    keyed(|board| {
+        let phone = Phone::start(board, 0, json!({"prefix": "s"}));
+        phone.is_away.store(true, Ordering::Relaxed);
+        (0..12).for_each(|sensor| put(board, &format!("s{sensor}"), 1));
+        wait_for_outcomes(board, "failed", 12);
+        assert!(duty(board)["waits_ms"].as_u64() <= Some(1_000));
+        phone.is_away.store(false, Ordering::Relaxed);
+        (0..12).for_each(|sensor| put(board, &format!("s{sensor}"), 2));
+        phone.wait_for(12);
+    });
+}
+
+#[test]
+fn editing_a_device_ends_the_back_off() {
+    keyed(|board| {
+        let phone = Phone::start(board, 0, json!({"prefix": "s"}));
+        phone.is_away.store(true, Ordering::Relaxed);
+        put(board, "s", 1);
+        until("the failure is counted", DEADLINE, || {
+            let duty = duty(board);
+            (duty["failures"] == 1)
+                .then_some(())
+                .ok_or(duty.to_string())
+        });
+        let device = json!({"name": "phone", "url": "http://127.0.0.1:9/"});
+        ask(board, "set_device", device).unwrap();
+        let duty = duty(board);
+        assert_eq!(
+            (&duty["failures"], &duty["waits_ms"]),
+            (&json!(0), &Value::Null)
+        );
+    });
+}
+
+#[test]
+fn every_key_of_a_burst_reaches_a_slow_device() {
+    keyed(|board| {
+        let phone = Phone::start(board, 300, json!({"prefix": "s"}));
+        (0..14).for_each(|sensor| put(board, &format!("s{sensor}"), sensor));
+        let expected: Vec<_> = (0..14).map(|it| format!("written/s{it}/{it}")).collect();
+        assert_eq!(phone.wait_for(14), expected);
+    });
+}
+
+#[test]
+fn a_burst_over_the_limit_of_requests_is_paced_and_not_failed() {
+    keyed(|board| {
+        let phone = Phone::start(board, 0, json!({"prefix": "strong/"}));
+        let put = |it| json!({"put": {"key": format!("strong/{it}"), "value": 1}});
+        ask(
+            board,
+            "transact",
+            json!({"then": Vec::from_iter((0..63).map(put))}),
+        )
+        .unwrap();
+        phone.wait_for(63);
+        assert_eq!(duty(board)["failures"], 0);
+    });
+}
+
+#[test]
+fn with_each_every_value_runs_in_order_and_by_default_the_newest() {
+    for (each, seen) in [
+        (
+            true,
+            &[
+                "written/door/closed",
+                "written/door/open",
+                "removed/door/",
+                "written/door/shut",
+            ][..],
+        ),
+        (false, &["written/door/shut"][..]),
+    ] {
+        keyed(move |board| {
+            let phone = Phone::start(board, 300, json!({"prefix": "door", "each": each}));
+            put(board, "door", "closed");
+            put(board, "door", "open");
+            ask(board, "remove", json!({"key": "door"})).unwrap();
+            put(board, "door", "shut");
+            let paths = until("the last value has run", DEADLINE, || {
+                let paths = phone.wait_for(1);
+                let is_done = paths.last().is_some_and(|it| it.ends_with("shut"));
+                is_done.then(|| paths.clone()).ok_or(format!("{paths:?}"))
+            });
+            assert_eq!(paths[paths.len().saturating_sub(seen.len())..], *seen);
+        });
+    }
+}
+
+#[test]
+fn status_reports_a_queue_that_has_overflowed() {
+    keyed(|board| {
+        // A method that is missing fails, so the key's changes wait for its back-off.
+        let trigger = json!({"name": "t", "prefix": "big", "each": true, "method": "later"});
+        ask(board, "set_trigger", trigger).unwrap();
+        let problems = || ask(board, "get_node_stats", json!({})).unwrap()["problems"].to_string();
+        let value = "x".repeat(500_000);
+        until("status reports it", 2 * DEADLINE, || {
+            put(board, "big", value.as_str());
+            let problems = problems();
+            problems
+                .contains("its queue was full")
+                .then_some(())
+                .ok_or(problems)
+        });
+        wait_for_outcomes(board, "skipped", 1);
+        ask(board, "remove_trigger", json!({"name": "t"})).unwrap();
+        assert_eq!(problems(), "[]");
+    });
+}
+
+#[test]
+fn only_a_trigger_that_asks_for_it_hears_of_an_expired_key() {
+    keyed(|board| {
+        let phone = Phone::start(board, 0, json!({"prefix": "strong/a", "expired": true}));
+        let deaf = json!({"name": "deaf", "prefix": "strong/b", "method": "tell"});
+        ask(board, "set_trigger", deaf).unwrap();
+        for (key, ttl_s) in [("strong/b", 1), ("strong/a", 2)] {
+            ask(
+                board,
+                "put",
+                json!({"key": key, "value": 1, "ttl_s": ttl_s}),
+            )
+            .unwrap();
+        }
+        let paths = phone.wait_for(3);
+        assert_eq!(paths[2], "expired/strong/a/", "{paths:?}");
+        for (trigger, hint) in [
+            (
+                json!({"name": "x", "prefix": "door/", "expired": true}),
+                "strong/",
+            ),
+            (
+                json!({"name": "x", "event": "node_down", "each": true}),
+                "prefix",
+            ),
+        ] {
+            let error = ask(board, "set_trigger", trigger).unwrap_err();
+            assert!(reason(&error).contains(hint), "{error}");
+        }
+    });
+}
