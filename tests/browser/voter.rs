@@ -48,6 +48,6 @@ fn the_casting_vote_warns_of_unplugging_and_a_strong_key_has_a_revision_for_a_da
         let browser = Browser::start();
         browser.open(&ring.board(casting).page());
         browser.shows("#health-unplug", "yes, but strong keys and locks");
-        browser.shows("#items", "at revision 10995116");
+        browser.shows("#items", "at revision 1");
     });
 }

@@ -9,7 +9,12 @@ use super::strong::{key, leader, text, vote};
 use super::{SECOND, all, formed};
 use crate::driver::World;
 
-fn lock(world: &mut World, at: usize, ttl_s: u32, wait: Duration) -> Result<Revision, CallError> {
+pub fn lock(
+    world: &mut World,
+    at: usize,
+    ttl_s: u32,
+    wait: Duration,
+) -> Result<Revision, CallError> {
     let call = StrongCall::Lock {
         key: key("strong/lock/backup"),
         value: text("me"),

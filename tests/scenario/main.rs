@@ -13,6 +13,7 @@ mod diskless;
 mod doubt;
 mod duty;
 mod fingerprint;
+mod history;
 mod homecoming;
 mod key;
 mod large;

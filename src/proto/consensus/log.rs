@@ -85,8 +85,8 @@ impl Log {
         let ballot = match behind.filter(|behind| *behind > 0) {
             None => self.ballot(place),
             Some(behind) => {
-                let index = self.gone.len().checked_sub(behind as usize + 1)?;
-                self.gone.get(index).map(|entry| entry.ballot)
+                let entry = self.gone.iter().nth_back(usize::try_from(behind).ok()?);
+                entry.map(|entry| entry.ballot)
             }
         };
         ballot.map(|ballot| End { ballot, place })
@@ -101,8 +101,8 @@ impl Log {
     /// The next entries after a place: as many as fit, and at least one.
     pub fn part(&self, place: u64, bytes_max: usize) -> Vec<Entry> {
         let mut bytes = 0;
-        let behind = self.start.end.place.saturating_sub(place) as usize;
-        let first = self.gone.len().saturating_sub(behind);
+        let behind = self.start.end.place.saturating_sub(place);
+        let first = (self.gone.len() as u64).saturating_sub(behind) as usize;
         let later = self.after(place.max(self.start.end.place));
         let entries = self.gone.range(first..).chain(later.into_iter().flatten());
         let fitting = entries.enumerate().take_while(|(index, entry)| {

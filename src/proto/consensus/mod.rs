@@ -31,7 +31,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use roundel_base::id::Id;
 use roundel_base::rng::{Rng, RngExt};
-use roundel_base::strong::{Ballot, Command, End, Entry, LogId, Voter, Voters};
+use roundel_base::strong::{Ballot, Command, End, Entry, LogId, Snapshot, Voter, Voters};
 use roundel_wire::peer::strong::Consensus;
 
 use ballot::Vote;
@@ -93,6 +93,20 @@ impl Kept {
             }),
         });
         kept
+    }
+
+    /// A log that starts with a snapshot at `end`. The board of that ballot is its only voter.
+    pub fn sole_voter(log: LogId, end: End) -> Self {
+        let board = end.ballot.board;
+        let voters = Voters {
+            before: Vec::new(),
+            now: vec![Voter { board, log }],
+        };
+        Kept {
+            log,
+            promised: end.ballot,
+            entries: Log::new(Snapshot { end, voters }, []),
+        }
     }
 }
 

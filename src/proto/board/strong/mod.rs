@@ -16,7 +16,7 @@
 //! What is on the card is `card`, its log in pieces of `stretch`, and `read` gets it. The log with
 //! its keys is `voter`. What clients can ask is `call` and `form`, what follows from an input
 //! `turn`, and words for people are in `view`. A dry run asks a `rehearsal`, and no voter.
-//! Requests that are too large are refused in `size`.
+//! Requests that are too large are refused in `size`. `origin` chooses the first revision.
 
 mod ask;
 mod call;
@@ -25,6 +25,7 @@ mod choice;
 mod form;
 mod hold;
 mod lead;
+mod origin;
 mod part;
 mod past;
 mod pause;
@@ -56,7 +57,6 @@ use roundel_base::limit;
 use roundel_base::member::ClusterId;
 use roundel_base::rng::{Rng, RngExt, seeded};
 use roundel_base::store::StoreId;
-use roundel_base::strong::request::Revision;
 use roundel_base::strong::{Ballot, End};
 use roundel_base::time::{Now, Time};
 use roundel_wire::peer::Message;
@@ -67,10 +67,6 @@ use roundel_wire::peer::strong::{Body, Consensus, Strong as Wire, Told, Wish};
 const ABSENCE_TIME: Duration = Duration::from_secs(2);
 /// Nobody is after this.
 const ASKING_TIME: Duration = Duration::from_secs(5);
-
-fn revision(epoch: u16, place: u64) -> Revision {
-    Revision::new(epoch, place)
-}
 
 /// The sender remembers nothing of this voter.
 fn unknown(voter: roundel_base::strong::Voter) -> Body {

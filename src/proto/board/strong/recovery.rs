@@ -13,11 +13,12 @@ use std::time::Duration;
 use roundel_base::id::Id;
 use roundel_base::rng::RngExt;
 use roundel_base::strong::request::Revision;
-use roundel_base::strong::{Ballot, End, LogId, Salvage, Snapshot, Voter, Voters};
+use roundel_base::strong::{Ballot, End, LogId, Salvage};
 use roundel_base::time::{Now, Time};
 use roundel_wire::peer::strong::{Account, Body, Outline};
 
 use super::Strong;
+use super::origin::first_index;
 use super::past::apply_all;
 use crate::board::context::Context;
 use crate::consensus::state::State;
@@ -294,17 +295,12 @@ impl Strong {
         let End { ballot, place } = entries.end();
         let round = ballot.round + 1;
         let ballot = Ballot { round, board };
-        let voters = Voters {
-            before: Vec::new(),
-            now: vec![Voter { board, log }],
+        let place = match salvage {
+            Salvage::Nothing => first_index(now.wall, log),
+            Salvage::Whole | Salvage::Damaged => place,
         };
-        let end = End { ballot, place };
-        let kept = Kept {
-            log,
-            promised: ballot,
-            entries: Log::new(Snapshot { end, voters }, []),
-        };
-        state.pass(Revision::new(epoch, place));
+        let kept = Kept::sole_voter(log, End { ballot, place });
+        state.begin_epoch(Revision::new(epoch, place));
         self.begin_group(cx, epoch, kept, state, Some(salvage));
     }
 

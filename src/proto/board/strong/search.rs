@@ -11,13 +11,16 @@ use std::time::Duration;
 use roundel_base::call::Event;
 use roundel_base::id::Id;
 use roundel_base::member::Standing;
+use roundel_base::rng::RngExt;
 use roundel_base::store::Batch;
-use roundel_base::strong::Salvage;
+use roundel_base::strong::request::Revision;
+use roundel_base::strong::{Ballot, End, LogId, Salvage};
 use roundel_base::time::{Now, Time};
 use roundel_wire::peer::strong::{Body, Voters};
 
 use super::Strong;
 use super::card::Note;
+use super::origin::first_index;
 use super::voter::Voter;
 use crate::board::context::{Context, StorePurpose};
 use crate::consensus::Kept;
@@ -272,16 +275,19 @@ impl Strong {
         let count = granted.iter().filter(|id| holders.contains(id)).count();
         // Its own word is on its card like that of all others.
         if granted.contains(&cx.me) && count >= majority(holders.len()) {
-            self.found(cx);
+            self.found(cx, now);
         }
     }
 
     /// A group begins, with this board as its only voter.
-    pub(super) fn found(&mut self, cx: &mut Context) {
+    fn found(&mut self, cx: &mut Context, now: Now) {
         self.search.granted = None;
-        let kept = Kept::founder(cx.me, &mut cx.rng);
+        let (board, log) = (cx.me, LogId(cx.rng.random()));
+        let ballot = Ballot { round: 1, board };
+        let place = first_index(now.wall, log);
+        let kept = Kept::sole_voter(log, End { ballot, place });
         let epoch = self.card.note.epoch.saturating_add(1);
-        let mut state = State::new(super::revision(epoch, 0));
+        let mut state = State::new(Revision::new(epoch, place));
         // In one commit with the log: the card has them from a ring that has ended.
         if let Some(legacy) = self.take_left() {
             let taken = state.inherit(legacy);

@@ -211,11 +211,13 @@ impl State {
     }
 
     /// What changed below a prefix after a revision. Whoever has seen nothing yet, or nothing for
-    /// too long, is told of all keys in their order, as many as fit a page.
+    /// too long, is told of all keys in their order, as many as fit a page. So is a watcher whose
+    /// revision is not part of this history.
     ///
     /// A revision is the cursor, so the changes of one entry are never split. If they exceed a
     /// frame, as when a lease with many keys ends, the watcher gets the list of all keys instead.
     pub fn changes(&self, prefix: &str, since: Option<Revision>, bytes_max: usize) -> Seen {
+        let since = since.filter(|since| *since <= self.revision);
         let Some(changes) = since.and_then(|since| self.changes.after(since, prefix)) else {
             return self.page(prefix, None, bytes_max);
         };
@@ -286,6 +288,13 @@ impl State {
     /// An entry with this revision asks nothing of the keys.
     pub fn pass(&mut self, revision: Revision) {
         self.revision = revision;
+    }
+
+    /// Continues in a new epoch. Watchers may have seen changes that were lost with the old one, so
+    /// each of them is sent all keys.
+    pub fn begin_epoch(&mut self, revision: Revision) {
+        self.revision = revision;
+        self.changes = Changes::new(revision);
     }
 
     /// Applies the entry with this revision. Returns whose call it was, and its number.
