@@ -23,6 +23,8 @@ pub struct StoreId(pub u64);
 pub const META_ROSTER: &str = "roster";
 /// Meta name of what this board's card has of the strong keys, beside the rows.
 pub const META_VOTE: &str = "vote";
+/// Meta name of the stamp up to which this board's ordinary puts below `strong/` were reconciled.
+pub const META_RECONCILED: &str = "reconciled";
 /// Meta name of the ring's program.
 pub const META_PROGRAM: &str = "program";
 /// Meta name of how far long timers are.

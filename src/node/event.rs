@@ -24,7 +24,7 @@ pub fn log(event: &Event) {
             tracing::warn!(%endpoint, yields, "another board runs with this board's card");
         }
         Event::Conflict { key, kept, lost } if is_strong(key) => {
-            tracing::warn!(%key, %kept, %lost, "it was in both rings that met; one value stands");
+            tracing::warn!(%key, %kept, %lost, "a strong key was written apart; one value stands");
         }
         Event::Conflict { key, kept, lost } => {
             tracing::warn!(%key, %kept, %lost, "written on both sides; the later write stands");

@@ -186,8 +186,8 @@ fn sentence(event: &Event) -> (&'static str, String) {
             let shown: String = key.as_str().chars().take(SHOWN_KEY_CHARS).collect();
             let text = match is_strong(key) {
                 true => format!(
-                    "{shown:?} was there in both rings that met; the value of the ring that goes \
-                     on stands."
+                    "{shown:?} was there in both rings that met, or was put on a board without \
+                     strong keys; the value of the ring that goes on stands."
                 ),
                 false => format!(
                     "{shown:?} was written on both sides of a split; the later write stands."

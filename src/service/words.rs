@@ -89,6 +89,7 @@ pub(super) fn trouble(trouble: &Trouble) -> String {
             names.join(", "),
             if *count > names.len() { ", ..." } else { "" }
         ),
+        Trouble::StrongPutsNotAdopted { names, count } => puts_not_adopted(names, *count),
         Trouble::Diskless(reason) => format!(
             "This board has no data partition: {reason}. It keeps no copies, and when the power \
              goes it forgets everything, its identity too. Check the card (`dmesg`), replace it if \
@@ -156,6 +157,16 @@ fn voters_absent(names: &[String], voters: usize, needed: usize) -> String {
          have to be there{casting}. Absent: {}. Bring one back, or strike it off with `roundel \
          nodes --forget ID` if it is lost for good.",
         names.join(", ")
+    )
+}
+
+fn puts_not_adopted(names: &[String], count: usize) -> String {
+    format!(
+        "Puts that this board accepted while it ran a release without strong keys are not in \
+         effect: {}{} ({count} in all). Check these keys with `roundel get`, and put the values \
+         that you still want again.",
+        names.join(", "),
+        if count > names.len() { ", ..." } else { "" }
     )
 }
 

@@ -40,6 +40,8 @@ pub struct Node {
     pub election: Election,
     /// It does not list protocol 5.
     pub is_outdated: bool,
+    /// It lists only protocol 2, and so has no strong keys, like the first release.
+    pub is_first_release: bool,
     /// The generation of its board's authority that its medium has followed.
     pub(super) generation: u64,
     /// A commit takes this long.
@@ -80,6 +82,7 @@ impl Node {
             diskless: false,
             election: Election::default(),
             is_outdated: false,
+            is_first_release: false,
             generation: 0,
             store_delay: Duration::from_millis(1),
             store_rate: None,
@@ -150,6 +153,9 @@ impl World {
         let mut board = Board::new(settings, Box::new(signer), now, rng);
         if node.is_outdated {
             board = board.with_protocols(roundel_proto::session::VERSIONS.to_vec());
+        }
+        if node.is_first_release {
+            board = board.with_protocols(vec![2]);
         }
         node.generation = board.keys().generation();
         node.medium.owner.take_if(|_| node.generation > 0);

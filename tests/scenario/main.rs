@@ -33,6 +33,7 @@ mod repair;
 mod review;
 mod revoked;
 mod ring;
+mod rollback;
 mod strong;
 mod way;
 

@@ -118,6 +118,14 @@ pub enum Trouble {
         /// No other board had it.
         lost: bool,
     },
+    /// This board accepted puts on strong keys while it ran a release without them, and their
+    /// values were not adopted.
+    StrongPutsNotAdopted {
+        /// The first of these keys.
+        names: Vec<String>,
+        /// The number of all of them.
+        count: usize,
+    },
 }
 
 /// The reason why a board should not be unplugged now.

@@ -209,9 +209,7 @@ impl Board {
                     self.program.refused_by(&mut self.cx, now, from);
                 }
             }
-            Message::Strong(message) => {
-                self.strong.handle(&mut self.cx, now, from, message);
-            }
+            Message::Strong(message) => self.strong.handle(&mut self.cx, now, from, message),
             Message::Program(message) => self.program_message(now, from, message),
             Message::Swim { .. }
             | Message::Suspect(_)

@@ -93,8 +93,8 @@ use roundel_base::program::Program;
 use roundel_base::program::occasion::{Incident, Occasion};
 use roundel_base::rng::{Rng, RngExt};
 use roundel_base::store::{
-    Batch, Load, LoadId, META_DAMAGE, META_DUTY, META_OTHERS, META_PROGRAM, META_ROSTER, META_VOTE,
-    StoreId,
+    Batch, Load, LoadId, META_DAMAGE, META_DUTY, META_OTHERS, META_PROGRAM, META_RECONCILED,
+    META_ROSTER, META_VOTE, StoreId,
 };
 use roundel_base::time::{Now, Time, WallTime};
 use roundel_base::version::Stamp;
@@ -197,6 +197,9 @@ impl Board {
         let vote = metas.remove(META_VOTE);
         let is_void = damage.is_some() && had_others;
         self.strong.begin(&mut self.cx, vote.as_ref(), is_void);
+        if let Some(mark) = metas.remove(META_RECONCILED) {
+            self.strong.restore_stray_mark(&mark);
+        }
         let program = metas.remove(META_PROGRAM);
         self.program.begin(&mut self.cx, program.as_ref());
         if let Some(kept) = metas.remove(META_DUTY) {

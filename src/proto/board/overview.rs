@@ -138,7 +138,7 @@ impl Board {
                 holders: members.iter().filter(|m| m.standing.holds()).count(),
             });
         }
-        troubles.extend(self.strong.troubles(&self.cx));
+        troubles.extend(self.strong.troubles(&self.cx, now));
         troubles.extend(self.program.trouble(&self.cx));
         troubles.extend(self.duty.troubles(now));
         troubles.extend(self.member.diskless_troubles(&self.cx, members));

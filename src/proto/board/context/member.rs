@@ -10,7 +10,7 @@ use crate::placement::View;
 use crate::replication::needed;
 use crate::ring::Pointers;
 use crate::roster::Roster;
-use crate::session::VERSION_ENCRYPTED;
+use crate::session::{VERSION_ENCRYPTED, VERSION_HEADS};
 use roundel_base::call::{Consistency, NodeRef};
 use roundel_base::endpoint::SocketAddr;
 use roundel_base::id::Id;
@@ -34,6 +34,29 @@ impl Context {
     /// A link to the board is up, and it compares without sending values.
     pub(in crate::board) fn knows_heads(&self, id: &Id) -> bool {
         self.linked.get(id).is_some_and(|linked| linked.knows_heads)
+    }
+
+    /// Returns whether this board takes part in strong keys. It does not if it lists only the
+    /// protocol of the first release, as a test does to stand in for that release.
+    pub(in crate::board) fn supports_strong_keys(&self) -> bool {
+        self.protocols.contains(&VERSION_HEADS)
+    }
+
+    /// Returns whether another board is linked and runs a release without strong keys.
+    pub(in crate::board) fn lacks_strong_keys(&self, id: &Id) -> bool {
+        self.linked
+            .get(id)
+            .is_some_and(|linked| !linked.knows_heads)
+    }
+
+    /// Returns whether a board lists protocol 5. Its hello is more recent than the roster.
+    pub(in crate::board) fn lists_current_protocol(&self, id: &Id) -> bool {
+        if *id == self.me {
+            return self.protocols.contains(&VERSION_ENCRYPTED);
+        }
+        let linked = self.linked.get(id).map(|linked| &linked.contact);
+        let contact = linked.or_else(|| self.roster.as_ref()?.contact(id));
+        contact.is_some_and(|contact| contact.lists_protocol(VERSION_ENCRYPTED))
     }
 
     /// The link that frames for a board go by.

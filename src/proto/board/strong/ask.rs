@@ -274,6 +274,9 @@ impl Strong {
             }
             return;
         }
+        if matches!(running.form, Form::Stray) {
+            return self.stray_answered(cx, now, told);
+        }
         let is_ordinary = matches!(told, Told::Ordinary);
         let result = self.result(cx, &running, told);
         if !is_ordinary || !self.call_ordinary(cx, &running) {
@@ -308,6 +311,7 @@ impl Strong {
                     result => self.inherited(cx, now, result.ok().and_then(standing_of)),
                 };
             }
+            Form::Stray => return self.strays.retry(now),
             Form::Scan(scan) => {
                 let page = result.ok().and_then(page_of);
                 return cx.notify(Notice::StrongPage { scan: *scan, page });

@@ -87,6 +87,7 @@ impl Strong {
     /// Such names are ordinary ones here: the ring has boards of an older release, or cannot know
     /// who votes.
     pub(in crate::board) fn is_ordinary(&self, cx: &Context, now: Now) -> bool {
-        cx.is_partial() || self.search.has_older(now.time)
+        let has_older = self.search.has_older(now.time) && !self.card.note.is_founded;
+        cx.is_partial() || has_older || !cx.supports_strong_keys()
     }
 }

@@ -31,6 +31,8 @@ pub(super) enum Form {
     Scan(u64),
     /// This board's own: keys of a ring that has ended are there.
     Inherited,
+    /// This board's own: a step in reconciling a stray put.
+    Stray,
 }
 
 /// A lock that somebody wants.
@@ -185,7 +187,12 @@ pub(super) fn done(
     };
     let existed = matches!(results.first(), Some(Outcome::Removed(true)));
     match form {
-        Form::Plain | Form::Renew(_) | Form::Inherited | Form::Scan(_) | Form::Get => {
+        Form::Plain
+        | Form::Renew(_)
+        | Form::Inherited
+        | Form::Stray
+        | Form::Scan(_)
+        | Form::Get => {
             let answer = Answer::Done {
                 revision,
                 unmet,

@@ -6,6 +6,7 @@ use std::time::Duration;
 use roundel_base::id::Id;
 use roundel_base::item::Key;
 use roundel_base::limit;
+use roundel_base::member::Standing;
 use roundel_base::strong::request::{Call, Request, Revision};
 use roundel_base::time::{Now, Time};
 use roundel_wire::peer::strong::{Ask, Body, Figures, Told, Wish};
@@ -75,6 +76,12 @@ pub(super) struct Lead {
     pub(super) adopt_again: Option<Time>,
     /// The place in the log of the voters that everybody was told of.
     pub(super) told: Option<u64>,
+    /// The boards that were told, each with its start count and standing at that time.
+    pub(super) informed: BTreeMap<Id, (Option<u64>, Option<Standing>)>,
+    /// Boards may have joined or restarted since `informed` was updated.
+    pub(super) may_have_uninformed: bool,
+    /// Boards that run a release without strong keys. They get no vote.
+    pub(super) older: BTreeSet<Id>,
     /// The voters are looked at again.
     pub(super) tend: Option<Time>,
     /// Boards that cannot vote now, and when they are asked again.

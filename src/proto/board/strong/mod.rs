@@ -17,6 +17,7 @@
 //! its keys is `voter`. What clients can ask is `call` and `form`, what follows from an input
 //! `turn`, and words for people are in `view`. A dry run asks a `rehearsal`, and no voter.
 //! Requests that are too large are refused in `size`. `origin` chooses the first revision.
+//! `stray` reconciles puts that this board accepted while it ran a release without strong keys.
 
 mod ask;
 mod call;
@@ -34,6 +35,7 @@ mod recovery;
 mod rehearsal;
 mod search;
 mod size;
+mod stray;
 mod stretch;
 mod tend;
 mod term;
@@ -100,6 +102,7 @@ pub(super) struct Strong {
     past: past::Past,
     pause: pause::Pause,
     recovery: recovery::Recovery,
+    strays: stray::Strays,
     /// The scan for ordinary items that is under way.
     scan: Option<CallId>,
     /// What this board says to itself.
@@ -132,6 +135,7 @@ impl Default for Strong {
             past: past::Past::default(),
             pause: pause::Pause::default(),
             recovery: recovery::Recovery::default(),
+            strays: stray::Strays::default(),
             scan: None,
             inbox: VecDeque::new(),
             resend: None,
@@ -147,6 +151,10 @@ impl Default for Strong {
 impl Strong {
     /// Another board speaks of strong keys.
     pub(super) fn handle(&mut self, cx: &mut Context, now: Now, from: Id, message: Wire) {
+        if !cx.supports_strong_keys() {
+            let (kind, text) = (Message::STRONG, "no strong keys here".into());
+            return cx.send(now, &from, &Message::Error { kind, text });
+        }
         let is_ours = self.ring(cx) == Some(message.ring) && cx.is_member(&from);
         if is_ours && !self.is_later && !cx.is_partial() {
             self.meet_ring(cx, now);
@@ -238,6 +246,7 @@ impl Strong {
         self.past_late(cx, now);
         self.end_round(cx, now);
         self.review_late(cx, now);
+        self.strays_late(cx, now);
         if is_due(self.resend) {
             self.resend = None;
             if let Some(voter) = &mut self.voter {

@@ -166,6 +166,7 @@ impl Strong {
             self.hold = super::hold::Hold::default();
             self.search = super::search::Search::default();
             self.recovery.restart();
+            self.strays.restart();
         }
         let Some(head) = self.card.head.as_ref().filter(|head| head.ring != ring) else {
             return;

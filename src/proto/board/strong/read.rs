@@ -25,7 +25,7 @@ impl Strong {
         note: Option<&Bytes>,
         is_void: bool,
     ) {
-        let Some(note) = note else {
+        let Some(note) = note.filter(|_| cx.supports_strong_keys()) else {
             return;
         };
         match Card::read(note) {

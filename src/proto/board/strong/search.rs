@@ -192,6 +192,18 @@ impl Strong {
             self.search_ends(cx, now);
         }
         self.take_account(cx, now, from, None);
+        // A voter that has just started need not wait for what this board remembers of it.
+        if let Some(voter) = self.voter.as_ref().filter(|it| it.group.is_asking()) {
+            let nothing = super::unknown(voter.group.voter());
+            self.take(cx, now, from, self.card.note.epoch, nothing);
+        }
+        if self
+            .lead
+            .as_ref()
+            .is_some_and(|it| !it.older.contains(&from))
+        {
+            self.tend_soon(now);
+        }
         self.work(cx, now);
     }
 
@@ -207,14 +219,20 @@ impl Strong {
         }
         self.search.round = None;
         let said = |id: &&Id, word| self.search.words.get(id) == Some(&word);
+        let needed = majority(cx.holder_ids().len());
         if others.iter().any(|id| said(&id, Word::Older)) {
-            self.search.older_until = now.time + OLDER_TIME;
-            return self.hand_back(cx, now);
+            // An ordinary put would be lost if voters exist, and a minority cannot rule that out.
+            let answered = others.iter().filter(|id| has_said(id)).count();
+            let answered = answered + usize::from(cx.is_holder(&cx.me));
+            if !self.card.note.is_founded && answered >= needed {
+                self.search.older_until = now.time + OLDER_TIME;
+                self.hand_back(cx, now);
+            }
+            return;
         }
         let ready = others.iter().filter(|id| said(id, Word::Nobody)).copied();
         let mut ready: BTreeSet<Id> = ready.chain([cx.me]).collect();
         ready.retain(|id| cx.standing_of(id) == Some(Standing::Member));
-        let needed = majority(cx.holder_ids().len());
         if self.card.note.is_founded || ready.len() < needed {
             return;
         }
@@ -229,6 +247,7 @@ impl Strong {
         if self.search.granted.is_none() {
             self.search.granted = Some(BTreeSet::new());
             self.card.note.granted = Some(cx.me);
+            self.strays.expect_adoption();
             self.keep_note(cx, StorePurpose::StrongWord(cx.me));
         }
         for id in cx.present_holders() {
@@ -253,6 +272,7 @@ impl Strong {
             None => {
                 self.search.granted = None;
                 self.card.note.granted = Some(from);
+                self.strays.expect_adoption();
                 let store = self.keep_note(cx, StorePurpose::StrongNote);
                 self.say_after(cx, now, from, Body::Granted(from), Some(store));
             }

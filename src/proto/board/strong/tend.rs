@@ -14,6 +14,7 @@ use roundel_wire::peer::strong::Body;
 
 use super::Strong;
 use super::choice::{Candidate, choose};
+use super::lead::Lead;
 use crate::board::context::{Context, Notice};
 use crate::roster::Roster;
 
@@ -21,10 +22,23 @@ use crate::roster::Roster;
 const AGAIN_TIME: Duration = Duration::from_millis(200);
 /// A board that cannot vote is asked again after this, unless it says that it can.
 const UNABLE_TIME: Duration = Duration::from_secs(60);
+/// While a board runs a release without strong keys, the leader checks this often for its update.
+const OLDER_TIME: Duration = Duration::from_secs(10);
 /// Boards that start together have heard each other by then. The spread keeps elections apart.
 const REVIEW_MS: (u64, u64) = (6_000, 9_000);
 /// Set in the ids of calls that no client made.
-const INNER: u64 = 1 << 63;
+pub(super) const INNER: u64 = 1 << 63;
+
+impl Lead {
+    /// Updates the set of boards without strong keys. A board stays in it when its link closes.
+    fn find_older(&mut self, cx: &Context) {
+        let is_updated = |id: &Id| cx.knows_heads(id) || cx.lists_current_protocol(id);
+        self.older.retain(|id| cx.is_member(id) && !is_updated(id));
+        let linked = cx.linked_peers().into_iter();
+        let older = linked.filter(|id| cx.is_member(id) && cx.lacks_strong_keys(id));
+        self.older.extend(older);
+    }
+}
 
 impl Strong {
     /// Begins the next change of the voters, if there is one to make.
@@ -37,9 +51,13 @@ impl Strong {
         let entries = cx.roster.iter().flat_map(Roster::holders);
         let staying = entries.filter(|entry| stays(entry.standing));
         lead.unable.retain(|_, until| *until > now.time);
-        let (unable, is_there) = (lead.unable.clone(), |id| !stopping.contains_key(id));
-        let staying =
-            staying.filter(|entry| is_there(&entry.id) && !unable.contains_key(&entry.id));
+        lead.find_older(cx);
+        lead.may_have_uninformed = true;
+        let unable = lead.unable.clone();
+        let staying = staying.filter(|entry| {
+            let id = &entry.id;
+            !stopping.contains_key(id) && !unable.contains_key(id) && !lead.older.contains(id)
+        });
         let candidates: Vec<_> = staying
             .map(|entry| Candidate {
                 board: entry.id,
@@ -70,7 +88,9 @@ impl Strong {
             voter.group.send_again();
         }
         let is_second_out = matches!(&voters.now[..], [_, second] if !chosen.contains(second));
-        if !is_done && !voter.group.choose(chosen) && is_second_out {
+        // Nothing could take the casting vote back from a board that never answers.
+        let is_safe = chosen.len() > 2 || chosen.first().is_some_and(|it| able.contains(it));
+        if !(is_done || is_safe && voter.group.choose(chosen)) && is_second_out {
             voter.group.drop_second();
         }
         let again = match is_complete {
@@ -79,7 +99,8 @@ impl Strong {
         };
         let again = again.map(|wait| now.time + wait);
         let others = stopping.into_values().chain(unable.into_values());
-        lead.tend = again.into_iter().chain(others).min();
+        let older = (!lead.older.is_empty()).then(|| now.time + OLDER_TIME);
+        lead.tend = again.into_iter().chain(others).chain(older).min();
     }
 
     /// Another board says whether it can vote.
@@ -93,18 +114,33 @@ impl Strong {
         }
     }
 
-    /// Tells everybody who votes, once that is decided.
+    /// Tells everybody who votes, once that is decided. A board that joins or restarts later is
+    /// told as well: it must know that strong keys exist even when no voter is online.
     pub(super) fn tell_voters(&mut self, cx: &mut Context, now: Now) {
         let (Some(voter), Some(lead)) = (&self.voter, &mut self.lead) else {
             return;
         };
         let (voters, since) = voter.group.log().voters();
         let is_settled = voters.before.is_empty() && since <= voter.group.decided();
-        if is_settled && voter.is_current() && lead.told != Some(since) {
-            lead.told = Some(since);
-            for id in cx.present_others() {
-                self.say(cx, now, id, Body::Voters(self.word()));
-            }
+        let is_due = lead.told != Some(since) || lead.may_have_uninformed;
+        if !(is_due && is_settled && voter.is_current()) {
+            return;
+        }
+        if lead.told.replace(since) != Some(since) {
+            lead.informed.clear();
+        }
+        lead.may_have_uninformed = false;
+        let before = std::mem::take(&mut lead.informed);
+        let boot = |id| Some(cx.roster.as_ref()?.contact(&id)?.boot);
+        let present = cx.present_others().into_iter();
+        lead.informed = present
+            .map(|id| (id, (boot(id), cx.standing_of(&id))))
+            .collect();
+        let informed = lead.informed.iter();
+        let uninformed = informed.filter(|(id, state)| before.get(id) != Some(state));
+        let uninformed: Vec<Id> = uninformed.map(|(id, ..)| *id).collect();
+        for id in &uninformed {
+            self.say(cx, now, *id, Body::Voters(self.word()));
         }
     }
 
@@ -148,19 +184,15 @@ impl Strong {
 
     /// Takes the answer to such a look.
     pub(in crate::board) fn end_scan(&mut self, cx: &mut Context, now: Now) {
+        self.end_stray_scan(cx, now);
         let Some(call) = self.scan else {
             return;
         };
-        let answers = &mut cx.out.answers;
-        let Some(place) = answers.iter().position(|answer| answer.call == call) else {
-            return;
-        };
-        let result = answers.remove(place).map(|answer| answer.result);
-        self.scan = None;
-        if let Some(result) = result {
+        if let Some(result) = take_answer(cx, call) {
+            self.scan = None;
             self.scanned(cx, now, result);
+            self.work(cx, now);
         }
-        self.work(cx, now);
     }
 
     fn scanned(&mut self, cx: &mut Context, now: Now, result: Result<Reply, CallError>) {
@@ -183,4 +215,11 @@ impl Strong {
         }
         self.work(cx, now);
     }
+}
+
+/// Removes the answer to a call that this board made itself from the outbox.
+pub(super) fn take_answer(cx: &mut Context, call: CallId) -> Option<Result<Reply, CallError>> {
+    let answers = &mut cx.out.answers;
+    let place = answers.iter().position(|answer| answer.call == call)?;
+    answers.remove(place).map(|answer| answer.result)
 }

@@ -35,6 +35,7 @@ impl Strong {
         }
         self.vote_given_up(cx, now);
         self.pass_on(cx, now);
+        self.plan_strays(cx, now);
         if let Some(voter) = &self.voter {
             self.is_dirty = Some(now);
             let waits = voter.group.waits();
@@ -185,6 +186,7 @@ impl Strong {
             self.past.due(),
             self.pause.due(),
             self.recovery.due(),
+            self.strays.due(),
         ];
         let lead = self.lead.as_ref().and_then(Lead::due);
         let others = [self.asks.due(), self.search.due(), self.hold.due(), lead];

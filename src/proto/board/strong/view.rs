@@ -38,6 +38,13 @@ impl Context {
         away.then(|| now.time.since(since.unwrap_or(self.started)))
     }
 
+    /// The online boards that run a release without strong keys.
+    fn older_boards(&self) -> Vec<Id> {
+        let mut boards = self.present_others();
+        boards.retain(|id| self.lacks_strong_keys(id));
+        boards
+    }
+
     fn names_of(&self, ids: &[Id]) -> String {
         let names: Vec<_> = ids.iter().map(|id| self.name_of(id)).collect();
         names.join(", ")
@@ -88,7 +95,7 @@ impl Strong {
         let is_there = self.card.note.is_founded || !self.word().boards.is_empty();
         let prefix = page.prefix.as_str();
         let is_asked = prefix.starts_with(PREFIX) || PREFIX.starts_with(prefix);
-        is_there && is_asked && self.scan != Some(call)
+        is_there && is_asked && self.scan != Some(call) && !self.strays.is_scan(call)
     }
 
     pub(in crate::board) fn scan_page(
@@ -115,7 +122,11 @@ impl Strong {
     }
 
     /// What keeps strong keys from being decided, or from coming here.
-    pub(in crate::board) fn troubles(&self, cx: &Context) -> impl Iterator<Item = Trouble> {
+    pub(in crate::board) fn troubles(
+        &self,
+        cx: &Context,
+        now: Now,
+    ) -> impl Iterator<Item = Trouble> {
         let view = self.voters(cx);
         let absent = view.trouble(|id| cx.name_of(id));
         let waiting = self.waiting_keys().map(Trouble::StrongKeysWait);
@@ -125,16 +136,15 @@ impl Strong {
             let names = keys.take(NAMED_MAX).map(Key::to_string).collect();
             (count > 0).then_some(Trouble::StrongKeysOrdinary { names, count })
         });
-        let is_older = |id: &Id| cx.is_linked(id) && !cx.knows_heads(id);
-        let older = cx.present_others().into_iter().filter(is_older);
-        let older: Vec<_> = older.map(|id| cx.name_of(&id)).collect();
-        let is_passed_over = !view.voters.is_empty() && !older.is_empty();
+        let older: Vec<_> = cx.older_boards().iter().map(|id| cx.name_of(id)).collect();
+        let is_passed_over = self.card.note.is_founded && !older.is_empty();
         let older = is_passed_over.then_some(Trouble::StrongKeysPassedOver(older));
         absent
             .into_iter()
             .chain(waiting)
             .chain(ordinary)
             .chain(older)
+            .chain(self.strays.trouble(now))
     }
 
     pub(super) fn view(&self, cx: &Context, figures: Figures) -> StrongView {
@@ -167,11 +177,14 @@ impl Strong {
         let names = cx.names_of(&absent);
         let advice = "bring it back, or strike it off with `roundel nodes --forget ID` if it is \
                       lost for good";
-        let reason = match (view.voters.len(), view.can_decide) {
+        let mut reason = match (view.voters.len(), view.can_decide) {
             _ if view.lacks_logs => format!(
                 "too few of the boards that are there have the strong keys, and another may have \
                  newer ones. Absent: {names}; {advice}"
             ),
+            (0, _) if self.card.note.is_founded && !absent.is_empty() => {
+                format!("no board that decides on strong keys is online. Absent: {names}; {advice}")
+            }
             (0, _) if there < needed => format!(
                 "nobody decides on strong keys yet: that begins once {needed} of the boards that \
                  keep copies are there, and {there} are. Absent: {names}; {advice}"
@@ -192,6 +205,11 @@ impl Strong {
                  have to be. Absent: {names}; {advice}"
             ),
         };
+        let older = cx.older_boards();
+        if !older.is_empty() {
+            let names = cx.names_of(&older);
+            reason += &format!(". Update {names}: a release without strong keys runs there");
+        }
         CallError::Unavailable {
             reason,
             outcome,
