@@ -30,6 +30,7 @@ use super::item::{Item, Key, Value};
 use super::keys::{CodeView, Digits, KeyView};
 use super::program::occasion::{DutyView, Ended};
 use super::program::{Definition, Slot};
+use super::strong::capacity::Limit;
 use super::strong::request::Tenure;
 use super::version::Version;
 
@@ -370,6 +371,12 @@ pub enum CallError {
     /// An invariant of ours is broken.
     #[error("{0}")]
     Internal(String),
+    /// A write would exceed this limit of the strong keys.
+    #[error(
+        "the strong keys are full, so nothing was written: the limit is {0}; {remedy}",
+        remedy = .0.remedy()
+    )]
+    NoRoom(Limit),
 }
 
 impl CallError {

@@ -160,7 +160,9 @@ impl From<CallError> for Failure {
                 format!("{error}; list the keys with `roundel scan`"),
             ),
             CallError::Over(_) => Failure::new(Code::NotFound, error.to_string()),
-            CallError::Full => Failure::new(Code::TooLarge, error.to_string()),
+            CallError::Full | CallError::NoRoom(_) => {
+                Failure::new(Code::TooLarge, error.to_string())
+            }
             CallError::Unmet {
                 reason,
                 key,

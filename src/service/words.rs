@@ -90,6 +90,11 @@ pub(super) fn trouble(trouble: &Trouble) -> String {
             if *count > names.len() { ", ..." } else { "" }
         ),
         Trouble::StrongPutsNotAdopted { names, count } => puts_not_adopted(names, *count),
+        Trouble::StrongKeysNearLimit { limit, percent } => format!(
+            "The strong keys use {percent} % of their limit of {limit}. Puts fail when it is \
+             reached: {}.",
+            limit.remedy()
+        ),
         Trouble::Diskless(reason) => format!(
             "This board has no data partition: {reason}. It keeps no copies, and when the power \
              goes it forgets everything, its identity too. Check the card (`dmesg`), replace it if \

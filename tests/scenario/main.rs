@@ -8,6 +8,7 @@ mod driver;
 
 mod absence;
 mod ahead;
+mod capacity;
 mod code;
 mod diskless;
 mod doubt;

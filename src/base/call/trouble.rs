@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use crate::endpoint::{Name, SocketAddr};
 use crate::id::Id;
+use crate::strong::capacity::Limit;
 
 use super::ring::GivingUp;
 
@@ -125,6 +126,13 @@ pub enum Trouble {
         names: Vec<String>,
         /// The number of all of them.
         count: usize,
+    },
+    /// The strong keys are close to a limit.
+    StrongKeysNearLimit {
+        /// The limit.
+        limit: Limit,
+        /// The share of it that is in use.
+        percent: u64,
     },
 }
 

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use roundel_base::id::Id;
 use roundel_base::item::{Key, Value};
 use roundel_base::member::ClusterId;
+use roundel_base::strong::capacity::{Limit, Usage};
 use roundel_base::strong::request::{Answer, Request, Revision, Seen};
 use roundel_base::strong::{self as base, Ballot, End, Entry, LogId, Snapshot, Voter};
 
@@ -79,6 +80,8 @@ pub enum Body {
     Inquire(u64),
     /// The answer.
     Account(Box<Account>),
+    /// The leader tells a board without a vote how full the strong keys are. Protocol 5.
+    Usage(Usage),
 }
 
 /// A board's answer to [`Body::Inquire`].
@@ -200,6 +203,8 @@ pub enum Told {
     Figures(Figures),
     /// Nothing was done, for this reason.
     Refused(String),
+    /// Nothing was written, because of this limit. Protocol 5.
+    NoRoom(Limit),
 }
 
 /// How much there is.

@@ -133,12 +133,14 @@ fn strong_variant(body: &strong::Body) -> u8 {
             Told::Figures(_) => 19,
             Told::Refused(_) => 20,
             Told::Ordinary => 24,
+            Told::NoRoom(_) => 27,
         },
         Body::Pauses => 21,
         Body::Lead => 22,
         Body::Votes(_) => 23,
         Body::Inquire(_) => 25,
         Body::Account(_) => 26,
+        Body::Usage(_) => 28,
     }
 }
 
@@ -199,7 +201,7 @@ fn every_variant_is_drawn() {
     let drawn: std::collections::BTreeSet<_> = (0..8_000).map(draw).collect();
     assert_eq!(
         drawn.len(),
-        18 + 8 + 8 + 5 + 4 + 5 + 1 + 4 + 3 + 27 + 14 + 3 + 1,
+        18 + 8 + 8 + 5 + 4 + 5 + 1 + 4 + 3 + 29 + 14 + 3 + 1,
         "{drawn:?}"
     );
 }

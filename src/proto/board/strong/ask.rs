@@ -342,6 +342,7 @@ impl Strong {
         let form = &running.form;
         let reply = match told {
             Told::Refused(reason) => return Err(CallError::unavailable(reason)),
+            Told::NoRoom(limit) => return Err(CallError::NoRoom(limit)),
             Told::Lease(ttl_s) => {
                 let lease = match form {
                     Form::Renew(lease) => *lease,

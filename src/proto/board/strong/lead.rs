@@ -7,10 +7,13 @@ use roundel_base::id::Id;
 use roundel_base::item::Key;
 use roundel_base::limit;
 use roundel_base::member::Standing;
+use roundel_base::strong::capacity::Usage;
 use roundel_base::strong::request::{Call, Request, Revision};
 use roundel_base::time::{Now, Time};
 use roundel_wire::peer::strong::{Ask, Body, Figures, Told, Wish};
 
+use super::refusal::Refusal;
+use super::room::{self, Admission, Room};
 use super::term::Terms;
 use super::voter::{Ran, Voter};
 use super::{Strong, size};
@@ -21,6 +24,8 @@ use crate::consensus::state::Term;
 const HEARD_TIME: Duration = Duration::from_millis(150);
 /// Boards that watch. One more takes the place of the one that has waited for longest.
 const WATCHES_MAX: usize = 4_096;
+/// Calls that wait for room. One more is dropped, and its board sends it again.
+const DEFERRED_MAX: usize = 4_096;
 
 /// A wish, and the board that it came from.
 #[derive(Clone, Debug)]
@@ -58,6 +63,9 @@ pub(super) struct Lead {
     pub(super) began: Time,
     /// Entries that are not decided, by the calls that they are and by who passed those on.
     acts: BTreeMap<Passed, Asked>,
+    /// Calls that wait until it is known whether there is room for them.
+    deferred: BTreeMap<Passed, Asked>,
+    pub(super) room: Room,
     /// What waits for the word that this board still leads.
     reads: BTreeMap<u64, Asked>,
     last_read: u64,
@@ -111,15 +119,32 @@ impl Lead {
         acts.next().is_some_and(|((known, _), _)| *known == caller)
     }
 
-    /// Those who passed on a call that has run.
-    fn take_acts(&mut self, caller: (Id, u64)) -> Vec<Id> {
-        let acts = self.acts.range((caller, Id::ZERO)..);
-        let acts = acts.take_while(|((known, _), _)| *known == caller);
-        let from: Vec<Id> = acts.map(|((_, from), _)| *from).collect();
-        for from in &from {
-            self.acts.remove(&(caller, *from));
+    /// Proposes a request, or its refusal. False: that cannot be decided before earlier entries are
+    /// applied.
+    fn propose(&mut self, voter: &mut Voter, ask: &Ask, request: &Request) -> bool {
+        let (request, growth) = match self.room.admit(&voter.state, request) {
+            Admission::Undecided => return false,
+            Admission::Exceeds(limit) => (Refusal::NoRoom(limit).request(), Usage::default()),
+            Admission::Fits(growth) => (request.clone(), growth),
+        };
+        let call = Call {
+            board: ask.board,
+            start: ask.start,
+            number: ask.number,
+            heard: ask.heard,
+            request,
+        };
+        if let Some(index) = voter.group.act(encode(&call)) {
+            self.room.proposed(index, growth);
         }
-        from
+        true
+    }
+
+    /// Removes one of the copies of a call that has run.
+    fn take_act(&mut self, caller: (Id, u64)) -> Option<Asked> {
+        let (passed, _) = self.acts.range((caller, Id::ZERO)..).next()?;
+        let passed = Some(*passed).filter(|(known, _)| *known == caller)?;
+        self.acts.remove(&passed)
     }
 
     /// Everything that somebody waits for, when another board leads.
@@ -128,6 +153,7 @@ impl Lead {
         let early = self.early.into_iter();
         let waiting = self.acts.into_values().chain(self.reads.into_values());
         let waiting = waiting.chain(self.renewals.into_values());
+        let waiting = waiting.chain(self.deferred.into_values());
         early.chain(waiting).chain(watches)
     }
 }
@@ -147,32 +173,21 @@ impl Strong {
                 let told = Told::Refused("the board has started again since; try again".into());
                 return self.tell(cx, now, from, (board, number), told);
             }
-            if let Some(answer) = voter.state.answer(board, number).cloned() {
-                let copies = voter.group.copies(voter.group.decided()) as u8;
-                return self.tell(
-                    cx,
-                    now,
-                    from,
-                    (board, number),
-                    Told::Done { answer, copies },
-                );
+            if voter.state.answer(board, number).is_some() {
+                let told = outcome(voter, &asked.ask, voter.group.decided());
+                return self.tell(cx, now, from, (board, number), told);
             }
-            if !lead.has_act((board, number)) {
-                // A board of an older release passes requests on unchecked.
-                if let Err(error) = size::check(request) {
-                    let told = Told::Refused(error.to_string());
-                    return self.tell(cx, now, from, (board, number), told);
-                }
-                let call = Call {
-                    board,
-                    start: asked.ask.start,
-                    number,
-                    heard: asked.ask.heard,
-                    request: request.clone(),
-                };
-                voter.group.act(encode(&call));
+            // A board of an older release passes requests on unchecked.
+            if let Err(error) = size::check(request) {
+                let told = Told::Refused(error.to_string());
+                return self.tell(cx, now, from, (board, number), told);
             }
-            lead.acts.insert(((board, number), from), asked);
+            let passed = ((board, number), from);
+            if lead.has_act((board, number)) || lead.propose(voter, &asked.ask, request) {
+                lead.acts.insert(passed, asked);
+            } else if lead.deferred.len() < DEFERRED_MAX {
+                lead.deferred.insert(passed, asked);
+            }
         } else {
             lead.last_read += 1;
             lead.reads.insert(lead.last_read, asked);
@@ -262,9 +277,11 @@ impl Strong {
 
     /// These calls have run.
     pub(super) fn acts_ran(&mut self, cx: &mut Context, now: Now, ran: &[Ran]) {
-        let (Some(voter), Some(lead)) = (&self.voter, &mut self.lead) else {
+        let (Some(voter), Some(lead), Some(last)) = (&self.voter, &mut self.lead, ran.last())
+        else {
             return;
         };
+        lead.room.applied(last.place);
         let mut told = Vec::new();
         let epoch = self.card.note.epoch;
         for call in ran {
@@ -286,18 +303,9 @@ impl Strong {
                 told.push((asked.from, caller, told_lease));
                 continue;
             }
-            let waiting = lead.take_acts(caller);
-            if waiting.is_empty() {
-                continue;
+            while let Some(asked) = lead.take_act(caller) {
+                told.push((asked.from, caller, outcome(voter, &asked.ask, call.place)));
             }
-            let answer = match voter.state.answer(call.board, call.number) {
-                Some(answer) => Told::Done {
-                    answer: answer.clone(),
-                    copies: voter.group.copies(call.place) as u8,
-                },
-                None => Told::Refused("the board has started again since; try again".into()),
-            };
-            told.extend(waiting.into_iter().map(|to| (to, caller, answer.clone())));
         }
         let is_seen = |watch: &mut Watch| {
             let Wish::Watch { prefix, since, .. } = &watch.asked.ask.wish else {
@@ -312,12 +320,15 @@ impl Strong {
             }
             is_news
         };
-        if !ran.is_empty() {
-            lead.watches.extract_if(.., is_seen).for_each(drop);
-        }
+        lead.watches.extract_if(.., is_seen).for_each(drop);
+        let deferred = std::mem::take(&mut lead.deferred);
         for (to, caller, answer) in told {
             self.tell(cx, now, to, caller, answer);
         }
+        for Asked { from, ask } in deferred.into_values() {
+            self.lead_wish(cx, now, from, ask);
+        }
+        self.report_usage(cx, now);
     }
 
     /// Has an entry of this leader's own decided, and says which of its calls it is.
@@ -370,6 +381,22 @@ impl Strong {
             lead.tend = None;
             self.tend(cx, now);
         }
+    }
+}
+
+/// The reply to a call that has run, at `index` or before.
+fn outcome(voter: &Voter, ask: &Ask, index: u64) -> Told {
+    let Some(answer) = voter.state.answer(ask.board, ask.number) else {
+        return Told::Refused("the board has started again since; try again".into());
+    };
+    if let Wish::Act(request) = &ask.wish
+        && let Some(limit) = room::limit_of(&voter.state, request, answer)
+    {
+        return Told::NoRoom(limit);
+    }
+    Told::Done {
+        answer: answer.clone(),
+        copies: voter.group.copies(index) as u8,
     }
 }
 

@@ -17,6 +17,7 @@
 //! its keys is `voter`. What clients can ask is `call` and `form`, what follows from an input
 //! `turn`, and words for people are in `view`. A dry run asks a `rehearsal`, and no voter.
 //! Requests that are too large are refused in `size`. `origin` chooses the first revision.
+//! The leader reserves `room` for locks, and turns a request down by a `refusal` in the log.
 //! `stray` reconciles puts that this board accepted while it ran a release without strong keys.
 
 mod ask;
@@ -32,7 +33,9 @@ mod past;
 mod pause;
 mod read;
 mod recovery;
+mod refusal;
 mod rehearsal;
+mod room;
 mod search;
 mod size;
 mod stray;
@@ -59,6 +62,7 @@ use roundel_base::limit;
 use roundel_base::member::ClusterId;
 use roundel_base::rng::{Rng, RngExt, seeded};
 use roundel_base::store::StoreId;
+use roundel_base::strong::request::Answer;
 use roundel_base::strong::{Ballot, End};
 use roundel_base::time::{Now, Time};
 use roundel_wire::peer::Message;
@@ -309,7 +313,13 @@ impl Strong {
     fn tell(&mut self, cx: &mut Context, now: Now, to: Id, caller: (Id, u64), told: Told) {
         self.no_longer_silent(caller, to);
         let (board, number) = caller;
-        let told = Box::new(told);
+        let told = Box::new(match told {
+            Told::NoRoom(_) if !cx.lists_current_protocol(&to) => Told::Done {
+                answer: Answer::Full,
+                copies: 0,
+            },
+            told => told,
+        });
         let body = Body::Told {
             board,
             number,
@@ -338,6 +348,7 @@ impl Strong {
             Body::Recover => self.inquire(cx, now),
             Body::Inquire(number) => self.give_account(cx, now, from, number),
             Body::Account(account) => self.take_account(cx, now, from, Some((epoch, *account))),
+            Body::Usage(usage) => self.search.usage = usage,
             Body::Pauses => self.pauses(cx, now, from),
             Body::Lead => self.asked_to_lead(cx, now),
             Body::Votes(can) => self.can_vote(now, from, can),

@@ -13,6 +13,7 @@ use roundel_base::id::Id;
 use roundel_base::member::Standing;
 use roundel_base::rng::RngExt;
 use roundel_base::store::Batch;
+use roundel_base::strong::capacity::Usage;
 use roundel_base::strong::request::Revision;
 use roundel_base::strong::{Ballot, End, LogId, Salvage};
 use roundel_base::time::{Now, Time};
@@ -55,6 +56,8 @@ pub(super) struct Founding {
 pub(super) struct Search {
     /// The newest word of who votes, with its epoch.
     pub(super) known: Option<(u16, Voters)>,
+    /// How full the strong keys were when the leader last reported it.
+    pub(super) usage: Usage,
     words: BTreeMap<Id, Word>,
     round: Option<Time>,
     /// Boards that let this one begin a group.

@@ -292,6 +292,7 @@ impl Strong {
                 } => self.strays.reject(cx, now, item, kept),
                 _ => self.strays.reject(cx, now, item, None),
             },
+            (Told::NoRoom(_), _) => self.strays.reject(cx, now, item, None),
             // The key had no room among the strong keys, so the put is in effect.
             (Told::Ordinary, _) => {}
             _ => return self.strays.retry(now),

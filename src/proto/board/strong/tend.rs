@@ -142,6 +142,7 @@ impl Strong {
         for id in &uninformed {
             self.say(cx, now, *id, Body::Voters(self.word()));
         }
+        self.send_usage(cx, now, uninformed);
     }
 
     /// Boards have come or gone: the leader looks at the voters.

@@ -145,6 +145,7 @@ impl Strong {
             .chain(ordinary)
             .chain(older)
             .chain(self.strays.trouble(now))
+            .chain(self.usage_troubles(cx))
     }
 
     pub(super) fn view(&self, cx: &Context, figures: Figures) -> StrongView {

@@ -11,6 +11,7 @@ mod ordinary;
 mod row;
 #[cfg(test)]
 mod tests;
+mod usage;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
@@ -22,6 +23,7 @@ use roundel_base::id::Id;
 use roundel_base::item::{Key, Value};
 use roundel_base::limit;
 use roundel_base::strong::LOCKS;
+use roundel_base::strong::capacity::Limit;
 use roundel_base::strong::request::{
     Answer, Call, Condition, Outcome, Request, Revision, Seen, Step, Tenure, Tie, Transaction,
 };
@@ -34,9 +36,9 @@ use row::{Name, Unsaved};
 pub use row::{Damaged, Row};
 
 /// Strong keys: each voter has all of them in memory.
-const ITEMS_MAX: usize = 16_384;
+const ITEMS_MAX: usize = Limit::Keys.max() as usize;
 /// Bytes of their names and values.
-const BYTES_MAX: usize = 8 * 1024 * 1_024;
+const BYTES_MAX: usize = Limit::Bytes.max() as usize;
 /// Bytes of the values that a transaction reads: its answer is kept until it was heard.
 pub(crate) const READ_BYTES_MAX: usize = 512 * 1_024;
 /// Bytes of the changes of one entry that a watcher is sent: they fit a frame with its envelope.
@@ -44,7 +46,7 @@ const ENTRY_CHANGES_BYTES_MAX: usize = limit::MESSAGE_BYTES_MAX - 1_024;
 /// Bytes that a change takes in a message beside its key and value: lengths, tags and revision.
 const CHANGE_OVERHEAD_BYTES: usize = 16;
 /// Leases, keys with a time to live among them.
-const LEASES_MAX: usize = 4_096;
+const LEASES_MAX: usize = Limit::Leases.max() as usize;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Item {

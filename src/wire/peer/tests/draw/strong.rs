@@ -10,6 +10,7 @@ use crate::peer::strong::{
 };
 use roundel_base::item::Value;
 use roundel_base::member::ClusterId;
+use roundel_base::strong::capacity::{Limit, Usage};
 use roundel_base::strong::request::{
     Answer, Condition, Outcome, Request, Revision, Seen, Step, Tenure, Tie, Transaction,
 };
@@ -244,6 +245,7 @@ fn told() -> impl Strategy<Value = Told> {
         }),
         text(80).prop_map(Told::Refused),
         Just(Told::Ordinary),
+        proptest::sample::select(Limit::ALL.to_vec()).prop_map(Told::NoRoom),
     ]
 }
 
@@ -283,6 +285,11 @@ pub(super) fn strong() -> impl Strategy<Value = Strong> {
         Just(Body::Recover),
         number.prop_map(Body::Inquire),
         account().prop_map(|account| Body::Account(Box::new(account))),
+        any::<[u64; 3]>().prop_map(|[keys, bytes, leases]| Body::Usage(Usage {
+            keys,
+            bytes,
+            leases
+        })),
         Just(Body::Pauses),
         Just(Body::Lead),
         any::<bool>().prop_map(Body::Votes),

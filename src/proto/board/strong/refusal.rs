@@ -1,0 +1,41 @@
+//! Refusals that the leader decides before it proposes a request.
+//!
+//! A board may send a request again, also to a later leader. If the leader only answered, such a
+//! copy could run after the client was told that nothing was written. So the refusal goes through
+//! the log under the number of the request, as a transaction with a condition that never holds: a
+//! lease that is higher than any revision. Every release applies that alike.
+
+use roundel_base::strong::capacity::Limit;
+use roundel_base::strong::request::{Condition, Request, Revision, Transaction};
+
+/// The reason for a refusal.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Refusal {
+    /// The request would exceed a limit, or use the room that is reserved for locks.
+    NoRoom(Limit),
+}
+
+impl Refusal {
+    /// Returns the refusal that an unmet condition stands for.
+    pub(super) fn of(unmet: &Condition) -> Option<Refusal> {
+        let mut all = Limit::ALL.map(Refusal::NoRoom).into_iter();
+        all.find(|refusal| refusal.condition() == *unmet)
+    }
+
+    /// Returns the request to propose in place of the refused one.
+    pub(super) fn request(self) -> Request {
+        Request::Transact(Transaction {
+            conditions: vec![self.condition()],
+            ..Transaction::default()
+        })
+    }
+
+    fn condition(self) -> Condition {
+        let offset = match self {
+            Refusal::NoRoom(Limit::Keys) => 0,
+            Refusal::NoRoom(Limit::Bytes) => 1,
+            Refusal::NoRoom(Limit::Leases) => 2,
+        };
+        Condition::Held(Revision(u64::MAX - offset))
+    }
+}

@@ -1,0 +1,57 @@
+//! How much the keys hold, and how much a transaction would add. No entry's result depends on this.
+
+use std::collections::BTreeMap;
+
+use roundel_base::strong::capacity::Usage;
+use roundel_base::strong::request::{Step, Tie, Transaction};
+
+use super::{State, size};
+
+impl State {
+    /// The keys, bytes and leases in use.
+    pub fn usage(&self) -> Usage {
+        Usage {
+            keys: self.items.len() as u64,
+            bytes: self.bytes as u64,
+            leases: self.leases.len() as u64,
+        }
+    }
+
+    /// Returns the steps that a transaction would run now.
+    pub fn branch<'a>(&self, transaction: &'a Transaction) -> &'a [Step] {
+        let mut conditions = transaction.conditions.iter().cloned();
+        match conditions.find_map(|condition| self.unmet(condition)) {
+            None => &transaction.then,
+            Some(_) => &transaction.otherwise,
+        }
+    }
+
+    /// Returns how much these steps would add now, after deducting what they replace or remove.
+    pub fn growth(&self, steps: &[Step]) -> Usage {
+        let mut written = BTreeMap::new();
+        let (mut added, mut freed) = (Usage::default(), Usage::default());
+        for step in steps {
+            match step {
+                Step::Put(key, value, tie) => {
+                    written.insert(key, (Some(size(key, value)), *tie));
+                    added.leases |= u64::from(matches!(tie, Tie::Granted(_)));
+                }
+                Step::Remove(key) => drop(written.insert(key, (None, Tie::Free))),
+                Step::Get(_) => {}
+            }
+        }
+        for (key, (bytes, tie)) in written {
+            added.keys += u64::from(bytes.is_some());
+            added.bytes += bytes.unwrap_or(0) as u64;
+            let Some(item) = self.items.get(key) else {
+                continue;
+            };
+            let left = item.lease.filter(|lease| tie != Tie::Lease(*lease));
+            let ended = left.and_then(|lease| self.leases.get(&lease));
+            freed.keys += 1;
+            freed.bytes += item.bytes(key) as u64;
+            freed.leases += u64::from(ended.is_some_and(|lease| lease.key == *key));
+        }
+        added.minus(freed)
+    }
+}
