@@ -3,18 +3,26 @@
 //! Such a call holds no work permit while it waits, and counts against the limits on waits
 //! (`quota`). That also holds when its `dest` names other boards.
 
+use std::pin::pin;
+use std::sync::Arc;
 use std::time::Duration;
 
 use serde_json::json;
 
-use roundel_base::call::{Call, Reply, StrongCall};
+use roundel_base::call::{Call, CallError, Reply, StrongCall, StrongReply};
 use roundel_wire::jsonrpc::{Dest, Json, Request};
 
 use super::asker::Asker;
+use super::destination::race;
 use super::method::{Args, Outcome, watches_one_key};
 use super::program::params_of;
+use super::quota::Connection;
 use super::watches::Watch;
 use super::{Backend, Failure, Service};
+
+/// A client that closes its side of the connection within this time may only have finished sending,
+/// as `nc` does, and still reads the answer.
+const HALF_CLOSE_TIME: Duration = Duration::from_millis(200);
 
 /// Returns whether the board may keep a call waiting for longer than an operation takes.
 fn may_wait(call: &Call) -> bool {
@@ -91,10 +99,35 @@ impl<B: Backend> Service<B> {
             Some(watch) if is_exact => Ok(self.waiting(self.watch_key(watch)).await?.0),
             Some(watch) => Ok(self.waiting(self.watch(watch)).await?.0),
             None => {
-                let reply = async { Ok(self.board.call(call).await?) };
-                self.waiting(reply).await
+                let connection = self.ticket.as_ref().and_then(|it| it.connection());
+                self.waiting(self.wait_for_lock(call, connection)).await
             }
         }
+    }
+
+    /// Waits for a lock. Releases it at once if the client has hung up in the meantime, because it
+    /// would otherwise block the other waiters for its whole ttl.
+    async fn wait_for_lock(
+        &self,
+        call: Call,
+        connection: Option<Arc<dyn Connection>>,
+    ) -> Result<Reply, Failure> {
+        let mut taken = pin!(self.board.call(call));
+        if let Some(reply) = race(taken.as_mut(), self.sleep(HALF_CLOSE_TIME)).await {
+            return Ok(reply?);
+        }
+        let connection = connection.filter(|connection| !connection.is_closed());
+        let reply = taken.await?;
+        if let Reply::Strong(StrongReply::Lease { lease, .. }) = reply
+            && connection.is_some_and(|connection| connection.is_closed())
+        {
+            self.board
+                .call(Call::Strong(StrongCall::End(lease)))
+                .await?;
+            let reason = "the connection was closed during the wait, so the lock was released";
+            return Err(CallError::unavailable(reason).into());
+        }
+        Ok(reply)
     }
 
     /// Runs `wait` as a waiting call, and then waits for a work permit again.

@@ -1,5 +1,7 @@
 //! Strong keys on a real board: what a client is told that asks for too much, or the wrong thing.
 
+use std::io::{Read, Write};
+use std::net::{Shutdown, SocketAddr, TcpStream};
 use std::process::Command;
 
 use serde_json::{Value, json};
@@ -93,5 +95,42 @@ fn a_backup_made_under_a_lock_restores_no_lock_and_keys_that_expire() {
             json!([["strong/kept", null], ["strong/visitor", 900]])
         );
         ask(board, "take_lock", lock).expect("nobody holds it");
+    });
+}
+
+/// Sends a call that waits for the lock, and leaves its answer unread.
+fn begin_to_wait(at: SocketAddr) -> TcpStream {
+    let params = json!({"name": "a", "ttl_s": 3_600, "wait_s": 30});
+    let body = json!({"jsonrpc": "2.0", "id": 1, "method": "take_lock", "params": params});
+    let body = body.to_string();
+    let request = format!(
+        "POST /rpc HTTP/1.1\r\nHost: {at}\r\nContent-Type: application/json\r\n\
+         Connection: close\r\nContent-Length: {}\r\n\r\n{body}",
+        body.len()
+    );
+    let mut stream = TcpStream::connect(at).unwrap();
+    stream.write_all(request.as_bytes()).unwrap();
+    stream
+}
+
+#[test]
+fn a_lock_passes_over_a_waiter_that_has_hung_up() {
+    keyed(|board| {
+        let lease = ask(board, "take_lock", json!({"name": "a", "ttl_s": 600})).unwrap();
+        // A call that times out shows that the earlier ones have been waiting for a second.
+        let wait_a_second = || {
+            let params = json!({"name": "a", "wait_s": 1, "value": "probe"});
+            assert_eq!(code(&ask(board, "take_lock", params).unwrap_err()), -32_010);
+        };
+        let hangs_up = begin_to_wait(board.at);
+        wait_a_second();
+        let mut half_closed = begin_to_wait(board.at);
+        half_closed.shutdown(Shutdown::Write).unwrap();
+        wait_a_second();
+        drop(hangs_up);
+        ask(board, "end_lease", json!({"lease": lease["lease"]})).unwrap();
+        let mut answer = String::new();
+        half_closed.read_to_string(&mut answer).unwrap();
+        assert!(answer.contains("\"ttl_s\":3600"), "{answer}");
     });
 }

@@ -85,8 +85,8 @@ fn a_lock_that_stays_taken_is_refused_after_the_wait() {
     );
     let waited = world.now.since(began);
     assert!((SECOND * 8..SECOND * 9).contains(&waited), "{waited:?}");
-    // It was asked for at the beginning and at the end.
-    assert_eq!(revision(&mut world), before + 2, "waiting writes nothing");
+    // It was asked for at the end.
+    assert_eq!(revision(&mut world), before + 1, "waiting writes nothing");
 }
 
 #[test]

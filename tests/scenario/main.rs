@@ -28,6 +28,7 @@ mod partial;
 mod past;
 mod privacy;
 mod program;
+mod queue;
 mod random;
 mod recovery;
 mod repair;

@@ -99,6 +99,7 @@ pub(crate) async fn connection<B: Backend>(client: Client, reception: Arc<Recept
         return;
     };
     prepare(&stream, limit::UNREAD_TIME_MAX);
+    let _observed = slot.observe(&stream);
     let opened = match first {
         HANDSHAKE_BYTE => Box::pin(open_tls(stream, (deadline, from, &slot), &reception)).await,
         byte if byte.is_ascii_alphabetic() => {
@@ -119,6 +120,7 @@ pub(crate) async fn connection<B: Backend>(client: Client, reception: Arc<Recept
             secure: first == HANDSHAKE_BYTE,
         };
         // Boxed, as the others are: a stranger that asks for nothing takes the room of none.
+        let slot = slot.clone();
         Box::pin(http(channel, (ends, slot), reception, posts, shutdown)).await;
     }
 }

@@ -14,6 +14,7 @@ use std::collections::hash_map::Entry;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use tokio::net::TcpStream;
 use tokio::sync::Notify;
 
 use roundel_base::endpoint::IpAddr;
@@ -22,6 +23,7 @@ use roundel_service::quota::{self, WAITS_MAX, WAITS_PER_SOURCE_MAX};
 use super::Options;
 use super::backlog::{Backlog, Full};
 use super::handshake::Handshakes;
+use super::hangup::{Hangup, Observed};
 
 /// Connections of authenticated clients: all their waits, and 256 more.
 const AUTHENTICATED_CONNECTIONS_MAX: usize = WAITS_MAX + 256;
@@ -79,7 +81,7 @@ struct Seat {
 
 /// A connection's place in the count; a connection of an exempt source takes none. The place is
 /// free again once this is dropped.
-pub struct Slot(Option<Held>);
+pub struct Slot(Option<Held>, Hangup);
 
 struct Held {
     strangers: Strangers,
@@ -193,7 +195,7 @@ impl Census {
     pub(crate) fn admit(&self, source: IpAddr) -> Result<Slot, Full> {
         let source = source.to_canonical();
         if self.exempts(source) {
-            return Ok(Slot(None));
+            return Ok(Slot::exempt());
         }
         let mut counts = self.strangers.counts();
         if counts.ordinary.of_source(source) >= self.per_source_max
@@ -214,19 +216,25 @@ impl Census {
         };
         counts.ordinary.insert(number, seat);
         let strangers = self.strangers.clone();
-        Ok(Slot(Some(Held {
+        let held = Held {
             strangers,
             source,
             number,
             leave,
-        })))
+        };
+        Ok(Slot(Some(held), Hangup::default()))
     }
 }
 
 impl Slot {
     /// The slot of a connection that is not counted.
     pub fn exempt() -> Self {
-        Slot(None)
+        Slot(None, Hangup::default())
+    }
+
+    /// Lets requests find out whether the client has hung up, until the guard is dropped.
+    pub(crate) fn observe(&self, stream: &TcpStream) -> Observed<'_> {
+        self.1.observe(stream)
     }
 
     /// Returns whether the connection counts: it is neither from loopback nor from a member.
@@ -288,6 +296,10 @@ impl Slot {
 }
 
 impl quota::Connection for Slot {
+    fn is_closed(&self) -> bool {
+        self.1.has_happened()
+    }
+
     fn refuse_wait(&self) {
         if let Some(held) = &self.0
             && let Some(seat) = held.strangers.counts().ordinary.seats.get_mut(&held.number)

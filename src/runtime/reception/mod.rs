@@ -5,6 +5,7 @@
 mod backlog;
 mod census;
 mod handshake;
+mod hangup;
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -15,6 +15,8 @@ pub trait Connection: Send + Sync {
     fn begin_wait(&self);
     /// A call on this connection was not allowed to wait.
     fn refuse_wait(&self);
+    /// Returns whether the client has closed its side of the connection.
+    fn is_closed(&self) -> bool;
 }
 
 /// See the module.
@@ -73,6 +75,11 @@ impl Ticket {
 
     pub(crate) fn source(&self) -> Source {
         self.source
+    }
+
+    /// The connection of the request, until its first wait.
+    pub(crate) fn connection(&self) -> Option<Arc<dyn Connection>> {
+        lock(&self.state).connection.clone()
     }
 
     /// Records which work permit the request needs. [`Ticket::resume`] acquires it.

@@ -174,6 +174,15 @@ pub enum Wish {
     Renew(Revision),
     /// How much there is.
     Figures,
+    /// A position in the queue of a lock. Answered by [`Told::Turn`]. Protocol 5.
+    Queue {
+        /// The key of the lock.
+        key: Key,
+        /// The hash of the value that the client will store there.
+        holder: Id,
+        /// The client waits at most this long.
+        wait_ms: u32,
+    },
 }
 
 /// What became of a wish.
@@ -205,6 +214,8 @@ pub enum Told {
     Refused(String),
     /// Nothing was written, because of this limit. Protocol 5.
     NoRoom(Limit),
+    /// Try to take the lock now: it is the client's turn, or its wait is over. Protocol 5.
+    Turn,
 }
 
 /// How much there is.

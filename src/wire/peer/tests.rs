@@ -124,6 +124,7 @@ fn strong_variant(body: &strong::Body) -> u8 {
             Wish::Watch { .. } => 12,
             Wish::Renew(_) => 13,
             Wish::Figures => 14,
+            Wish::Queue { .. } => 29,
         },
         Body::Told { told, .. } => match **told {
             Told::Done { .. } => 15,
@@ -134,6 +135,7 @@ fn strong_variant(body: &strong::Body) -> u8 {
             Told::Refused(_) => 20,
             Told::Ordinary => 24,
             Told::NoRoom(_) => 27,
+            Told::Turn => 30,
         },
         Body::Pauses => 21,
         Body::Lead => 22,
@@ -201,7 +203,7 @@ fn every_variant_is_drawn() {
     let drawn: std::collections::BTreeSet<_> = (0..8_000).map(draw).collect();
     assert_eq!(
         drawn.len(),
-        18 + 8 + 8 + 5 + 4 + 5 + 1 + 4 + 3 + 29 + 14 + 3 + 1,
+        18 + 8 + 8 + 5 + 4 + 5 + 1 + 4 + 3 + 31 + 14 + 3 + 1,
         "{drawn:?}"
     );
 }

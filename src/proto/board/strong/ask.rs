@@ -15,7 +15,7 @@ use roundel_base::strong::request::{Answer, Revision, Standing};
 use roundel_base::time::{Now, Time};
 use roundel_wire::peer::strong::{Ask, Body, Told, Wish};
 
-use super::form::{Form, done, next_for_lock};
+use super::form::{Form, done};
 use super::{Strong, size};
 use crate::board::context::{Context, Notice, StrongPage};
 
@@ -48,7 +48,8 @@ pub(super) struct Running {
 impl Running {
     /// The leader has the wish, and may be waiting for a change.
     fn is_watching(&self, now: Time) -> bool {
-        self.is_heard && self.until > now && matches!(self.ask.wish, Wish::Watch { .. })
+        let waits = matches!(self.ask.wish, Wish::Watch { .. } | Wish::Queue { .. });
+        self.is_heard && self.until > now && waits
     }
 
     /// What has become of a write that nobody has answered.
@@ -183,6 +184,10 @@ impl Strong {
         let Some(to) = to else {
             return self.search(cx, now);
         };
+        if let (Form::Lock(lock), Wish::Queue { .. }) = (&running.form, &running.ask.wish) {
+            // Less time is left than before, and a board may have been rolled back.
+            running.ask.wish = lock.wait(now, cx.has_lock_queues(), None);
+        }
         running.is_sent = true;
         running.ask.heard = heard.min(number.saturating_sub(1));
         let body = Body::Ask(Box::new(running.ask.clone()));
@@ -264,7 +269,7 @@ impl Strong {
             self.recovery.end();
         }
         if let Form::Lock(wanted) = &running.form
-            && let Some(next) = next_for_lock(wanted, &told, now)
+            && let Some(next) = wanted.next(&told, now, cx.has_lock_queues())
         {
             let time_max = running.until.since(now.time);
             let form = running.form.clone();
@@ -352,6 +357,7 @@ impl Strong {
                 StrongReply::Lease { lease, ttl_s }
             }
             Told::Ordinary => return Err(CallError::NotFound),
+            Told::Turn => return Err(CallError::Internal("no lock was waited for".into())),
             Told::Seen(seen) => StrongReply::Seen(seen),
             Told::Figures(figures) => StrongReply::State(Box::new(self.view(cx, figures))),
             Told::Value { found, copies } => {

@@ -6,7 +6,7 @@ use roundel_base::time::Now;
 use roundel_wire::peer::strong::Wish;
 
 use super::form::{self, Form, wish_of};
-use super::{Strong, lead};
+use super::{Strong, lead, size};
 use crate::board::context::Context;
 
 impl Strong {
@@ -65,7 +65,14 @@ impl Strong {
                 cx.out.answer(id, Ok(reply));
             }
             call => {
-                let (form, wish, wait) = wish_of(call, now);
+                let (form, mut wish, wait) = wish_of(call, now);
+                if let (Form::Lock(lock), Wish::Act(request)) = (&form, &wish)
+                    && !wait.is_zero()
+                    && cx.has_lock_queues()
+                {
+                    size::check(request)?;
+                    wish = lock.wait(now, true, None);
+                }
                 let time_max = limit::OPERATION_TIME_MAX + wait;
                 self.wish(cx, now, Some(id), form, wish, time_max)?;
                 self.work(cx, now);

@@ -12,6 +12,9 @@ use roundel_base::time::{Now, Time};
 use roundel_base::version::Version;
 use roundel_wire::peer::strong::{Told, Wish};
 
+use super::queue::holder_of;
+use super::refusal::Refusal;
+
 /// How a client wants its answer.
 #[derive(Clone, Debug)]
 pub(super) enum Form {
@@ -40,6 +43,8 @@ pub(super) enum Form {
 pub(super) struct Lock {
     key: Key,
     value: Value,
+    /// Identifies the client in the lock's queue.
+    holder: Id,
     ttl_s: u32,
     until: Time,
 }
@@ -111,6 +116,7 @@ pub(super) fn remove(key: Key) -> Wish {
 fn take_lock(key: Key, value: Value, ttl_s: u32, until: Time) -> (Form, Wish) {
     let wanted = Lock {
         key,
+        holder: holder_of(&value),
         value,
         ttl_s,
         until,
@@ -128,34 +134,50 @@ fn lock(lock: &Lock) -> Wish {
     }))
 }
 
-/// What follows for a lock that somebody has: it is watched, and tried again once it is free. When
-/// the time is over it is tried for the last time, which says who has it.
-pub(super) fn next_for_lock(wanted: &Lock, told: &Told, now: Now) -> Option<Wish> {
-    let is_late = now.time >= wanted.until;
-    let since = match told {
-        Told::Done {
-            answer:
-                Answer::Done {
-                    revision,
-                    unmet: Some(_),
-                    ..
-                },
-            ..
-        } if !is_late => *revision,
-        Told::Seen(seen) => match is_late || is_free(&wanted.key, seen) {
-            true => return Some(lock(wanted)),
-            false => seen.since,
-        },
-        _ => return None,
-    };
-    // Rounded up: an answer before the time is over would only be asked for again.
-    let wait_ms = wanted.until.since(now.time).as_micros().div_ceil(1_000);
-    Some(Wish::Watch {
-        prefix: wanted.key.as_str().to_owned(),
-        since: Some(since),
-        after: None,
-        wait_ms: wait_ms as u32,
-    })
+impl Lock {
+    /// The request that waits for the lock: in the leader's queue if all boards know queues, and
+    /// otherwise by watching its key from revision `since`.
+    pub(super) fn wait(&self, now: Now, has_queues: bool, since: Option<Revision>) -> Wish {
+        // Rounded up: an answer before the time is over would only be asked for again.
+        let wait_ms = self.until.since(now.time).as_micros().div_ceil(1_000) as u32;
+        match has_queues {
+            true => Wish::Queue {
+                key: self.key.clone(),
+                holder: self.holder,
+                wait_ms,
+            },
+            false => Wish::Watch {
+                prefix: self.key.as_str().to_owned(),
+                since,
+                after: None,
+                wait_ms,
+            },
+        }
+    }
+
+    /// The request that follows an answer. A lock that somebody has is waited for, and tried again
+    /// when it is free. When the time is over it is tried for the last time, which says who has it.
+    pub(super) fn next(&self, told: &Told, now: Now, has_queues: bool) -> Option<Wish> {
+        let is_late = now.time >= self.until;
+        let since = match told {
+            Told::Done {
+                answer:
+                    Answer::Done {
+                        revision,
+                        unmet: Some(_),
+                        ..
+                    },
+                ..
+            } if !is_late => *revision,
+            Told::Turn => return Some(lock(self)),
+            Told::Seen(seen) => match is_late || is_free(&self.key, seen) {
+                true => return Some(lock(self)),
+                false => seen.since,
+            },
+            _ => return None,
+        };
+        Some(self.wait(now, has_queues, Some(since)))
+    }
 }
 
 /// A lock that was taken is not any more. Others have names that begin with its own.
@@ -226,6 +248,11 @@ pub(super) fn done(
 fn unmet_error(condition: Condition, version: Option<Revision>) -> CallError {
     let version = version.map(Version::from);
     match condition {
+        _ if Refusal::of(&condition) == Some(Refusal::OutOfTurn) => CallError::Unmet {
+            reason: "other clients wait for this lock, so nothing was written".into(),
+            key: None,
+            version: None,
+        },
         Condition::Held(lease) => CallError::Unmet {
             reason: format!(
                 "lease {} is over, so nothing was written; take the lock anew",

@@ -9,7 +9,8 @@ use roundel_base::time::{Now, Time};
 use roundel_wire::peer::strong::{Ask, Body, Told, Wish};
 
 use super::Strong;
-use super::lead::{Asked, value};
+use super::asked::Asked;
+use super::lead::value;
 use crate::board::context::Context;
 
 /// A leader says within this that it has heard a wish.
@@ -96,6 +97,10 @@ impl Strong {
             // for again. To stand against a leader for that would never end: each board would have
             // something that came from the other.
             if to == asked.from || asked.ask.hops >= HOPS_MAX {
+                return;
+            }
+            // The board that asks repeats it in the form that such a leader knows.
+            if matches!(asked.ask.wish, Wish::Queue { .. }) && !cx.lists_current_protocol(&to) {
                 return;
             }
             let hops = asked.ask.hops + 1;

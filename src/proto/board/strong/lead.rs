@@ -12,6 +12,8 @@ use roundel_base::strong::request::{Call, Request, Revision};
 use roundel_base::time::{Now, Time};
 use roundel_wire::peer::strong::{Ask, Body, Figures, Told, Wish};
 
+use super::asked::Asked;
+use super::queue::Queues;
 use super::refusal::Refusal;
 use super::room::{self, Admission, Room};
 use super::term::Terms;
@@ -27,24 +29,9 @@ const WATCHES_MAX: usize = 4_096;
 /// Calls that wait for room. One more is dropped, and its board sends it again.
 const DEFERRED_MAX: usize = 4_096;
 
-/// A wish, and the board that it came from.
-#[derive(Clone, Debug)]
-pub(super) struct Asked {
-    pub(super) from: Id,
-    pub(super) ask: Ask,
-}
-
 /// A call, and the board that passed it on. Where that takes long its board asks another voter as
 /// well. Each of them has to hear of it: who hears nothing takes the leader to be gone.
 type Passed = ((Id, u64), Id);
-
-impl Asked {
-    /// The same wish may come by two ways while another board begins to lead. The answer goes back
-    /// by the shorter one: the other may lead over a board that has stopped.
-    pub(super) fn is_nearer(&self, other: &Asked) -> bool {
-        self.ask.hops < other.ask.hops
-    }
-}
 
 #[derive(Debug)]
 struct Watch {
@@ -66,6 +53,7 @@ pub(super) struct Lead {
     /// Calls that wait until it is known whether there is room for them.
     deferred: BTreeMap<Passed, Asked>,
     pub(super) room: Room,
+    pub(super) queues: Queues,
     /// What waits for the word that this board still leads.
     reads: BTreeMap<u64, Asked>,
     last_read: u64,
@@ -108,13 +96,15 @@ impl Lead {
     pub(super) fn due(&self) -> Option<Time> {
         let lease = self.terms.due();
         let watch = self.watches.iter().map(|watch| watch.until).min();
-        let own = [self.tend, self.adopt_again].into_iter().flatten();
+        let own = [self.tend, self.adopt_again, self.queues.due()]
+            .into_iter()
+            .flatten();
         let word = self.word_due.front().map(|(due, _)| *due);
         lease.into_iter().chain(watch).chain(own).chain(word).min()
     }
 
     /// A call is to be decided already.
-    fn has_act(&self, caller: (Id, u64)) -> bool {
+    pub(super) fn has_act(&self, caller: (Id, u64)) -> bool {
         let mut acts = self.acts.range((caller, Id::ZERO)..);
         acts.next().is_some_and(|((known, _), _)| *known == caller)
     }
@@ -122,10 +112,14 @@ impl Lead {
     /// Proposes a request, or its refusal. False: that cannot be decided before earlier entries are
     /// applied.
     fn propose(&mut self, voter: &mut Voter, ask: &Ask, request: &Request) -> bool {
+        let refuse = |refusal: Refusal| (refusal.replace(request), Usage::default());
         let (request, growth) = match self.room.admit(&voter.state, request) {
             Admission::Undecided => return false,
-            Admission::Exceeds(limit) => (Refusal::NoRoom(limit).request(), Usage::default()),
-            Admission::Fits(growth) => (request.clone(), growth),
+            Admission::Exceeds(limit) => refuse(Refusal::NoRoom(limit)),
+            Admission::Fits(growth) => match self.queues.admit((ask.board, ask.number), request) {
+                true => (request.clone(), growth),
+                false => refuse(Refusal::OutOfTurn),
+            },
         };
         let call = Call {
             board: ask.board,
@@ -154,7 +148,8 @@ impl Lead {
         let waiting = self.acts.into_values().chain(self.reads.into_values());
         let waiting = waiting.chain(self.renewals.into_values());
         let waiting = waiting.chain(self.deferred.into_values());
-        early.chain(waiting).chain(watches)
+        let queued = self.queues.into_asked();
+        queued.chain(early).chain(waiting).chain(watches)
     }
 }
 
@@ -229,6 +224,7 @@ impl Strong {
         let copies = voter.group.log().voters().0.now.len().div_ceil(2) as u8;
         let told = match &asked.ask.wish {
             Wish::Act(_) => return,
+            Wish::Queue { .. } => return self.join_queue(cx, now, asked),
             Wish::Read { key, .. } => value(voter, key, copies),
             Wish::Renew(lease) => {
                 let ttl_s = voter.state.lease(*lease);
@@ -328,6 +324,7 @@ impl Strong {
         for Asked { from, ask } in deferred.into_values() {
             self.lead_wish(cx, now, from, ask);
         }
+        self.advance_queues(cx, now);
         self.report_usage(cx, now);
     }
 
@@ -348,6 +345,7 @@ impl Strong {
     /// Ends leases that have run out, and watches that have seen nothing.
     pub(super) fn lead_late(&mut self, cx: &mut Context, now: Now) {
         self.say_heard(cx, now);
+        self.advance_queues(cx, now);
         let (Some(voter), Some(lead)) = (&mut self.voter, &mut self.lead) else {
             return;
         };

@@ -17,10 +17,12 @@
 //! its keys is `voter`. What clients can ask is `call` and `form`, what follows from an input
 //! `turn`, and words for people are in `view`. A dry run asks a `rehearsal`, and no voter.
 //! Requests that are too large are refused in `size`. `origin` chooses the first revision.
-//! The leader reserves `room` for locks, and turns a request down by a `refusal` in the log.
+//! The leader reserves `room` for locks, keeps a `queue` of the clients that wait for each, and
+//! turns a request down by a `refusal` in the log.
 //! `stray` reconciles puts that this board accepted while it ran a release without strong keys.
 
 mod ask;
+mod asked;
 mod call;
 mod card;
 mod choice;
@@ -31,6 +33,7 @@ mod origin;
 mod part;
 mod past;
 mod pause;
+mod queue;
 mod read;
 mod recovery;
 mod refusal;
@@ -198,6 +201,7 @@ impl Strong {
         }
         self.ask_others(cx, now, id);
         self.held_lost(cx, now, id);
+        self.skip_waiters(cx, now, id);
         self.tend_soon(now);
         // A review may dial an absent follower, which must not lead to the next review.
         if self.word().leader.is_none_or(|leader| leader == *id) {
@@ -318,6 +322,8 @@ impl Strong {
                 answer: Answer::Full,
                 copies: 0,
             },
+            // The board was rolled back while it passed the request on. The request is repeated.
+            Told::Turn if !cx.lists_current_protocol(&to) => return,
             told => told,
         });
         let body = Body::Told {

@@ -13,19 +13,28 @@ use roundel_base::strong::request::{Condition, Request, Revision, Transaction};
 pub(super) enum Refusal {
     /// The request would exceed a limit, or use the room that is reserved for locks.
     NoRoom(Limit),
+    /// The request takes a lock for which other clients wait.
+    OutOfTurn,
 }
 
 impl Refusal {
     /// Returns the refusal that an unmet condition stands for.
     pub(super) fn of(unmet: &Condition) -> Option<Refusal> {
-        let mut all = Limit::ALL.map(Refusal::NoRoom).into_iter();
+        let no_room = Limit::ALL.map(Refusal::NoRoom).into_iter();
+        let mut all = no_room.chain([Refusal::OutOfTurn]);
         all.find(|refusal| refusal.condition() == *unmet)
     }
 
     /// Returns the request to propose in place of the refused one.
-    pub(super) fn request(self) -> Request {
+    pub(super) fn replace(self, refused: &Request) -> Request {
+        let mut conditions = match (self, refused) {
+            // While the lock is held, its own condition fails first and reports the holder's lease.
+            (Refusal::OutOfTurn, Request::Transact(lock)) => lock.conditions.clone(),
+            _ => Vec::new(),
+        };
+        conditions.push(self.condition());
         Request::Transact(Transaction {
-            conditions: vec![self.condition()],
+            conditions,
             ..Transaction::default()
         })
     }
@@ -35,6 +44,7 @@ impl Refusal {
             Refusal::NoRoom(Limit::Keys) => 0,
             Refusal::NoRoom(Limit::Bytes) => 1,
             Refusal::NoRoom(Limit::Leases) => 2,
+            Refusal::OutOfTurn => 3,
         };
         Condition::Held(Revision(u64::MAX - offset))
     }

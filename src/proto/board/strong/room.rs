@@ -90,6 +90,7 @@ pub(super) fn limit_of(state: &State, request: &Request, answer: &Answer) -> Opt
             ..
         } if !transaction.conditions.contains(unmet) => match Refusal::of(unmet)? {
             Refusal::NoRoom(limit) => Some(limit),
+            Refusal::OutOfTurn => None,
         },
         Answer::Full => {
             let growth = state.growth(state.branch(transaction));

@@ -38,6 +38,13 @@ impl Context {
         away.then(|| now.time.since(since.unwrap_or(self.started)))
     }
 
+    /// Returns whether clients wait for locks in queues. Clients of a board without protocol 5
+    /// cannot join a queue, and would never get their turn.
+    pub(super) fn has_lock_queues(&self) -> bool {
+        let mut boards = self.present_others().into_iter().chain([self.me]);
+        boards.all(|id| self.lists_current_protocol(&id))
+    }
+
     /// The online boards that run a release without strong keys.
     fn older_boards(&self) -> Vec<Id> {
         let mut boards = self.present_others();

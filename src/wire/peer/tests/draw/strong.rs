@@ -175,6 +175,11 @@ fn wish() -> impl Strategy<Value = Wish> {
         }),
         revision().prop_map(Wish::Renew),
         Just(Wish::Figures),
+        (key(), id(), any::<u32>()).prop_map(|(key, holder, wait_ms)| Wish::Queue {
+            key,
+            holder,
+            wait_ms
+        }),
     ]
 }
 
@@ -245,6 +250,7 @@ fn told() -> impl Strategy<Value = Told> {
         }),
         text(80).prop_map(Told::Refused),
         Just(Told::Ordinary),
+        Just(Told::Turn),
         proptest::sample::select(Limit::ALL.to_vec()).prop_map(Told::NoRoom),
     ]
 }
