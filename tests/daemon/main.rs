@@ -32,6 +32,7 @@ mod strong;
 mod tls;
 mod tolerant;
 mod trigger;
+mod unit;
 mod watch;
 mod worker;
 mod zeromq;

@@ -113,11 +113,15 @@ impl Daemon {
 
     /// As [`Daemon::start`], with this in RUST_LOG.
     pub fn start_logging(data: &Path, more: &[&str], filter: &str) -> Self {
+        Daemon::spawn(command(data, more).env("RUST_LOG", filter))
+    }
+
+    /// Runs a command that becomes a board, and waits until it is ready.
+    pub fn spawn(command: &mut Command) -> Self {
         let logs = tempfile::tempdir().expect("there is room for a log");
         let (output, log) = (logs.path().join("out"), logs.path().join("log"));
         let file = |path| File::create(path).expect("the directory is ours");
-        let child = command(data, more)
-            .env("RUST_LOG", filter)
+        let child = command
             .stdout(file(&output))
             .stderr(file(&log))
             .spawn()
