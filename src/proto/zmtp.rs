@@ -55,6 +55,8 @@ pub struct Connection {
     socket: SocketType,
     identity: Bytes,
     stage: Stage,
+    /// The other end speaks ZMTP 3.1 or has sent a PING, so it understands one.
+    knows_ping: bool,
     /// Frames of a message that is not whole.
     frames: Vec<Bytes>,
     frames_bytes: usize,
@@ -69,6 +71,7 @@ impl Connection {
             socket,
             identity,
             stage: Stage::Opening,
+            knows_ping: false,
             frames: Vec::new(),
             frames_bytes: 0,
             out: BytesMut::from(&OPENING[..]),
@@ -95,6 +98,8 @@ impl Connection {
                         return Ok(None);
                     };
                     zmtp::read_rest(bytes)?;
+                    let minor_version = bytes[0];
+                    self.knows_ping = minor_version >= 1;
                     drop(buffer.split_to(REST_BYTES));
                     let ready = zmtp::ready(self.socket, &self.identity);
                     zmtp::put_command(&mut self.out, &ready);
@@ -124,6 +129,13 @@ impl Connection {
         let mut frames = frames.into_iter().peekable();
         while let Some(frame) = frames.next() {
             zmtp::put(&mut self.out, frame, frames.peek().is_some());
+        }
+    }
+
+    /// Writes a PING, if the other end understands one. Any traffic counts as a heartbeat.
+    pub fn ping(&mut self) {
+        if self.knows_ping && self.is_open() {
+            zmtp::put_command(&mut self.out, &zmtp::ping(0));
         }
     }
 
@@ -192,6 +204,7 @@ impl Connection {
                     self.meet(socket, identity).map(Some)
                 }
                 (Command::Ping(context), Stage::Open) => {
+                    self.knows_ping = true;
                     zmtp::put_command(&mut self.out, &zmtp::pong(&context));
                     Ok(None)
                 }
@@ -301,6 +314,24 @@ mod tests {
         zmtp::put_command(&mut buffer, b"\x04PING\0\x05ctx");
         assert_eq!(ends[0].next(&mut buffer), Ok(None));
         assert_eq!(ends[0].take_output(), b"\x04\x08\x04PONGctx"[..]);
+    }
+
+    #[test]
+    fn ping_is_sent_only_to_a_peer_that_understands_it() {
+        for (minor_version, has_pinged) in [(0, false), (0, true), (1, false)] {
+            let mut board = Connection::new(SocketType::Router, Bytes::new());
+            let mut buffer = BytesMut::from(&[&OPENING[..], &zmtp::rest()].concat()[..]);
+            buffer[OPENING.len()] = minor_version;
+            zmtp::put_command(&mut buffer, &zmtp::ready(SocketType::Dealer, b""));
+            if has_pinged {
+                zmtp::put_command(&mut buffer, &zmtp::ping(0));
+            }
+            while board.next(&mut buffer).unwrap().is_some() {}
+            board.take_output();
+            board.ping();
+            let is_sent = board.take_output() == b"\x04\x07\x04PING\0\0"[..];
+            assert_eq!(is_sent, has_pinged || minor_version == 1);
+        }
     }
 
     #[test]

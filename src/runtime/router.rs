@@ -3,14 +3,17 @@
 //! The last frame of a message is a request. The frames before it come back in front of the answer,
 //! so that REQ, which puts an empty one first, and DEALER, which puts none, both work. Messages of
 //! one connection are answered in their order. A REQ whose request has no answer gets an empty one,
-//! since it could not ask again otherwise. Messages of ZRE peers go to `zre`.
+//! since it could not ask again otherwise. Messages of ZRE peers go to `zre`. Heartbeats are
+//! answered while a request waits, and the empty message of `ZMQ_PROBE_ROUTER` is skipped.
 //!
 //! Distress: a slow handshake, a slow message, one past the limits and an answer nobody reads end
 //! the connection. Silent clients stay, unless they have to make room for others.
 
+use std::convert::Infallible;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout_at};
 
 use roundel_proto::zmtp::{Arrival, Connection};
@@ -43,13 +46,7 @@ pub(crate) async fn connection<B: Backend>(client: Client, reception: Arc<Recept
     let Ok(local) = stream.local_addr().map(canonical) else {
         return;
     };
-    let machine = Connection::new(SocketType::Router, Bytes::new());
-    let mut client = Socket {
-        channel: Channel::new(stream, machine),
-        is_lockstep: false,
-        peer: None,
-        handshake_by: deadline,
-    };
+    let mut client = Socket::new(stream, deadline);
     loop {
         let mut memory = reception.body(&slot, from);
         let asked = tokio::select! {
@@ -79,10 +76,18 @@ pub(crate) async fn connection<B: Backend>(client: Client, reception: Arc<Recept
             return client.channel.refuse(&Overload::Bodies.to_string()).await;
         };
         let request = Request::of_message(request, from, local);
-        let answer = reception.attend(request, memory, &slot).await;
-        if !answer.delay.is_zero() {
-            reception.service.sleep(answer.delay).await;
-        }
+        let work = async {
+            let answer = reception.attend(request, memory, &slot).await;
+            if !answer.delay.is_zero() {
+                reception.service.sleep(answer.delay).await;
+            }
+            answer
+        };
+        let answer = tokio::select! {
+            biased;
+            answer = work => answer,
+            never = client.keep_alive() => match never {},
+        };
         telemetry::count_zmq(answer.status);
         if let Some(post) = answer.post.clone() {
             post::deliver(post, posts.clone());
@@ -107,18 +112,35 @@ struct Socket {
     channel: Channel,
     /// It is a REQ, and asks again only once it was answered.
     is_lockstep: bool,
+    /// It has sent no message yet, so an empty one is a probe.
+    may_probe: bool,
     /// The ZRE peer that it says it is.
     peer: Option<Uuid>,
     handshake_by: Instant,
 }
 
 impl Socket {
+    fn new(stream: TcpStream, handshake_by: Instant) -> Self {
+        let machine = Connection::new(SocketType::Router, Bytes::new());
+        Socket {
+            channel: Channel::new(stream, machine),
+            is_lockstep: false,
+            may_probe: true,
+            peer: None,
+            handshake_by,
+        }
+    }
+
     /// The next message, charged to `memory`; none: the connection has ended.
     async fn next(&mut self, memory: &mut RequestMemory, pace: Pace) -> Option<Vec<Bytes>> {
         let mut begun = None;
         loop {
             match self.channel.arrived().await {
                 Ok(Some(Arrival::Message(frames))) => {
+                    let is_empty = matches!(&frames[..], [frame] if frame.is_empty());
+                    if std::mem::take(&mut self.may_probe) && is_empty {
+                        continue;
+                    }
                     let bytes: usize = frames.iter().map(Bytes::len).sum();
                     self.charge(memory, bytes).await?;
                     return Some(frames);
@@ -142,7 +164,11 @@ impl Socket {
             self.charge(memory, 0).await?;
             let by = match (self.channel.is_open(), held) {
                 (false, _) => Some(self.handshake_by),
-                (true, 0) => None,
+                (true, 0) => {
+                    // A heartbeat that came in parts must not use up the next message's time.
+                    begun = None;
+                    None
+                }
                 (true, _) => Some(*begun.get_or_insert_with(Instant::now) + pace.allows(held)),
             };
             let read = match by {
@@ -153,6 +179,13 @@ impl Socket {
                 return None;
             }
         }
+    }
+
+    /// Answers heartbeats until it is cancelled.
+    async fn keep_alive(&mut self) -> Infallible {
+        // The request completes even if the client has closed its end; `next` notices that later.
+        let _ = self.channel.keep_alive().await;
+        std::future::pending().await
     }
 
     /// Charges a message of `bytes` bytes and whatever has arrived after it. None: there is no

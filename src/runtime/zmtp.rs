@@ -2,6 +2,7 @@
 //!
 //! `router` answers clients over it, `dealer` sends over it.
 
+use std::collections::VecDeque;
 use std::io;
 use std::time::Duration;
 
@@ -20,6 +21,10 @@ const READ_BYTES: usize = 512;
 const BUFFER_KEPT_BYTES: usize = 16 * 1_024;
 /// Clients may be silent for as long as they like. Whether one is still there is asked this often.
 const KEEP_ALIVE_TIME: Duration = Duration::from_secs(60);
+/// Bytes of further requests that are read while one is served, to find the PINGs between them.
+const READ_AHEAD_BYTES_MAX: usize = 8 * 1_024;
+/// Beyond these the client's PINGs are out of reach, and the board sends its own this often.
+const PING_PERIOD: Duration = Duration::from_millis(250);
 
 /// Why a connection ends.
 #[derive(Debug, thiserror::Error)]
@@ -39,6 +44,12 @@ pub(crate) struct Channel {
     buffer: BytesMut,
     /// The allocation behind the buffer is large, though what is left of it may be small.
     is_grown: bool,
+    /// What [`Channel::keep_alive`] has read ahead. Nothing follows an error.
+    ahead: VecDeque<Result<Arrival, ZmtpError>>,
+    /// The memory that this takes.
+    ahead_bytes: usize,
+    /// The rest of a write that was cancelled.
+    unsent: Bytes,
 }
 
 impl Channel {
@@ -55,6 +66,9 @@ impl Channel {
             machine,
             buffer: BytesMut::new(),
             is_grown: false,
+            ahead: VecDeque::new(),
+            ahead_bytes: 0,
+            unsent: Bytes::new(),
         }
     }
 
@@ -63,7 +77,13 @@ impl Channel {
     /// # Errors
     /// [`ChannelError`]; the other end was told why.
     pub(crate) async fn arrived(&mut self) -> Result<Option<Arrival>, ChannelError> {
-        let arrival = self.machine.next(&mut self.buffer);
+        let arrival = match self.ahead.pop_front() {
+            Some(arrival) => {
+                self.ahead_bytes -= memory_bytes(&arrival);
+                arrival.map(Some)
+            }
+            None => self.machine.next(&mut self.buffer),
+        };
         if self.is_grown && self.buffer.len() < BUFFER_KEPT_BYTES / 2 {
             (self.buffer, self.is_grown) = (BytesMut::from(&self.buffer[..]), false);
         }
@@ -84,9 +104,37 @@ impl Channel {
         Ok(self.stream.read_buf(&mut self.buffer).await? > 0)
     }
 
-    /// Bytes of a message that has not arrived whole.
+    /// Answers heartbeats while a request is served, and keeps further messages for
+    /// [`Channel::arrived`]. It can be cancelled at any time. Returns when the stream has ended.
+    ///
+    /// # Errors
+    /// The socket's.
+    pub(crate) async fn keep_alive(&mut self) -> io::Result<()> {
+        loop {
+            while self.ahead_bytes < READ_AHEAD_BYTES_MAX
+                && !self.has_failed()
+                && let Some(arrival) = self.machine.next(&mut self.buffer).transpose()
+            {
+                self.ahead_bytes += memory_bytes(&arrival);
+                self.ahead.push_back(arrival);
+            }
+            self.flush().await?;
+            if self.has_failed() || self.held_bytes() >= READ_AHEAD_BYTES_MAX {
+                tokio::time::sleep(PING_PERIOD).await;
+                self.machine.ping();
+            } else if !self.read().await? {
+                return Ok(());
+            }
+        }
+    }
+
+    fn has_failed(&self) -> bool {
+        self.ahead.back().is_some_and(Result::is_err)
+    }
+
+    /// Bytes that were received and not yet returned as a message.
     pub(crate) fn held_bytes(&self) -> usize {
-        self.buffer.len() + self.machine.held_bytes()
+        self.buffer.len() + self.machine.held_bytes() + self.ahead_bytes
     }
 
     /// The handshake is done.
@@ -139,12 +187,24 @@ impl Channel {
     }
 
     async fn flush(&mut self) -> io::Result<()> {
-        let bytes = self.machine.take_output();
-        match bytes.is_empty() {
-            true => Ok(()),
-            false => self.stream.write_all(&bytes).await,
+        loop {
+            self.stream.write_all_buf(&mut self.unsent).await?;
+            self.unsent = self.machine.take_output();
+            if self.unsent.is_empty() {
+                return Ok(());
+            }
         }
     }
+}
+
+/// The memory of a message that was read ahead. Empty frames take some too.
+fn memory_bytes(arrival: &Result<Arrival, ZmtpError>) -> usize {
+    let frames = match arrival {
+        Ok(Arrival::Message(frames)) => &frames[..],
+        _ => &[],
+    };
+    let content: usize = frames.iter().map(Bytes::len).sum();
+    size_of_val(arrival) + size_of_val(frames) + content
 }
 
 /// The head of a frame in its long form, which is valid for any length (ZeroMQ RFC 37).

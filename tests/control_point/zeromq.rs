@@ -2,8 +2,10 @@
 
 use serde_json::{Value, json};
 
-use crate::client::{installed, script, start_on_loopback};
+use crate::client::{PATIENCE, installed, json_lines, script, start_on_loopback};
 use crate::lab::Lab;
+use crate::node::Node;
+use crate::wait;
 
 #[test]
 fn sockets_of_libzmq_put_get_and_call() {
@@ -66,4 +68,30 @@ fn socket_of_version_two_is_answered() {
     println!("{said}");
     let last: Value = serde_json::from_str(said.lines().last().expect("an answer")).expect("JSON");
     assert_eq!(last["data"]["value"], 5);
+}
+
+#[test]
+fn heartbeats_are_answered_during_a_watch_and_a_probe_is_skipped() {
+    let lab = Lab::new("cp-heartbeat", 2);
+    let node = Node::start(&lab, 0);
+    let params = json!({"prefix": "strong/"});
+    let (watch, _) = wait::until("strong keys work", PATIENCE, || {
+        let watch = node.call("watch_items", params.clone());
+        watch.map_err(|error| error.message)
+    });
+    let to = format!("tcp://{}", node.endpoint());
+    let arguments = [script("heartbeat.py"), to, watch["since"].to_string()];
+    let arguments = arguments.each_ref().map(String::as_str);
+    let said = (lab.board(1)).output(&installed("venv/bin/python"), &arguments);
+    let answered = |count: u64| Vec::from_iter(0..count);
+    let expected = json!({
+        "REQ": answered(1),
+        "DEALER": answered(1),
+        "pipelined": answered(4),
+        "beyond the read-ahead": answered(200),
+        "large": answered(2),
+        "probing DEALER": answered(2),
+        "probing REQ": answered(1),
+    });
+    assert_eq!(json_lines(&said), [expected], "{said}");
 }
