@@ -8,6 +8,7 @@ pub mod operation;
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 
 /// What was counted of one name, by the values of its two labels.
@@ -31,6 +32,7 @@ static RESPONSES: Counter = Counter::new(
 const TRANSPORTS: [&str; 3] = ["tcp", "udp", "zmq"];
 const CLASSES: [&str; 5] = ["1xx", "2xx", "3xx", "4xx", "5xx"];
 static REFUSED: Mutex<u64> = Mutex::new(0);
+static ZRE_SKIPPED: AtomicU64 = AtomicU64::new(0);
 
 impl Counter {
     const fn new(name: &'static str, help: &'static str, labels: [&'static str; 2]) -> Self {
@@ -80,6 +82,11 @@ pub fn render() -> String {
     let help = "Connections turned away: too many of one source, or in all.";
     head(&mut page, "counter", name, help);
     writeln!(page, "{name} {refused}").expect("a String takes all that is written");
+    let skipped = ZRE_SKIPPED.load(Ordering::Relaxed);
+    let name = "roundel_zre_messages_skipped_total";
+    let help = "Unknown or malformed messages of ZRE peers.";
+    head(&mut page, "counter", name, help);
+    writeln!(page, "{name} {skipped}").expect("a String takes all that is written");
     page
 }
 
@@ -121,6 +128,11 @@ fn count_answer(transport: &'static str, status: u16) {
 /// A connection was turned away: too many of one source, or in all.
 pub fn count_refused_connection() {
     *REFUSED.lock().unwrap_or_else(PoisonError::into_inner) += 1;
+}
+
+/// Counts messages of ZRE peers that were unknown or malformed.
+pub fn count_zre_skipped(messages: u64) {
+    ZRE_SKIPPED.fetch_add(messages, Ordering::Relaxed);
 }
 
 #[cfg(test)]

@@ -105,6 +105,20 @@ fn boards_and_pyre_peers_whisper_and_shout() {
 }
 
 #[test]
+fn peer_that_holds_elections_and_crashes_is_answered_at_each_start() {
+    let lab = Lab::new("cp-zre-crash", 2);
+    let node = board(&lab, 0, "kitchen", "[zre]\non = true\n");
+    let (script, to) = (script("zre_crash.py"), format!("tcp://{}", node.endpoint()));
+    for start in 0..3 {
+        let said = (lab.board(1)).output(&installed("venv/bin/python"), &[&script, &to]);
+        assert!(said.contains(r#""result":["elected"]"#), "{start}: {said}");
+    }
+    let metrics = format!("http://{}/metrics", node.endpoint());
+    let metrics = lab.board(0).output("curl", &["-s", &metrics]);
+    assert!(metrics.contains("roundel_zre_messages_skipped_total 6\n"));
+}
+
+#[test]
 fn server_of_once_tells_peers_of_each_other() {
     let lab = Lab::new("cp-once", 3);
     let _node = board(&lab, 0, "server", "[zre]\nserver = true\n");

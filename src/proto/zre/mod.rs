@@ -13,7 +13,8 @@
 //! Start: a beacon a second says that this peer is there. Steady state: whoever is silent for 5 s
 //! is asked whether it is there. Distress: a message out of order ends the acquaintance; the next
 //! beacon begins it anew. A HELLO of a peer that said one already is that of its next start. End:
-//! [`Network::farewell`].
+//! [`Network::farewell`]. An unknown message, such as Zyre's ELECT, takes its sequence number and
+//! is skipped.
 //!
 //! The table of peers is bounded in bytes, in total and for each source address. When it is full,
 //! a HELLO evicts a peer of the heaviest address. A beacon evicts nobody: its source can be forged.
@@ -43,7 +44,7 @@ const BEACON_PERIOD: Duration = Duration::from_secs(1);
 const SILENCE_TIME: Duration = Duration::from_secs(5);
 /// And is gone after this.
 const GONE_TIME: Duration = Duration::from_secs(30);
-/// A peer that could not be dialled is left alone for this long.
+/// Beacons are ignored for this long if they name an endpoint where no peer answered.
 const REFUSED_TIME: Duration = Duration::from_secs(10);
 /// Programs disagree on the number after 65,534. A new connection begins anew before that.
 const SEQUENCE_MAX: u16 = 60_000;
@@ -146,8 +147,10 @@ impl Peer {
 pub struct Network {
     settings: Settings,
     peers: Table<Uuid, Peer>,
-    /// Addresses that refused a connection, and when.
+    /// Endpoints whose connection failed or ended before a HELLO, and when.
     refused: BTreeMap<SocketAddr, Time>,
+    /// Unknown or malformed messages since [`Network::take_skipped`].
+    skipped: u64,
     next_beacon: Option<Time>,
     outputs: VecDeque<Output>,
     events: VecDeque<Event>,
@@ -161,6 +164,7 @@ impl Network {
             settings,
             peers: Table::new(),
             refused: BTreeMap::new(),
+            skipped: 0,
             outputs: VecDeque::new(),
             events: VecDeque::new(),
         }
@@ -202,11 +206,14 @@ impl Network {
             return;
         };
         let known = self.peers.get(&beacon.peer).map(|peer| peer.endpoint.ip());
+        let endpoint = SocketAddr::new(from, beacon.port);
+        let refused = self.refused.get(&endpoint);
+        let is_refused = refused.is_some_and(|at| now.since(*at) < REFUSED_TIME);
         match (beacon.port, known) {
             (0, Some(address)) if address == from => self.forget(&beacon.peer),
             (0, _) | (_, Some(_)) => {}
-            (_, None) if !self.has_room_for_beacon(from) => {}
-            (port, None) => self.dial(now, beacon.peer, SocketAddr::new(from, port), false),
+            (_, None) if is_refused || !self.has_room_for_beacon(from) => {}
+            (_, None) => self.dial(now, beacon.peer, endpoint, false),
         }
     }
 
@@ -238,7 +245,9 @@ impl Network {
     pub fn handle_closed(&mut self, now: Time, id: &Uuid) {
         if let Some(peer) = self.peers.get(id) {
             self.refused.retain(|_, at| now.since(*at) < REFUSED_TIME);
-            if self.refused.len() < limit::ZRE_PEERS_MAX {
+            // A peer that was there may have crashed, and its next start may take the same port.
+            let was_present = peer.is_open && peer.received.is_some();
+            if !was_present && self.refused.len() < limit::ZRE_PEERS_MAX {
                 self.refused.insert(peer.endpoint, now);
             }
             self.lose(id);
@@ -250,11 +259,12 @@ impl Network {
         let Some((first, content)) = frames.split_first() else {
             return;
         };
-        let Ok(message) = Message::read(first) else {
+        let Some(sequence) = Message::sequence_of(first) else {
             return;
         };
-        if let Body::Hello(hello) = message.body {
-            return self.greet(now, id, from, hello, message.sequence);
+        let body = Message::read(first).ok().map(|message| message.body);
+        if let Some(Body::Hello(hello)) = body {
+            return self.greet(now, id, from, hello, sequence);
         }
         // Any host can claim an id: beacons publish it.
         let Some(peer) = self.peers.get_mut(id).filter(|peer| peer.source == from) else {
@@ -263,12 +273,16 @@ impl Network {
         let Some(last) = peer.received else {
             return;
         };
-        if !follows(last, message.sequence) {
+        if !follows(last, sequence) {
             return self.forget(id);
         }
-        peer.received = Some(message.sequence);
+        peer.received = Some(sequence);
         peer.heard = now;
-        match message.body {
+        let Some(body) = body else {
+            self.skipped += 1;
+            return;
+        };
+        match body {
             Body::Ping => self.send(now, id, Body::PingOk, Vec::new()),
             Body::Whisper if !content.is_empty() => {
                 self.events.push_back(Event::Whisper(*id, content.to_vec()));
@@ -371,6 +385,11 @@ impl Network {
         self.events.pop_front()
     }
 
+    /// The number of unknown or malformed messages of peers since the last call.
+    pub fn take_skipped(&mut self) -> u64 {
+        std::mem::take(&mut self.skipped)
+    }
+
     fn has_room_for_beacon(&self, from: IpAddr) -> bool {
         let dialling = self.peers.values().filter(|peer| !peer.is_open);
         let of_source = dialling.clone().filter(|peer| peer.source == from);
@@ -431,10 +450,6 @@ impl Network {
     }
 
     fn dial(&mut self, now: Time, id: Uuid, endpoint: SocketAddr, is_answered: bool) {
-        let refused = self.refused.get(&endpoint);
-        if refused.is_some_and(|at| now.since(*at) < REFUSED_TIME) {
-            return;
-        }
         let peer = Peer {
             endpoint,
             source: endpoint.ip(),
@@ -471,6 +486,7 @@ impl Network {
         if self.peers.get(id).is_some_and(|peer| peer.is_answered) {
             self.forget(id);
         }
+        // A HELLO is sent only once, and its source cannot be forged, so no back-off applies.
         if !self.peers.contains_key(id) {
             self.dial(now, *id, SocketAddr::new(from, port), true);
         }
@@ -485,6 +501,18 @@ impl Network {
         peer.hello = hello;
         if is_new {
             self.events.push_back(Event::Enter(*id));
+            self.ping_predecessor(now, id, SocketAddr::new(from, port));
+        }
+    }
+
+    /// A new peer at the endpoint of another suggests that their host lost power and restarted. It
+    /// then resets the old connection at the first message, which removes the old peer.
+    fn ping_predecessor(&mut self, now: Time, id: &Uuid, endpoint: SocketAddr) {
+        let others = self.peers.iter().filter(|(other, _)| *other != id);
+        let there = others.filter(|(_, peer)| peer.is_open && peer.endpoint == endpoint);
+        let silent = there.filter(|(_, peer)| now.since(peer.heard) >= BEACON_PERIOD);
+        if let Some((&old, _)) = silent.min_by_key(|(_, peer)| peer.asked) {
+            self.send(now, &old, Body::Ping, Vec::new());
         }
     }
 

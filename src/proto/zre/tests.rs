@@ -299,3 +299,72 @@ fn another_host_cannot_speak_for_a_peer_or_take_its_place() {
         (None, Some(ip(2)))
     );
 }
+
+fn hello_from(port: u16) -> [Bytes; 1] {
+    let body = Body::Hello(Hello {
+        endpoint: format!("tcp://x:{port}"),
+        ..Hello::default()
+    });
+    [Message { sequence: 1, body }.emit()]
+}
+
+/// A board with one peer, at port 80 of host 7, and no pending output or event.
+fn board_with_peer(peer: Uuid) -> Network {
+    let mut board = network(1);
+    board.handle_message(Time::ZERO, &peer, ip(7), &hello_from(80));
+    board.handle_open(Time::ZERO, &peer, ip(1));
+    board.outputs.clear();
+    board.events.clear();
+    board
+}
+
+#[test]
+fn peer_that_restarts_on_the_same_port_is_heard_at_once() {
+    let (old, new, now) = (Uuid([7; 16]), Uuid([8; 16]), Time::ZERO + SECOND);
+    let beacon = |peer| Beacon { peer, port: 80 }.emit();
+    let dialled = Some(Output::Dial(new, SocketAddr::new(ip(7), 80)));
+
+    let mut board = board_with_peer(old);
+    board.handle_closed(now, &old);
+    board.handle_beacon(now, ip(7), &beacon(new));
+    assert_eq!(board.poll_output(), dialled, "by its beacon");
+
+    // A late beacon of the crashed process leads to a refused connection.
+    let mut board = board_with_peer(old);
+    board.handle_closed(now, &old);
+    board.handle_beacon(now, ip(7), &beacon(old));
+    board.handle_closed(now, &old);
+    board.outputs.clear();
+    board.handle_message(now, &new, ip(7), &hello_from(80));
+    assert_eq!(board.poll_output(), dialled, "by its HELLO");
+    assert!(board.peer(&new).is_some());
+}
+
+#[test]
+fn peer_whose_endpoint_is_taken_over_is_pinged() {
+    let (old, new) = (Uuid([7; 16]), Uuid([8; 16]));
+    for (port, is_pinged) in [(80, true), (81, false)] {
+        let mut board = board_with_peer(old);
+        board.handle_message(Time::ZERO + SECOND, &new, ip(7), &hello_from(port));
+        let (sequence, body) = (2, Body::Ping);
+        let ping = Output::Send(old, vec![Message { sequence, body }.emit()]);
+        assert_eq!(board.outputs.contains(&ping), is_pinged);
+    }
+}
+
+#[test]
+fn unknown_and_malformed_messages_keep_their_place_in_the_sequence() {
+    let peer = Uuid([7; 16]);
+    let mut board = board_with_peer(peer);
+    let elect = &b"\xaa\xa1\x08\x02\0\x02\x06boards\x02AB"[..];
+    let leader = b"\xaa\xa1\x09\x02\0\x03\x06boards\x02AB";
+    let cut_join = b"\xaa\xa1\x04\x02\0\x04\x06bo";
+    let whisper = b"\xaa\xa1\x02\x02\0\x05";
+    let content = Bytes::from_static(b"x");
+    for first in [elect, leader, cut_join, whisper] {
+        let frames = [Bytes::from_static(first), content.clone()];
+        board.handle_message(Time::ZERO, &peer, ip(7), &frames);
+    }
+    assert_eq!(board.events, [Event::Whisper(peer, vec![content])]);
+    assert_eq!((board.take_skipped(), board.take_skipped()), (3, 0));
+}

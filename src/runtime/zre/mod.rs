@@ -399,6 +399,7 @@ impl<B: Backend> Task<B> {
             return;
         };
         network.handle_message(now, &heard.peer, from, &heard.frames);
+        roundel_telemetry::count_zre_skipped(network.take_skipped());
         // A peer that has just entered needs its link before anything is whispered to it.
         self.carry_out_all(kind).await;
         while let Some(event) = self.network(kind).and_then(Network::poll_event) {

@@ -143,12 +143,7 @@ impl Message {
     /// # Errors
     /// [`ZreError`].
     pub fn read(frame: &[u8]) -> Result<Message, ZreError> {
-        let rest = frame.strip_prefix(&SIGNATURE).ok_or(ZreError::Unknown)?;
-        let (&[id, VERSION], rest) = rest.split_first_chunk().ok_or(ZreError::Unknown)? else {
-            return Err(ZreError::Unknown);
-        };
-        let mut fields = Fields::new(rest);
-        let sequence = fields.u16()?;
+        let (id, sequence, mut fields) = read_header(frame)?;
         let body = match id {
             1 => Body::Hello(Hello {
                 endpoint: fields.short()?,
@@ -166,6 +161,11 @@ impl Message {
             _ => return Err(ZreError::Unknown),
         };
         Ok(Message { sequence, body })
+    }
+
+    /// The sequence number of any frame of ZRE 2, even one that [`Message::read`] refuses.
+    pub fn sequence_of(frame: &[u8]) -> Option<u16> {
+        read_header(frame).ok().map(|(_, sequence, _)| sequence)
     }
 
     /// Its frame.
@@ -205,6 +205,16 @@ impl Message {
             Body::PingOk => 7,
         }
     }
+}
+
+/// Reads what all messages begin with: the id and the sequence number. The fields follow.
+fn read_header(frame: &[u8]) -> Result<(u8, u16, Fields<'_>), ZreError> {
+    let rest = frame.strip_prefix(&SIGNATURE).ok_or(ZreError::Unknown)?;
+    let (&[id, VERSION], rest) = rest.split_first_chunk().ok_or(ZreError::Unknown)? else {
+        return Err(ZreError::Unknown);
+    };
+    let mut fields = Fields::new(rest);
+    Ok((id, fields.u16()?, fields))
 }
 
 #[cfg(test)]
