@@ -8,6 +8,8 @@
 
 use std::net::IpAddr;
 
+use roundel_wire::mdns::LABEL_BYTES_MAX;
+
 use super::Facts;
 use super::exchange::{Fields, Request};
 use super::notation::Notation;
@@ -124,8 +126,8 @@ fn admit_plain(fields: &Fields) -> Result<(), Refusal> {
     }
 }
 
-/// `host` names this board: an address of ours, `localhost`, or a name of its certificate. The
-/// port is not looked at: it may be that of a tunnel.
+/// `host` names this board: an address of ours, `localhost`, a name of its certificate, or such a
+/// name after an mDNS conflict. The port is not looked at: it may be that of a tunnel.
 fn is_ours(facts: &Facts, local: IpAddr, host: &str) -> bool {
     let name = without_port(host);
     let name = name.strip_suffix('.').unwrap_or(name);
@@ -137,7 +139,40 @@ fn is_ours(facts: &Facts, local: IpAddr, host: &str) -> bool {
             || ip == facts.endpoint.ip().to_canonical();
     }
     let is = |known: &str| name.eq_ignore_ascii_case(known.strip_suffix('.').unwrap_or(known));
-    is("localhost") || is(facts.name.as_str()) || facts.hosts.iter().any(|known| is(known))
+    let mut hosts = facts.hosts.iter();
+    is("localhost")
+        || is(facts.name.as_str())
+        || hosts.any(|known| is(known) || is_renumbered(name, known))
+}
+
+/// Whether an mDNS responder may have renamed `known` to `name` after a conflict (RFC 6762 §9).
+/// `pi.local` becomes `pi-2.local`, or `pi7.local` under systemd-resolved; a number at the end is
+/// replaced or extended, and a long label is cut.
+///
+/// Avahi does not tell which number it took, so all are accepted. That opens nothing to DNS
+/// rebinding: only hosts on the link answer for `.local`, and they can forge `known` just as well.
+fn is_renumbered(name: &str, known: &str) -> bool {
+    fn local_label(name: &str) -> Option<&str> {
+        let (label, domain) = name.split_once('.')?;
+        let domain = domain.strip_suffix('.').unwrap_or(domain);
+        domain.eq_ignore_ascii_case("local").then_some(label)
+    }
+    fn without_number(label: &str) -> Option<&str> {
+        let stem = label.trim_end_matches(|c: char| c.is_ascii_digit());
+        (stem.len() < label.len()).then(|| stem.strip_suffix('-').unwrap_or(stem))
+    }
+    let Some((label, known)) = local_label(name).zip(local_label(known)) else {
+        return false;
+    };
+    let Some(stem) = without_number(label).filter(|stem| !stem.is_empty()) else {
+        return false;
+    };
+    let is_full = label.len() == LABEL_BYTES_MAX;
+    let cut = known.get(..stem.len()).filter(|_| is_full);
+    let mut stems = [Some(known), without_number(known), cut]
+        .into_iter()
+        .flatten();
+    stems.any(|it| it.eq_ignore_ascii_case(stem))
 }
 
 /// The host part of `host`, `host:port`, `[v6]` or `[v6]:port`.
@@ -178,6 +213,32 @@ mod tests {
             ("user@a:80", "user@a"),
         ] {
             assert_eq!(without_port(host), name, "{host}");
+        }
+    }
+
+    #[test]
+    fn only_local_names_may_be_renumbered() {
+        let long = |bytes: usize, end: &str| format!("{}{end}.local", "a".repeat(bytes));
+        for (name, known, expected) in [
+            ("pi-2.local", "pi.local", true),
+            ("PI-17.Local", "pi.local.", true),
+            ("pi7.local", "pi.local", true),
+            ("pi4-2.local", "pi4.local", true),
+            ("pi-4.local", "pi-3.local", true),
+            ("pi-3-2.local", "pi-3.local", true),
+            (&long(61, "-2"), &long(63, ""), true),
+            (&long(60, "-2"), &long(63, ""), false),
+            ("pi-.local", "pi.local", false),
+            ("pi-x2.local", "pi.local", false),
+            ("p-2.local", "pi.local", false),
+            ("2.local", "1.local", false),
+            ("pi-2.local.evil.example", "pi.local", false),
+            ("pi-2.evil.local", "pi.local", false),
+            ("pi-2.example", "pi.example", false),
+            ("pi-2.local", "pi.example", false),
+            ("pi-2", "pi", false),
+        ] {
+            assert_eq!(is_renumbered(name, known), expected, "{name} of {known}");
         }
     }
 
