@@ -88,7 +88,7 @@ impl<B: Backend> Worker<B> {
                     Some(addresses) => self.open(&addresses),
                     None => return,
                 },
-                (index, from, bytes) = receive(&self.sockets) => self.hear(index, from, &bytes),
+                (key, from, bytes) = receive(&self.sockets) => self.hear(key.0, from, &bytes),
             }
         }
     }

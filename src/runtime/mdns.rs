@@ -1,12 +1,12 @@
 //! Multicast DNS on a board: the sockets and the clock behind the machine of `proto/mdns`.
 //!
-//! Knows no name. Start: no interface. Steady state: a socket for each interface and family,
-//! packets go to the machine, and nobody is woken between them. Distress: an interface whose socket
-//! cannot be had goes without until the addresses change again. End: what was told is taken back.
-//! Source: RFC 6762 §5 and §11.
+//! Each interface has a socket for the group of each family, and one for each of its addresses,
+//! which receives queries that are sent directly to the board. An interface whose socket cannot be
+//! opened goes without until the addresses change again. Source: RFC 6762 §5, §11 and §15.
 
 use std::collections::BTreeMap;
 use std::future::pending;
+use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, SocketAddrV6};
 use std::task::Poll;
 
@@ -16,11 +16,13 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 
 use super::discovery::first_of;
-use super::discovery::socket::open_multicast;
+use super::discovery::socket::{open_multicast, open_own};
 use super::interface::{self, Interface, InterfaceAddress};
+use roundel_base::rng::seeded;
 use roundel_base::time::Time;
 pub use roundel_proto::mdns::Settings;
 use roundel_proto::mdns::{Link, PORT, Responder, Subnet};
+use roundel_proto::ssdp::link::{Group, LinkKey};
 use roundel_wire::mdns::PACKET_BYTES_MAX;
 use socket2::SockRef;
 
@@ -29,6 +31,11 @@ const GROUPS: [IpAddr; 2] = [
     IpAddr::V4(Ipv4Addr::new(224, 0, 0, 251)),
     IpAddr::V6(Ipv6Addr::new(0xff02, 0, 0, 0, 0, 0, 0, 0xfb)),
 ];
+/// The IP TTL of all packets. Some resolvers discard responses with a lower one (§11).
+const HOPS: u32 = 255;
+
+/// A socket: the index of its interface, and the group or own address that it is bound to.
+type Binding = (u32, IpAddr);
 
 enum Command {
     Addresses(Vec<InterfaceAddress>),
@@ -43,8 +50,12 @@ pub struct Mdns(mpsc::UnboundedSender<Command>);
 /// Starts one that knows of no interface yet; needs a tokio runtime.
 pub fn start(settings: Settings) -> Mdns {
     let (commands, inbox) = mpsc::unbounded_channel();
+    let mut seed = [0; 32];
+    if let Err(error) = getrandom::fill(&mut seed) {
+        tracing::debug!(%error, "mDNS delays are not random");
+    }
     let worker = Worker {
-        responder: Responder::new(settings),
+        responder: Responder::with_rng(settings, seeded(seed, 0)),
         sockets: BTreeMap::new(),
         start: Instant::now(),
     };
@@ -73,25 +84,25 @@ impl Mdns {
 
 struct Worker {
     responder: Responder,
-    /// By interface, and whether they are for IPv6.
-    sockets: BTreeMap<(u32, bool), UdpSocket>,
+    sockets: BTreeMap<Binding, UdpSocket>,
     start: Instant,
 }
 
 enum Woken {
     Command(Option<Command>),
-    Packet(u32, SocketAddr, Vec<u8>),
+    Packet(Binding, SocketAddr, Vec<u8>),
     Time,
 }
 
 impl Worker {
     async fn run(mut self, mut inbox: mpsc::UnboundedReceiver<Command>) {
+        let mut host = self.responder.host();
         loop {
             let due = self.responder.poll_timeout();
             let due = due.map(|time| self.start + std::time::Duration::from_micros(time.0));
             let woken = tokio::select! {
                 command = inbox.recv() => Woken::Command(command),
-                (link, from, bytes) = receive(&self.sockets) => Woken::Packet(link, from, bytes),
+                (at, from, bytes) = receive(&self.sockets) => Woken::Packet(at, from, bytes),
                 () = until(due) => Woken::Time,
             };
             let now = Time::ZERO + self.start.elapsed();
@@ -106,66 +117,100 @@ impl Worker {
                 }
                 Woken::Command(Some(Command::Stop(done))) => {
                     self.responder.handle_stop();
-                    self.flush();
+                    self.flush(None);
                     let _ = done.send(());
                     return;
                 }
                 Woken::Command(None) => return,
-                Woken::Packet(link, from, bytes) => {
-                    self.responder.handle_datagram(now, link, from, &bytes);
+                Woken::Packet(at @ (link, to), from, bytes) => {
+                    match to.is_multicast() {
+                        true => self.responder.handle_datagram(now, link, from, &bytes),
+                        false => self.responder.handle_unicast(now, link, from, &bytes),
+                    }
+                    self.flush(Some(at));
                 }
                 Woken::Time => self.responder.handle_timeout(now),
             }
-            self.flush();
+            self.flush(None);
+            let taken = std::mem::replace(&mut host, self.responder.host());
+            if taken != host {
+                tracing::info!(%taken, next = %host, "another device has this .local name");
+            }
         }
     }
 
-    /// A socket for each interface and family; those that are not there any more are closed.
+    /// Opens the sockets for these addresses, and closes all others.
     fn open(&mut self, addresses: &[InterfaceAddress]) -> Vec<Link> {
         let mut links: BTreeMap<u32, Vec<IpAddr>> = BTreeMap::new();
+        let mut wanted = Vec::new();
         for at in addresses {
             links.entry(at.index).or_default().push(at.address);
+            let group = GROUPS[usize::from(at.address.is_ipv6())];
+            wanted.extend([(at.index, group), (at.index, at.address)]);
         }
-        let has = |(index, is_v6): &(u32, bool)| {
-            let mut all = links.get(index).into_iter().flatten();
-            all.any(|address| address.is_ipv6() == *is_v6)
-        };
-        self.sockets.retain(|key, _| has(key));
-        for index in links.keys() {
-            for group in GROUPS {
-                let key = (*index, group.is_ipv6());
-                if self.sockets.contains_key(&key) || !has(&key) {
-                    continue;
+        self.sockets.retain(|binding, _| wanted.contains(binding));
+        for binding @ (index, address) in wanted {
+            if self.sockets.contains_key(&binding) {
+                continue;
+            }
+            match open(binding) {
+                Ok(socket) => drop(self.sockets.insert(binding, socket)),
+                Err(error) if address.is_multicast() => {
+                    tracing::warn!(%error, index, "mDNS is unavailable on this interface");
                 }
-                match open_multicast(*index, group, PORT) {
-                    Ok(socket) => drop(self.sockets.insert(key, socket)),
-                    Err(error) => tracing::warn!(%error, index, "no names are told there"),
-                }
+                // Only one program can receive unicast at the port: the first keeps it (§15.1).
+                Err(error) => tracing::debug!(%error, %address, "no direct mDNS queries"),
             }
         }
         links.into_iter().collect()
     }
 
-    fn flush(&mut self) {
+    /// Sends what the responder has queued. A unicast reply leaves by the socket that received its
+    /// query, so that it comes from the address that was asked.
+    fn flush(&mut self, asked_at: Option<Binding>) {
         while let Some(transmit) = self.responder.poll_transmit() {
+            let (link, bytes) = (transmit.link, &transmit.bytes);
+            if let Some((binding, to)) = asked_at.zip(transmit.to) {
+                self.send(binding, to, bytes);
+                continue;
+            }
             for group in GROUPS {
-                let to = transmit.to.unwrap_or(match group {
+                let to = match group {
                     IpAddr::V4(_) => SocketAddr::new(group, PORT),
-                    IpAddr::V6(v6) => SocketAddrV6::new(v6, PORT, 0, transmit.link).into(),
-                });
-                let Some(socket) = self.sockets.get(&(transmit.link, group.is_ipv6())) else {
-                    continue;
+                    IpAddr::V6(v6) => SocketAddrV6::new(v6, PORT, 0, link).into(),
                 };
-                if to.is_ipv6() != group.is_ipv6() {
-                    continue;
-                }
-                // Straight to the kernel: tokio's own call fails until its loop has run once.
-                if let Err(error) = SockRef::from(socket).send_to(&transmit.bytes, &to.into()) {
-                    tracing::debug!(%error, %to, "a name could not be told");
-                }
+                self.send((link, group), to, bytes);
             }
         }
     }
+
+    fn send(&self, binding: Binding, to: SocketAddr, bytes: &[u8]) {
+        let Some(socket) = self.sockets.get(&binding) else {
+            return;
+        };
+        // Straight to the kernel: tokio's own call fails until its loop has run once.
+        if let Err(error) = SockRef::from(socket).send_to(bytes, &to.into()) {
+            tracing::debug!(%error, %to, "an mDNS packet could not be sent");
+        }
+    }
+}
+
+fn open((index, address): Binding) -> io::Result<UdpSocket> {
+    let socket = if address.is_multicast() {
+        open_multicast(index, address, PORT)?
+    } else {
+        let group = Group::of(address);
+        open_own(LinkKey { index, group }, address, PORT)?
+    };
+    let options = SockRef::from(&socket);
+    if address.is_ipv4() {
+        options.set_ttl_v4(HOPS)?;
+        options.set_multicast_ttl_v4(HOPS)?;
+    } else {
+        options.set_unicast_hops_v6(HOPS)?;
+        options.set_multicast_hops_v6(HOPS)?;
+    }
+    Ok(socket)
 }
 
 /// The subnets of each interface, by its index.
@@ -188,19 +233,17 @@ async fn until(due: Option<Instant>) {
     }
 }
 
-/// Waits for a datagram at one of these sockets: by which interface, from whom, what.
-pub(super) async fn receive(
-    sockets: &BTreeMap<(u32, bool), UdpSocket>,
-) -> (u32, SocketAddr, Vec<u8>) {
+/// Waits for a datagram at one of these sockets: returns its key, the sender and the bytes.
+pub(super) async fn receive<K: Copy>(sockets: &BTreeMap<K, UdpSocket>) -> (K, SocketAddr, Vec<u8>) {
     first_of(|cx| {
-        for ((index, _), socket) in sockets {
+        for (key, socket) in sockets {
             let mut buffer = [0; PACKET_BYTES_MAX];
             let mut into = ReadBuf::new(&mut buffer);
             // A pending ICMP error comes out of one receive; the next has data or nothing.
             for _ in 0..4 {
                 match socket.poll_recv_from(cx, &mut into) {
                     Poll::Ready(Ok(from)) => {
-                        return Poll::Ready((*index, from, into.filled().to_vec()));
+                        return Poll::Ready((*key, from, into.filled().to_vec()));
                     }
                     Poll::Ready(Err(_)) => {}
                     Poll::Pending => break,

@@ -8,12 +8,14 @@ use std::net::IpAddr;
 
 use simple_dns::rdata::{A, AAAA, NSEC, PTR, RData, SRV, TXT};
 use simple_dns::{CLASS, Label, Name, Packet, PacketFlag, QCLASS, QTYPE, Question, TYPE};
-use simple_dns::{ResourceRecord, SimpleDnsError};
+use simple_dns::{OPCODE, RCODE, ResourceRecord, SimpleDnsError};
 
 /// Bytes of a packet (RFC 6762 §17).
 pub const PACKET_BYTES_MAX: usize = 9_000;
 /// Bytes of one label of a name (RFC 1035 §2.3.4).
 pub const LABEL_BYTES_MAX: usize = 63;
+/// Bytes of the header, after which the questions begin (RFC 1035 §4.1.1).
+const HEADER_BYTES: usize = 12;
 
 /// What a record says of its name.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -50,6 +52,8 @@ pub enum Kind {
     Text,
     /// Whatever there is.
     Any,
+    /// Another type, such as HTTPS, by its number.
+    Other(u16),
 }
 
 /// A record.
@@ -91,6 +95,31 @@ pub struct Message {
     pub others: Vec<Record>,
 }
 
+/// A record of any type, in the form that conflict resolution compares (RFC 6762 §8.2).
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RawRecord {
+    /// The labels of its name.
+    pub name: Vec<String>,
+    /// Its lifetime in seconds.
+    pub ttl: u32,
+    /// The number of its type.
+    pub type_code: u16,
+    /// The uncompressed data of an A, AAAA, SRV or TXT record. Empty for other types, which a
+    /// board only compares by their number.
+    pub data: Vec<u8>,
+}
+
+/// A received packet, with the details that only a responder needs.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Received {
+    /// Its questions, and its records of known types.
+    pub message: Message,
+    /// More known answers follow in another packet (RFC 6762 §7.2).
+    pub is_truncated: bool,
+    /// All records of a response, or those that a probe proposes. NSEC records are left out.
+    pub claims: Vec<RawRecord>,
+}
+
 /// The bytes are not a DNS packet, or the message does not fit one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("not a packet of DNS")]
@@ -122,24 +151,54 @@ pub fn is_same(name: &[String], other: &[String]) -> bool {
     name.len() == other.len() && pairs.into_iter().all(|(a, b)| a.eq_ignore_ascii_case(b))
 }
 
-impl Message {
-    /// Reads a packet; questions and records of other types are left out, and so are questions
-    /// whose name is not UTF-8 (RFC 6762 §16).
+impl Record {
+    /// The form in which it is compared. None for NSEC, and for a record that cannot be written.
+    pub fn raw(&self) -> Option<RawRecord> {
+        raw_record(&resource(self).ok()?)
+    }
+}
+
+impl Received {
+    /// Reads a packet as [`Message::parse`] does.
     ///
     /// # Errors
     /// [`MdnsError`].
     pub fn parse(bytes: &[u8]) -> Result<Self, MdnsError> {
-        let packet = Packet::parse(bytes)?;
-        let records = |all: &[ResourceRecord<'_>]| all.iter().filter_map(record).collect();
-        let mut others: Vec<Record> = records(&packet.name_servers);
-        others.extend(packet.additional_records.iter().filter_map(record));
-        Ok(Message {
-            id: packet.id(),
-            is_response: packet.has_flags(PacketFlag::RESPONSE),
-            questions: packet.questions.iter().filter_map(asked).collect(),
-            answers: records(&packet.answers),
-            others,
+        let mut bytes = bytes.to_vec();
+        let types = take_question_types(&mut bytes).ok_or(MdnsError)?;
+        let packet = Packet::parse(&bytes)?;
+        if packet.opcode() != OPCODE::StandardQuery || packet.rcode() != RCODE::NoError {
+            return Err(MdnsError);
+        }
+        let is_response = packet.has_flags(PacketFlag::RESPONSE);
+        let others = packet.name_servers.iter().chain(&packet.additional_records);
+        let claims = match is_response {
+            true => packet.answers.iter().chain(others.clone()).collect(),
+            false => Vec::from_iter(&packet.name_servers),
+        };
+        let questions = packet.questions.iter().zip(types);
+        Ok(Received {
+            message: Message {
+                id: packet.id(),
+                is_response,
+                questions: questions.filter_map(|(it, code)| asked(it, code)).collect(),
+                answers: packet.answers.iter().filter_map(record).collect(),
+                others: others.filter_map(record).collect(),
+            },
+            is_truncated: packet.has_flags(PacketFlag::TRUNCATION),
+            claims: claims.into_iter().filter_map(raw_record).collect(),
         })
+    }
+}
+
+impl Message {
+    /// Reads a packet; records of other types are left out, and so are questions whose name is not
+    /// UTF-8 (RFC 6762 §16). A packet with an opcode or a response code is refused (§18).
+    ///
+    /// # Errors
+    /// [`MdnsError`].
+    pub fn parse(bytes: &[u8]) -> Result<Self, MdnsError> {
+        Received::parse(bytes).map(|received| received.message)
     }
 
     /// The bytes; empty where [`Message::try_emit`] fails.
@@ -196,6 +255,7 @@ impl Kind {
             Kind::Pointer => TYPE::PTR,
             Kind::Service => TYPE::SRV,
             Kind::Text | Kind::Any => TYPE::TXT,
+            Kind::Other(code) => TYPE::from(code),
         }
     }
 }
@@ -213,7 +273,26 @@ fn name(labels: &[String]) -> Result<Name<'_>, MdnsError> {
     ))
 }
 
-fn asked(question: &Question<'_>) -> Option<Asked> {
+/// Returns the type of each question and replaces it with A, because `simple-dns` refuses a whole
+/// packet for one question of a type that it does not know. None: the packet is cut short.
+fn take_question_types(bytes: &mut [u8]) -> Option<Vec<u16>> {
+    const POINTER: u8 = 0xc0;
+    let count = u16::from_be_bytes(*bytes.get(4..)?.first_chunk()?);
+    let (mut types, mut at) = (Vec::new(), HEADER_BYTES);
+    for _ in 0..count {
+        while let length @ 1..POINTER = *bytes.get(at)? {
+            at += 1 + usize::from(length);
+        }
+        at += if bytes[at] == 0 { 1 } else { 2 };
+        let code = bytes.get_mut(at..)?.first_chunk_mut()?;
+        types.push(u16::from_be_bytes(std::mem::replace(code, [0, 1])));
+        // The type and the class.
+        at += 4;
+    }
+    Some(types)
+}
+
+fn asked(question: &Question<'_>, code: u16) -> Option<Asked> {
     // Replacement characters would change the name and could make a label too long to repeat.
     if question
         .qname
@@ -222,14 +301,45 @@ fn asked(question: &Question<'_>) -> Option<Asked> {
     {
         return None;
     }
-    let kind = match question.qtype {
-        QTYPE::ANY => Kind::Any,
-        asks => KINDS.into_iter().find(|kind| kind.asks() == asks)?,
-    };
+    let mut known = KINDS.into_iter().chain([Kind::Any]);
+    let kind = known.find(|kind| u16::from(kind.asks()) == code);
     Some(Asked {
         name: labels(&question.qname),
-        kind,
+        kind: kind.unwrap_or(Kind::Other(code)),
         unicast: question.unicast_response,
+    })
+}
+
+fn raw_record(record: &ResourceRecord<'_>) -> Option<RawRecord> {
+    let counted = |bytes: &[u8]| [&[bytes.len() as u8], bytes].concat();
+    let data = match &record.rdata {
+        RData::A(it) => it.address.to_be_bytes().to_vec(),
+        RData::AAAA(it) => it.address.to_be_bytes().to_vec(),
+        RData::SRV(it) => {
+            let numbers = [it.priority, it.weight, it.port].map(u16::to_be_bytes);
+            let target = it.target.iter().flat_map(|label| counted(label.as_ref()));
+            numbers
+                .into_iter()
+                .flatten()
+                .chain(target)
+                .chain([0])
+                .collect()
+        }
+        RData::TXT(it) => {
+            let strings = it.iter_raw().flat_map(|(key, value)| match value {
+                Some(value) => counted(&[key, b"=", value].concat()),
+                None => counted(key),
+            });
+            strings.collect()
+        }
+        RData::NSEC(_) => return None,
+        _ => Vec::new(),
+    };
+    (record.class == CLASS::IN).then(|| RawRecord {
+        name: labels(&record.name),
+        ttl: record.ttl,
+        type_code: record.rdata.type_code().into(),
+        data,
     })
 }
 
@@ -292,7 +402,8 @@ mod tests {
     }
 
     fn kinds() -> impl Strategy<Value = Kind> {
-        prop::sample::select([&KINDS[..], &[Kind::Any]].concat())
+        let others = [Kind::Any, Kind::Other(65), Kind::Other(65_280)];
+        prop::sample::select([&KINDS[..], &others].concat())
     }
 
     fn records() -> impl Strategy<Value = Record> {
@@ -309,6 +420,29 @@ mod tests {
             unique,
             data,
         })
+    }
+
+    #[test]
+    fn records_are_compared_uncompressed() {
+        let data = Data::Service {
+            host: vec!["a".into(), "local".into()],
+            port: 80,
+        };
+        let record = Record {
+            name: vec!["local".into()],
+            ttl: 120,
+            unique: true,
+            data,
+        };
+        let raw = record.raw().unwrap();
+        assert_eq!(raw.type_code, 33);
+        assert_eq!(raw.data, b"\0\0\0\0\0\x50\x01a\x05local\0");
+        let header = b"\0\0\x84\0\0\0\0\x01\0\0\0\0";
+        let compressed = b"\x05local\0\0\x21\x80\x01\0\0\0\x78\0\x0a\0\0\0\0\0\x50\x01a\xc0\x0c";
+        let mut bytes = [&header[..], compressed].concat();
+        assert_eq!(Received::parse(&bytes).unwrap().claims, [raw]);
+        bytes[3] = 3;
+        assert_eq!(Received::parse(&bytes), Err(MdnsError), "a response code");
     }
 
     proptest! {

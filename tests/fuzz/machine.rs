@@ -75,6 +75,9 @@ pub fn discovery(bytes: &[u8]) {
     let mut publisher = Publisher::new([vec!["State"], vec!["Count"]], seeded([3; 32], 0));
     for step in steps(bytes) {
         match step.kind % 4 {
+            0 if step.kind >= 0xc0 => {
+                responder.handle_unicast(now, 2, step.sender(mdns::PORT), step.payload);
+            }
             0 => responder.handle_datagram(now, 2, step.sender(mdns::PORT), step.payload),
             1 => ssdp.handle_datagram(now, (key, Via::Multicast), step.sender(1_900), step.payload),
             2 => ssdp.handle_datagram(now, (key, Via::Unicast), step.sender(1_900), step.payload),

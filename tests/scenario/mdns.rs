@@ -92,6 +92,10 @@ fn a_long_name_stays_a_valid_label_through_conflicts() {
                 answers: vec![claim],
                 ..Message::default()
             };
+            // The first makes the board probe again, and the second answers its probe.
+            board.receive("10.1.0.9:5353", &claim.emit());
+            board.now = board.responder.poll_timeout().unwrap();
+            board.responder.handle_timeout(board.now);
             board.receive("10.1.0.9:5353", &claim.emit());
             board.settle();
             let host = board.responder.host();

@@ -1,28 +1,44 @@
-//! The multicast DNS machine: a phone that knows no UPnP finds the page by a name.
+//! The multicast DNS responder: a phone that knows no UPnP finds the page by a name.
 //!
-//! Start: the board's own name, `NAME.local`, is asked for three times; if another device has it,
-//! the next is tried, `NAME-2.local`. Steady state: the name, the page as an `_http._tcp` service,
-//! and for one board of a ring `roundel.local` are announced twice and then only told to who asks:
-//! on a quiet LAN nothing is sent and nobody is woken. Distress: another device that claims the
-//! name later gets it, and this one looks for a new one. End: what was told is taken back.
+//! ```text
+//!  Waiting ──a network──▶ Probing ──3 probes unanswered──▶ Announcing ──twice──▶ Quiet
+//!                          ▲   │ a name is taken: try the next      │              │
+//!                          ├───╯ a simultaneous probe wins: retry   │              │
+//!                          ╰────── a conflicting record, or other addresses ───────╯
+//! ```
+//!
+//! A board claims two names: its host, `NAME.local`, and its page, `NAME._http._tcp.local`. After a
+//! conflict they become `NAME-2` and `NAME (2)`. A board that holds a name defends it. On a quiet
+//! LAN nothing is sent. When the board stops, it withdraws its records.
 //!
 //! `roundel.local` is a name that boards share: they agree on who answers for it (the live board
-//! with the lowest id), and nobody claims it first.
+//! with the lowest id), and nobody probes for it.
 //!
-//! Unicast replies go only to addresses on the link of the query, and `limiter` bounds all replies.
+//! `claim` probes and resolves conflicts, `query` answers, and `record` holds the names. `schedule`
+//! paces multicast, and `limiter` bounds unicast.
 //!
 //! Source: RFC 6762, RFC 6763 (DNS-based service discovery).
 
 use std::collections::{BTreeMap, VecDeque};
 use std::net::{IpAddr, SocketAddr};
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
+use roundel_base::rng::{Rng, RngExt, seeded};
 use roundel_base::time::Time;
-use roundel_wire::mdns::{Asked, Data, Kind, LABEL_BYTES_MAX, Message, Record, is_same};
+use roundel_wire::mdns::{Message, Received, Record, is_same};
 
+use claim::Conflicts;
 use limiter::Limiter;
+pub use record::host_label;
+use record::{Names, additional_to, local};
+use schedule::{MULTICAST_INTERVAL, Schedule};
 
+mod claim;
 mod limiter;
+mod query;
+mod record;
+mod schedule;
 #[cfg(test)]
 mod tests;
 
@@ -30,19 +46,9 @@ mod tests;
 pub const PORT: u16 = 5353;
 /// The name of the whole ring.
 pub const RING_NAME: &str = "roundel";
-/// Between two probes, and how many there are (RFC 6762 §8.1).
-const PROBE_PERIOD: Duration = Duration::from_millis(250);
-const PROBES: u32 = 3;
 /// Between two announcements, and how many there are (§8.3).
 const ANNOUNCE_PERIOD: Duration = Duration::from_secs(1);
 const ANNOUNCEMENTS: u32 = 2;
-/// Seconds for which names of hosts hold, and everything else (§10).
-const HOST_TTL: u32 = 120;
-const OTHER_TTL: u32 = 4_500;
-/// The same for clients that know plain DNS only (§6.7).
-const LEGACY_TTL: u32 = 10;
-/// Names tried one after the other.
-const NAMES_MAX: u32 = 99;
 
 /// What the page is announced as.
 #[derive(Clone, Debug)]
@@ -58,7 +64,7 @@ pub struct Settings {
 /// One interface, by its index, with our addresses there.
 pub type Link = (u32, Vec<IpAddr>);
 
-/// A network that an interface reaches without a router: an address in it and the prefix length.
+/// A network that an interface reaches without a router: our address in it and the prefix length.
 pub type Subnet = (IpAddr, u8);
 
 /// What to send.
@@ -66,108 +72,86 @@ pub type Subnet = (IpAddr, u8);
 pub struct Transmit {
     /// By which interface.
     pub link: u32,
-    /// To whom; none: to the group.
+    /// The sender of the packet that was just handled; none: to the group.
     pub to: Option<SocketAddr>,
     /// The packet.
     pub bytes: Vec<u8>,
 }
 
-/// How far it is with its name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Phase {
     /// There is no network.
     Waiting,
-    Probing(u32),
+    /// `holds_host`: only the service name is in question, and the host name is still answered.
+    Probing {
+        sent: u32,
+        holds_host: bool,
+    },
+    /// So many announcements are left.
     Announcing(u32),
-    /// Told; from here on it answers.
     Quiet,
+}
+
+/// Where a packet came from.
+#[derive(Clone, Copy, Debug)]
+struct Origin {
+    link: u32,
+    from: SocketAddr,
+    /// It was sent to the board's address, not to the group.
+    is_direct: bool,
 }
 
 /// The machine.
 #[derive(Debug)]
 pub struct Responder {
-    settings: Settings,
-    /// How many devices had the name before.
-    number: u32,
+    names: Names,
     links: Vec<Link>,
     /// By interface index.
     subnets: BTreeMap<u32, Vec<Subnet>>,
-    limiter: Limiter,
     /// It answers for the ring.
     speaks: bool,
     phase: Phase,
+    /// When the phase takes its next step.
     due: Option<Time>,
+    conflicts: Conflicts,
+    schedule: Schedule,
+    limiter: Limiter,
+    rng: Rng,
     out: VecDeque<Transmit>,
 }
 
-fn local(name: &str) -> Vec<String> {
-    vec![name.to_owned(), "local".to_owned()]
-}
-
-fn below(first: &[&str]) -> Vec<String> {
-    first
-        .iter()
-        .chain(&["local"])
-        .map(|&it| it.to_owned())
-        .collect()
-}
-
-fn contains((network, bits): Subnet, address: IpAddr) -> bool {
-    let common_bits = match (network, address) {
-        (IpAddr::V4(a), IpAddr::V4(b)) => (a.to_bits() ^ b.to_bits()).leading_zeros(),
-        (IpAddr::V6(a), IpAddr::V6(b)) => (a.to_bits() ^ b.to_bits()).leading_zeros(),
-        _ => return false,
-    };
-    common_bits >= u32::from(bits)
-}
-
 impl Responder {
-    /// One that knows of no network.
+    /// One that knows of no network, and draws its delays from a fixed seed.
     pub fn new(settings: Settings) -> Self {
+        Responder::with_rng(settings, seeded([0; 32], 0))
+    }
+
+    /// One that knows of no network. `rng` keeps the boards of a LAN from sending in step.
+    pub fn with_rng(settings: Settings, rng: Rng) -> Self {
         Responder {
-            settings,
-            number: 1,
+            names: Names::new(settings),
             links: Vec::new(),
             subnets: BTreeMap::new(),
-            limiter: Limiter::default(),
             speaks: false,
             phase: Phase::Waiting,
             due: None,
+            conflicts: Conflicts::default(),
+            schedule: Schedule::default(),
+            limiter: Limiter::default(),
+            rng,
             out: VecDeque::new(),
         }
     }
 
-    /// The first label of the board's host name; a dot would make two of it. A long name is cut to
-    /// make room for the number that resolves a conflict.
+    /// The first label of the board's host name, with the number that resolved a conflict.
     pub fn host(&self) -> String {
-        let suffix = match self.number {
-            1 => String::new(),
-            number => format!("-{number}"),
-        };
-        let mut name = self.settings.name.replace('.', "-");
-        while name.len() + suffix.len() > LABEL_BYTES_MAX {
-            name.pop();
-        }
-        name + &suffix
+        self.names.host().swap_remove(0)
     }
 
     /// Sets the subnets of each interface. One that is not listed is assumed to have the usual
     /// prefix lengths around its addresses: 24 bits for IPv4 and 64 for IPv6.
     pub fn handle_subnets(&mut self, subnets: BTreeMap<u32, Vec<Subnet>>) {
         self.subnets = subnets;
-    }
-
-    fn is_on_link(&self, link: u32, ours: &[IpAddr], source: IpAddr) -> bool {
-        let is_link_local = match source {
-            IpAddr::V4(v4) => v4.is_link_local(),
-            IpAddr::V6(v6) => v6.is_unicast_link_local(),
-        };
-        let usual = |at: &IpAddr| (*at, if at.is_ipv4() { 24 } else { 64 });
-        is_link_local
-            || match self.subnets.get(&link) {
-                Some(subnets) => subnets.iter().any(|subnet| contains(*subnet, source)),
-                None => ours.iter().any(|at| contains(usual(at), source)),
-            }
     }
 
     /// These are the interfaces from here on.
@@ -177,8 +161,8 @@ impl Responder {
         }
         self.links = links;
         match self.links.is_empty() {
-            true => (self.phase, self.due) = (Phase::Waiting, None),
-            false => self.probe(now),
+            true => self.halt(),
+            false => self.start_probing(now, Duration::ZERO, false),
         }
     }
 
@@ -188,23 +172,69 @@ impl Responder {
             return;
         }
         self.speaks = speaks;
-        // Whoever speaks next says so itself: nothing is taken back, or the name would be gone.
-        if speaks && self.phase == Phase::Quiet {
+        if !speaks {
+            // The next speaker's announcement replaces the records. A goodbye would leave a gap.
+            let ring = local(&[RING_NAME]);
+            self.schedule.cancel(|record| is_same(&record.name, &ring));
+        } else if matches!(self.phase, Phase::Announcing(_) | Phase::Quiet) {
             self.announce(now, ANNOUNCEMENTS);
+            self.send_due(now);
         }
     }
 
-    /// The board stops: whoever remembers its names forgets them.
+    /// The board stops, and withdraws its records from all caches (§10.1).
     pub fn handle_stop(&mut self) {
-        if matches!(self.phase, Phase::Announcing(_) | Phase::Quiet) {
-            self.tell_all(true);
+        for link in self.link_indexes() {
+            let mut answers = self.records(link);
+            answers.iter_mut().for_each(|record| record.ttl = 0);
+            if !answers.is_empty() {
+                self.send(link, None, &response(answers, Vec::new()));
+            }
         }
-        (self.phase, self.due) = (Phase::Waiting, None);
+        self.halt();
+    }
+
+    /// A packet was sent to the group on a link.
+    pub fn handle_datagram(&mut self, now: Time, link: u32, from: SocketAddr, bytes: &[u8]) {
+        self.receive(
+            now,
+            Origin {
+                link,
+                from,
+                is_direct: false,
+            },
+            bytes,
+        );
+    }
+
+    /// A packet was sent to one of the board's addresses on a link (§5.5).
+    pub fn handle_unicast(&mut self, now: Time, link: u32, from: SocketAddr, bytes: &[u8]) {
+        self.receive(
+            now,
+            Origin {
+                link,
+                from,
+                is_direct: true,
+            },
+            bytes,
+        );
+    }
+
+    /// Time passes.
+    pub fn handle_timeout(&mut self, now: Time) {
+        if self.due.is_some_and(|due| due <= now) {
+            match self.phase {
+                Phase::Probing { sent, holds_host } => self.probe(now, sent, holds_host),
+                Phase::Announcing(left) => self.announce(now, left),
+                Phase::Waiting | Phase::Quiet => self.due = None,
+            }
+        }
+        self.send_due(now);
     }
 
     /// When [`Responder::handle_timeout`] is due.
     pub fn poll_timeout(&self) -> Option<Time> {
-        self.due
+        self.due.into_iter().chain(self.schedule.next_due()).min()
     }
 
     /// What to send.
@@ -212,39 +242,30 @@ impl Responder {
         self.out.pop_front()
     }
 
-    /// Time passes.
-    pub fn handle_timeout(&mut self, now: Time) {
-        if self.due.is_none_or(|due| due > now) {
+    fn receive(&mut self, now: Time, origin: Origin, bytes: &[u8]) {
+        if !self.link_indexes().contains(&origin.link) {
             return;
         }
-        match self.phase {
-            Phase::Probing(left) if left > 0 => self.ask_for_name(now, left - 1),
-            Phase::Probing(_) => self.announce(now, ANNOUNCEMENTS),
-            Phase::Announcing(left) => self.announce(now, left),
-            Phase::Waiting | Phase::Quiet => self.due = None,
+        let Ok(packet) = Received::parse(bytes) else {
+            return;
+        };
+        // Only multicast from the mDNS port can contest a name: the board never asks for unicast
+        // responses, and those of other ports do not count (§6).
+        if !origin.is_direct && origin.from.port() == PORT {
+            match packet.message.is_response {
+                true => self.check_response(now, origin, &packet),
+                false => self.break_tie(now, origin, &packet.claims),
+            }
         }
+        if !packet.message.is_response {
+            self.answer(now, origin, &packet);
+        }
+        self.send_due(now);
     }
 
-    fn probe(&mut self, now: Time) {
-        self.ask_for_name(now, PROBES - 1);
-    }
-
-    fn ask_for_name(&mut self, now: Time, left: u32) {
-        self.phase = Phase::Probing(left);
-        self.due = Some(now + PROBE_PERIOD);
-        let name = local(&self.host());
-        for (link, addresses) in self.links.clone() {
-            let message = Message {
-                questions: vec![Asked {
-                    name: name.clone(),
-                    kind: Kind::Any,
-                    unicast: true,
-                }],
-                others: self.addresses_of(&name, &addresses, HOST_TTL),
-                ..Message::default()
-            };
-            self.send(link, None, &message);
-        }
+    fn halt(&mut self) {
+        (self.phase, self.due) = (Phase::Waiting, None);
+        self.schedule.cancel(|_| true);
     }
 
     fn announce(&mut self, now: Time, left: u32) {
@@ -254,22 +275,23 @@ impl Responder {
         }
         self.phase = Phase::Announcing(left - 1);
         self.due = Some(now + ANNOUNCE_PERIOD);
-        self.tell_all(false);
+        for link in self.link_indexes() {
+            for record in self.records(link) {
+                self.schedule
+                    .add_paced(now, link, record, MULTICAST_INTERVAL);
+            }
+        }
     }
 
-    /// Tells everything to everybody, or takes it back.
-    fn tell_all(&mut self, ends: bool) {
-        for (link, addresses) in self.links.clone() {
-            let mut answers = self.records(&addresses);
-            if ends {
-                answers.iter_mut().for_each(|record| record.ttl = 0);
+    /// Multicasts the scheduled records that are due, in one packet for each link.
+    fn send_due(&mut self, now: Time) {
+        for (link, answers) in self.schedule.take_due(now) {
+            let mut others = additional_to(&answers, &self.records(link));
+            others.retain(|record| !self.schedule.is_recent(now, link, record));
+            for record in &others {
+                self.schedule.note_sent(now, link, record);
             }
-            let message = Message {
-                is_response: true,
-                answers,
-                ..Message::default()
-            };
-            self.send(link, None, &message);
+            self.send(link, None, &response(answers, others));
         }
     }
 
@@ -280,166 +302,52 @@ impl Responder {
         }
     }
 
-    fn addresses_of(&self, name: &[String], addresses: &[IpAddr], ttl: u32) -> Vec<Record> {
-        let record = |data| Record {
-            name: name.to_vec(),
-            ttl,
-            unique: false,
-            data,
+    /// The records that the board may answer with on a link: those of the names that it holds.
+    fn records(&self, link: u32) -> Vec<Record> {
+        let mut records = match self.phase {
+            Phase::Waiting
+            | Phase::Probing {
+                holds_host: false, ..
+            } => return Vec::new(),
+            Phase::Probing { .. } => Vec::new(),
+            Phase::Announcing(_) | Phase::Quiet => self.names.service_records(),
         };
-        addresses
-            .iter()
-            .map(|it| record(Data::Address(*it)))
-            .collect()
-    }
-
-    /// Everything that is true on a link.
-    fn records(&self, addresses: &[IpAddr]) -> Vec<Record> {
-        let (host, name) = (local(&self.host()), self.settings.name.as_str());
-        let record = |name: &[String], ttl, unique, data| Record {
-            name: name.to_vec(),
-            ttl,
-            unique,
-            data,
-        };
-        let service = below(&["_http", "_tcp"]);
-        let page = below(&[name, "_http", "_tcp"]);
-        let all = below(&["_services", "_dns-sd", "_udp"]);
-        let mut records = self.addresses_of(&host, addresses, HOST_TTL);
-        if self.speaks {
-            records.extend(self.addresses_of(&local(RING_NAME), addresses, HOST_TTL));
+        records.extend(record::addresses(&self.names.host(), self.addresses(link)));
+        if self.speaks && !self.host().eq_ignore_ascii_case(RING_NAME) {
+            records.extend(record::addresses(
+                &local(&[RING_NAME]),
+                self.addresses(link),
+            ));
         }
-        records.iter_mut().for_each(|record| record.unique = true);
-        let at = Data::Service {
-            host,
-            port: self.settings.port,
-        };
-        let path = Data::Text(format!("path={}", self.settings.path));
-        records.extend([
-            record(&service, OTHER_TTL, false, Data::Pointer(page.clone())),
-            record(&all, OTHER_TTL, false, Data::Pointer(service)),
-            record(&page, HOST_TTL, true, at),
-            record(&page, OTHER_TTL, true, path),
-        ]);
         records
     }
 
-    /// A packet came by a link.
-    pub fn handle_datagram(&mut self, now: Time, link: u32, from: SocketAddr, bytes: &[u8]) {
-        let links = self.links.iter().find(|(index, _)| *index == link);
-        let Some((_, addresses)) = links.cloned() else {
-            return;
-        };
-        let Ok(message) = Message::parse(bytes) else {
-            return;
-        };
-        if addresses.contains(&from.ip()) && from.port() == PORT {
-            // Its own, or another program's on this board.
-            return;
-        }
-        match message.is_response {
-            true => self.heed(now, &message, &addresses),
-            false => self.answer(now, link, from, &message, &addresses),
-        }
+    fn link_indexes(&self) -> Vec<u32> {
+        self.links.iter().map(|(index, _)| *index).collect()
     }
 
-    /// Another device says that it has the name: it keeps it.
-    fn heed(&mut self, now: Time, message: &Message, ours: &[IpAddr]) {
-        let mine = local(&self.host());
-        let is_theirs = |record: &Record| {
-            let claims = is_same(&record.name, &mine) && record.ttl > 0;
-            claims && matches!(record.data, Data::Address(at) if !ours.contains(&at))
-        };
-        let mut told = message.answers.iter().chain(&message.others);
-        // Our own addresses on other links of the same network come back as well.
-        let own = |record: &Record| {
-            let all = self.links.iter().flat_map(|(_, addresses)| addresses);
-            let mut all = all.map(|it| Data::Address(*it));
-            all.any(|data| data == record.data)
-        };
-        if told.any(|record| is_theirs(record) && !own(record)) && self.number < NAMES_MAX {
-            self.number += 1;
-            self.probe(now);
-        }
+    fn addresses(&self, link: u32) -> &[IpAddr] {
+        let found = self.links.iter().find(|(index, _)| *index == link);
+        found.map_or(&[], |(_, addresses)| addresses)
     }
 
-    fn answer(&mut self, now: Time, link: u32, from: SocketAddr, asked: &Message, ours: &[IpAddr]) {
-        let is_legacy = from.port() != PORT;
-        let is_on_link = self.is_on_link(link, ours, from.ip());
-        // A plain DNS client hears unicast only, and that must not leave the link (§5.5).
-        if !matches!(self.phase, Phase::Announcing(_) | Phase::Quiet) || is_legacy && !is_on_link {
-            return;
-        }
-        // A host in another subnet of the same link hears a multicast reply (§11).
-        let wants_unicast = asked.questions.iter().all(|question| question.unicast);
-        let alone = is_legacy || wants_unicast && is_on_link;
-        let records = self.records(ours);
-        let mut answers = answers_to(asked, &records);
-        if !alone {
-            let is_probe = !asked.others.is_empty();
-            answers.retain(|record| self.limiter.admit_multicast(now, link, record, is_probe));
-        }
-        if answers.is_empty() || alone && !self.limiter.admit_unicast(now, from.ip()) {
-            return;
-        }
-        let others = records
-            .into_iter()
-            .filter(|it| goes_with(it, &answers))
-            .collect();
-        let mut reply = Message {
-            is_response: true,
-            answers,
-            others,
-            ..Message::default()
-        };
-        if is_legacy {
-            (reply.id, reply.questions) = (asked.id, asked.questions.clone());
-            for record in reply.answers.iter_mut().chain(&mut reply.others) {
-                (record.unique, record.ttl) = (false, record.ttl.min(LEGACY_TTL));
-            }
-        }
-        self.send(link, alone.then_some(from), &reply);
+    /// Whether an address belongs to the machine that the board runs on.
+    fn is_own_address(&self, address: IpAddr) -> bool {
+        let announced = self.links.iter().flat_map(|(_, addresses)| addresses);
+        let others = self.subnets.values().flatten().map(|(address, _)| address);
+        announced.chain(others).any(|own| *own == address)
+    }
+
+    fn draw_delay(&mut self, range_ms: RangeInclusive<u64>) -> Duration {
+        Duration::from_millis(self.rng.random_range(range_ms))
     }
 }
 
-/// The records that answer a query, each once, without those that its sender already has.
-fn answers_to(asked: &Message, records: &[Record]) -> Vec<Record> {
-    let mut answers: Vec<Record> = Vec::new();
-    for question in &asked.questions {
-        let named = records
-            .iter()
-            .filter(|it| is_same(&it.name, &question.name));
-        let wanted =
-            |it: &&Record| question.kind == Kind::Any || it.data.kind() == Some(question.kind);
-        let mut found: Vec<Record> = named.clone().filter(wanted).cloned().collect();
-        if let Some(first) = named
-            .clone()
-            .next()
-            .filter(|it| found.is_empty() && it.unique)
-        {
-            // There is no such record, and nobody needs to wait for one.
-            found.push(Record {
-                data: Data::Only(named.filter_map(|it| it.data.kind()).collect()),
-                ..first.clone()
-            });
-        }
-        found.retain(|record| !answers.contains(record));
-        answers.extend(found);
+fn response(answers: Vec<Record>, others: Vec<Record>) -> Message {
+    Message {
+        is_response: true,
+        answers,
+        others,
+        ..Message::default()
     }
-    answers.retain(|record| {
-        !asked.answers.iter().any(|it| {
-            is_same(&it.name, &record.name) && it.data == record.data && it.ttl >= record.ttl / 2
-        })
-    });
-    answers
-}
-
-/// Whoever was answered so asks for this next.
-fn goes_with(record: &Record, answers: &[Record]) -> bool {
-    let leads = |answer: &Record| match &answer.data {
-        Data::Pointer(to) => is_same(to, &record.name),
-        Data::Service { host, .. } => is_same(host, &record.name),
-        _ => false,
-    };
-    !answers.contains(record) && answers.iter().any(leads)
 }

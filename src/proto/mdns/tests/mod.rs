@@ -1,6 +1,14 @@
-//! What a phone, a resolver of plain DNS and a device of the same name are told.
+//! What a phone and a resolver of plain DNS are told, and when.
 
+mod conflict;
+
+use roundel_wire::mdns::{Asked, Data, Kind};
+
+use super::query::LEGACY_TTL;
+use super::record::{HOST_TTL, addresses};
 use super::*;
+
+const SECOND: Duration = Duration::from_secs(1);
 
 const OURS: [&str; 2] = ["192.0.2.7", "fe80::7"];
 
@@ -79,6 +87,7 @@ fn a_phone_is_told_where_the_board_and_its_page_are() {
     let address = |text: &str| Data::Address(text.parse().unwrap());
     let v4 = answers(&mut responder, now, &ask("Calm-Heron.local", Kind::V4));
     assert_eq!(v4, [address(OURS[0])]);
+    let now = now + SECOND;
     let v6 = answers(&mut responder, now, &ask("calm-heron.local", Kind::V6));
     assert_eq!(v6, [address(OURS[1])]);
     assert_eq!(
@@ -87,18 +96,15 @@ fn a_phone_is_told_where_the_board_and_its_page_are() {
     );
     let none = answers(&mut responder, now, &ask("calm-heron.local", Kind::Text));
     assert_eq!(none, [Data::Only(vec![Kind::V4, Kind::V6])]);
-    responder.handle_datagram(
-        now,
-        2,
-        phone(),
-        &ask("_http._tcp.local", Kind::Pointer).emit(),
-    );
-    let (_, told) = sent(&mut responder).pop().unwrap();
+    let browse = ask("_http._tcp.local", Kind::Pointer).emit();
+    responder.handle_datagram(now + SECOND, 2, phone(), &browse);
+    let (_, told) = settle(&mut responder, now).1.pop().unwrap();
     assert_eq!(told.answers.len(), 1);
     let has = |data: &Data| told.others.iter().any(|record| record.data == *data);
     assert!(has(&Data::Text("path=/presentation".into())), "{told:?}");
     let host = vec!["calm-heron".into(), "local".into()];
     assert!(has(&Data::Service { host, port: 38400 }));
+    assert!(has(&address(OURS[0])) && has(&address(OURS[1])));
 }
 
 #[test]
@@ -118,7 +124,7 @@ fn one_board_answers_for_the_ring() {
 fn what_the_asker_knows_is_not_told_again() {
     let (mut responder, now) = settled();
     let mut question = ask("calm-heron.local", Kind::V4);
-    question.answers = responder.addresses_of(&local("calm-heron"), &ours()[..1], HOST_TTL);
+    question.answers = addresses(&local(&["calm-heron"]), &ours()[..1]);
     assert_eq!(answers(&mut responder, now, &question), []);
     question.answers[0].ttl = HOST_TTL / 2 - 1;
     assert_eq!(answers(&mut responder, now, &question).len(), 1);
@@ -146,32 +152,111 @@ fn a_client_of_plain_dns_gets_an_answer_of_its_own() {
 }
 
 #[test]
-fn a_name_that_another_device_has_stays_with_it() {
-    for late in [false, true] {
-        let mut responder = responder();
-        responder.handle_links(Time::ZERO, vec![(2, ours())]);
-        let mut now = Time::ZERO;
-        if late {
-            (now, _) = settle(&mut responder, now);
+fn a_missing_type_is_denied_for_names_that_are_the_boards_alone() {
+    const HTTPS: Kind = Kind::Other(65);
+    let (host, page) = ([Kind::V4, Kind::V6], [Kind::Service, Kind::Text]);
+    for (name, kind, expected) in [
+        ("calm-heron.local", HTTPS, Some(host)),
+        ("calm-heron.local", Kind::Other(65_280), Some(host)),
+        ("calm-heron._http._tcp.local", Kind::V4, Some(page)),
+        ("_http._tcp.local", HTTPS, None),
+        ("other.local", HTTPS, None),
+    ] {
+        let (mut responder, now) = settled();
+        let expected = Vec::from_iter(expected.map(|kinds| Data::Only(kinds.to_vec())));
+        assert_eq!(answers(&mut responder, now, &ask(name, kind)), expected);
+        assert_eq!(responder.poll_timeout(), None);
+    }
+}
+
+#[test]
+fn an_address_comes_with_a_denial_of_the_missing_family() {
+    let mut responder = responder();
+    responder.handle_links(Time::ZERO, vec![(2, ours()[..1].to_vec())]);
+    let (now, _) = settle(&mut responder, Time::ZERO);
+    responder.handle_datagram(now, 2, phone(), &ask("calm-heron.local", Kind::V4).emit());
+    let (_, told) = sent(&mut responder).pop().unwrap();
+    assert_eq!(told.others[0].data, Data::Only(vec![Kind::V4]));
+}
+
+#[test]
+fn a_shared_record_is_sent_once_after_a_random_delay() {
+    let (mut responder, mut now) = settled();
+    let mut delays = std::collections::BTreeSet::new();
+    for _ in 0..50 {
+        for _ in 0..3 {
+            let browse = ask("_http._tcp.local", Kind::Pointer);
+            assert_eq!(answers(&mut responder, now, &browse), []);
         }
-        let theirs = ["192.0.2.9".parse().unwrap()];
-        let told = Message {
-            is_response: true,
-            answers: responder.addresses_of(&local("CALM-heron"), &theirs, HOST_TTL),
+        let (at, all) = settle(&mut responder, now);
+        assert_eq!(all.len(), 1);
+        delays.insert(at.since(now).as_millis());
+        now = at + SECOND;
+    }
+    assert!(delays.len() > 10 && delays.iter().all(|ms| (20..=120).contains(ms)));
+}
+
+#[test]
+fn a_truncated_query_waits_for_the_rest_of_its_known_answers() {
+    const TRUNCATED: u8 = 2;
+    for (sender, replies) in [("192.0.2.50:5353", 0), ("192.0.2.51:5353", 1)] {
+        let (mut responder, now) = settled();
+        let mut first = ask("_http._tcp.local", Kind::Pointer).emit();
+        first[2] |= TRUNCATED;
+        responder.handle_datagram(now, 2, phone(), &first);
+        let delay = responder.poll_timeout().unwrap().since(now);
+        assert!((400..=500).contains(&delay.as_millis()));
+        let rest = Message {
+            answers: responder.names.service_records(),
             ..Message::default()
         };
-        responder.handle_datagram(now, 2, phone(), &told.emit());
-        let (now, all) = settle(&mut responder, now);
-        assert_eq!(responder.host(), "calm-heron-2", "{late}");
-        assert!(!all.is_empty());
-        assert_eq!(
-            answers(&mut responder, now, &ask("calm-heron.local", Kind::V4)),
-            []
-        );
-        assert_eq!(
-            answers(&mut responder, now, &ask("calm-heron-2.local", Kind::V4)).len(),
-            1
-        );
+        responder.handle_datagram(now, 2, sender.parse().unwrap(), &rest.emit());
+        assert_eq!(settle(&mut responder, now).1.len(), replies);
+    }
+}
+
+#[test]
+fn a_record_is_multicast_once_a_second_and_a_defence_is_delayed_not_dropped() {
+    let (mut responder, now) = settled();
+    let mut question = ask("calm-heron.local", Kind::Any);
+    assert_eq!(answers(&mut responder, now, &question).len(), 2);
+    let soon = now + Duration::from_millis(100);
+    assert_eq!(answers(&mut responder, soon, &question), []);
+    assert_eq!(responder.poll_timeout(), None);
+    question.questions[0].unicast = true;
+    question.others = addresses(&local(&["calm-heron"]), &[phone().ip()]);
+    assert_eq!(answers(&mut responder, soon, &question), []);
+    let (at, all) = settle(&mut responder, soon);
+    assert_eq!(at.since(now), Duration::from_millis(250));
+    assert_eq!((all.len(), all[0].0), (1, None), "by multicast");
+}
+
+#[test]
+fn a_direct_query_is_answered_directly_and_only_on_the_link() {
+    let (mut responder, now) = settled();
+    let question = ask("calm-heron.local", Kind::V4).emit();
+    for (from, is_answered) in [
+        ("192.0.2.50:5353", true),
+        ("192.0.2.50:40000", true),
+        ("198.51.100.1:5353", false),
+        ("198.51.100.1:40000", false),
+    ] {
+        let from = from.parse().unwrap();
+        responder.handle_unicast(now, 2, from, &question);
+        let receivers = Vec::from_iter(sent(&mut responder).into_iter().map(|(to, _)| to));
+        assert_eq!(receivers, Vec::from_iter(is_answered.then_some(Some(from))));
+    }
+}
+
+#[test]
+fn a_program_on_the_boards_own_machine_is_answered_by_multicast() {
+    for unicast in [false, true] {
+        let (mut responder, now) = settled();
+        let mut question = ask("calm-heron.local", Kind::V4);
+        question.questions[0].unicast = unicast;
+        responder.handle_datagram(now, 2, (ours()[0], PORT).into(), &question.emit());
+        let (to, told) = sent(&mut responder).pop().unwrap();
+        assert_eq!((to, told.answers.len()), (None, 1));
     }
 }
 
