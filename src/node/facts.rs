@@ -41,7 +41,7 @@ pub(super) fn gather(
             .expect("a configuration is written as JSON"),
         problems: config.problems.as_slice().into(),
         medium,
-        hosts: subject::hosts(config, &who.name).into_iter().collect(),
+        hosts: subject::hosts(config, &who.name),
         description_xml: Arc::new(move |_| description.clone()),
         config_id: who.description.config_id,
         server: discovery::software(),

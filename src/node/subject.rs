@@ -7,7 +7,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use super::{RunError, Start};
 use roundel_base::endpoint::Name;
 use roundel_config::Config;
-use roundel_proto::mdns::RING_NAME;
+use roundel_proto::mdns::{RING_NAME, host_label};
 use roundel_runtime::certificate::Issuer;
 use roundel_runtime::interface::{self, Interface};
 use roundel_security::certificate::Subject;
@@ -38,7 +38,7 @@ const NAMES_MAX: usize = 32;
 pub(super) fn issuer(start: &Start, config: &Config, name: &Name) -> Result<Issuer, RunError> {
     let subject = Subject {
         name: name.to_string(),
-        hosts: hosts(config, name),
+        hosts: hosts(config, name).into_iter().take(NAMES_MAX).collect(),
         addresses: addresses(config, &interface::list().unwrap_or_default()),
     };
     let identity =
@@ -51,9 +51,8 @@ pub(super) fn issuer(start: &Start, config: &Config, name: &Name) -> Result<Issu
     )?)
 }
 
-/// The names under which the board's owner opens the page: what the certificate lists is what the
-/// board answers to.
-pub(super) fn hosts(config: &Config, name: &Name) -> BTreeSet<String> {
+/// The names that the board answers to. The certificate lists the first [`NAMES_MAX`].
+pub(super) fn hosts(config: &Config, name: &Name) -> Vec<String> {
     let host = nix::unistd::gethostname().unwrap_or_default();
     let host = host.to_string_lossy().into_owned();
     let local = |name: &str| match name.contains('.') {
@@ -73,8 +72,24 @@ pub(super) fn hosts(config: &Config, name: &Name) -> BTreeSet<String> {
         host.clone(),
     ];
     let names = names.into_iter().chain(config.hosts.iter().cloned());
-    let names = names.chain(given).filter(|it| is_host(it));
-    names.take(NAMES_MAX).collect()
+    let avahi = std::fs::read_to_string("/etc/avahi/avahi-daemon.conf").unwrap_or_default();
+    let announced = announced(name.as_str(), &host, &avahi);
+    let mut seen = BTreeSet::new();
+    let names = names.chain(given).chain(announced);
+    names
+        .filter(|it| is_host(it) && seen.insert(it.clone()))
+        .collect()
+}
+
+/// The `.local` names that the board's responder and Avahi announce unless there is a conflict.
+fn announced(name: &str, host: &str, avahi_settings: &str) -> Vec<String> {
+    let mut settings = avahi_settings.lines().filter_map(|it| it.split_once('='));
+    let configured = settings.rfind(|(key, _)| key.trim() == "host-name");
+    let host = configured.map_or(host, |(_, value)| value.trim());
+    let first_label = host.split('.').next().unwrap_or_default();
+    let labels = [host_label(name), first_label.to_owned()].into_iter();
+    let labels = labels.filter(|label| !label.is_empty());
+    labels.map(|label| format!("{label}.local")).collect()
 }
 
 /// The domains in which this machine looks names up, as its router told it: there the router
@@ -123,6 +138,14 @@ fn is_host(text: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn names_with_dots_and_the_name_set_in_avahi_are_announced() {
+        let names = announced("hall.east", "pi.example.org", "[server]\n#host-name=foo\n");
+        assert_eq!(names, ["hall-east.local", "pi.local"]);
+        let names = announced("hall", "pi", "[server]\nhost-name = attic\nuse-ipv4=yes\n");
+        assert_eq!(names, ["hall.local", "attic.local"]);
+    }
 
     #[test]
     fn the_routers_domain_counts_and_no_registry() {
