@@ -58,6 +58,7 @@ fi
 
 mkdir -p target
 tests/glibc.sh
+tests/avahi.sh
 if ! [ -x target/venv/bin/upnp-client ]; then
     python3 -m venv target/venv
     target/venv/bin/pip install --quiet async-upnp-client

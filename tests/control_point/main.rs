@@ -5,6 +5,7 @@
 
 mod action;
 mod client;
+mod conflict;
 mod device;
 mod event;
 mod finding;
