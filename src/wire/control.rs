@@ -80,6 +80,14 @@ pub fn services(description: &[u8]) -> Result<Vec<Offered>, XmlError> {
     Ok(services)
 }
 
+/// Reads the `URLBase` of a description, against which its relative URLs are resolved (UDA 1.0
+/// §2.1).
+pub fn url_base(description: &[u8]) -> Option<String> {
+    let root = Element::parse(description).ok()?;
+    let base = inner_text(&root, "URLBase").filter(|base| !base.is_empty());
+    base.map(str::to_owned)
+}
+
 /// The body of a call. None: a name or a value has a character that XML cannot carry.
 pub fn call(service_type: &str, action: &str, arguments: &[(String, String)]) -> Option<String> {
     let is_name = |name: &str| {

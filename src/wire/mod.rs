@@ -2,6 +2,7 @@
 
 pub mod control;
 pub mod description;
+pub mod device;
 pub mod frame;
 pub mod gena;
 pub mod httpu;

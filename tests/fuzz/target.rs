@@ -5,6 +5,7 @@
 //! are no target: the product only writes them.
 
 pub mod board;
+pub mod device;
 pub mod machine;
 pub mod secret;
 pub mod session;
@@ -49,6 +50,7 @@ pub const TARGETS: &[Target] = &[
     ("soap", soap),
     ("description", description),
     ("gena", gena),
+    ("device", device::device),
     ("frame", frame),
     ("worker", worker),
     ("zmtp", zmtp),

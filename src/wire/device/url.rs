@@ -1,0 +1,291 @@
+//! The URL of a device, and references relative to it. Source: RFC 3986 §3, §5.2.
+
+use std::net::{Ipv4Addr, Ipv6Addr};
+
+use crate::mdns::LABEL_BYTES_MAX;
+
+/// Where a device listens.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Url {
+    /// The scheme is `https`.
+    pub secure: bool,
+    /// A name or an address. IPv6 has no brackets here, and may end with `%` and a zone.
+    pub host: String,
+    /// As given, or the scheme's default.
+    pub port: u16,
+    /// Begins with a slash, and may end with a query. It has only visible ASCII.
+    pub path: String,
+}
+
+/// Why a text is no URL of a device. The text is never quoted, since it may hold a secret.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum UrlError {
+    /// Neither `http` nor `https`.
+    #[error("it must begin with http:// or https://")]
+    Scheme,
+    /// No name or address.
+    #[error("its host is no name, IPv4 address or IPv6 address in brackets")]
+    Host,
+    /// No port.
+    #[error("its port is no number from 1 to 65535")]
+    Port,
+    /// White space or a control character.
+    #[error("it has a space or a control character; write a space as %20")]
+    Character,
+    /// It has a fragment.
+    #[error("the part after '#' is never sent; leave it out, or write the '#' as %23")]
+    Fragment,
+}
+
+impl Url {
+    /// Reads `http[s]://HOST[:PORT][/PATH][?QUERY]`. Credentials and a fragment are dropped.
+    ///
+    /// # Errors
+    /// [`UrlError`], but never [`UrlError::Fragment`].
+    pub fn parse(text: &str) -> Result<Self, UrlError> {
+        let (scheme, rest) = text.split_once("://").ok_or(UrlError::Scheme)?;
+        let secure = match scheme.to_ascii_lowercase().as_str() {
+            "http" => false,
+            "https" => true,
+            _ => return Err(UrlError::Scheme),
+        };
+        let rest = sendable(rest)?;
+        let (authority, path) = rest.split_at(rest.find(['/', '?']).unwrap_or(rest.len()));
+        let (host, port) = split_host(authority.rsplit('@').next().unwrap_or_default())?;
+        let port = match port {
+            "" => default_port(secure),
+            digits if digits.bytes().all(|byte| byte.is_ascii_digit()) => {
+                let port = digits.parse().ok().filter(|port| *port != 0);
+                port.ok_or(UrlError::Port)?
+            }
+            _ => return Err(UrlError::Port),
+        };
+        let slash = if path.starts_with('/') { "" } else { "/" };
+        Ok(Url {
+            secure,
+            host,
+            port,
+            path: format!("{slash}{}", escape_foreign(path)),
+        })
+    }
+
+    /// Reads a URL that is being defined. It also refuses what is most likely a mistake: a
+    /// fragment, and a host of digits that is no IPv4 address.
+    ///
+    /// # Errors
+    /// [`UrlError`].
+    pub fn parse_strict(text: &str) -> Result<Self, UrlError> {
+        let url = Url::parse(text)?;
+        let is_numeric = url.host.bytes().all(|b| b.is_ascii_digit() || b == b'.');
+        if is_numeric && url.host.parse::<Ipv4Addr>().is_err() {
+            return Err(UrlError::Host);
+        }
+        match text.contains('#') {
+            true => Err(UrlError::Fragment),
+            false => Ok(url),
+        }
+    }
+
+    /// Resolves a reference: a whole URL, or a path that is absolute or relative to this one.
+    ///
+    /// # Errors
+    /// [`UrlError`].
+    pub fn join(&self, reference: &str) -> Result<Url, UrlError> {
+        let first_segment = reference.split(['/', '?']).next().unwrap_or_default();
+        if reference[first_segment.len()..].starts_with("//") {
+            match first_segment {
+                "" if self.secure => return Url::parse(&format!("https:{reference}")),
+                "" => return Url::parse(&format!("http:{reference}")),
+                scheme if scheme.ends_with(':') => return Url::parse(reference),
+                _ => {}
+            }
+        }
+        let reference = escape_foreign(sendable(reference)?);
+        let (own, _) = split_query(&self.path);
+        let path = match reference.chars().next() {
+            None => return Ok(self.clone()),
+            Some('/') => reference,
+            Some('?') => format!("{own}{reference}"),
+            Some(_) => {
+                let directory = own.rfind('/').map_or("/", |at| &own[..=at]);
+                format!("{directory}{reference}")
+            }
+        };
+        Ok(Url {
+            path: without_dot_segments(&path),
+            ..self.clone()
+        })
+    }
+
+    /// The host without the zone of an IPv6 address, which means nothing to other machines.
+    pub fn host_name(&self) -> &str {
+        self.host.split('%').next().unwrap_or_default()
+    }
+
+    /// The value of the header `Host`.
+    pub fn authority(&self) -> String {
+        let host = match self.host.contains(':') {
+            true => format!("[{}]", self.host_name()),
+            false => self.host.clone(),
+        };
+        match self.port == default_port(self.secure) {
+            true => host,
+            false => format!("{host}:{}", self.port),
+        }
+    }
+}
+
+fn default_port(secure: bool) -> u16 {
+    if secure { 443 } else { 80 }
+}
+
+/// Returns the text without its fragment.
+fn sendable(text: &str) -> Result<&str, UrlError> {
+    match text.chars().any(|c| c.is_whitespace() || c.is_control()) {
+        true => Err(UrlError::Character),
+        false => Ok(text.split('#').next().unwrap_or_default()),
+    }
+}
+
+/// Returns the host and the text of the port.
+fn split_host(authority: &str) -> Result<(String, &str), UrlError> {
+    let is_label = |label: &str| {
+        let fits = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-' || byte == b'_';
+        (1..=LABEL_BYTES_MAX).contains(&label.len()) && label.bytes().all(fits)
+    };
+    let Some(bracketed) = authority.strip_prefix('[') else {
+        let (host, port) = authority.split_once(':').unwrap_or((authority, ""));
+        let mut labels = host.strip_suffix('.').unwrap_or(host).split('.');
+        let host = labels.all(is_label).then(|| host.to_owned());
+        return Ok((host.ok_or(UrlError::Host)?, port));
+    };
+    let (host, rest) = bracketed.split_once(']').ok_or(UrlError::Host)?;
+    let port = rest.strip_prefix(':').or(rest.is_empty().then_some(""));
+    // RFC 6874 writes the zone after "%25"; people also write it after "%".
+    let host = host.replacen("%25", "%", 1);
+    let (address, zone) = host.split_once('%').unwrap_or((&host, "0"));
+    match address.parse::<Ipv6Addr>().is_ok() && zone.split('.').all(is_label) {
+        true => Ok((host, port.ok_or(UrlError::Port)?)),
+        false => Err(UrlError::Host),
+    }
+}
+
+/// Splits a target into its path and its query.
+pub(super) fn split_query(text: &str) -> (&str, Option<&str>) {
+    let parts = text.split_once('?');
+    parts.map_or((text, None), |(path, query)| (path, Some(query)))
+}
+
+/// Percent-encodes all but letters, digits and `plain`. If `plain` has '%', an escape that is
+/// already there is kept.
+pub(super) fn escape(text: &str, plain: &str) -> String {
+    let mut out = String::with_capacity(text.len());
+    for (at, byte) in text.bytes().enumerate() {
+        let digits = text.as_bytes().get(at + 1..at + 3);
+        let is_lone =
+            byte == b'%' && !digits.is_some_and(|it| it.iter().all(u8::is_ascii_hexdigit));
+        match byte.is_ascii_alphanumeric() || plain.as_bytes().contains(&byte) && !is_lone {
+            true => out.push(char::from(byte)),
+            false => out.push_str(&format!("%{byte:02X}")),
+        }
+    }
+    out
+}
+
+/// Percent-encodes what is not ASCII, and leaves the rest as its author wrote it.
+fn escape_foreign(text: &str) -> String {
+    let mut out = String::with_capacity(text.len());
+    for c in text.chars() {
+        match c.is_ascii() {
+            true => out.push(c),
+            false => out.push_str(&escape(c.encode_utf8(&mut [0; 4]), "")),
+        }
+    }
+    out
+}
+
+fn without_dot_segments(target: &str) -> String {
+    let (path, _) = split_query(target);
+    let mut kept = Vec::new();
+    for segment in path.split('/').skip(1) {
+        match segment {
+            "." => {}
+            ".." => drop(kept.pop()),
+            _ => kept.push(segment),
+        }
+    }
+    if path.ends_with("/.") || path.ends_with("/..") {
+        kept.push("");
+    }
+    format!("/{}{}", kept.join("/"), &target[path.len()..])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn urls_are_read_with_their_host_header() {
+        for (text, host, authority, path) in [
+            ("http://lamp", "lamp", "lamp", "/"),
+            ("https://hub.:443?a=1", "hub.", "hub.", "/?a=1"),
+            (
+                "http://10.0.0.2:81/bü",
+                "10.0.0.2",
+                "10.0.0.2:81",
+                "/b%C3%BC",
+            ),
+            ("http://[fe80::1%25eth0]/", "fe80::1%eth0", "[fe80::1]", "/"),
+            ("http://[::1]:81/?a=[1]", "::1", "[::1]:81", "/?a=[1]"),
+        ] {
+            let url = Url::parse_strict(text).unwrap();
+            let read = (url.host.as_str(), url.authority(), url.path.as_str());
+            assert_eq!(read, (host, authority.to_owned(), path));
+        }
+    }
+
+    #[test]
+    fn a_bad_url_is_refused_with_its_fault() {
+        for (text, error) in [
+            ("lamp", UrlError::Scheme),
+            ("ftp://lamp/", UrlError::Scheme),
+            ("http://", UrlError::Host),
+            ("http:///lamp", UrlError::Host),
+            ("http://a..b/", UrlError::Host),
+            ("http://192.168.1.300/", UrlError::Host),
+            ("http://192.168.1/", UrlError::Host),
+            ("http://[lamp]/", UrlError::Host),
+            ("http://küche/", UrlError::Host),
+            ("http://fe80::1/", UrlError::Port),
+            ("http://lamp:99999/", UrlError::Port),
+            ("http://lamp:0/", UrlError::Port),
+            ("http://lamp:+80/", UrlError::Port),
+            ("http://lamp/a b", UrlError::Character),
+            ("http://lamp/\n", UrlError::Character),
+            ("http://lamp/?key=a#b", UrlError::Fragment),
+        ] {
+            assert_eq!(Url::parse_strict(text), Err(error), "{text}");
+        }
+        assert_eq!(Url::parse("http://lamp/a#b").unwrap().path, "/a");
+    }
+
+    #[test]
+    fn references_are_resolved() {
+        let base = Url::parse("http://tv:81/desc/root.xml?x").unwrap();
+        for (reference, resolved) in [
+            ("control", "http://tv:81/desc/control"),
+            ("/control?a=/../b", "http://tv:81/control?a=/../b"),
+            ("./a/../../../b/.", "http://tv:81/b/"),
+            (
+                "_urn:x:Sound_control",
+                "http://tv:81/desc/_urn:x:Sound_control",
+            ),
+            ("?y", "http://tv:81/desc/root.xml?y"),
+            ("//tv:82/c", "http://tv:82/c"),
+            ("https://other/c", "https://other/c"),
+        ] {
+            assert_eq!(base.join(reference), Url::parse(resolved), "{reference}");
+        }
+        assert_eq!(base.join("/c\r\nX: 1"), Err(UrlError::Character));
+    }
+}

@@ -1,0 +1,5 @@
+//! Fuzzes `device` of `device.rs`.
+
+#![no_main]
+
+libfuzzer_sys::fuzz_target!(|bytes: &[u8]| roundel_fuzz::device::device(bytes));
