@@ -11,6 +11,8 @@
 //! While a run waits for its answer the board may send another `Run`, which the first one waits
 //! for. So runs of one worker nest, and the last one that began ends first.
 
+use std::time::Duration;
+
 use serde::{Deserialize, Serialize};
 
 use roundel_base::limit;
@@ -64,6 +66,8 @@ pub enum Order {
     Answer(Answered),
     /// This realm is not used any more.
     Forget(Realm),
+    /// The runs in progress have this much more time. It comes before an `Answer`.
+    Extend(Duration),
 }
 
 /// From a worker.

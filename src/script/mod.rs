@@ -38,7 +38,7 @@ pub struct Job {
     pub event: String,
     /// JSON: this board, as the code sees it in `ring.me`.
     pub me: Arc<str>,
-    /// It is ended after this.
+    /// It is ended after this, not counting the waits that [`Host::pause_limit`] exempts.
     pub time_max: Duration,
     /// The run that waits for this one on the same board. An engine that is full has room for it.
     pub within: Option<RunId>,
@@ -94,6 +94,13 @@ pub enum Fault {
     /// As many jobs wait as may.
     #[error("too many scripts are waiting to run; try again")]
     Busy,
+    /// It reached the limit from [`Host::pause_limit`].
+    #[error(
+        "it was ended after {} ms, the most that it may take with its waits for devices; see that \
+         they are on, or ask fewer of them in one run",
+        .0.as_millis()
+    )]
+    Waited(Duration),
 }
 
 /// What a job asks of its board: a call of JSON-RPC, or a word of the host's own.
@@ -122,6 +129,12 @@ pub trait Host: Send + Sync {
 
     /// The code has printed a line.
     fn print(&self, line: String);
+
+    /// Whether the wait for this answer is left out of the job's time, as that for a device is.
+    /// Returns how long the job may then last in all.
+    fn pause_limit(&self, _asked: &Asked) -> Option<Duration> {
+        None
+    }
 
     /// Who the job is charged to while it waits for the engine.
     fn source(&self) -> queue::Source {

@@ -9,6 +9,7 @@
 //! a worker dies with the thread that started it.
 
 mod ahead;
+mod deadline;
 mod follow;
 pub mod inside;
 mod process;

@@ -11,7 +11,8 @@
 //! ```
 //!
 //! A run whose time is up while it waits has its call fail. One that goes on all the same is ended
-//! with its process [`GRACE`] later, and so are those that it is nested in.
+//! with its process [`GRACE`] later, and so are those that it is nested in. While one waits for a
+//! device, the clocks of all of them are paused ([`Deadline`]).
 
 use std::future::poll_fn;
 use std::sync::Arc;
@@ -25,6 +26,7 @@ use roundel_script::frame::{self, Damaged, Order, Report};
 use roundel_script::{Answered, Fault, Host, Job, Later, Ran, Realm, RunId, line_bytes};
 
 use super::ahead::{Ahead, SHORT_TIME};
+use super::deadline::Deadline;
 use super::process::{Broken, Process};
 use super::start::Start;
 use super::{CALLS_MAX, GRACE, LEFT_OUT, LINE_BYTES_MAX, Shared, failed};
@@ -49,8 +51,7 @@ struct Run {
     realm: Realm,
     /// No other run has this realm.
     is_alone: bool,
-    time: Duration,
-    end: Instant,
+    deadline: Deadline,
     state: State,
     host: Arc<dyn Host>,
     reply: oneshot::Sender<Ran>,
@@ -185,9 +186,31 @@ impl Runs {
             let too_long = Err(r#"{"code":-32000,"message":"the answer is too long"}"#.to_owned());
             let order = frame::encode(&Order::Answer(answered));
             let order = order.or_else(|_| frame::encode(&Order::Answer(too_long)))?;
+            self.resume_clocks().await?;
             self.send(&order).await?;
         }
         Ok(())
+    }
+
+    /// Pauses the clocks of all runs, until the outermost has lasted `total_max`.
+    fn pause_clocks(&mut self, total_max: Duration) {
+        let now = Instant::now();
+        let began = self.runs.first().map_or(now, |run| run.began);
+        for run in &mut self.runs {
+            run.deadline.pause(now, began, total_max);
+        }
+    }
+
+    /// Ends a pause, if there is one, and tells the worker what the last run has gained.
+    async fn resume_clocks(&mut self) -> Result<(), Lost> {
+        let mut gained = None;
+        for run in &mut self.runs {
+            gained = run.deadline.resume();
+        }
+        match gained {
+            Some(time) => self.send(&frame::encode(&Order::Extend(time))?).await,
+            None => Ok(()),
+        }
     }
 
     async fn begin(&mut self, start: Start) -> Result<(), Lost> {
@@ -210,7 +233,7 @@ impl Runs {
 
     /// When a job has to have ended that begins now.
     fn end_of(&self, job: &Job, now: Instant) -> Instant {
-        let outer = self.runs.last().map(|run| run.end);
+        let outer = self.runs.last().map(|run| run.deadline.end());
         outer.map_or(now + job.time_max, |it| it.min(now + job.time_max))
     }
 
@@ -225,8 +248,7 @@ impl Runs {
             id: start.run,
             realm: start.realm(),
             is_alone: start.job.realm.is_none(),
-            time: start.job.time_max,
-            end,
+            deadline: Deadline::new(start.job.time_max, end),
             state: State::Working,
             host: start.host,
             reply: start.reply,
@@ -278,13 +300,13 @@ impl Runs {
 
     /// When the process is killed unless something ends.
     fn last_moment(&self) -> Instant {
-        let ends = self.runs.iter().map(|run| run.end);
+        let ends = self.runs.iter().map(|run| run.deadline.end());
         ends.min().unwrap_or_else(Instant::now) + GRACE
     }
 
     fn due(&self) -> Instant {
         let due = match self.runs.last() {
-            Some(last) if matches!(last.state, State::Asking(_)) => last.end,
+            Some(last) if matches!(last.state, State::Asking(_)) => last.deadline.end(),
             _ => self.last_moment(),
         };
         let first = self.runs.first();
@@ -312,7 +334,7 @@ impl Runs {
             }
         }
         if let Some(last) = self.runs.last_mut()
-            && now >= last.end
+            && now >= last.deadline.end()
             && matches!(last.state, State::Asking(_))
         {
             last.is_late = true;
@@ -338,7 +360,11 @@ impl Runs {
                 }
                 last.calls += 1;
                 let host = last.host.clone();
+                let pause_limit = host.pause_limit(&asked);
                 last.state = State::Asking(Box::pin(async move { host.ask(run, asked).await }));
+                if let Some(total_max) = pause_limit {
+                    self.pause_clocks(total_max);
+                }
                 self.call_back().await
             }
             Report::Line { run, text }
@@ -362,12 +388,15 @@ impl Runs {
             true => self.process.forget(&run.realm),
             false => Vec::new(),
         };
-        let late = run.is_late.then_some(Err(Fault::Late(run.time)));
+        let is_late = run.is_late || matches!(result, Err(Fault::Late(_)));
         let cpu = self.settle(&run);
-        let result = late.unwrap_or(result);
+        let result = match run.is_late || is_late && run.deadline.is_capped() {
+            true => Err(run.deadline.fault()),
+            false => result,
+        };
         if let Some(outer) = self.runs.last_mut()
-            && matches!(result, Err(Fault::Late(_)))
-            && outer.end <= run.end
+            && is_late
+            && outer.deadline.end() <= run.deadline.end()
         {
             // It was the outer one's time that was up.
             outer.is_late = true;
@@ -440,8 +469,8 @@ impl Runs {
             }
         };
         for (run, cpu) in ended {
-            let result = match run.is_late || (is_overdue && now >= run.end) {
-                true => Err(Fault::Late(run.time)),
+            let result = match run.is_late || (is_overdue && now >= run.deadline.end()) {
+                true => Err(run.deadline.fault()),
                 false => Err(Fault::Crashed(reason.clone())),
             };
             let _ = run.reply.send(Ran { result, cpu });

@@ -46,6 +46,7 @@ pub(super) fn serve() -> ! {
         realms: RefCell::default(),
         later: RefCell::default(),
         given_bytes: Cell::new(0),
+        extended: Cell::default(),
     });
     // A key pressed in the board's terminal, or the end of its service, is for the board: it has a
     // last word to say, and its worker ends with it.
@@ -77,6 +78,8 @@ struct Worker {
     later: RefCell<VecDeque<Order>>,
     /// Parameters and events of the runs in progress, which lie outside their heaps.
     given_bytes: Cell<usize>,
+    /// The sum of all [`Order::Extend`].
+    extended: Cell<Duration>,
 }
 
 struct Loaded {
@@ -98,6 +101,7 @@ impl Worker {
                 order @ Order::Run { is_ahead: true, .. } if is_within => {
                     self.later.borrow_mut().push_back(order);
                 }
+                Order::Extend(time) => self.extended.set(self.extended.get() + time),
                 Order::Drop => self.later.borrow_mut().clear(),
                 Order::Load {
                     realm,
@@ -231,6 +235,10 @@ impl Board for Rc<Worker> {
     fn ask(&self, run: RunId, asked: Asked) -> Answered {
         self.report(&Report::Ask { run, asked });
         self.obey(true)
+    }
+
+    fn extended(&self) -> Duration {
+        self.extended.get()
     }
 
     fn print(&self, run: RunId, text: String) {

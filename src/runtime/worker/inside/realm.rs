@@ -53,6 +53,11 @@ pub struct Source {
 pub trait Board {
     /// Waits for the answer.
     fn ask(&self, run: RunId, asked: Asked) -> Answered;
+    /// The time that all runs so far were given on top of their own. What it grows by during
+    /// [`ask`](Board::ask) belongs to the run that asks.
+    fn extended(&self) -> Duration {
+        Duration::ZERO
+    }
     /// Says a line.
     fn print(&self, run: RunId, line: String);
 }
@@ -323,14 +328,16 @@ fn ask(
         )));
     }
     now.calls -= 1;
-    progress.set(now);
     let asked = Asked {
         method,
         params,
         dest,
         quorum,
     };
+    let extended = board.extended();
     let answered = board.ask(now.run, asked);
+    now.end += board.extended() - extended;
+    progress.set(now);
     is_late(progress);
     Ok(answered)
 }
