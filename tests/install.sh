@@ -59,6 +59,12 @@ fi
 mkdir -p target
 tests/glibc.sh
 tests/avahi.sh
+# Unpacked and not installed: its package would start a server on port 80.
+if ! [ -x target/lighttpd/usr/sbin/lighttpd ]; then
+    mkdir -p target/lighttpd
+    apt-get update -q
+    (cd target/lighttpd && apt-get download -q lighttpd && dpkg-deb -x lighttpd_*.deb .)
+fi
 if ! [ -x target/venv/bin/upnp-client ]; then
     python3 -m venv target/venv
     target/venv/bin/pip install --quiet async-upnp-client

@@ -1,8 +1,9 @@
-//! A script switches a lamp that is not ours: GUPnP's network light, under a display of its own.
+//! A script switches a lamp that is not ours: GUPnP's network light, under a display of its own,
+//! and a web server whose name Python's zeroconf announces.
 
 use serde_json::{Value, json};
 
-use crate::client::{Listening, PATIENCE, json_lines};
+use crate::client::{Listening, PATIENCE, installed, json_lines};
 use crate::lab::Lab;
 use crate::node::Node;
 use crate::search::binary;
@@ -10,6 +11,21 @@ use crate::wait;
 
 /// What the light calls its service.
 const SERVICE: &str = "SwitchPower";
+
+/// Answers for `lamp.local` with the given address, and serves HTTP.
+const NAMED_LAMP: &str = "
+import http.server, sys, zeroconf
+address: str = sys.argv[1]
+service = zeroconf.ServiceInfo('_http._tcp.local.', 'lamp._http._tcp.local.', port=80,
+                               server='lamp.local.', parsed_addresses=[address])
+responder = zeroconf.Zeroconf(interfaces=[address])
+responder.register_service(service)
+class Lamp(http.server.BaseHTTPRequestHandler):
+    def do_POST(self) -> None:
+        self.send_response(204 if 'Content-Length' in self.headers else 411)
+        self.end_headers()
+http.server.HTTPServer(('', 80), Lamp).serve_forever()
+";
 
 fn job(node: &Node, code: &str) -> Result<Value, String> {
     let asked = json!({"code": code, "timeout": 20_000});
@@ -62,4 +78,25 @@ fn a_script_switches_a_light_of_another_make() {
     );
     let refused = refused.unwrap_err();
     assert!(refused.contains("401"), "{refused}");
+}
+
+#[test]
+fn a_script_reaches_another_host_by_its_local_name() {
+    let lab = Lab::new("cp-named", 2);
+    let node = Node::start(&lab, 0);
+    node.call("confirm_cluster", json!({}))
+        .expect("the board is asked on its own machine");
+    let address = lab.board(1).address().to_string();
+    let python = installed("venv/bin/python");
+    let lamp = Listening::start(&lab, 1, "lamp", &python, &["-c", NAMED_LAMP, &address]);
+    node.call(
+        "set_device",
+        json!({"name": "lamp", "url": "http://lamp.local/"}),
+    )
+    .expect("an administrator defines it");
+    let request = || {
+        let status = job(&node, "ring.request('lamp', {method: 'post'}).status");
+        status.map_err(|error| format!("{error}: {}", lamp.said()))
+    };
+    assert_eq!(wait::until("the lamp answers", PATIENCE, request).0, 204);
 }

@@ -1,4 +1,12 @@
-//! The secrets of a device reach that device, and no script, listing or other host.
+//! The secrets of a device reach that device, and no script, listing or other host. The
+//! modules test how a device is reached, and what it sends and receives.
+
+mod login;
+mod message;
+mod mock;
+mod name;
+mod trust;
+mod wait;
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::{Ipv4Addr, TcpListener, UdpSocket};
@@ -49,37 +57,41 @@ impl Mirror {
 
     /// Answers searches for [`USN`] from `host`, while the returned flag is set.
     fn announce(&self, host: &str) -> Arc<AtomicBool> {
-        let socket = Socket::new(Domain::IPV4, Type::DGRAM, None).unwrap();
-        socket.set_reuse_address(true).unwrap();
-        let group = Ipv4Addr::new(239, 255, 255, 250);
-        let bound = std::net::SocketAddr::from((group, 1900));
-        socket.bind(&bound.into()).unwrap();
-        let socket = UdpSocket::from(socket);
-        socket
-            .join_multicast_v4(&group, &Ipv4Addr::LOCALHOST)
-            .unwrap();
-        let sender = UdpSocket::bind((host, 0)).unwrap();
-        let answer = format!(
-            "HTTP/1.1 200 OK\r\nCACHE-CONTROL: max-age=1800\r\nEXT:\r\nLOCATION: {}/d.xml\r\n\
-             SERVER: a/1 UPnP/1.0 b/1\r\nST: upnp:rootdevice\r\n\
-             USN: {USN}::upnp:rootdevice\r\n\r\n",
-            self.url
-        );
         let is_on = Arc::new(AtomicBool::new(true));
         let flag = is_on.clone();
-        thread::spawn(move || {
-            let mut bytes = [0; 2_048];
-            for _ in 0..1_000 {
-                let (length, from) = socket.recv_from(&mut bytes).unwrap();
-                let text = String::from_utf8_lossy(&bytes[..length]);
-                let is_search = text.starts_with("M-SEARCH") && text.contains("rootdevice");
-                if is_search && flag.load(Ordering::Relaxed) {
-                    let _ = sender.send_to(answer.as_bytes(), from);
-                }
-            }
-        });
+        answer_searches(&self.url, host, move || flag.load(Ordering::Relaxed));
         is_on
     }
+}
+
+/// Answers each search for [`USN`] from `host` with a description below `url`, if `answers` agrees.
+fn answer_searches(url: &str, host: &str, answers: impl Fn() -> bool + Send + 'static) {
+    let socket = Socket::new(Domain::IPV4, Type::DGRAM, None).unwrap();
+    socket.set_reuse_address(true).unwrap();
+    let group = Ipv4Addr::new(239, 255, 255, 250);
+    let bound = std::net::SocketAddr::from((group, 1900));
+    socket.bind(&bound.into()).unwrap();
+    let socket = UdpSocket::from(socket);
+    socket
+        .join_multicast_v4(&group, &Ipv4Addr::LOCALHOST)
+        .unwrap();
+    let sender = UdpSocket::bind((host, 0)).unwrap();
+    let answer = format!(
+        "HTTP/1.1 200 OK\r\nCACHE-CONTROL: max-age=1800\r\nEXT:\r\nLOCATION: {url}/d.xml\r\n\
+             SERVER: a/1 UPnP/1.0 b/1\r\nST: upnp:rootdevice\r\n\
+             USN: {USN}::upnp:rootdevice\r\n\r\n"
+    );
+    thread::spawn(move || {
+        let mut bytes = [0; 2_048];
+        for _ in 0..1_000 {
+            let (length, from) = socket.recv_from(&mut bytes).unwrap();
+            let text = String::from_utf8_lossy(&bytes[..length]);
+            let is_search = text.starts_with("M-SEARCH") && text.contains("rootdevice");
+            if is_search && answers() {
+                let _ = sender.send_to(answer.as_bytes(), from);
+            }
+        }
+    });
 }
 
 fn request(board: &Daemon, device: &str, options: Value) -> Result<Value, Value> {
@@ -136,8 +148,7 @@ fn secrets_in_a_url_are_never_shown_and_outlast_pull_and_push() {
         assert!(shown.contains("/…?…"), "{shown}");
         ask(board, "set_device", device).unwrap();
         let broken = json!({"name": "broken", "url": "http://hub.invalid/a sesame"});
-        ask(board, "set_device", broken).unwrap();
-        shown += &request(board, "broken", json!({})).unwrap_err().to_string();
+        shown += &ask(board, "set_device", broken).unwrap_err().to_string();
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().to_str().unwrap();
         for words in [&["list"][..], &["show", "lamp"], &["log"], &["pull", path]] {

@@ -34,7 +34,7 @@ use roundel::service::method::Table;
 use serde_json::Value;
 
 /// The pages, in the order in which their commands run: what one stores the next can read.
-const PAGES: [(&str, &str); 17] = [
+const PAGES: [(&str, &str); 18] = [
     ("README.md", include_str!("../../README.md")),
     page!("install"),
     page!("raspberry-pi"),
@@ -46,6 +46,7 @@ const PAGES: [(&str, &str); 17] = [
     page!("json-rpc"),
     page!("strong-keys"),
     page!("scripts"),
+    page!("devices"),
     page!("keys"),
     page!("SECURITY"),
     page!("performance"),

@@ -1,79 +1,114 @@
-//! Speaks to devices in the home for scripts: HTTP exchanges, and actions of UPnP.
+//! Sends the requests of scripts to devices in the home: HTTP exchanges, and UPnP actions.
 //!
 //! Only to devices that an administrator has listed, only to the host that is listed, for a few
 //! seconds and a few KiB. No redirect is followed: the script sees it, and its host is not listed.
+//!
+//! `client` sends a request by way of `resolve` (names), `trust` (TLS), `login` (passwords) and
+//! `web` (one exchange). `upnp` finds devices by their USN and calls their actions.
 
+mod cache;
+mod client;
+mod login;
+mod resolve;
+mod trust;
 mod upnp;
 mod web;
 
-use std::collections::BTreeMap;
-use std::net::IpAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
 use std::time::Duration;
 
-use serde_json::value::{RawValue, to_raw_value};
+use serde_json::value::to_raw_value;
 use tokio::time::timeout;
 
 use roundel_script::Later;
 use roundel_service::Failure;
 use roundel_service::method::Outcome;
 use roundel_service::program::Device;
-use roundel_service::program::device::{Action, Exchange, Order, Speaker};
+use roundel_service::program::device::{Order, Speaker};
+use roundel_wire::device::url::Url;
 use roundel_wire::jsonrpc::Code;
 
-use upnp::Place;
-use web::{Url, WebError};
+use cache::Cache;
+use client::Client;
 
-/// An exchange with a device takes so long.
+/// A request or an action takes at most this long, with the search for the device.
 const TIME_MAX: Duration = Duration::from_secs(5);
-/// Bytes of a body, each way.
-const BODY_BYTES_MAX: usize = 64 * 1_024;
+/// A cached address that accepts no connection within this is looked up again. It allows for one
+/// repeated SYN, and leaves time for the search.
+const CACHED_CONNECT_TIME_MAX: Duration = Duration::from_millis(1_500);
+/// The place of a UPnP device is kept this long, unless it fails before.
+const PLACE_TIME_MAX: Duration = Duration::from_secs(24 * 3_600);
 
 /// See the module.
-pub struct Devices {
+pub struct Devices(Arc<Shared>);
+
+/// What all requests share.
+#[derive(Default)]
+struct Shared {
     interfaces: Vec<String>,
-    /// Where UPnP devices were found last.
-    places: Arc<Places>,
+    /// The URLs of UPnP descriptions, by USN and by the address that a device is tied to.
+    places: Cache<(String, Option<IpAddr>), Url>,
+    /// Addresses from multicast DNS, by lower-case name.
+    names: Cache<String, SocketAddr>,
+    /// Digest challenges, by device and authority.
+    nonces: Cache<(Arc<str>, String), Arc<login::Nonce>>,
+}
+
+/// Why a request or an action has no result.
+#[derive(Debug, thiserror::Error)]
+enum DeviceError {
+    /// Nothing was sent that changes the device, so it may be tried at another address.
+    #[error("{0}; see that it is on, and where set_device says")]
+    Unreachable(String),
+    /// It was sent and may have been done: a second one could undo it.
+    #[error("{0}; see that it is on, and where set_device says")]
+    Unanswered(String),
+    /// The device is there, but its certificate or its response cannot be accepted.
+    #[error("{0}")]
+    Unusable(String),
+    /// The device has no description at this URL. No action was sent.
+    #[error("{0}")]
+    Undescribed(String),
+    /// The device or this board refused it: the script or the definition is wrong.
+    #[error("{0}")]
+    Refused(String),
 }
 
 impl Devices {
     /// Devices are looked for on these interfaces; none: on all that discovery would choose.
     pub fn new(interfaces: Vec<String>) -> Self {
-        Devices {
+        Devices(Arc::new(Shared {
             interfaces,
-            places: Arc::default(),
-        }
+            ..Shared::default()
+        }))
     }
 }
 
 impl Speaker for Devices {
     fn speak(&self, device: Arc<Device>, order: Order) -> Later<'static, Outcome> {
-        let (interfaces, places) = (self.interfaces.clone(), self.places.clone());
+        let shared = self.0.clone();
         Box::pin(async move {
-            let name = device.name.clone();
-            let work = async {
-                match order {
-                    Order::Request(exchange) => {
-                        request(&device, &exchange, &interfaces, &places).await
-                    }
-                    Order::Action(action) => act(&device, &action, &interfaces, &places).await,
-                }
-            };
-            match timeout(TIME_MAX, work).await {
-                Ok(outcome) => outcome,
-                Err(_) => Err(silent(&name, "it did not answer within 5 seconds")),
-            }
+            let late = || DeviceError::Unanswered("it did not answer within 5 seconds".into());
+            let done = timeout(TIME_MAX, shared.find_and_send(&device, &order)).await;
+            let result = done.unwrap_or_else(|_| Err(late())).map_err(|error| {
+                let code = match error {
+                    DeviceError::Refused(_) | DeviceError::Undescribed(_) => Code::InvalidParams,
+                    _ => Code::Unavailable,
+                };
+                Failure::new(code, format!("device '{}': {error}", device.name))
+            })?;
+            to_raw_value(&result).map_err(|it| Failure::new(Code::InternalError, it.to_string()))
         })
     }
 
     fn locate(&self, usns: Vec<String>) -> Later<'static, Vec<Result<IpAddr, Failure>>> {
-        let (interfaces, places) = (self.interfaces.clone(), self.places.clone());
+        let shared = self.0.clone();
         Box::pin(async move {
-            let found = upnp::locate(&usns, &interfaces).await;
-            let mut known = places.lock().unwrap_or_else(PoisonError::into_inner);
-            let remember = |(usn, found): (String, Result<(IpAddr, Place), String>)| {
-                let (host, place) = found.map_err(|why| Failure::new(Code::Unavailable, why))?;
-                known.insert((usn, Some(host)), place);
+            let found = upnp::locate(&usns, &shared.interfaces).await;
+            let remember = |(usn, found): (String, Result<(IpAddr, Url), String>)| {
+                let (host, url) = found.map_err(|why| Failure::new(Code::Unavailable, why))?;
+                shared.places.insert((usn, Some(host)), url, PLACE_TIME_MAX);
                 Ok(host)
             };
             usns.into_iter().zip(found).map(remember).collect()
@@ -81,138 +116,59 @@ impl Speaker for Devices {
     }
 }
 
-fn silent(device: &str, why: &str) -> Failure {
-    Failure::new(
-        Code::Unavailable,
-        format!("device '{device}': {why}; see that it is on, and where set_device says"),
-    )
-}
-
-fn failed(device: &Device, error: &WebError) -> Failure {
-    match error {
-        WebError::Url(_) | WebError::Request(_) => {
-            Failure::params(format!("device '{}': {error}", device.name))
-        }
-        _ => silent(&device.name, &error.to_string()),
-    }
-}
-
-/// By USN, and by the address that a device is tied to.
-type Places = Mutex<BTreeMap<(String, Option<IpAddr>), Place>>;
-
-/// Where a device is: as it is listed, or as it says by UPnP.
-async fn place(
-    device: &Device,
-    interfaces: &[String],
-    places: &Places,
-    anew: bool,
-) -> Result<Place, Failure> {
-    let Some(usn) = &device.usn else {
-        let url = device.url.as_deref().unwrap_or_default();
-        let url = Url::parse(url).map_err(|error| failed(device, &error))?;
-        return Ok(Place::at(url));
-    };
-    let key = (usn.clone(), device.address);
-    let known = {
-        let known = places.lock().unwrap_or_else(PoisonError::into_inner);
-        known.get(&key).cloned()
-    };
-    if let Some(place) = known.filter(|_| !anew) {
-        return Ok(place);
-    }
-    let found = upnp::find(usn, device.address, interfaces).await;
-    let place = found.map_err(|why| silent(&device.name, &why))?;
-    let mut known = places.lock().unwrap_or_else(PoisonError::into_inner);
-    known.insert(key, place.clone());
-    Ok(place)
-}
-
-fn text(value: &serde_json::Value) -> String {
-    match value {
-        serde_json::Value::String(text) => text.clone(),
-        other => other.to_string(),
-    }
-}
-
-async fn request(
-    device: &Device,
-    exchange: &Exchange,
-    interfaces: &[String],
-    places: &Places,
-) -> Outcome {
-    let mut headers = device.headers.clone();
-    for (name, value) in exchange.headers.iter().flatten() {
-        // What the administrator has set stands: it may be a secret of another account.
-        if !headers.keys().any(|known| known.eq_ignore_ascii_case(name)) {
-            headers.insert(name.clone(), value.clone());
-        }
-    }
-    let body = exchange.body.as_ref().map(text).unwrap_or_default();
-    if let Some(serde_json::Value::Object(_) | serde_json::Value::Array(_)) = &exchange.body
-        && !headers
-            .keys()
-            .any(|name| name.eq_ignore_ascii_case("content-type"))
-    {
-        headers.insert("Content-Type".into(), "application/json".into());
-    }
-    let query = exchange.query.iter().flatten();
-    let query: Vec<_> = query
-        .map(|(name, value)| (name.clone(), text(value)))
-        .collect();
-    let asked = web::Asked {
-        method: exchange.method.as_deref().unwrap_or("GET"),
-        path: exchange.path.as_deref().unwrap_or_default(),
-        query: &query,
-        headers: &headers,
-        body: &body,
-    };
-    let mut answer = Err(WebError::Url("it has no address".into()));
-    for anew in [false, true] {
-        let place = place(device, interfaces, places, anew).await?;
-        let url = match &device.usn {
-            // It has said where its description is, and is asked for something else.
-            Some(_) => place.url.with_path("/"),
-            None => place.url,
+impl Shared {
+    /// Sends an order to the listed URL, or to where the device with the listed USN is now.
+    async fn find_and_send(
+        self: &Arc<Self>,
+        device: &Device,
+        order: &Order,
+    ) -> Result<serde_json::Value, DeviceError> {
+        let client = |connect_time_max| Client {
+            shared: self,
+            device,
+            connect_time_max,
         };
-        answer = web::exchange(&url, &asked).await;
-        // A UPnP device may have got another address.
-        if device.usn.is_none() || !matches!(answer, Err(WebError::Connect(..))) {
-            break;
+        let Some(usn) = &device.usn else {
+            let url = device.listed_url().map_err(DeviceError::Refused)?;
+            return send(&client(TIME_MAX), &url, order).await;
+        };
+        let key = (usn.clone(), device.address);
+        if let Some(url) = self.places.get(&key) {
+            match send(&client(CACHED_CONNECT_TIME_MAX), &url, order).await {
+                Err(DeviceError::Unreachable(_) | DeviceError::Undescribed(_)) => {}
+                done => return done,
+            }
         }
-    }
-    let answer = answer.map_err(|error| failed(device, &error))?;
-    written(&serde_json::json!({
-        "status": answer.status,
-        "headers": answer.headers,
-        "body": String::from_utf8_lossy(&answer.body),
-    }))
-}
-
-async fn act(device: &Device, action: &Action, interfaces: &[String], places: &Places) -> Outcome {
-    let arguments = action.args.iter();
-    let arguments: Vec<_> = arguments
-        .map(|(name, value)| (name.clone(), text(value)))
-        .collect();
-    let mut done = Err(upnp::ActionError::Silent("it has no address".into()));
-    for anew in [false, true] {
-        let place = place(device, interfaces, places, anew).await?;
-        let called = (action.service.as_str(), action.action.as_str());
-        done = upnp::call(&place, called, &arguments, &device.headers).await;
-        if device.usn.is_none() || !matches!(done, Err(upnp::ActionError::Silent(_))) {
-            break;
-        }
-    }
-    match done {
-        Ok(arguments) => written(&arguments),
-        Err(upnp::ActionError::Silent(why) | upnp::ActionError::Unanswered(why)) => {
-            Err(silent(&device.name, &why))
-        }
-        Err(upnp::ActionError::Refused(why)) => {
-            Err(Failure::params(format!("device '{}': {why}", device.name)))
-        }
+        // A task of its own, so that the next run has the result if this one ends first.
+        let shared = self.clone();
+        let search = tokio::spawn(async move {
+            let url = upnp::find(&key.0, key.1, &shared.interfaces).await?;
+            shared.places.insert(key, url.clone(), PLACE_TIME_MAX);
+            Ok(url)
+        });
+        let found = search.await.unwrap_or_else(|error| Err(error.to_string()));
+        let url = found.map_err(DeviceError::Unreachable)?;
+        send(&client(TIME_MAX), &url, order).await
     }
 }
 
-fn written(value: &impl serde::Serialize) -> Result<Box<RawValue>, Failure> {
-    to_raw_value(value).map_err(|error| Failure::new(Code::InternalError, error.to_string()))
+async fn send(
+    client: &Client<'_>,
+    url: &Url,
+    order: &Order,
+) -> Result<serde_json::Value, DeviceError> {
+    match order {
+        Order::Request(exchange) => {
+            let request = exchange.request(client.device);
+            let request = request.map_err(DeviceError::Refused)?;
+            let reply = client.send(url, &request).await?;
+            Ok(serde_json::json!({
+                "status": reply.status,
+                "headers": reply.headers,
+                "body": reply.body,
+                "cookies": reply.cookies,
+            }))
+        }
+        Order::Action(action) => Ok(serde_json::json!(upnp::call(client, url, action).await?)),
+    }
 }

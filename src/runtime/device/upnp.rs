@@ -1,46 +1,21 @@
 //! UPnP devices: found by their name on the LAN, and called.
 
 use std::collections::BTreeMap;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
-use super::web::{self, Asked, Url, WebError};
-use crate::discovery::FoundDevice;
-use crate::discovery::search::search_announcers;
+use roundel_service::program::device::Action;
 use roundel_wire::control::{self, Answer, Offered};
+use roundel_wire::device::request::Request;
+use roundel_wire::device::url::Url;
 
-/// Answers to a search are collected for this.
+use super::DeviceError;
+use super::client::{Client, Reply};
+use crate::discovery::FoundDevice;
+use crate::discovery::search::{Until, search_announcers};
+
+/// A search takes at most this long.
 const SEARCH_TIME: Duration = Duration::from_secs(2);
-
-/// Where a device is.
-#[derive(Clone, Debug)]
-pub(super) struct Place {
-    /// Its page, or its description.
-    pub(super) url: Url,
-}
-
-impl Place {
-    pub(super) fn at(url: Url) -> Self {
-        Place { url }
-    }
-}
-
-/// Why an action was not done.
-#[derive(Debug)]
-pub(super) enum ActionError {
-    /// Nobody answered.
-    Silent(String),
-    /// It was sent, and may have been done: a second one could undo it.
-    Unanswered(String),
-    /// The device, or this board, refused it.
-    Refused(String),
-}
-
-impl From<WebError> for ActionError {
-    fn from(error: WebError) -> Self {
-        ActionError::Silent(error.to_string())
-    }
-}
 
 /// The UDN in a USN: `uuid:…`, maybe with a type behind it.
 fn udn(usn: &str) -> &str {
@@ -52,38 +27,41 @@ const NOT_FOUND: &str = "no UPnP device of that name answers on the LAN";
 
 async fn search(
     interfaces: &[String],
+    until: Until,
     is_wanted: impl Fn(&str, IpAddr) -> bool + Sync,
 ) -> Result<Vec<FoundDevice>, String> {
-    let found = search_announcers(interfaces, SEARCH_TIME, is_wanted).await;
+    let found = search_announcers(interfaces, SEARCH_TIME, until, is_wanted).await;
     found.map_err(|error| format!("the LAN cannot be searched: {error}"))
 }
 
-/// Looks for a device: on the host `pinned` alone, if there is one.
+/// Returns the URL of a device's description as soon as it answers: from the host `pinned` alone,
+/// if there is one.
 pub(super) async fn find(
     usn: &str,
     pinned: Option<IpAddr>,
     interfaces: &[String],
-) -> Result<Place, String> {
+) -> Result<Url, String> {
     let is_wanted = |found: &str, host| {
         found.eq_ignore_ascii_case(udn(usn)) && pinned.is_none_or(|pinned| pinned == host)
     };
-    match (search(interfaces, is_wanted).await?.first(), pinned) {
+    let found = search(interfaces, Until::FirstMatch, is_wanted).await?;
+    match (found.first(), pinned) {
         (Some(device), _) => place_of(device),
         (None, None) => Err(NOT_FOUND.into()),
         (None, Some(pinned)) => Err(format!(
-            "it does not answer at {pinned}, the only address that its headers are sent to; if it \
-             has moved, give set_device the values of its headers again"
+            "it does not answer at {pinned}, the only address that its secrets are sent to; if it \
+             has moved, give set_device its password or the values of its headers again"
         )),
     }
 }
 
-/// Returns for each USN the only host that announces it, and the device's place there.
+/// Returns for each USN the only host that announces it, and the URL of its description there.
 pub(super) async fn locate(
     usns: &[String],
     interfaces: &[String],
-) -> Vec<Result<(IpAddr, Place), String>> {
+) -> Vec<Result<(IpAddr, Url), String>> {
     let is_wanted = |found: &str, _| usns.iter().any(|it| found.eq_ignore_ascii_case(udn(it)));
-    let found = search(interfaces, is_wanted).await;
+    let found = search(interfaces, Until::Deadline, is_wanted).await;
     let only = |usn: &String| {
         let found = found.as_ref().map_err(String::clone)?.iter();
         let found = found.filter(|device| device.udn.eq_ignore_ascii_case(udn(usn)));
@@ -93,7 +71,7 @@ pub(super) async fn locate(
         match hosts.find(|(other, _)| *other != host && other.is_ipv4() == host.is_ipv4()) {
             None => Ok((host, place_of(device)?)),
             Some((other, _)) => Err(format!(
-                "both {host} and {other} announce its usn, so its headers are sent to neither; \
+                "both {host} and {other} announce its usn, so its secrets are sent to neither; \
                  list it by its url"
             )),
         }
@@ -101,87 +79,128 @@ pub(super) async fn locate(
     usns.iter().map(only).collect()
 }
 
-fn place_of(device: &FoundDevice) -> Result<Place, String> {
+fn place_of(device: &FoundDevice) -> Result<Url, String> {
     let (address, path) = device.description.clone().map_err(|why| why.to_string())?;
-    Ok(Place::at(Url {
+    let url = Url {
         secure: false,
-        host: match address.is_ipv6() {
-            true => format!("[{}]", address.ip()),
-            false => address.ip().to_string(),
+        host: match address {
+            SocketAddr::V6(v6) if v6.scope_id() != 0 => format!("{}%{}", v6.ip(), v6.scope_id()),
+            _ => address.ip().to_string(),
         },
         port: address.port(),
-        path,
-    }))
+        path: "/".into(),
+    };
+    let url = url.join(&format!("/{}", path.trim_start_matches('/')));
+    url.map_err(|error| format!("the URL of its description is wrong: {error}"))
 }
 
-fn get(headers: &BTreeMap<String, String>) -> Asked<'_> {
-    Asked {
-        method: "GET",
-        path: "",
-        query: &[],
-        headers,
-        body: "",
-    }
-}
-
-/// Calls an action of a service.
+/// Calls an action of the device whose description is at `url`, and returns its out-arguments.
 pub(super) async fn call(
-    place: &Place,
-    (service, action): (&str, &str),
-    arguments: &[(String, String)],
-    headers: &BTreeMap<String, String>,
-) -> Result<BTreeMap<String, String>, ActionError> {
-    let refused = |why: String| ActionError::Refused(why);
-    let described = web::exchange(&place.url, &get(headers)).await?;
-    let offered = control::services(&described.body)
-        .map_err(|error| refused(format!("its description cannot be read: {error}")))?;
+    client: &Client<'_>,
+    url: &Url,
+    action: &Action,
+) -> Result<BTreeMap<String, String>, DeviceError> {
+    let (service, control_url) = describe(client, url, &action.service).await?;
+    let (kind, name) = (&service.service_type, &action.action);
+    let body = control::call(kind, name, &action.arguments()).ok_or_else(|| {
+        DeviceError::Refused("the action or an argument cannot be written".into())
+    })?;
+    let headers = vec![
+        ("Content-Type".into(), "text/xml; charset=\"utf-8\"".into()),
+        ("SOAPACTION".into(), format!("\"{kind}#{name}\"")),
+    ];
+    let reply = send(client, "POST", &control_url, headers, body).await?;
+    Err(DeviceError::Refused(
+        match control::answer(reply.body.as_bytes()) {
+            Ok(Answer::Done(arguments)) if reply.status == 200 => return Ok(arguments),
+            Ok(Answer::Refused(Some(code), words)) => {
+                format!("it refused {name} with {code}: {words}")
+            }
+            Ok(Answer::Refused(None, words)) if reply.status != 401 => {
+                format!("it refused {name}: {words}")
+            }
+            _ => format!("it answered {name} with {}", status(client, &reply)),
+        },
+    ))
+}
+
+/// Fetches the description, and returns the service of that name with its control URL.
+async fn describe(
+    client: &Client<'_>,
+    url: &Url,
+    service: &str,
+) -> Result<(Offered, Url), DeviceError> {
+    let reply = send(client, "GET", url, Vec::new(), String::new()).await;
+    let reply = reply.map_err(|error| match error {
+        DeviceError::Unanswered(why) => DeviceError::Unreachable(why),
+        other => other,
+    })?;
+    let undescribed =
+        |why: String| DeviceError::Undescribed(format!("its description cannot be read: {why}"));
+    if !(200..300).contains(&reply.status) {
+        return Err(undescribed(status(client, &reply)));
+    }
+    let description = reply.body.as_bytes();
+    let offered = control::services(description).map_err(|it| undescribed(it.to_string()))?;
     let Some(found) = offered.iter().find(|it| it.is(service)) else {
         let known: Vec<_> = offered.iter().map(|it| it.service_type.as_str()).collect();
-        return Err(refused(format!(
+        return Err(DeviceError::Refused(format!(
             "it has no service '{service}'; it has {}",
             known.join(", ")
         )));
     };
-    let body = control::call(&found.service_type, action, arguments);
-    let body = body.ok_or_else(|| refused("the action or an argument cannot be written".into()))?;
-    let mut headers = headers.clone();
-    headers.insert("Content-Type".into(), "text/xml; charset=\"utf-8\"".into());
-    headers.insert(
-        "SOAPACTION".into(),
-        format!("\"{}#{action}\"", found.service_type),
-    );
-    let asked = Asked {
-        method: "POST",
-        headers: &headers,
-        body: &body,
-        ..get(&headers)
-    };
-    let answer = web::exchange(&control_url(&place.url, found)?, &asked).await;
-    let answer = answer.map_err(|error| match error {
-        WebError::Connect(..) => error.into(),
-        _ => ActionError::Unanswered(error.to_string()),
-    })?;
-    match control::answer(&answer.body) {
-        Ok(Answer::Done(arguments)) if answer.status == 200 => Ok(arguments),
-        Ok(Answer::Refused(Some(code), words)) => {
-            Err(refused(format!("it refused {action} with {code}: {words}")))
-        }
-        Ok(Answer::Refused(None, words)) => Err(refused(format!("it refused {action}: {words}"))),
-        _ => Err(refused(format!(
-            "it answered {action} with status {}",
-            answer.status
-        ))),
+    let control_url = control_url(url, control::url_base(description), &found.control_url)?;
+    if client.device.certificate.is_some() && !control_url.secure {
+        let reason = "it takes actions by http only, and its certificate is pinned";
+        return Err(DeviceError::Refused(reason.into()));
     }
+    Ok((found.clone(), control_url))
+}
+
+/// Sends a request with the headers of the device, but for those that `own` has.
+async fn send(
+    client: &Client<'_>,
+    method: &str,
+    url: &Url,
+    own: Vec<(String, String)>,
+    body: String,
+) -> Result<Reply, DeviceError> {
+    let mut headers: Vec<_> = client.device.headers.clone().into_iter().collect();
+    headers.retain(|(name, _)| !own.iter().any(|it| it.0.eq_ignore_ascii_case(name)));
+    headers.extend(own);
+    let request = Request::new(method, url.path.clone(), headers, body.into_bytes());
+    let request = request
+        .map_err(|error| DeviceError::Refused(format!("the request cannot be written: {error}")))?;
+    client.send(url, &request).await
+}
+
+fn status(client: &Client<'_>, reply: &Reply) -> String {
+    let hint = match (reply.status, &client.device.password) {
+        (401, None) => "; give set_device its 'user' and 'password'",
+        (401, Some(_)) => "; it does not accept the 'user' and 'password' from set_device",
+        _ => "",
+    };
+    format!("status {}{hint}", reply.status)
 }
 
 /// Where a service takes actions: on the host of its description, whatever it says.
-fn control_url(described: &Url, service: &Offered) -> Result<Url, ActionError> {
-    match Url::parse(&service.control_url) {
-        Ok(url) if url.host == described.host => Ok(url),
-        Ok(_) => Err(ActionError::Refused(
+///
+/// A device that is listed by name writes its address into `URLBase`, so the host there is not
+/// used: only the port and the path are.
+fn control_url(described: &Url, base: Option<String>, control: &str) -> Result<Url, DeviceError> {
+    let base = base.and_then(|base| described.join(&base).ok());
+    let base = base.as_ref().unwrap_or(described);
+    let url = base.join(&control.replace(' ', "%20"));
+    let url = url.map_err(|it| DeviceError::Refused(format!("its control URL is wrong: {it}")))?;
+    let is_host = |other: &Url| url.host_name().eq_ignore_ascii_case(other.host_name());
+    match is_host(described) || is_host(base) {
+        true => Ok(Url {
+            host: described.host.clone(),
+            ..url
+        }),
+        false => Err(DeviceError::Refused(
             "it says to ask another host, which is not listed".into(),
         )),
-        Err(_) => Ok(described.with_path(&service.control_url)),
     }
 }
 
@@ -200,7 +219,7 @@ mod tests {
     async fn only_an_action_that_never_left_may_be_sent_again() {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let url = format!("http://{}/", listener.local_addr().unwrap());
-        let place = Place::at(Url::parse(&url).unwrap());
+        let url = Url::parse(&url).unwrap();
         // The lamp describes itself, hangs up on the action, and is gone.
         let lamp = std::thread::spawn(move || {
             let described = format!("HTTP/1.1 200 OK\r\nConnection: close\r\n\r\n{DESCRIPTION}");
@@ -211,12 +230,40 @@ mod tests {
                 stream.write_all(answer.as_bytes()).unwrap();
             }
         });
-        let headers = BTreeMap::new();
-        let toggle = || call(&place, ("SwitchPower", "Toggle"), &[], &headers);
+        let client = Client {
+            shared: &Default::default(),
+            device: &serde_json::from_str(r#"{"name": "lamp"}"#).unwrap(),
+            connect_time_max: Duration::from_secs(20),
+        };
+        let action = r#"{"device": "lamp", "service": "SwitchPower", "action": "Toggle"}"#;
+        let action = serde_json::from_str(action).unwrap();
+        let toggle = || call(&client, &url, &action);
         let sent = toggle().await;
-        assert!(matches!(sent, Err(ActionError::Unanswered(_))), "{sent:?}");
+        assert!(matches!(sent, Err(DeviceError::Unanswered(_))), "{sent:?}");
         lamp.join().unwrap();
         let unsent = toggle().await;
-        assert!(matches!(unsent, Err(ActionError::Silent(_))), "{unsent:?}");
+        assert!(
+            matches!(unsent, Err(DeviceError::Unreachable(_))),
+            "{unsent:?}"
+        );
+    }
+
+    #[test]
+    fn url_base_gives_the_port_and_the_path_but_never_the_host() {
+        let described = Url::parse("http://tv.home:81/d/root.xml").unwrap();
+        let resolve = |base: Option<&str>, control| {
+            control_url(&described, base.map(str::to_owned), control).ok()
+        };
+        for (base, control, expected) in [
+            (None, "c", "http://tv.home:81/d/c"),
+            (Some("http://tv.home:82/e/"), "c", "http://tv.home:82/e/c"),
+            (Some("http://192.0.2.7:82"), "/c", "http://tv.home:82/c"),
+            (Some("http://"), "c", "http://tv.home:81/d/c"),
+            (None, "http://TV.home:83/c", "http://tv.home:83/c"),
+        ] {
+            assert_eq!(resolve(base, control), Url::parse(expected).ok());
+        }
+        assert_eq!(resolve(None, "http://other/c"), None);
+        assert_eq!(resolve(None, "//other/c"), None);
     }
 }

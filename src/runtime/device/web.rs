@@ -1,306 +1,109 @@
-//! One HTTP exchange with a device: its URL, the way there, the answer.
+//! One HTTP exchange on an open stream.
 
-use std::collections::BTreeMap;
+use std::error::Error;
 use std::io;
-use std::sync::Arc;
 
-use bytes::{Bytes, BytesMut};
-use http_body_util::{BodyExt, Full};
+use bytes::Bytes;
+use http_body_util::{BodyExt, Empty};
+use hyper::HeaderMap;
 use hyper::client::conn::http1;
-use hyper::header::HOST;
-use hyper::{Request, Uri};
+use hyper::header::{CONTENT_LENGTH, HeaderName, TRANSFER_ENCODING};
 use hyper_util::rt::TokioIo;
-use rustls::pki_types::ServerName;
-use rustls::{ClientConfig, RootCertStore};
-use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::TcpStream;
-use tokio_rustls::TlsConnector;
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 
-use super::BODY_BYTES_MAX;
+use roundel_wire::device::{BODY_BYTES_MAX, content};
 
-/// Why there is no answer.
-#[derive(Debug, thiserror::Error)]
-pub(super) enum WebError {
-    /// Whoever listed the device.
-    #[error("{0}")]
-    Url(String),
-    /// The script.
-    #[error("the request cannot be written: {0}")]
-    Request(String),
-    /// Nobody is there.
-    #[error("{0} cannot be reached: {1}")]
-    Connect(String, #[source] io::Error),
-    /// It broke off, or speaks no HTTP.
-    #[error("the exchange broke off: {0}")]
-    Broken(#[from] hyper::Error),
-    /// More than is taken.
-    #[error("it answered more than 64 KiB")]
-    TooLarge,
-}
+use super::DeviceError;
 
-/// Where a device listens.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Url {
-    pub(super) secure: bool,
-    pub(super) host: String,
-    pub(super) port: u16,
-    /// Begins with a slash, and may end with a query.
-    pub(super) path: String,
-}
+/// Bytes of a response's head.
+const HEAD_BYTES_MAX: usize = 64 * 1_024;
 
-impl Url {
-    /// Reads `http://HOST[:PORT][/PATH][?QUERY]`, or https.
-    pub(super) fn parse(text: &str) -> Result<Self, WebError> {
-        // The text is not quoted: it may hold a secret.
-        let wrong = || WebError::Url("its 'url' is no URL like http://192.168.1.20/".into());
-        let uri: Uri = text.parse().map_err(|_| wrong())?;
-        let secure = match uri.scheme_str() {
-            Some("http") => false,
-            Some("https") => true,
-            _ => return Err(wrong()),
-        };
-        let host = uri
-            .host()
-            .filter(|host| !host.is_empty())
-            .ok_or_else(wrong)?;
-        Ok(Url {
-            secure,
-            host: host.to_owned(),
-            port: uri.port_u16().unwrap_or(if secure { 443 } else { 80 }),
-            path: match uri.query() {
-                Some(query) => format!("{}?{query}", uri.path()),
-                None => uri.path().to_owned(),
-            },
-        })
-    }
-
-    /// The same place, with another path: absolute, or below the directory of this one.
-    pub(super) fn with_path(&self, path: &str) -> Url {
-        let path = match path.strip_prefix('/') {
-            Some(_) => path.to_owned(),
-            None => {
-                let (own, _) = split_query(&self.path);
-                let directory = own.rfind('/').map_or("/", |at| &own[..=at]);
-                format!("{directory}{path}")
-            }
-        };
-        Url {
-            path,
-            ..self.clone()
-        }
-    }
-
-    fn authority(&self) -> String {
-        let usual = if self.secure { 443 } else { 80 };
-        match self.port == usual {
-            true => self.host.clone(),
-            false => format!("{}:{}", self.host, self.port),
-        }
-    }
-}
-
-/// A request.
-pub(super) struct Asked<'a> {
-    pub(super) method: &'a str,
-    /// Below the device's URL.
-    pub(super) path: &'a str,
-    pub(super) query: &'a [(String, String)],
-    pub(super) headers: &'a BTreeMap<String, String>,
-    pub(super) body: &'a str,
-}
-
-/// An answer.
-pub(super) struct Answer {
+/// A response as it came.
+pub(super) struct Response {
     pub(super) status: u16,
-    pub(super) headers: BTreeMap<String, String>,
-    pub(super) body: Bytes,
+    pub(super) headers: HeaderMap,
+    pub(super) body: Vec<u8>,
 }
 
-/// Text in a query, or in a path, where a slash may stand.
-fn escaped(text: &str, plain: &str) -> String {
-    let mut out = String::with_capacity(text.len());
-    for byte in text.bytes() {
-        match byte.is_ascii_alphanumeric() || plain.as_bytes().contains(&byte) {
-            true => out.push(char::from(byte)),
-            false => out.push_str(&format!("%{byte:02X}")),
-        }
+impl Response {
+    /// The values of the headers of a name.
+    pub(super) fn values(&self, name: &HeaderName) -> impl Iterator<Item = String> {
+        let values = self.headers.get_all(name).into_iter();
+        values.map(|value| content::text(value.as_bytes(), ""))
     }
-    out
+
+    /// The same, joined by commas (RFC 9110 §5.3).
+    pub(super) fn header(&self, name: &HeaderName) -> String {
+        self.values(name).collect::<Vec<_>>().join(", ")
+    }
 }
 
-fn split_query(text: &str) -> (&str, Option<&str>) {
-    let parts = text.split_once('?');
-    parts.map_or((text, None), |(path, query)| (path, Some(query)))
-}
-
-/// A server could take the path to lead upward, once it has decoded it.
-fn climbs(path: &str) -> bool {
-    let path = path.to_ascii_lowercase().replace("%2e", ".");
-    let path = path.replace("%2f", "/").replace("%5c", "/");
-    path.split(['/', '\\', ';'])
-        .any(|part| matches!(part, "." | ".."))
-}
-
-/// The target of a request: always below what is listed, so that a host can be shared.
-fn target(url: &Url, asked: &Asked<'_>) -> Result<String, WebError> {
-    let (path, own_query) = split_query(asked.path);
-    let (listed, listed_query) = split_query(&url.path);
-    if climbs(path) {
-        return Err(WebError::Request("a path has no '..'".into()));
-    }
-    let mut target = listed.to_owned();
-    if !path.is_empty() {
-        target.truncate(listed.trim_end_matches('/').len());
-        target.push('/');
-        target.push_str(&escaped(
-            path.trim_start_matches('/'),
-            "/-._~!$&'()*+,;=:@%",
-        ));
-    }
-    let pairs = asked.query.iter();
-    let pairs = pairs.map(|(name, value)| {
-        let (name, value) = (escaped(name, "-._~"), escaped(value, "-._~"));
-        format!("{name}={value}")
-    });
-    let own_query = own_query.map(|query| escaped(query, "/-._~!$&'()*+,;=:@%?"));
-    let listed_query = listed_query.map(str::to_owned).into_iter();
-    let query: Vec<_> = listed_query.chain(own_query).chain(pairs).collect();
-    if !query.is_empty() {
-        target.push('?');
-        target.push_str(&query.join("&"));
-    }
-    Ok(target)
-}
-
-/// Sends a request and waits for all of the answer. The caller bounds the time.
-pub(super) async fn exchange(url: &Url, asked: &Asked<'_>) -> Result<Answer, WebError> {
-    let wrong = |what: String| WebError::Request(what);
-    if asked.body.len() > BODY_BYTES_MAX {
-        return Err(wrong("its body has more than 64 KiB".into()));
-    }
-    let mut request = Request::builder()
-        .method(asked.method)
-        .uri(target(url, asked)?)
-        .header(HOST, url.authority());
-    for (name, value) in asked.headers {
-        if !name.eq_ignore_ascii_case("host") && !name.eq_ignore_ascii_case("content-length") {
-            request = request.header(name, value);
-        }
-    }
-    let body = Full::new(Bytes::copy_from_slice(asked.body.as_bytes()));
-    let request = request
-        .body(body)
-        .map_err(|error| wrong(error.to_string()))?;
-    let unreachable = |error| WebError::Connect(url.authority(), error);
-    let host = url.host.trim_start_matches('[').trim_end_matches(']');
-    let stream = TcpStream::connect((host, url.port))
+/// Writes `request` and waits for all of the response. The caller bounds the time.
+///
+/// hyper changes the letter case of header names, so it only reads here: it is given a stand-in
+/// with the same method, and what it writes is discarded.
+pub(super) async fn exchange(
+    stream: impl AsyncRead + AsyncWrite + Send,
+    method: &str,
+    request: &[u8],
+) -> Result<Response, DeviceError> {
+    let (reader, mut writer) = tokio::io::split(stream);
+    let (mut sender, connection) = http1::Builder::new()
+        .max_buf_size(HEAD_BYTES_MAX)
+        .allow_spaces_after_header_name_in_responses(true)
+        .allow_obsolete_multiline_headers_in_responses(true)
+        .handshake(TokioIo::new(tokio::io::join(reader, tokio::io::sink())))
         .await
-        .map_err(unreachable)?;
-    if !url.secure {
-        return send(stream, request).await;
-    }
-    let name = ServerName::try_from(host.to_owned())
-        .map_err(|_| WebError::Url(format!("'{host}' is no name that a certificate can have")))?;
-    let connector = TlsConnector::from(roots().map_err(unreachable)?);
-    let stream = connector.connect(name, stream).await.map_err(unreachable)?;
-    send(stream, request).await
-}
-
-/// What proves public servers.
-fn roots() -> io::Result<Arc<ClientConfig>> {
-    let roots = RootCertStore {
-        roots: webpki_roots::TLS_SERVER_ROOTS.to_vec(),
-    };
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let config = ClientConfig::builder_with_provider(provider)
-        .with_protocol_versions(&[&rustls::version::TLS13])
-        .map_err(io::Error::other)?;
-    let config = config.with_root_certificates(roots).with_no_client_auth();
-    Ok(Arc::new(config))
-}
-
-async fn send(
-    stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
-    request: Request<Full<Bytes>>,
-) -> Result<Answer, WebError> {
-    let builder = &mut http1::Builder::new();
-    let builder = builder.title_case_headers(true);
-    let (mut sender, connection) = builder.handshake(TokioIo::new(stream)).await?;
-    // The task ends with the sender; its error is also the request's.
-    tokio::spawn(connection);
-    let mut response = sender.send_request(request).await?;
-    let headers = response.headers().iter().filter_map(|(name, value)| {
-        Some((name.as_str().to_owned(), value.to_str().ok()?.to_owned()))
-    });
-    let headers = headers.collect();
-    let mut body = BytesMut::new();
-    while let Some(frame) = response.body_mut().frame().await {
-        if let Ok(data) = frame?.into_data() {
-            if body.len() + data.len() > BODY_BYTES_MAX {
-                return Err(WebError::TooLarge);
-            }
-            body.extend_from_slice(&data);
+        .map_err(broken)?;
+    let stand_in = hyper::Request::builder().method(method);
+    let stand_in = stand_in.body(Empty::<Bytes>::new()).map_err(broken)?;
+    let response = sender.send_request(stand_in);
+    let write = async {
+        // A device may answer and close before it has read the body, so the response decides.
+        if writer.write_all(request).await.is_ok() {
+            let _ = writer.flush().await;
         }
+    };
+    let drive = async {
+        // hyper must have the stand-in before a response can arrive. Its error is the response's.
+        let _ = tokio::join!(biased; connection, write);
+        std::future::pending().await
+    };
+    tokio::select! {
+        read = async { read(response.await.map_err(broken)?).await } => read,
+        never = drive => never,
     }
-    Ok(Answer {
-        status: response.status().as_u16(),
+}
+
+async fn read(response: hyper::Response<hyper::body::Incoming>) -> Result<Response, DeviceError> {
+    let (head, mut frames) = response.into_parts();
+    let headers = head.headers;
+    let is_framed = headers.contains_key(CONTENT_LENGTH) || headers.contains_key(TRANSFER_ENCODING);
+    let mut body = Vec::new();
+    while let Some(frame) = frames.frame().await {
+        let data = match frame {
+            Ok(frame) => frame.into_data().unwrap_or_default(),
+            // Small servers end a body by closing the socket, without TLS's close_notify.
+            Err(error) if !is_framed && is_unexpected_end(&error) => break,
+            Err(error) => return Err(broken(error)),
+        };
+        if body.len() + data.len() > BODY_BYTES_MAX {
+            return Err(DeviceError::Unusable("it answered more than 64 KiB".into()));
+        }
+        body.extend_from_slice(&data);
+    }
+    Ok(Response {
+        status: head.status.as_u16(),
         headers,
-        body: body.freeze(),
+        body,
     })
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
+fn is_unexpected_end(error: &hyper::Error) -> bool {
+    let cause = error.source().and_then(|it| it.downcast_ref::<io::Error>());
+    cause.is_some_and(|it| it.kind() == io::ErrorKind::UnexpectedEof)
+}
 
-    fn targeted(url: &str, path: &str, query: &[(&str, &str)]) -> Result<String, WebError> {
-        let query: Vec<_> = query
-            .iter()
-            .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()))
-            .collect();
-        let asked = Asked {
-            method: "GET",
-            path,
-            query: &query,
-            headers: &BTreeMap::new(),
-            body: "",
-        };
-        target(&Url::parse(url).unwrap(), &asked)
-    }
-
-    #[test]
-    fn a_request_stays_below_the_listed_url() {
-        let lamp = "http://lamp.home/relay/0";
-        assert_eq!(
-            targeted(lamp, "", &[("turn", "on")]).unwrap(),
-            "/relay/0?turn=on"
-        );
-        assert_eq!(targeted(lamp, "/status", &[]).unwrap(), "/relay/0/status");
-        assert_eq!(targeted("http://lamp", "", &[]).unwrap(), "/");
-        let odd = targeted("http://lamp", "a b\r\nX: 1", &[("q", "ü&")]).unwrap();
-        assert_eq!(odd, "/a%20b%0D%0AX:%201?q=%C3%BC%26");
-        for path in ["../1", "%2e%2E/1", ".%2e%2f1", "..\\1", "..;/1"] {
-            assert!(targeted(lamp, path, &[]).is_err(), "{path}");
-        }
-    }
-
-    #[test]
-    fn a_listed_url_keeps_its_query_and_its_last_slash() {
-        let phone = "http://push.home/message?token=a%2Bb";
-        assert_eq!(targeted(phone, "", &[]).unwrap(), "/message?token=a%2Bb");
-        let more = targeted(phone, "new?x=1", &[("y", "2")]).unwrap();
-        assert_eq!(more, "/message/new?token=a%2Bb&x=1&y=2");
-        assert_eq!(targeted("http://hub/hook/", "", &[]).unwrap(), "/hook/");
-    }
-
-    #[test]
-    fn urls_of_devices_are_read() {
-        let url = Url::parse("http://[fe80::1]:8080/desc/root.xml").unwrap();
-        assert_eq!((url.host.as_str(), url.port), ("[fe80::1]", 8080));
-        assert_eq!(url.with_path("control").path, "/desc/control");
-        assert_eq!(url.with_path("/control").path, "/control");
-        for wrong in ["lamp", "ftp://lamp/", "http://", ""] {
-            assert!(Url::parse(wrong).is_err(), "{wrong}");
-        }
-    }
+fn broken(error: impl Error) -> DeviceError {
+    DeviceError::Unanswered(format!("the exchange broke off: {error}"))
 }

@@ -9,6 +9,7 @@ use std::future::poll_fn;
 use std::io;
 use std::net::{IpAddr, SocketAddr, UdpSocket as StdUdpSocket};
 use std::num::NonZeroU32;
+use std::ops::ControlFlow;
 use std::task::Poll;
 use std::time::Duration;
 
@@ -88,6 +89,7 @@ pub async fn search(
             {
                 found.add(answer.into());
             }
+            ControlFlow::Continue(())
         };
         search_links(interfaces, target, deadline, &mut take).await?;
     }
@@ -130,7 +132,7 @@ pub async fn search_devices(interfaces: &[String], wait: Duration) -> io::Result
     let mut found: BTreeMap<String, FoundDevice> = BTreeMap::new();
     let mut take = |from: SocketAddr, bytes: &[u8]| {
         let Ok(seen) = DeviceAnswer::parse(bytes) else {
-            return;
+            return ControlFlow::Continue(());
         };
         let device = found_device(from, seen);
         let rank = |device: &FoundDevice| match &device.description {
@@ -144,10 +146,20 @@ pub async fn search_devices(interfaces: &[String], wait: Duration) -> io::Result
             None if full => {}
             None => drop(found.insert(device.udn.clone(), device)),
         }
+        ControlFlow::Continue(())
     };
     let deadline = Instant::now() + wait;
     search_links(interfaces, &Target::ROOT_DEVICE, deadline, &mut take).await?;
     Ok(found.into_values().collect())
+}
+
+/// When a search for announcers ends.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Until {
+    /// At the first wanted answer whose description can be fetched, or else at the deadline.
+    FirstMatch,
+    /// When its time is up, so that every host can answer.
+    Deadline,
 }
 
 /// Searches as [`search_devices`] does, and lists a device once for each host that announces it.
@@ -159,6 +171,7 @@ pub async fn search_devices(interfaces: &[String], wait: Duration) -> io::Result
 pub(crate) async fn search_announcers(
     interfaces: &[String],
     wait: Duration,
+    until: Until,
     is_wanted: impl Fn(&str, IpAddr) -> bool + Sync,
 ) -> io::Result<Vec<FoundDevice>> {
     let mut found = BTreeMap::new();
@@ -168,9 +181,14 @@ pub(crate) async fn search_announcers(
             && found.len() < limit::SSDP_FOUND_MAX
         {
             let device = found_device(from, seen);
-            let key = (device.description.is_err(), from.ip(), device.udn.clone());
+            let is_usable = device.description.is_ok();
+            let key = (!is_usable, from.ip(), device.udn.clone());
             found.entry(key).or_insert(device);
+            if is_usable && until == Until::FirstMatch {
+                return ControlFlow::Break(());
+            }
         }
+        ControlFlow::Continue(())
     };
     let deadline = Instant::now() + wait;
     search_links(interfaces, &Target::ROOT_DEVICE, deadline, &mut take).await?;
@@ -287,12 +305,13 @@ fn found_by_crate(response: &ssdp_client::SearchResponse) -> Option<Found> {
     })
 }
 
-/// Searches each interface by a socket of ours; hands on what came from its link.
+/// Searches each interface by a socket of ours; hands on what came from its link, until `take`
+/// breaks or the deadline passes.
 async fn search_links(
     interfaces: &[String],
     target: &Target,
     deadline: Instant,
-    take: &mut (dyn FnMut(SocketAddr, &[u8]) + Send),
+    take: &mut (dyn FnMut(SocketAddr, &[u8]) -> ControlFlow<()> + Send),
 ) -> io::Result<()> {
     let sockets = open_links(interfaces)?;
     let wait = deadline.saturating_duration_since(Instant::now());
@@ -318,13 +337,14 @@ async fn search_links(
         let collect = async {
             loop {
                 let (index, from, bytes) = receive(&sockets).await;
-                if sockets[index].1.is_on_link(from.ip()) {
-                    take(from, &bytes);
+                if sockets[index].1.is_on_link(from.ip()) && take(from, &bytes).is_break() {
+                    break;
                 }
             }
         };
-        // The collector runs until the time is up.
-        let _: Result<std::convert::Infallible, _> = timeout_at(until, collect).await;
+        if timeout_at(until, collect).await.is_ok() {
+            break;
+        }
     }
     Ok(())
 }

@@ -208,6 +208,12 @@ pub(super) const METHODS: &[Method] = &[
                 "{name: text}, sent with each request and never shown",
             ),
             PAUSED,
+            Param::optional("user", "for Digest or Basic authentication; never shown"),
+            Param::optional("password", "of that user; never shown"),
+            Param::optional(
+                "certificate",
+                "SHA-256 fingerprint of the only one to accept; never shown",
+            ),
         ],
         "Lets scripts speak to a device in the home.",
     ),

@@ -169,6 +169,15 @@ pub struct Device {
     pub headers: BTreeMap<String, String>,
     #[serde(default, skip_serializing_if = "is_false")]
     pub(super) paused: bool,
+    /// The account for Digest or Basic authentication. It comes with `password`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub user: Option<String>,
+    /// Its password.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub password: Option<String>,
+    /// The only certificate to accept, as [`fingerprint`](super::device::fingerprint) writes it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub certificate: Option<String>,
 }
 
 /// The time zone of the ring.

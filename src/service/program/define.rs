@@ -445,8 +445,8 @@ fn device(args: &Args<'_>) -> Result<Made, Failure> {
     let host = url.as_ref().and_then(|url| url.split(['/', '?']).nth(2));
     if host.is_some_and(|host| host.contains('@')) {
         return Err(Failure::params(
-            "a password in 'url' is not sent, and would be shown; give it in 'headers', as \
-             {\"Authorization\": \"Basic BASE64\"}",
+            "a password in 'url' is not sent, and would be shown; give it as 'user' and \
+             'password'",
         ));
     }
     let headers = raw(args, "headers").map(|headers| {
@@ -471,6 +471,9 @@ fn device(args: &Args<'_>) -> Result<Made, Failure> {
         address: None,
         headers: headers.transpose()?.unwrap_or_default(),
         paused: flag(args, "paused")?,
+        user: owned(args, "user")?,
+        password: owned(args, "password")?,
+        certificate: owned(args, "certificate")?,
         name: name.clone(),
     };
     made(Kind::Device, &name, &device, None, Vec::new())

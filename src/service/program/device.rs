@@ -1,65 +1,38 @@
 //! Devices in the home that scripts speak to, as far as an administrator has listed them.
 
+pub(super) mod credential;
 pub(super) mod mask;
+mod order;
 mod pin;
 mod secret;
 
-use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
-use serde::Deserialize;
 use serde_json::value::RawValue;
 
 use roundel_base::access::Scope;
+use roundel_base::limit;
 use roundel_script::{Asked, Later};
+use roundel_wire::device::url::Url;
 use roundel_wire::jsonrpc::Json;
 
 use super::book::Device;
 use super::lock;
 use super::running::Running;
+use crate::asker::Asker;
 use crate::method::Outcome;
 use crate::{Backend, Failure, Service};
 
-/// What a script wants of a device.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Order {
-    /// An exchange of HTTP.
-    Request(Exchange),
-    /// An action of UPnP.
-    Action(Action),
-}
+pub use credential::fingerprint;
+pub(super) use order::is_order;
+pub use order::{Action, Exchange, Order};
 
-/// See [`Order::Request`]. Answered by `{status, headers, body}`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct Exchange {
-    device: String,
-    /// GET unless it is said.
-    pub method: Option<String>,
-    /// Below the device's address.
-    pub path: Option<String>,
-    /// Added to the path.
-    pub query: Option<BTreeMap<String, serde_json::Value>>,
-    /// Beside those of the device.
-    pub headers: Option<BTreeMap<String, String>>,
-    /// Text as it is; other values as JSON.
-    pub body: Option<serde_json::Value>,
-}
-
-/// See [`Order::Action`]. Answered by its out-arguments.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct Action {
-    device: String,
-    /// The type of its service, its id, or the last part of either.
-    pub service: String,
-    /// Its name.
-    pub action: String,
-    /// What goes in.
-    #[serde(default)]
-    pub args: BTreeMap<String, serde_json::Value>,
-}
+/// A run that a caller waits for lasts at most this long, with its waits for devices. That is
+/// longer than one request, so that the script can catch a timeout, and shorter than another board
+/// waits for a relayed call.
+const AWAITED_RUN_TIME_MAX: Duration = Duration::from_millis(5_500);
 
 /// Whoever speaks to devices.
 pub trait Speaker: Send + Sync {
@@ -84,35 +57,45 @@ impl Speaker for Silent {
     }
 }
 
-fn read<'a, T: Deserialize<'a>>(asked: &'a Asked) -> Result<T, Failure> {
-    let text = asked.params.as_deref().unwrap_or("{}");
-    serde_json::from_str(text)
-        .map_err(|error| Failure::params(format!("the request to a device is wrong: {error}")))
-}
-
-/// The device and the order; none: the script asks for something else.
-fn order(asked: &Asked) -> Option<Result<(String, Order), Failure>> {
-    match asked.method.as_str() {
-        "request_device" => Some(read::<Exchange>(asked).map(|it| {
-            let device = it.device.clone();
-            (device, Order::Request(it))
-        })),
-        "call_action" => Some(read::<Action>(asked).map(|it| {
-            let device = it.device.clone();
-            (device, Order::Action(it))
-        })),
-        _ => None,
+/// How long a run may last, with its waits for devices.
+pub(super) fn run_time_max(asker: &Asker) -> Duration {
+    match asker.is_awaited {
+        true => AWAITED_RUN_TIME_MAX,
+        false => limit::SCRIPT_TIME_MAX,
     }
 }
 
-/// It only looks.
-fn is_harmless(order: &Order) -> bool {
-    match order {
-        Order::Request(exchange) => {
-            let method = exchange.method.as_deref().unwrap_or("GET");
-            matches!(method.to_ascii_uppercase().as_str(), "GET" | "HEAD")
-        }
-        Order::Action(_) => false,
+impl Device {
+    /// Reads its `url`.
+    ///
+    /// # Errors
+    /// What is wrong with it. Older releases stored any text.
+    pub fn listed_url(&self) -> Result<Url, String> {
+        let url = Url::parse(self.url.as_deref().unwrap_or_default());
+        url.map_err(|error| format!("its 'url' is wrong: {error}"))
+    }
+
+    /// Refuses a URL or a USN that cannot work. The `stored` one passes, so that a device that an
+    /// older release accepted can be paused and pushed back.
+    pub(super) fn check_address(&self, stored: Option<&Device>) -> Result<(), Failure> {
+        let fault = match (&self.url, &self.usn) {
+            _ if stored.is_some_and(|it| (&it.url, &it.usn) == (&self.url, &self.usn)) => None,
+            (Some(url), _) => Url::parse_strict(url)
+                .err()
+                .map(|it| ("url", it.to_string())),
+            (_, Some(usn)) => {
+                let udn = usn.strip_prefix("uuid:").unwrap_or(usn);
+                let is_wrong = udn.is_empty() || udn.trim() != udn || udn.contains("://");
+                let hint = "write it like uuid:…, as `roundel search --all` shows it";
+                is_wrong.then(|| ("usn", hint.to_owned()))
+            }
+            (None, None) => None,
+        };
+        fault.map_or(Ok(()), |(member, why)| {
+            let name = &self.name;
+            let reason = format!("the '{member}' of device '{name}' is wrong: {why}");
+            Err(Failure::params(reason))
+        })
     }
 }
 
@@ -123,11 +106,14 @@ impl<B: Backend> Service<B> {
         asked: &'a Asked,
         running: &'a Running,
     ) -> Option<Later<'a, Outcome>> {
-        let order = order(asked)?;
+        if !is_order(asked) {
+            return None;
+        }
         Some(Box::pin(async move {
-            let (name, mut order) = order?;
+            let order = Order::read(asked)?;
+            let name = order.device();
             let book = self.book().unwrap_or_default();
-            let Some(device) = book.devices.get(name.as_str()).cloned() else {
+            let Some(device) = book.devices.get(name).cloned() else {
                 let known: Vec<&str> = book.devices.keys().map(AsRef::as_ref).collect();
                 let known = match known.is_empty() {
                     true => "none is".to_owned(),
@@ -139,24 +125,23 @@ impl<B: Backend> Service<B> {
                 )));
             };
             let secrets = secret::Secrets::of(&device);
-            if let Order::Request(exchange) = &mut order {
+            if let Order::Request(exchange) = &order {
                 secret::check(exchange)?;
-                // A secret could not be found in a compressed response.
-                if let Some(headers) = exchange.headers.as_mut().filter(|_| !secrets.is_empty()) {
-                    headers.retain(|name, _| !name.eq_ignore_ascii_case("accept-encoding"));
-                }
+                // Checked here, so that a dry run is refused whatever a real one would be.
+                let refuse = |why| Failure::params(format!("device '{name}': {why}"));
+                exchange.request(&device).map_err(refuse)?;
             }
-            if running.rights == Scope::Read && !is_harmless(&order) {
+            if running.rights == Scope::Read && !order.is_harmless() {
                 return Err(Failure::params(
                     "this run may only read, and so not change a device; its method can have \
                      grant = \"write\"",
                 ));
             }
-            if let Some(dry) = running.asker.dry.as_ref().filter(|_| !is_harmless(&order)) {
+            if let Some(dry) = running.asker.dry.as_ref().filter(|_| !order.is_harmless()) {
                 let params = asked.params.as_deref().map(Json::parse).transpose();
                 dry.note(dry.admit(&asked.method, params.ok().flatten())?);
                 let answer = match order {
-                    Order::Request(_) => r#"{"status":200,"headers":{},"body":""}"#,
+                    Order::Request(_) => r#"{"status":200,"headers":{},"body":"","cookies":[]}"#,
                     Order::Action(_) => "{}",
                 };
                 return RawValue::from_string(answer.to_owned())

@@ -2,7 +2,7 @@
 //!
 //! A definition that is set as it was shown changes nothing: `script push`, `script pause` and the
 //! page rely on that. So the parts that are not shown are taken from the program: the headers, the
-//! address and parts of the URL of a device, and the rank of a route.
+//! credentials, the address and parts of the URL of a device, and the rank of a route.
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -13,7 +13,7 @@ use roundel_base::program::{Definition, Kind, Program};
 
 use super::book::{Device, Route};
 use super::define::{HIDDEN, Made, Way};
-use super::device::mask;
+use super::device::{credential, mask};
 use crate::Failure;
 
 /// Completes definitions, given in their author's order. `replace`: they are the whole program.
@@ -42,7 +42,11 @@ pub(super) fn fit(
             made.text = text(&route);
         }
         if let Some(mut device) = read::<Device>(made.kind == Kind::Device, &made.text) {
-            keep_secrets(&mut device, there.and_then(device_of))?;
+            let about = format!("device '{}'", device.name);
+            credential::check(&mut device).map_err(|it| it.about(&about))?;
+            let stored = there.and_then(device_of);
+            keep_secrets(&mut device, stored.clone())?;
+            device.check_address(stored.as_ref())?;
             made.text = text(&device);
         }
         // Pausing must work where no engine does, or all workers are busy.
@@ -65,6 +69,9 @@ pub(super) fn shown(definition: &Definition, masks_urls: bool) -> String {
         return "{}".to_owned();
     };
     for value in device.headers.values_mut() {
+        HIDDEN.clone_into(value);
+    }
+    for (_, value) in device.credentials_mut() {
         HIDDEN.clone_into(value);
     }
     device.address = None;
@@ -130,7 +137,7 @@ fn keep_secrets(device: &mut Device, there: Option<Device>) -> Result<(), Failur
             ))
         })?;
     }
-    Ok(())
+    credential::restore(device, there)
 }
 
 /// The members of a definition without `paused`.

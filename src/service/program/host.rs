@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use roundel_base::access::{Caller, Scope};
 use roundel_base::limit;
@@ -9,6 +10,7 @@ use roundel_script::queue::Source;
 use roundel_script::{Answered, Asked, Later, RunId};
 use roundel_wire::jsonrpc::{Code, Message};
 
+use super::device;
 use super::lock;
 use super::running::Running;
 use super::turn::Turn;
@@ -41,6 +43,10 @@ impl<B: Backend> roundel_script::Host for Host<B> {
     fn print(&self, line: String) {
         let log = &self.service.desk().log;
         log.print(self.running.number, line);
+    }
+
+    fn pause_limit(&self, asked: &Asked) -> Option<Duration> {
+        device::is_order(asked).then(|| device::run_time_max(&self.running.asker))
     }
 
     fn source(&self) -> Source {

@@ -94,16 +94,17 @@ pub(super) fn failure(fault: &Fault, run: Option<(u64, u32)>) -> Failure {
     )
 }
 
-/// A run that began then. If it is not waited for to its end, it is recorded and paid for anyway.
-struct Unfinished<'a, B: Backend>(&'a Service<B>, &'a Running, Time);
+/// A run that began then, with its own time. If it is not waited for to its end, it is recorded
+/// and paid for anyway.
+struct Unfinished<'a, B: Backend>(&'a Service<B>, &'a Running, Time, Duration);
 
 impl<B: Backend> Drop for Unfinished<'_, B> {
     fn drop(&mut self) {
-        let Unfinished(service, running, began) = *self;
+        let Unfinished(service, running, began, time_max) = *self;
         let time = service.now().time.since(began);
         let ran = Ran {
             result: Err(Fault::Late(time)),
-            cpu: time.min(limit::SCRIPT_CPU_PER_MINUTE),
+            cpu: time.min(time_max).min(limit::SCRIPT_CPU_PER_MINUTE),
         };
         let _unheard = service.ran(running, ran);
     }
@@ -191,6 +192,11 @@ impl<B: Backend> Service<B> {
         }
         let bytes = work.code.len() + work.params.len();
         let turn = self.desk().turns.take(need, asker.source, bytes);
+        // The run in progress may be waiting for a device, which its own time leaves out.
+        let time_max = match self.book().is_some_and(|it| !it.devices.is_empty()) {
+            true => time_max.max(limit::SCRIPT_TIME_WAITED_MAX),
+            false => time_max,
+        };
         let turn = race(turn, self.sleep(time_max + TURN_MARGIN)).await;
         let turn = turn.flatten().ok_or_else(|| failure(&Fault::Busy, None))?;
         self.check_processor_time(work, account)?;
@@ -253,7 +259,7 @@ impl<B: Backend> Service<B> {
         let book = self.book();
         let zone = book.as_ref().and_then(|book| book.zone.as_ref());
         self.facts().engine.set_zone(zone);
-        let unfinished = Unfinished(self, &running, began.time);
+        let unfinished = Unfinished(self, &running, began.time, time_max);
         let ran = self.facts().engine.run(job, host).await;
         std::mem::forget(unfinished);
         self.ran(&running, ran)

@@ -15,10 +15,14 @@
   const { toBase64 } = Uint8Array.prototype;
   const fromBase64 = Uint8Array.fromBase64;
   const Bytes = Uint8Array;
+  const Buffer = ArrayBuffer;
+  const { isView } = ArrayBuffer;
+  const { isArray } = Array;
   const Failure = Error;
   const text = String;
 
   const NOT_FOUND = -32004;
+  const INVALID_PARAMS = -32602;
 
   /** Throws an error of JSON-RPC: {code, message, data}. */
   function fail(error) {
@@ -30,6 +34,12 @@
     }
     throw failure;
   }
+
+  /** @type {(reason: string) => never} Throws as the board does for wrong parameters. */
+  const refuse = (reason) => fail({ code: INVALID_PARAMS, data: { reason } });
+
+  /** @type {(it: *) => boolean} Whether it is an object with named members, or absent. */
+  const isOptions = (it) => it === undefined || (typeof it === 'object' && !isArray(it));
 
   /** Has the board do something. Answers JSON. */
   function answer(method, params, dest, quorum) {
@@ -121,12 +131,38 @@
       return isAfter ? 'after' : 'same';
     },
 
-    /** Sends a request to a device of the program: {status, headers, body}. */
-    request: (device, options) => result('request_device', { ...options, device }),
+    /**
+     * Sends a request to a device of the program.
+     * @param {string} device
+     * @param {{method?: string, path?: string, query?: object, headers?: object, body?: *}} options
+     * @param {undefined} [surplus]
+     * @returns {{status: number, headers: object, body: string, cookies: string[]}}
+     */
+    request(device, options, surplus) {
+      if (!isOptions(options) || surplus !== undefined) {
+        refuse("ring.request takes a device and one object, like {method: 'POST', path: 'on'}");
+      }
+      const body = options?.body;
+      if (body instanceof Bytes) {
+        const body_base64 = apply(toBase64, body, []);
+        return result('request_device', { ...options, body: undefined, body_base64, device });
+      }
+      if (body instanceof Buffer || isView(body)) refuse('a body of bytes is a Uint8Array');
+      return result('request_device', { ...options, device });
+    },
 
-    /** Calls an action of a UPnP device: its out-arguments. */
-    action: (device, service, action, args) =>
-      result('call_action', { device, service, action, args }),
+    /**
+     * Calls an action of a UPnP device. The arguments are sent in their order.
+     * @param {string} device
+     * @param {string} service
+     * @param {string} action
+     * @param {object} [args]
+     * @returns {Object<string, string>} Its out-arguments.
+     */
+    action(device, service, action, args) {
+      if (!isOptions(args)) refuse('ring.action takes the arguments as an object, like {Speed: 1}');
+      return result('call_action', { device, service, action, args: args ?? undefined });
+    },
   });
 
   /** Round's functions answer JSON as text, or false. */

@@ -1,8 +1,9 @@
-//! A device as it is shown: without the values of its headers, and without the path and the query
-//! of its URL, since any part of those may be a secret. Sending that back keeps what is stored.
+//! A device as it is shown: without its credentials, the values of its headers, and the path and
+//! the query of its URL, any part of which may be a secret. Sending that back keeps what is stored.
 
 use serde_json::Value;
 
+use super::credential;
 use crate::Failure;
 use crate::program::define::HIDDEN;
 
@@ -120,6 +121,11 @@ fn mask_device(device: &mut Value) {
     }
     if let Some(Value::Object(headers)) = members.get_mut("headers") {
         headers.values_mut().for_each(|it| *it = HIDDEN.into());
+    }
+    for name in credential::MEMBERS {
+        if let Some(value) = members.get_mut(name) {
+            *value = HIDDEN.into();
+        }
     }
 }
 

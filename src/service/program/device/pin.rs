@@ -1,4 +1,4 @@
-//! Ties a UPnP device that has secret headers to one address, since any host can announce its USN.
+//! Ties a UPnP device that has secrets to one address, since any host can announce its USN.
 //!
 //! The address is that of the only host that announces the USN when the device is defined. For a
 //! device that is off then, or that an older release defined, it is found at the first request.
@@ -17,7 +17,8 @@ use crate::{Backend, Failure, Service};
 
 /// The USN of a device that needs an address and has none.
 fn unpinned(device: &Device) -> Option<String> {
-    let is_unpinned = device.address.is_none() && secret_headers(device).next().is_some();
+    let has_secrets = device.password.is_some() || secret_headers(device).next().is_some();
+    let is_unpinned = device.address.is_none() && has_secrets;
     device.usn.clone().filter(|_| is_unpinned)
 }
 

@@ -3,10 +3,13 @@
 //! Requests that ask a server to reflect or forward them are refused. A server may still quote a
 //! request, in a redirect or an error page, so the secrets are also replaced in every response.
 
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD_NO_PAD;
 use serde_json::Value;
 use serde_json::value::{RawValue, to_raw_value};
 
 use super::Exchange;
+use super::credential::is_public_header;
 use super::mask::Parts;
 use crate::Failure;
 use crate::method::Outcome;
@@ -29,8 +32,6 @@ const ROUTING_HEADERS: [&str; 11] = [
     "transfer-encoding",
     "upgrade",
 ];
-/// Beginnings of the names of headers that hold no secret.
-const PUBLIC_HEADERS: [&str; 5] = ["accept", "content-", "user-agent", "cache-", "connection"];
 /// Parts of the names of parameters that hold a secret.
 const SECRET_NAMES: [&str; 7] = ["auth", "token", "key", "secret", "pass", "pw", "sig"];
 /// Shorter text occurs in responses by chance, and is not replaced.
@@ -73,11 +74,24 @@ pub(super) fn check(exchange: &Exchange) -> Result<(), Failure> {
 
 /// Returns the values of a device's headers that may be secret.
 pub(super) fn secret_headers(device: &Device) -> impl Iterator<Item = &str> {
-    device.headers.iter().filter_map(|(name, value)| {
-        let name = name.to_ascii_lowercase();
-        let is_public = PUBLIC_HEADERS.iter().any(|it| name.starts_with(it));
-        (!is_public).then_some(value.as_str())
-    })
+    let headers = device.headers.iter();
+    headers.filter_map(|(name, value)| (!is_public_header(name)).then_some(value.as_str()))
+}
+
+/// The forms in which a response could quote a device's credentials.
+fn credentials(device: &Device) -> Vec<String> {
+    let mut all = Vec::new();
+    if let (Some(user), Some(password)) = (&device.user, &device.password) {
+        let pair = format!("{user}:{password}");
+        all.extend([STANDARD_NO_PAD.encode(&pair), pair, password.clone()]);
+        // A name like "admin" is also a word in responses, and is replaced only as a credential.
+        all.push(format!("username=\"{user}\""));
+        all.extend(is_token(user).then(|| user.clone()));
+    }
+    if let Some(pin) = &device.certificate {
+        all.extend([pin.clone(), pin.replace(':', "").to_ascii_lowercase()]);
+    }
+    all
 }
 
 /// The text that no response of a device may show, longest first.
@@ -106,20 +120,17 @@ impl Secrets {
         }
         let all = all
             .into_iter()
-            .flat_map(|it| [it.into(), percent_decoded(it)]);
+            .flat_map(|it| [it.into(), percent_decoded(it)])
+            .chain(credentials(device));
         let mut all: Vec<String> = all.filter(|it| it.len() >= SECRET_BYTES_MIN).collect();
         all.sort_by(|a, b| (b.len(), b).cmp(&(a.len(), a)));
         all.dedup();
         Secrets(all)
     }
 
-    pub(super) fn is_empty(&self) -> bool {
-        self.0.is_empty()
-    }
-
     /// Replaces the secrets in a device's response, or in the failure of a request.
     pub(super) fn redact(&self, outcome: Outcome) -> Outcome {
-        if self.is_empty() {
+        if self.0.is_empty() {
             return outcome;
         }
         let json = |json: Box<RawValue>| {
@@ -137,6 +148,7 @@ impl Secrets {
         match value {
             Value::String(text) => *text = self.redact_text(text),
             Value::Object(members) => members.values_mut().for_each(|it| self.redact_value(it)),
+            Value::Array(items) => items.iter_mut().for_each(|it| self.redact_value(it)),
             _ => {}
         }
     }
@@ -161,8 +173,10 @@ fn strip_char(text: &str, wanted: char) -> Option<&str> {
         return text.strip_prefix(wanted);
     }
     let code = u32::from(wanted);
+    let utf8 = wanted.to_string().into_bytes().into_iter();
     let escapes = [
         format!("%25{code:02x}"),
+        utf8.map(|byte| format!("%{byte:02x}")).collect(),
         format!("%{code:02x}"),
         format!("\\u{code:04x}"),
         format!("\\{wanted}"),

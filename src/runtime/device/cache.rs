@@ -1,0 +1,44 @@
+//! A small map whose entries expire, for what is learned about devices.
+
+use std::collections::BTreeMap;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use roundel_base::limit;
+
+/// Holds at most one entry for each definition that a program can have.
+pub(super) struct Cache<K, V>(Mutex<BTreeMap<K, (V, Instant)>>);
+
+impl<K: Ord, V: Clone> Cache<K, V> {
+    pub(super) fn get(&self, key: &K) -> Option<V> {
+        let entries = self.entries();
+        let (value, expiry) = entries.get(key)?;
+        (Instant::now() < *expiry).then(|| value.clone())
+    }
+
+    /// Keeps a value for `time`. A full cache drops the entries that expire first.
+    pub(super) fn insert(&self, key: K, value: V, time: Duration) {
+        let mut entries = self.entries();
+        if entries.len() >= limit::DEFINITIONS_MAX {
+            let first = entries.values().map(|(_, expiry)| *expiry).min();
+            entries.retain(|_, (_, expiry)| Some(*expiry) != first);
+        }
+        entries.insert(key, (value, Instant::now() + time));
+    }
+
+    pub(super) fn remove(&self, key: &K) {
+        self.entries().remove(key);
+    }
+
+    fn entries(&self) -> MutexGuard<'_, BTreeMap<K, (V, Instant)>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl<K, V> Default for Cache<K, V> {
+    fn default() -> Self {
+        Cache(Mutex::default())
+    }
+}

@@ -1,0 +1,105 @@
+//! A web server that stands in for a device, and real servers as child processes.
+
+use std::io::{BufRead, BufReader, Read, Write};
+use std::net::{TcpListener, TcpStream};
+use std::process::{Child, Command, Stdio};
+use std::sync::{Arc, Mutex};
+use std::thread;
+use std::time::Duration;
+
+use serde_json::{Value, json};
+
+use crate::keyed::ask;
+use crate::process::{Daemon, until};
+
+/// The longest wait for anything on a loaded machine.
+pub const PATIENCE: Duration = Duration::from_secs(60);
+
+/// Keeps each request as it came, and answers it with what a function returns.
+pub struct Mock {
+    /// Without a slash at its end.
+    pub url: String,
+    requests: Arc<Mutex<Vec<String>>>,
+}
+
+impl Mock {
+    pub fn start(answer: impl Fn(&str) -> Vec<u8> + Send + Sync + 'static) -> Self {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let url = format!("http://{}", listener.local_addr().unwrap());
+        let requests = Arc::<Mutex<Vec<String>>>::default();
+        let (kept, answer) = (requests.clone(), Arc::new(answer));
+        thread::spawn(move || {
+            for mut stream in listener.incoming().flatten().take(100) {
+                let (kept, answer) = (kept.clone(), answer.clone());
+                thread::spawn(move || {
+                    let request = read_request(&stream);
+                    kept.lock().unwrap().push(request.clone());
+                    let _ = stream.write_all(&answer(&request));
+                });
+            }
+        });
+        Mock { url, requests }
+    }
+
+    /// The requests since the last call.
+    pub fn take(&self) -> Vec<String> {
+        std::mem::take(&mut self.requests.lock().unwrap())
+    }
+
+    pub fn define(&self, board: &Daemon, name: &str) {
+        ask(board, "set_device", json!({"name": name, "url": self.url})).unwrap();
+    }
+}
+
+/// Each byte becomes the character of that number.
+fn read_request(stream: &TcpStream) -> String {
+    let (mut reader, mut head) = (BufReader::new(stream), String::new());
+    while reader.read_line(&mut head).is_ok_and(|bytes| bytes > 2) {}
+    let length = head
+        .lines()
+        .find_map(|it| it.strip_prefix("Content-Length: "));
+    let mut body = vec![0; length.map_or(0, |it| it.parse().unwrap())];
+    reader.read_exact(&mut body).unwrap();
+    head.extend(body.into_iter().map(char::from));
+    head
+}
+
+/// A response with status 200. Each of `headers` ends with its line end.
+pub fn ok(headers: &str, body: impl AsRef<[u8]>) -> Vec<u8> {
+    let body = body.as_ref();
+    let length = body.len();
+    let head = format!("HTTP/1.1 200 OK\r\n{headers}Content-Length: {length}\r\n\r\n");
+    [head.as_bytes(), body].concat()
+}
+
+/// Runs code, with time enough for a loaded machine.
+pub fn run(board: &Daemon, code: &str) -> Result<Value, Value> {
+    ask(board, "post_job", json!({"code": code, "timeout": 5_000}))
+}
+
+/// A server that ends with the test.
+pub struct Server(Child);
+
+impl Server {
+    /// Starts a program, and waits until it listens on this port of the test's own loopback.
+    pub fn start(program: &str, arguments: &[&str], port: u16) -> Self {
+        let mut command = Command::new("setpriv");
+        command.args(["--pdeathsig", "KILL", program]);
+        command.args(arguments).stdin(Stdio::null());
+        command.stdout(Stdio::null()).stderr(Stdio::null());
+        let mut server = Server(command.spawn().unwrap());
+        until(program, PATIENCE, || {
+            let ended = server.0.try_wait().unwrap();
+            assert_eq!(ended, None, "{program} runs; tests/install.sh brings it");
+            TcpStream::connect(("127.0.0.1", port)).map_err(|it| it.to_string())
+        });
+        server
+    }
+}
+
+impl Drop for Server {
+    fn drop(&mut self) {
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
+}
