@@ -28,6 +28,7 @@ use super::endpoint::SocketAddr;
 use super::id::Id;
 use super::item::{Item, Key, Value};
 use super::keys::{CodeView, Digits, KeyView};
+use super::program::delay::{Delay, DelayView};
 use super::program::occasion::{DutyView, Ended};
 use super::program::{Definition, Slot};
 use super::strong::capacity::Limit;
@@ -192,6 +193,16 @@ pub enum Call {
     },
     /// When timers and triggers run. Answered by [`Reply::Duties`].
     Duties,
+    /// Starts, restarts or cancels a named delay. Answered by [`Reply::Done`] once the other boards
+    /// know.
+    SetDelay {
+        /// Its name.
+        name: String,
+        /// None: it is cancelled.
+        delay: Option<Box<Delay>>,
+    },
+    /// The pending delays. Answered by [`Reply::Delays`].
+    Delays,
     /// Hands a JSON-RPC message to the service of another board. Answered by [`Reply::Relayed`].
     Relay {
         /// Which board.
@@ -307,6 +318,8 @@ pub enum Reply {
     Done,
     /// To duties, by their names.
     Duties(Vec<DutyView>),
+    /// To [`Call::Delays`], ordered by name.
+    Delays(Vec<DelayView>),
     /// To overview.
     Overview(Box<Overview>),
     /// To relay: the JSON-RPC answer; none for a notification.

@@ -3,6 +3,7 @@
 //! The text of a definition is read by the service alone. Here is what machines need of it: its
 //! place in the program, who defined it, and for timers and triggers when they run, and where.
 
+pub mod delay;
 pub mod occasion;
 
 use std::collections::BTreeMap;

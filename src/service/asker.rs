@@ -50,13 +50,6 @@ pub(super) struct Attempt {
     pub(super) has_run: AtomicBool,
 }
 
-impl Attempt {
-    /// Whether a refusal at this point leads to another attempt on this board.
-    pub(super) fn is_repeated(&self) -> bool {
-        self.can_wait && !self.has_run.load(Ordering::Relaxed)
-    }
-}
-
 impl From<&Visitor> for Asker {
     fn from(visitor: &Visitor) -> Self {
         let is_authenticated = !matches!(visitor.caller, Caller::Stranger { .. });
@@ -103,6 +96,12 @@ impl Asker {
             source: Source::new(true, name),
             ..Asker::from(Caller::Script(Scope::Write))
         }
+    }
+
+    /// Whether a run that is refused at this point is attempted again on this board.
+    pub(super) fn is_repeated(&self) -> bool {
+        let attempt = self.attempt.as_ref();
+        attempt.is_some_and(|it| it.can_wait && !it.has_run.load(Ordering::Relaxed))
     }
 
     /// The member `origin` of a relayed request: `AUTHENTICATED:KEY:DUTY`.

@@ -9,6 +9,7 @@ mod backup;
 mod boundary;
 mod client;
 mod datagram;
+mod delay;
 mod device;
 mod disk;
 mod dry;

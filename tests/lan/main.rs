@@ -4,6 +4,7 @@
 
 mod absence;
 mod audit;
+mod automation;
 mod backup;
 mod caller;
 mod campaign;

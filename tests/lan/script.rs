@@ -14,7 +14,7 @@ use crate::{ring, wait};
 const TAKEN_OVER_MAX: Duration = Duration::from_secs(40);
 
 /// A ring of three boards with a key.
-fn ring_of(lab: &Lab) -> Vec<Node<'_>> {
+pub fn ring_of(lab: &Lab) -> Vec<Node<'_>> {
     (0..3).for_each(|board| give_key(lab, board, 7));
     let nodes: Vec<_> = (0..3).map(|board| Node::start(lab, board)).collect();
     ring::wait_for_ring(&nodes, Duration::from_secs(30));
@@ -22,7 +22,7 @@ fn ring_of(lab: &Lab) -> Vec<Node<'_>> {
     nodes
 }
 
-fn set(node: &Node, method: &str, params: Value) {
+pub fn set(node: &Node, method: &str, params: Value) {
     node.call(method, params)
         .expect("an administrator defines it");
 }
@@ -36,7 +36,7 @@ fn keys(node: &Node, prefix: &str) -> Vec<String> {
     keys.map(str::to_owned).collect()
 }
 
-fn wait_for(node: &Node, prefix: &str, count: usize) -> Vec<String> {
+pub fn wait_for(node: &Node, prefix: &str, count: usize) -> Vec<String> {
     let look = || match keys(node, prefix) {
         keys if keys.len() >= count => Ok(keys),
         keys => Err(format!("{keys:?}")),

@@ -64,7 +64,7 @@ const NEEDS: [(Scope, &str); 3] = [
     (
         Scope::Write,
         "put remove whisper shout log_message transact take_lock renew_lease end_lease \
-         post_job get_script_log set_registry remove_registry",
+         post_job get_script_log set_delay remove_delay get_delays set_registry remove_registry",
     ),
     (
         Scope::Admin,

@@ -293,7 +293,26 @@ fn run_all() {
     until("the phone hears of the silent sensor", || {
         devices.asked().contains("strong/alive/cellar is silent")
     });
+    the_light_goes_off(directory.path(), &devices);
     stops_on_sigterm(&mut boards.0[0], directory.path());
+}
+
+/// The recipe for motion has started its five minutes. Restarted with less, the delay ends.
+fn the_light_goes_off(directory: &Path, devices: &Devices) {
+    until("the light in the hall is on", || {
+        devices.asked().contains("GET /relay/1?turn=on ")
+    });
+    let pending = shell(directory, "roundel call get_delays").stdout;
+    let pending = String::from_utf8_lossy(&pending);
+    assert!(
+        pending.contains("hall-light") && pending.contains("300000"),
+        "{pending}"
+    );
+    assert!(!devices.asked().contains("turn=off"));
+    shell(directory, r#"roundel call hall '{"ms": 200}'"#);
+    until("the light in the hall is off", || {
+        devices.asked().contains("GET /relay/1?turn=off ")
+    });
 }
 
 /// The README's words on SIGTERM: it leaves, and the exit code is 0.

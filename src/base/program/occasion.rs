@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::delay::Delay;
 use crate::id::Id;
 use crate::item::{Key, Value};
 use crate::version::Version;
@@ -60,6 +61,13 @@ pub enum Cause {
         /// What happened to the key.
         change: Change,
     },
+    /// A named delay has run out. Needs protocol 5.
+    Delay {
+        /// Of its last start.
+        version: Version,
+        /// What it does.
+        delay: Delay,
+    },
 }
 
 impl Cause {
@@ -71,7 +79,7 @@ impl Cause {
             | Cause::Sweep { key, version }
             | Cause::Expired { key, version }
             | Cause::Changed { key, version, .. } => Some((key, *version)),
-            Cause::Timer { .. } | Cause::Event { .. } => None,
+            Cause::Timer { .. } | Cause::Event { .. } | Cause::Delay { .. } => None,
         }
     }
 }

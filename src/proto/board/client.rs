@@ -18,6 +18,7 @@ impl Board {
         self.settle(now);
     }
 
+    // Long function: one arm for each call.
     fn dispatch(&mut self, now: Now, id: CallId, call: Call) -> Result<Option<Reply>, CallError> {
         match call {
             Call::Overview => Ok(Some(self.overview(now))),
@@ -82,6 +83,8 @@ impl Board {
             Call::Touched { .. }
             | Call::Wrote { .. }
             | Call::Parallel { .. }
+            | Call::SetDelay { .. }
+            | Call::Delays
             | Call::Raised { .. }
             | Call::Ran { .. }
             | Call::Duties => {

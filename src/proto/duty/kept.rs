@@ -1,4 +1,6 @@
 //! What outlasts a power cut of all boards: the last firings of long timers and of times of day.
+//!
+//! The named delays follow them in the same value. Releases without delays ignore those bytes.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -23,10 +25,11 @@ pub(super) struct Kept {
 impl Duties {
     /// The store is open, and held this. What cannot be read is as if it had not been there.
     pub fn restore(&mut self, bytes: &[u8]) {
-        let kept: Vec<Kept> = match bytes.split_first() {
-            Some((&LAYOUT, rest)) => postcard::from_bytes(rest).unwrap_or_default(),
-            _ => Vec::new(),
+        let (kept, delays): (Vec<Kept>, &[u8]) = match bytes.split_first() {
+            Some((&LAYOUT, rest)) => postcard::take_from_bytes(rest).unwrap_or_default(),
+            _ => Default::default(),
         };
+        self.delays.restore(self.began, delays);
         self.kept = kept.into_iter().map(|it| (it.name.clone(), it)).collect();
     }
 
@@ -41,6 +44,8 @@ impl Duties {
         });
         let kept: Vec<Kept> = kept.collect();
         let bytes = postcard::to_allocvec(&(LAYOUT, kept));
-        bytes.expect("names and numbers have a layout").into()
+        let mut bytes = bytes.expect("names and numbers have a layout");
+        bytes.extend(self.delays.bytes());
+        bytes.into()
     }
 }

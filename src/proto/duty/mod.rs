@@ -18,13 +18,16 @@
 //! *begun* sets the others' countdown. Boards that come to be among the first three are told how
 //! far it is. Times of day are `zone`, and what outlasts a power cut of all boards is `kept`.
 //!
+//! Named delays (`delay`) are no definitions, but their runs take the same way.
+//!
 //! Exactly once is not promised: boards that do not reach each other each run what is due
 //! ([`Split`] says otherwise), and a power cut of all loses what waits.
 //!
-//! Without timers and triggers nothing is sent, kept or waited for.
+//! Without timers, triggers and delays nothing is sent, kept or waited for.
 
 mod backoff;
 mod count;
+mod delay;
 mod incident;
 mod kept;
 mod order;
@@ -43,6 +46,8 @@ use bytes::Bytes;
 
 use self::backoff::Backoff;
 use self::count::Countdown;
+pub use self::delay::DelayError;
+use self::delay::Delays;
 use self::kept::Kept;
 use self::run::{Load, Past, Queue, Run, Subject};
 use self::touch::Waiting;
@@ -90,6 +95,8 @@ enum Wake {
     Count(String),
     Run(Subject),
     Touch(u64),
+    Delay(String),
+    StoreDelays,
     Expire(String, Version),
 }
 
@@ -157,6 +164,7 @@ pub struct Duties {
     /// Runs by the numbers under which others and the service know them.
     numbers: BTreeMap<u64, Subject>,
     touches: BTreeMap<u64, Waiting>,
+    delays: Delays,
     /// What others told of timers that are not defined here yet.
     early: BTreeMap<String, wire::Count>,
     /// What was on flash, until its definition is here.
@@ -190,6 +198,7 @@ impl Duties {
             past: Past::default(),
             numbers: BTreeMap::new(),
             touches: BTreeMap::new(),
+            delays: Delays::default(),
             early: BTreeMap::new(),
             kept: BTreeMap::new(),
             is_unkept: false,
@@ -261,7 +270,9 @@ impl Duties {
         }
         self.report_splits(now, &before);
         self.put_in_order(now, &gone);
+        self.sync_delays(now, &before);
         self.look_at_all(now, ring);
+        self.look_at_delays(now, ring);
         self.tell_new_followers(now, ring);
     }
 
@@ -285,6 +296,9 @@ impl Duties {
             } => {
                 self.touched(now, (&touch, Some(&change)), &told, ring);
                 self.acknowledge(from, number);
+            }
+            wire::Duty::Delays { number, states } => {
+                self.delays_told(now, from, (number, states), ring);
             }
             wire::Duty::Blocked { number } => self.blocked(now, number, ring),
             wire::Duty::Overflowed(name) => {
@@ -329,6 +343,8 @@ impl Duties {
             match self.wakes.pop_first() {
                 Some((_, Wake::Count(name))) => self.look_at_count(now, &name, ring),
                 Some((_, Wake::Run(subject))) => self.look_at(now, &subject, ring),
+                Some((_, Wake::Delay(name))) => self.look_at_delay(now, &name, ring),
+                Some((_, Wake::StoreDelays)) => self.store_delays(now),
                 Some((_, Wake::Touch(number))) => self.answer_touch(number),
                 Some((_, Wake::Expire(name, version))) => {
                     self.out.push_back(Output::Expire(name, version));
@@ -338,9 +354,9 @@ impl Duties {
         }
     }
 
-    /// There are no timers and no triggers.
+    /// There are no timers, triggers or delays.
     pub fn is_idle(&self) -> bool {
-        self.defined.is_empty()
+        self.defined.is_empty() && self.delays.is_empty()
     }
 
     /// When [`Duties::handle_timeout`] is due.

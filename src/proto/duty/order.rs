@@ -32,6 +32,10 @@ impl Duties {
         (told, believes): (&[Id], bool),
         ring: &mut dyn Ring,
     ) -> Vec<Id> {
+        if subject.of == Of::Delay {
+            let boards = self.boards.keys().filter(|id| !self.outdated.contains(id));
+            return ranked(&subject.name, boards);
+        }
         let Some(defined) = self.defined.get(&subject.name) else {
             return Vec::new();
         };
@@ -44,7 +48,7 @@ impl Duties {
             (On::Board(id), _) => vec![id],
             (On::Each, _) | (On::One, Of::Own(_)) => vec![self.me],
             (On::One, Of::Key(key) | Of::Change(key, _)) => ring.copies(key),
-            (On::One, Of::Timer | Of::Event { .. }) => defined.order.clone(),
+            (On::One, Of::Timer | Of::Delay | Of::Event { .. }) => defined.order.clone(),
         };
         order.retain(is_there);
         if order.is_empty() && defined.duty.on == On::One && subject.key().is_some() {

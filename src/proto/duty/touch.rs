@@ -45,7 +45,7 @@ impl Duties {
         self.spread(now, Some(call), (&touch, None), ring);
     }
 
-    /// Like [`Duties::handle_touched`] for a put, with the value for triggers that run every change.
+    /// Like [`Duties::handle_touched`] for a put, with the value for triggers with `each`.
     pub fn handle_wrote(
         &mut self,
         now: Now,

@@ -133,7 +133,13 @@ impl Method {
     pub(crate) fn changes(&self) -> bool {
         let looks = matches!(
             self.run,
-            Run::Program(Verb::PostJob | Verb::GetProgram | Verb::ExportProgram | Verb::Log)
+            Run::Program(
+                Verb::PostJob
+                    | Verb::GetProgram
+                    | Verb::ExportProgram
+                    | Verb::Log
+                    | Verb::GetDelays
+            )
         );
         self.scope > Scope::Read && !looks
     }

@@ -30,6 +30,12 @@ pub enum Verb {
     RemoveRegistry,
     /// Returns everything that is defined, with the secrets of devices.
     ExportProgram,
+    /// Starts or restarts a named delay.
+    SetDelay,
+    /// Cancels one.
+    RemoveDelay,
+    /// Lists those that are pending.
+    GetDelays,
 }
 
 const NAME: Param = Param::required("name", "1 to 64 letters, digits, '-' and '_'");
@@ -285,6 +291,35 @@ pub(super) const METHODS: &[Method] = &[
         "{runs: [{number, name, cause, via?, time_ms, ms, cpu_ms, outcome, reason?, wrote}], \
          lines: [{run, text}], next}",
         "Shows which scripts have run on this board lately, and what they printed.",
+    ),
+    method(
+        "set_delay",
+        Scope::Write,
+        Verb::SetDelay,
+        &[
+            NAME,
+            Param::required("duration", "milliseconds, from 100 to a year"),
+            Param::required("method", "the method that is called"),
+            Param::optional("params", "its parameters, 1,024 bytes at most"),
+        ],
+        "{name}",
+        "Has a method called once, later. A pending delay of that name starts again.",
+    ),
+    method(
+        "remove_delay",
+        Scope::Write,
+        Verb::RemoveDelay,
+        &[NAME],
+        "{name, removed}",
+        "Cancels a delay, if it is pending.",
+    ),
+    method(
+        "get_delays",
+        Scope::Write,
+        Verb::GetDelays,
+        &[],
+        "{delays: [{name, duration, left_ms, method, params}]}",
+        "Lists the pending delays.",
     ),
     method(
         "set_registry",

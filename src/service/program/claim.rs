@@ -99,6 +99,7 @@ fn mark(occasion: &Occasion, wall_ms: u64) -> String {
         | Cause::Sweep { key, version }
         | Cause::Expired { key, version }
         | Cause::Changed { key, version, .. } => format!("{defined} {version} {key}"),
+        Cause::Delay { .. } => defined.to_string(),
         Cause::Event { name, board, .. } => {
             let board = board.map(|id| id.to_string()).unwrap_or_default();
             format!("{defined} {name} {board} {}", wall_ms / EVENT_MS)

@@ -106,7 +106,7 @@ fn made(
     })
 }
 
-fn name(args: &Args<'_>) -> Result<Arc<str>, Failure> {
+pub(super) fn name(args: &Args<'_>) -> Result<Arc<str>, Failure> {
     let name = args.text_of("name")?.unwrap_or_default();
     let fits = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '_';
     if name.is_empty() || name.len() > NAME_CHARS_MAX || !name.chars().all(fits) {

@@ -1,4 +1,4 @@
-//! What runs by itself: timers and triggers that are due on this board, and events.
+//! What runs by itself: timers, triggers and delays that are due on this board, and events.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -11,13 +11,14 @@ use serde_json::{Value as Tree, json};
 use roundel_base::call::{Call, Consistency, Reply};
 use roundel_base::id::Id;
 use roundel_base::item::{Key, Value};
-use roundel_base::program::Split;
 use roundel_base::program::occasion::{Cause, Change, Ended, Incident, Mishap, Occasion};
+use roundel_base::program::{Split, delay};
 use roundel_base::version::Version;
 use roundel_script::queue::Source;
 use roundel_wire::jsonrpc::{Code, Json, Request};
 
 use super::book::{Job, Script};
+use super::delay::job_of;
 use super::log::End;
 use super::route::params_of;
 use super::{Target, lock};
@@ -32,6 +33,7 @@ const LEAVING_TIME: Duration = Duration::from_millis(500);
 fn cause_word(cause: &Cause) -> &str {
     match cause {
         Cause::Timer { .. } => "timer",
+        Cause::Delay { .. } => "delay",
         Cause::Written { .. } => "written",
         Cause::Removed { .. } => "removed",
         Cause::Sweep { .. } => "sweep",
@@ -90,6 +92,14 @@ fn mishap_words(mishap: Mishap) -> (&'static str, String) {
     }
 }
 
+/// The name under which direct writes are counted. Any run can make up delays, so they share one.
+fn account(job: &Job) -> &str {
+    match job.name.starts_with(delay::PREFIX) {
+        true => delay::PREFIX,
+        false => &job.name,
+    }
+}
+
 /// A run of a script was not begun.
 fn was_refused(failure: &Failure) -> bool {
     [Code::Unavailable, Code::ScriptEngine]
@@ -113,8 +123,10 @@ impl<B: Backend> Service<B> {
             log.skip(self.now(), &occasion.name, cause, reason);
             Ended::Refused
         };
-        let book = self.book();
-        let job = book.and_then(|book| book.jobs.get(occasion.name.as_str()).cloned());
+        let job = match &occasion.cause {
+            Cause::Delay { delay, .. } => Some(Arc::new(job_of(&occasion.name, delay))),
+            _ => (self.book()).and_then(|book| book.jobs.get(occasion.name.as_str()).cloned()),
+        };
         let Some(job) = job else {
             return skip("its definition is gone, or was replaced");
         };
@@ -156,7 +168,7 @@ impl<B: Backend> Service<B> {
         });
         let asker = Asker {
             attempt: Some(attempt.clone()),
-            ..Asker::of_duty(&job.name, occasion.hops, event.to_string())
+            ..Asker::of_duty(account(job), occasion.hops, event.to_string())
         };
         // A run of a script has a record of its own.
         let (is_script, began) = (self.script_of(job).is_some(), self.now());
@@ -195,6 +207,7 @@ impl<B: Backend> Service<B> {
         let cause = match job.map(|job| (&job.event, &job.prefix)) {
             Some((Some(event), _)) => event,
             Some((_, Some(_))) => "written",
+            _ if incident.name.starts_with(delay::PREFIX) => "delay",
             _ => "timer",
         };
         let (outcome, reason) = mishap_words(incident.mishap);
@@ -213,14 +226,19 @@ impl<B: Backend> Service<B> {
     /// Whether a run has what it needs to finish. A queue is paced by this, and so does not fail
     /// at the limits of a minute.
     fn has_budget(&self, job: &Job) -> bool {
-        let (now, script) = (self.now().time, self.script_of(job));
-        let budgets = lock(&self.desk().budgets);
-        budgets.has_reserve(now, &job.name)
-            && script.is_none_or(|script| {
-                budgets.may_run(now, &script.name)
-                    && budgets.has_reserve(now, &script.name)
-                    && budgets.has_reserve(now, &format!("{} devices", script.name))
-            })
+        let has_writes = lock(&self.desk().budgets).has_reserve(self.now().time, account(job));
+        has_writes
+            && self
+                .script_of(job)
+                .is_none_or(|it| self.has_script_budget(&it.name))
+    }
+
+    /// The same for the script of this name.
+    pub(super) fn has_script_budget(&self, name: &str) -> bool {
+        let (now, budgets) = (self.now().time, lock(&self.desk().budgets));
+        budgets.may_run(now, name)
+            && budgets.has_reserve(now, name)
+            && budgets.has_reserve(now, &format!("{name} devices"))
     }
 
     async fn run_job(&self, job: &Job, event: &Tree, asker: &Asker) -> Outcome {
@@ -250,13 +268,14 @@ impl<B: Backend> Service<B> {
 
     /// What a function is told of its cause.
     async fn event(&self, job: &Job, occasion: &Occasion) -> Tree {
-        let mut event = json!({"cause": cause_word(&occasion.cause), "name": &*job.name});
+        let name = job.name.strip_prefix(delay::PREFIX).unwrap_or(&job.name);
+        let mut event = json!({"cause": cause_word(&occasion.cause), "name": name});
         if let Some((key, version)) = occasion.cause.key() {
             event["key"] = key.as_str().into();
             event["version"] = version.to_string().into();
         }
         match &occasion.cause {
-            Cause::Timer { .. } => event["late_ms"] = occasion.late_ms.into(),
+            Cause::Timer { .. } | Cause::Delay { .. } => event["late_ms"] = occasion.late_ms.into(),
             Cause::Changed {
                 change: Change::Written(value),
                 ..

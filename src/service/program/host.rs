@@ -125,7 +125,8 @@ impl<B: Backend> Service<B> {
             Err(fault) => return Err(Failure::new(fault.code(), fault.to_string())),
         };
         let writes = self.resolve(&request.method);
-        let writes = writes.is_some_and(|callee| callee.scope() > Scope::Read);
+        let writes =
+            writes.is_some_and(|callee| callee.scope() > Scope::Read && !callee.is_for_delays());
         let is_dry = running.asker.dry.is_some();
         if writes && running.asker.duty.is_some() && !is_dry {
             self.count_write(&running.name)?;

@@ -19,6 +19,7 @@ mod call;
 mod change;
 mod claim;
 mod define;
+mod delay;
 pub mod device;
 mod due;
 mod expression;
@@ -89,9 +90,9 @@ impl Callee {
         }
     }
 
-    /// It is a built-in method that changes something.
+    /// It is a built-in method whose changes count as writes.
     fn is_built_in_write(&self) -> bool {
-        matches!(&self.target, Target::BuiltIn(method) if method.changes())
+        matches!(&self.target, Target::BuiltIn(method) if method.changes()) && !self.is_for_delays()
     }
 
     /// GET may ask it. A script may write, and any page can have a browser ask by GET.

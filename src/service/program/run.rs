@@ -200,6 +200,10 @@ impl<B: Backend> Service<B> {
         let turn = race(turn, self.sleep(time_max + TURN_MARGIN)).await;
         let turn = turn.flatten().ok_or_else(|| failure(&Fault::Busy, None))?;
         self.check_processor_time(work, account)?;
+        // The runs before it may have used what was left when it became due.
+        if asker.is_repeated() && !self.has_script_budget(&work.name) {
+            return Err(failure(&Fault::Busy, None));
+        }
         Ok(Some(turn))
     }
 
@@ -219,7 +223,7 @@ impl<B: Backend> Service<B> {
         let admitted = self.admit(&work, &asker, &account, time_max).await;
         let turn = admitted.inspect_err(|failure| {
             // Whoever calls is told; of what runs by itself the record tells.
-            if asker.duty.is_some() && !asker.attempt.as_ref().is_some_and(|it| it.is_repeated()) {
+            if asker.duty.is_some() && !asker.is_repeated() {
                 let log = &self.desk().log;
                 let why = (cause.as_str(), via.clone());
                 log.note(self.now(), &work.name, why, "skipped", &failure.reason());

@@ -107,6 +107,9 @@ impl<B: Backend> Service<B> {
                     };
                     written(&Logged { runs, lines, next })
                 }
+                Verb::SetDelay => written(&self.set_delay(args, asker).await?),
+                Verb::RemoveDelay => written(&self.remove_delay(args, asker).await?),
+                Verb::GetDelays => written(&self.get_delays().await?),
                 Verb::SetRegistry => self.set_registry(args, asker),
                 Verb::GetRegistry => self.get_registry(args, asker),
                 Verb::RemoveRegistry => {

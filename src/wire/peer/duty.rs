@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use roundel_base::id::Id;
 use roundel_base::item::Key;
+use roundel_base::program::delay::Delay;
 use roundel_base::program::occasion::{Cause, Change};
 use roundel_base::version::Version;
 
@@ -66,6 +67,13 @@ pub enum Duty {
     },
     /// The sender has dropped a run of this trigger, whose queue is full. Needs protocol 5.
     Overflowed(String),
+    /// The state of named delays. Needs protocol 5.
+    Delays {
+        /// Set for a change that the sender has just made, which [`Duty::Heard`] answers.
+        number: Option<u64>,
+        /// One delay, or all that the sender knows.
+        states: Vec<DelayState>,
+    },
 }
 
 impl Duty {
@@ -123,4 +131,17 @@ pub struct Count {
     pub number: u64,
     /// It fires after this. Of one that fires at a time of day: none.
     pub left_ms: Option<u64>,
+}
+
+/// The state of a named delay.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DelayState {
+    /// Its name.
+    pub name: String,
+    /// Of its last start or cancellation.
+    pub version: Version,
+    /// What it does, and after how many milliseconds; none: it has run or was cancelled.
+    pub pending: Option<(Delay, u64)>,
+    /// The time was read from disk. A countdown that has run since the start of the delay wins.
+    pub is_estimate: bool,
 }

@@ -101,6 +101,7 @@ fn program_variant(body: &program::Body) -> u8 {
             duty::Duty::Changed { .. } => 11,
             duty::Duty::Blocked { .. } => 12,
             duty::Duty::Overflowed(_) => 13,
+            duty::Duty::Delays { .. } => 14,
         },
     }
 }
@@ -203,7 +204,7 @@ fn every_variant_is_drawn() {
     let drawn: std::collections::BTreeSet<_> = (0..8_000).map(draw).collect();
     assert_eq!(
         drawn.len(),
-        18 + 8 + 8 + 5 + 4 + 5 + 1 + 4 + 3 + 31 + 14 + 3 + 1,
+        18 + 8 + 8 + 5 + 4 + 5 + 1 + 4 + 3 + 31 + 15 + 3 + 1,
         "{drawn:?}"
     );
 }

@@ -15,7 +15,7 @@ use super::context::{Context, Notice, Phase, StorePurpose, Timer};
 use crate::duty::{Duties, Output, Ring};
 use crate::ring::Pointers;
 use crate::session::VERSION_ENCRYPTED;
-use roundel_base::call::{Call, CallId, Reply, Trouble};
+use roundel_base::call::{Call, CallError, CallId, Reply, Trouble};
 use roundel_base::id::Id;
 use roundel_base::item::Key;
 use roundel_base::program::Program;
@@ -132,6 +132,19 @@ impl Duty {
                 return self.machine.handle_wrote(now, id, (touch, value), ring);
             }
             Call::Parallel { name } => self.machine.handle_parallel(now, &name, &mut Copies(cx)),
+            Call::SetDelay { name, delay } => {
+                self.look_around(cx, now);
+                let change = (name, delay.map(|delay| *delay));
+                if let Err(error) = self.machine.handle_delay(now, id, change, &mut Copies(cx)) {
+                    let error = CallError::unavailable(error.to_string());
+                    cx.out.answer(id, Err(error));
+                }
+                return;
+            }
+            Call::Delays => {
+                let views = self.machine.delay_views(now);
+                return cx.out.answer(id, Ok(Reply::Delays(views)));
+            }
             Call::Raised { event, board, hops } => {
                 let ring = &mut Copies(cx);
                 self.machine.handle_raised(now, &event, board, hops, ring);
@@ -157,6 +170,10 @@ impl Duty {
 
     /// Another board speaks of runs.
     pub(super) fn handle(&mut self, cx: &mut Context, now: Now, from: Id, message: Wire) {
+        // An idle machine is not kept informed, and the first delay may come with this message.
+        if self.machine.is_idle() {
+            self.look_around(cx, now);
+        }
         let ring = &mut Copies(cx);
         self.machine.handle_message(now, from, message, ring);
     }

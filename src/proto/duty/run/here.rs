@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
-use super::{Begun, Going, Subject, Wish};
+use super::{Begun, Going, Of, Subject, Wish};
 use crate::duty::{Duties, Ended, Mishap, Output, Ring, Wake};
 use roundel_base::id::Id;
-use roundel_base::program::occasion::Occasion;
+use roundel_base::program::occasion::{Cause, Occasion};
 use roundel_base::time::Now;
+use roundel_base::version::Version;
 use roundel_wire::peer::duty as wire;
 
 /// The service ends a run within a minute. One of which it says nothing is given up after this.
@@ -42,6 +43,15 @@ impl Duties {
                 true => self.start(now, subject),
                 false => self.end(now, subject, Ended::Failed, ring),
             },
+            // The run of a delay that has changed since must not hold up the next one.
+            Begun::There { .. }
+                if subject.of == Of::Delay
+                    && !self.delays.is_current(subject, &going.wish.cause) =>
+            {
+                if let Some(run) = self.runs.get_mut(subject) {
+                    run.going = None;
+                }
+            }
             Begun::There {
                 board,
                 start,
@@ -72,7 +82,7 @@ impl Duties {
             is_postponed: false,
         };
         let (number, wish) = (going.number, going.wish.clone());
-        let Some(defined) = self.defined.get_mut(&subject.name) else {
+        let Some(version) = self.note_start(now, subject, &wish.cause) else {
             // It was removed meanwhile; the others find that out as well.
             self.numbers.remove(&number);
             if let Some(run) = self.runs.get_mut(subject) {
@@ -80,21 +90,30 @@ impl Duties {
             }
             return;
         };
-        defined.began = Some(now.time);
-        if defined.is_last() && !defined.duty.retry {
-            let expire = Wake::Expire(subject.name.clone(), defined.version);
-            self.wakes.insert((now.time + EXPIRE_TIME, expire));
-        }
         let waited_ms = now.time.since(wish.since).as_millis() as u64;
         self.due.push_back(Occasion {
             number,
             name: subject.name.clone(),
-            version: defined.version,
+            version,
             cause: wish.cause,
             hops: wish.hops,
             again: wish.again,
             late_ms: wish.late_ms + waited_ms,
         });
+    }
+
+    /// Notes that a run starts. Returns the version of its definition or delay; none: that is gone.
+    fn note_start(&mut self, now: Now, subject: &Subject, cause: &Cause) -> Option<Version> {
+        if let Cause::Delay { version, .. } = cause {
+            return self.delays.is_current(subject, cause).then_some(*version);
+        }
+        let defined = self.defined.get_mut(&subject.name)?;
+        defined.began = Some(now.time);
+        if defined.is_last() && !defined.duty.retry {
+            let expire = Wake::Expire(subject.name.clone(), defined.version);
+            self.wakes.insert((now.time + EXPIRE_TIME, expire));
+        }
+        Some(defined.version)
     }
 
     /// The service cannot begin a run yet. It keeps its slot, so that later runs stay behind it.
@@ -151,6 +170,7 @@ impl Duties {
         }
         if ended != Ended::Refused || !self.pass_on(now, subject, &going, ring) {
             self.past.note(now.time, subject, &going.wish.cause);
+            self.end_delay(now, subject, &going.wish.cause, ring);
             for id in &going.told {
                 self.send(*id, going.wish.ended(&subject.name));
             }

@@ -16,6 +16,7 @@ pub(super) use self::queue::{Load, Queue, TRIGGER_RUNS_MAX};
 use super::{Duties, Mishap, Ring, SETTLE_TIME, Split, TAKE_OVER_TIME, TOLD_MAX, Wake};
 use roundel_base::id::Id;
 use roundel_base::item::Key;
+use roundel_base::program::delay;
 use roundel_base::program::occasion::{Cause, Change};
 use roundel_base::time::{Now, Time};
 use roundel_base::version::Version;
@@ -46,6 +47,8 @@ pub(super) struct Subject {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Of {
     Timer,
+    /// A named delay. The subject's name is that name after [`delay::PREFIX`].
+    Delay,
     Key(Key),
     /// One change of a key, for a trigger that runs every change.
     Change(Key, Version),
@@ -66,9 +69,22 @@ impl Subject {
         }
     }
 
+    pub(super) fn delay(name: &str) -> Subject {
+        Subject {
+            name: format!("{}{name}", delay::PREFIX),
+            of: Of::Delay,
+        }
+    }
+
+    /// The name of the delay that it is about.
+    pub(super) fn delay_name(&self) -> Option<&str> {
+        self.name.strip_prefix(delay::PREFIX)
+    }
+
     pub(super) fn of(name: &str, cause: &Cause) -> Subject {
         let of = match cause {
             Cause::Timer { .. } => Of::Timer,
+            Cause::Delay { .. } => Of::Delay,
             Cause::Written { key, .. }
             | Cause::Removed { key, .. }
             | Cause::Sweep { key, .. }
@@ -94,7 +110,7 @@ impl Subject {
     pub(super) fn key(&self) -> Option<&Key> {
         match &self.of {
             Of::Key(key) | Of::Change(key, _) => Some(key),
-            Of::Timer | Of::Event { .. } | Of::Own(_) => None,
+            Of::Timer | Of::Delay | Of::Event { .. } | Of::Own(_) => None,
         }
     }
 }
@@ -225,6 +241,10 @@ impl Past {
     }
 
     fn note(&mut self, now: Time, subject: &Subject, cause: &Cause) {
+        if subject.of == Of::Delay {
+            // The register of delays knows better, and for longer.
+            return;
+        }
         let is_old = |at: Time| now.since(at) >= EVENT_TIME;
         while self.order.len() >= PAST_MAX || self.order.front().is_some_and(|it| is_old(it.0)) {
             if let Some((_, subject)) = self.order.pop_front() {
@@ -253,6 +273,7 @@ fn covers(one: &Cause, other: &Cause) -> bool {
     let version = |cause: &Cause| cause.key().map(|(_, version)| version);
     match (one, other) {
         (Cause::Timer { number: one }, Cause::Timer { number: other }) => one >= other,
+        (Cause::Delay { version: one, .. }, Cause::Delay { version: other, .. }) => one >= other,
         _ => version(one) >= version(other),
     }
 }
@@ -360,13 +381,14 @@ impl Duties {
     }
 
     fn judge(&self, now: Now, subject: &Subject, wish: &Wish, ring: &mut dyn Ring) -> Verdict {
-        let Some(defined) = self.defined.get(&subject.name) else {
+        let defined = self.defined.get(&subject.name);
+        if defined.is_none() && !self.delays.is_current(subject, &wish.cause) {
             return Verdict::Forget;
-        };
+        }
         let rank = self.rank(now, subject, wish, ring);
-        // Whoever is before this board may not have seen the event, as it has just come.
+        // Whoever is before this board may have just come, and not know of the event or delay.
         let patience = rank.map(|rank| wish.since + EVENT_PATIENCE * rank as u32);
-        let patience = patience.filter(|_| matches!(subject.of, Of::Event { .. }));
+        let patience = patience.filter(|_| matches!(subject.of, Of::Event { .. } | Of::Delay));
         let is_late = patience.is_some_and(|until| until <= now.time);
         if !(wish.is_assigned || rank == Some(0) || is_late) {
             let end = wish.since + subject.key().map_or(WAIT_TIME, |_| KEY_WAIT_TIME);
@@ -376,6 +398,9 @@ impl Duties {
                 false => Verdict::Wait(patience.or(settled).or(Some(end))),
             };
         }
+        let Some(defined) = defined else {
+            return Verdict::Begin;
+        };
         let needs_majority = defined.duty.split == Split::Majority;
         let lost = self.lost.filter(|_| needs_majority);
         let until = (lost.map(|lost| lost + TAKE_OVER_TIME))
@@ -394,7 +419,10 @@ impl Duties {
         // One that is not seen here may be there, and think itself first.
         let mut told = self.order(subject, (&wish.told, true), ring);
         told.retain(|id| is_other(id) && !wish.without.contains(id));
-        told.truncate(TOLD_MAX - 1);
+        // All boards of the order count down a delay, and would begin it in their turn.
+        if subject.of != Of::Delay {
+            told.truncate(TOLD_MAX - 1);
+        }
         // A board that has passed the run on, or has restarted, must not begin the next one early.
         let is_event = matches!(subject.of, Of::Event { .. }) && !wish.is_assigned;
         if !wish.without.is_empty() && !is_event {

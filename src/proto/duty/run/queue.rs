@@ -24,6 +24,8 @@ pub(in crate::duty) const TRIGGER_RUNS_MAX: usize = 1_024;
 const TRIGGER_BYTES_MAX: usize = 2 << 20;
 /// All triggers together may hold this many full queues, so that one cannot crowd out the others.
 const FULL_QUEUES_MAX: usize = 4;
+/// Subjects in all: the full queues, and one more for all timers and delays.
+const SUBJECTS_MAX: usize = (FULL_QUEUES_MAX + 1) * TRIGGER_RUNS_MAX;
 /// Runs at a time of a trigger whose method is `parallel`: one for each worker process.
 const PARALLEL_RUNS_MAX: usize = 4;
 /// A change that another board has blocked is tried again after this.
@@ -42,8 +44,8 @@ impl Load {
     fn of(cause: &Cause) -> Load {
         let key = cause.key().map_or(0, |(key, _)| key.as_str().len());
         let (runs, bytes) = match cause {
-            // A timer has one subject, for which there is always room.
-            Cause::Timer { .. } => (0, 0),
+            // A timer or a delay has one subject, for which there is always room.
+            Cause::Timer { .. } | Cause::Delay { .. } => (0, 0),
             Cause::Changed {
                 change: Change::Written(value),
                 ..
@@ -81,7 +83,9 @@ impl Duties {
         let load = queue.map_or(Load::default(), |queue| queue.load);
         let known = self.runs.get(subject);
         known.is_some_and(|run| more.bytes <= run.load.bytes)
-            || load.has_room(more, 1) && self.load.has_room(more, FULL_QUEUES_MAX)
+            || self.runs.len() < SUBJECTS_MAX
+                && load.has_room(more, 1)
+                && self.load.has_room(more, FULL_QUEUES_MAX)
     }
 
     /// Brings the load of a queue up to date with one of its subjects.
@@ -180,7 +184,7 @@ impl Duties {
     pub(super) fn take_slot(&mut self, subject: &Subject, place: u64) -> bool {
         let is_free = self.has_free_slot(&subject.name);
         let queue = self.queues.get_mut(&subject.name);
-        let Some(queue) = queue.filter(|_| subject.of != Of::Timer) else {
+        let Some(queue) = queue.filter(|_| !matches!(subject.of, Of::Timer | Of::Delay)) else {
             return true;
         };
         let is_next = is_free && queue.ready.first().is_none_or(|(first, _)| place <= *first);

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{Begun, Going, Subject, Wish, covers};
+use super::{Begun, Going, Of, Subject, Wish, covers};
 use crate::duty::{Duties, Mishap, Ring, TOLD_MAX};
 use roundel_base::id::Id;
 use roundel_base::program::occasion::Cause;
@@ -24,6 +24,7 @@ impl Duties {
         ring: &mut dyn Ring,
     ) {
         let subject = Subject::of(&told.name, &told.cause);
+        self.delay_due_there(now, from, told, ring);
         let is_taken = self.is_taken(&subject, &from, told);
         if !is_taken && self.adopt_earlier(&subject) {
             self.send(from, wire::Duty::Blocked { number });
@@ -54,6 +55,9 @@ impl Duties {
 
     /// That very run goes on here, or is over.
     pub(super) fn is_taken(&self, subject: &Subject, from: &Id, told: &wire::Run) -> bool {
+        if subject.of == Of::Delay && !self.delays.is_current(subject, &told.cause) {
+            return true;
+        }
         let run = self.runs.get(subject);
         if let Some(going) = run.and_then(|run| run.going.as_ref()) {
             let is_covered = covers(&going.wish.cause, &told.cause);
@@ -137,6 +141,7 @@ impl Duties {
         ring: &mut dyn Ring,
     ) {
         let subject = Subject::of(&told.name, &told.cause);
+        self.delay_due_there(now, from, &told, ring);
         if let Some(run) = self.runs.get_mut(&subject)
             && run.runs_on(self.me) == Some(from)
         {
@@ -172,7 +177,7 @@ impl Duties {
             return;
         }
         let defined = self.defined.get(&subject.name);
-        if !defined.is_some_and(|defined| defined.duty.retry) {
+        if subject.of != Of::Delay && !defined.is_some_and(|defined| defined.duty.retry) {
             self.past.note(now.time, subject, &wish.cause);
             self.expire(&subject.name);
         } else if run.next.is_none() {

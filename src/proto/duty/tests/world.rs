@@ -2,8 +2,9 @@
 //!
 //! Boards die, come back and are split. Each finds out about the others by itself, at most three
 //! seconds later. What a seed draws is the same in every run. `queue` plays bursts of writes in
-//! the same world.
+//! the same world, and `delay` named delays.
 
+mod delay;
 mod queue;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -108,6 +109,8 @@ struct Board {
     sees: BTreeMap<Id, u64>,
     /// When it last started.
     started: Time,
+    /// What it has stored, and how often it has.
+    disk: (Bytes, usize),
 }
 
 /// What the service does with an occasion on a board: after how many milliseconds it ends, and how.
@@ -138,6 +141,8 @@ struct World {
     written: BTreeMap<u64, (u64, Time)>,
     /// Wall clocks that were set, by milliseconds.
     wall_off_ms: [u64; BOARDS],
+    /// A crash also sets some board's wall clock two hours ahead.
+    sets_clocks: bool,
     serve: Serve,
     incidents: Vec<Incident>,
 }
@@ -209,6 +214,7 @@ impl World {
                 0 => (4_000, Ended::Done),
                 _ => (30, Ended::Done),
             }),
+            sets_clocks: true,
             incidents: Vec::new(),
         };
         let all: BTreeMap<Id, u64> = (0..BOARDS).map(|it| (id(it as u8), 1)).collect();
@@ -218,6 +224,7 @@ impl World {
             is_up: true,
             sees: all.clone(),
             started: Time::ZERO,
+            disk: Default::default(),
         });
         world.boards = boards.collect();
         for index in 0..BOARDS {
@@ -324,7 +331,8 @@ impl World {
             let index = self.rng.random_range(0..BOARDS);
             self.boards[index].is_up = false;
             self.tell(|| format!("{index} dies"));
-            self.wall_off_ms[self.drawn as usize % BOARDS] += 7_200_000;
+            self.wall_off_ms[self.drawn as usize % BOARDS] +=
+                7_200_000 * u64::from(self.sets_clocks);
             if self.rng.random_bool(0.3) {
                 // Back before the others have noticed.
                 self.start(index);
@@ -340,6 +348,7 @@ impl World {
         board.start += 1;
         (board.is_up, board.started) = (true, self.now);
         board.duties = Duties::new(id(index as u8), now);
+        board.duties.restore(&board.disk.0);
         board.sees = BTreeMap::new();
         self.look(index, index);
         self.schedule(300, index, Happening::Program);
@@ -447,6 +456,10 @@ impl World {
         let me = id(index as u8);
         self.boards[index].duties.check_invariants();
         while let Some(output) = self.boards[index].duties.poll() {
+            if let Output::Keep(bytes) = &output {
+                let disk = &mut self.boards[index].disk;
+                *disk = (bytes.clone(), disk.1 + 1);
+            }
             let Output::Send(to, message) = output else {
                 continue;
             };

@@ -113,6 +113,28 @@
       return result(method, params, options?.dest, options?.quorum);
     },
 
+    /**
+     * Has a method called once, later. A pending delay of that name starts again.
+     * @param {string} name
+     * @param {number} duration milliseconds
+     * @param {string} method
+     * @param {*} [params]
+     * @returns {void}
+     */
+    delay(name, duration, method, params) {
+      if (typeof method !== 'string') {
+        throw new Failure("ring.delay(name, ms, method, params) takes a method's name, as text");
+      }
+      result('set_delay', { name, duration, method, params });
+    },
+
+    /**
+     * Cancels a delay.
+     * @param {string} name
+     * @returns {boolean} whether it was pending
+     */
+    cancel: (name) => result('remove_delay', { name }).removed,
+
     /** The boards of the cluster. */
     boards: () => result('get_cluster_state').cluster.nodes,
 
@@ -188,7 +210,7 @@
   const absent = (name, instead) => () => {
     throw new Failure(`scripts have no ${name}: ${instead}`);
   };
-  const later = 'the method set_timer runs one later';
+  const later = 'ring.delay(name, ms, method, params) calls a method later';
   const elsewhere = 'ring.request speaks to the devices that the owner listed';
 
   /** Prints one line: text and errors as they read, other values as JSON. */
@@ -215,7 +237,7 @@
   const familiar = {
     console: freeze({ log, info: log, warn: log, error: log, debug: log }),
     setTimeout: absent('setTimeout', later),
-    setInterval: absent('setInterval', later),
+    setInterval: absent('setInterval', `${later}, and an owner's set_timer repeats one`),
     fetch: absent('fetch', elsewhere),
     require: absent('modules', `all code stands in one text; ${elsewhere}`),
   };

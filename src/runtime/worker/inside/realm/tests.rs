@@ -296,7 +296,8 @@ fn vector_clocks_are_ordered() {
 #[test]
 fn what_scripts_do_not_have_names_what_they_have() {
     for (code, instead) in [
-        ("setTimeout(() => 1, 5)", "set_timer"),
+        ("setTimeout(() => 1, 5)", "ring.delay"),
+        ("ring.delay('a', 500, () => 1)", "name"),
         ("setInterval(() => 1, 5)", "set_timer"),
         ("fetch('http://lamp')", "ring.request"),
         ("require('fs')", "ring.request"),

@@ -5,10 +5,11 @@ use proptest::option;
 use proptest::prelude::*;
 
 use super::{bytes, id, key, text, version};
-use crate::peer::duty::{Count, Duty, Run, Touch};
+use crate::peer::duty::{Count, DelayState, Duty, Run, Touch};
 use crate::peer::program::{Body, Entry, Place, Program};
 use roundel_base::item::Value;
 use roundel_base::member::ClusterId;
+use roundel_base::program::delay::Delay;
 use roundel_base::program::occasion::{Cause, Change};
 
 fn place() -> impl Strategy<Value = Place> {
@@ -48,8 +49,28 @@ fn change() -> impl Strategy<Value = Change> {
     ]
 }
 
+fn delay() -> impl Strategy<Value = Delay> {
+    let parts = (any::<u64>(), text(12), option::of(text(20)));
+    parts.prop_map(|(duration_ms, method, params)| Delay {
+        duration_ms,
+        method,
+        params,
+    })
+}
+
+fn delay_state() -> impl Strategy<Value = DelayState> {
+    let parts = (text(12), version(), option::of((delay(), any::<u64>())));
+    (parts, any::<bool>()).prop_map(|((name, version, pending), is_estimate)| DelayState {
+        name,
+        version,
+        pending,
+        is_estimate,
+    })
+}
+
 fn cause() -> impl Strategy<Value = Cause> {
     prop_oneof![
+        (version(), delay()).prop_map(|(version, delay)| Cause::Delay { version, delay }),
         (key(), version()).prop_map(|(key, version)| Cause::Expired { key, version }),
         (key(), version(), change()).prop_map(|(key, version, change)| Cause::Changed {
             key,
@@ -121,6 +142,8 @@ fn duty() -> impl Strategy<Value = Duty> {
         ),
         any::<u64>().prop_map(|number| Duty::Blocked { number }),
         text(12).prop_map(Duty::Overflowed),
+        (any::<Option<u64>>(), vec(delay_state(), 0..3))
+            .prop_map(|(number, states)| Duty::Delays { number, states }),
     ]
 }
 

@@ -1,0 +1,47 @@
+//! Named delays: one call of a method, later, that a run can start, restart and cancel.
+
+use serde::{Deserialize, Serialize};
+
+/// Precedes the name of a delay in occasions and incidents. No definition has such a name.
+pub const PREFIX: &str = "delay:";
+/// Delays that are pending at a time: every board keeps all of them in memory.
+pub const PENDING_MAX: usize = 256;
+/// Bytes of a delay's parameters: the delays of two rings that merge fit one message.
+pub const PARAMS_BYTES_MAX: usize = 1_024;
+/// Bytes of a delay's name, and of its method's.
+pub const NAME_BYTES_MAX: usize = 64;
+/// Milliseconds of the shortest delay, which bounds how fast one can restart itself.
+pub const DURATION_MS_MIN: u64 = 100;
+/// Milliseconds of the longest delay: a year, as for timers.
+pub const DURATION_MS_MAX: u64 = 366 * 86_400_000;
+
+/// What a delay does.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Delay {
+    /// Milliseconds from its last start to the call.
+    pub duration_ms: u64,
+    /// The method to call.
+    pub method: String,
+    /// Its parameters, as JSON.
+    pub params: Option<String>,
+}
+
+impl Delay {
+    /// Whether it is within the limits of this module.
+    pub fn is_valid(&self) -> bool {
+        (DURATION_MS_MIN..=DURATION_MS_MAX).contains(&self.duration_ms)
+            && self.method.len() <= NAME_BYTES_MAX
+            && self.params.as_ref().map_or(0, String::len) <= PARAMS_BYTES_MAX
+    }
+}
+
+/// A pending delay, as one board knows it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DelayView {
+    /// Its name.
+    pub name: String,
+    /// What it does.
+    pub delay: Delay,
+    /// Milliseconds until the call; 0 while that waits or runs.
+    pub left_ms: u64,
+}

@@ -1,0 +1,110 @@
+//! Named delays on a real board: what a run can do with them, and what is refused.
+
+use serde_json::{Value, json};
+
+use crate::keyed::{ask, job, keyed, reason, rpc};
+use crate::process::{DEADLINE, Daemon, until};
+
+fn define(board: &Daemon, name: &str, body: &str) {
+    let code = format!("function {name}(params, event) {{ {body} }}");
+    let method = json!({"name": name, "code": code, "timeout": 5_000});
+    ask(board, "set_method", method).unwrap();
+}
+
+fn pending(board: &Daemon) -> Value {
+    ask(board, "get_delays", json!({})).unwrap()["delays"].clone()
+}
+
+fn wait_for(board: &Daemon, key: &str) -> Value {
+    until(key, DEADLINE, || {
+        let item = ask(board, "get", json!({ "key": key }));
+        item.map(|it| it["value"].clone())
+            .map_err(|it| it.to_string())
+    })
+}
+
+#[test]
+fn a_run_starts_restarts_and_cancels_a_delay() {
+    keyed(|board| {
+        define(
+            board,
+            "off",
+            "ring.put('off/' + event.name, [event.cause, params])",
+        );
+        let start = "ring.delay('hall', 3600000, 'off', 1); ring.delay('yard', 3600000, 'off')";
+        ask(board, "post_job", json!({"code": start, "timeout": 5_000})).unwrap();
+        let hall = &pending(board)[0];
+        assert_eq!(
+            (&hall["name"], &hall["params"]),
+            (&json!("hall"), &json!(1))
+        );
+        assert!(hall["left_ms"].as_u64() > Some(3_000_000), "{hall}");
+        let change =
+            "ring.delay('hall', 200, 'off', 2); [ring.cancel('yard'), ring.cancel('yard')]";
+        let cancelled = ask(board, "post_job", json!({"code": change, "timeout": 5_000}));
+        assert_eq!(cancelled.unwrap(), json!([true, false]));
+        assert_eq!(wait_for(board, "off/hall"), json!(["delay", 2]));
+        until("nothing is pending", DEADLINE, || {
+            let pending = pending(board);
+            (pending == json!([]))
+                .then_some(())
+                .ok_or(pending.to_string())
+        });
+    });
+}
+
+#[test]
+fn restarts_are_no_writes_and_a_delay_that_restarts_itself_is_no_circle() {
+    keyed(|board| {
+        let body = "for (let i = 0; i < 10; i++) ring.delay('hall', 3600000, 'echo'); \
+                    if (params < 10) ring.delay('next', 100, 'step', params + 1); \
+                    else ring.put('done', params)";
+        define(board, "step", body);
+        ask(board, "step", json!(0)).unwrap();
+        assert_eq!(wait_for(board, "done"), 10);
+    });
+}
+
+#[test]
+fn a_delay_that_cannot_work_is_refused_and_a_dry_run_starts_none() {
+    keyed(|board| {
+        let set = |change: Value| {
+            let mut params = json!({"name": "a", "duration": 60_000, "method": "echo"});
+            params
+                .as_object_mut()
+                .unwrap()
+                .extend(change.as_object().unwrap().clone());
+            params
+        };
+        ask(
+            board,
+            "set_alias",
+            json!({"name": "code", "method": "post_job"}),
+        )
+        .unwrap();
+        for (change, hint) in [
+            (json!({"duration": 5}), "milliseconds"),
+            (json!({"duration": 1.5}), "milliseconds"),
+            (json!({"name": "a/b"}), "letters"),
+            (json!({"method": "missing"}), "not defined"),
+            (json!({"method": "leave_ring"}), "administrator"),
+            (json!({"method": "post_job"}), "brings code"),
+            (json!({"method": "code"}), "brings code"),
+            (json!({"params": "x".repeat(1_023)}), "1,024 bytes"),
+        ] {
+            let error = ask(board, "set_delay", set(change)).unwrap_err();
+            assert!(reason(&error).contains(hint), "{error}");
+        }
+        let params = set(json!({}));
+        let dry = json!({
+            "jsonrpc": "2.0", "id": 1, "method": "set_delay", "params": params, "dry": true
+        });
+        assert_eq!(
+            rpc(board.at, &dry)["result"]["would"][0]["method"],
+            "set_delay"
+        );
+        assert_eq!(pending(board), json!([]));
+        let error = job(board, "setTimeout(() => 1, 500)").unwrap_err();
+        assert!(reason(&error).contains("ring.delay"), "{error}");
+    });
+}
