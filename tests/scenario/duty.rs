@@ -5,10 +5,12 @@ use std::time::Duration;
 
 use crate::driver::World;
 use crate::{SECOND, all, formed};
-use roundel_base::call::{Call, Reply};
-use roundel_base::item::Key;
+use roundel_base::call::{Call, Reply, StrongCall};
+use roundel_base::item::{Key, Value};
+use roundel_base::program::delay::Delay;
 use roundel_base::program::occasion::{Cause, Ended};
 use roundel_base::program::{Author, By, Definition, Duty, Kind, On, Shelf, Slot, Split, When};
+use roundel_base::strong::request::{Step, Tie, Transaction};
 use roundel_wire::peer::Message;
 
 fn define(world: &mut World, name: &str, when: When) {
@@ -206,4 +208,67 @@ fn nothing_is_sent_where_methods_alone_are_defined() {
         .copied()
         .unwrap_or_default();
     assert!(sent < 2_000, "{sent} bytes: only digests");
+}
+
+#[test]
+fn an_expired_key_runs_its_trigger_once_also_when_the_log_is_replayed() {
+    for count in 1..=3 {
+        let mut world = formed(count);
+        let when = When::Changed {
+            prefix: "strong/".into(),
+            sweep: false,
+            each: false,
+            expired: true,
+        };
+        define(&mut world, "watchdog", when);
+        let key = Key::new("strong/alive").expect("a key");
+        let put = |world: &mut World| {
+            let step = Step::Put(key.clone(), Value::Json("1".into()), Tie::Granted(10));
+            let transaction = Transaction {
+                then: vec![step],
+                ..Transaction::default()
+            };
+            let call = Call::Strong(StrongCall::Transact(transaction));
+            world.ask(0, call).expect("the ring takes a put");
+        };
+        put(&mut world);
+        assert_eq!(serve(&mut world, SECOND * 7), []);
+        put(&mut world);
+        assert_eq!(serve(&mut world, SECOND * 7), [], "it was renewed");
+        let ran = serve(&mut world, SECOND * 10);
+        assert!(matches!(&ran[..], [(.., Cause::Expired { .. })]), "{ran:?}");
+        (0..count).for_each(|at| world.kill(at));
+        world.start_all();
+        assert_eq!(serve(&mut world, SECOND * 20), []);
+        world.get(0, "strong/alive").expect_err("it is gone");
+        assert_eq!(serve(&mut world, SECOND * 5), []);
+    }
+}
+
+#[test]
+fn a_delay_runs_once_after_the_loss_of_either_of_two_boards_or_of_both() {
+    for lost in [&[0][..], &[1], &[0, 1]] {
+        let mut world = formed(2);
+        let delay = Delay {
+            duration_ms: 30_000,
+            method: "off".into(),
+            params: None,
+        };
+        let (name, delay) = ("hall".to_owned(), Some(Box::new(delay)));
+        let set = world.ask(lost[0], Call::SetDelay { name, delay });
+        set.expect("it is started");
+        assert_eq!(serve(&mut world, SECOND * 5), []);
+        lost.iter().for_each(|at| world.kill(*at));
+        let early = serve(&mut world, SECOND * 24);
+        let in_time = serve(&mut world, SECOND * 2);
+        lost.iter().for_each(|at| world.start(*at));
+        let late = serve(&mut world, SECOND * 60);
+        let counts = [early.len(), in_time.len(), late.len()];
+        let expected = if lost.len() == 1 {
+            [0, 1, 0]
+        } else {
+            [0, 0, 1]
+        };
+        assert_eq!(counts, expected, "without {lost:?}");
+    }
 }
