@@ -260,6 +260,8 @@ impl<B: Backend> Service<B> {
         match self.board.call(Call::Overview).await? {
             Reply::Overview(mut overview) => {
                 overview.health.troubles.extend(self.names_unknown());
+                let unreadable = self.definitions_unreadable(&overview.outdated);
+                overview.health.troubles.extend(unreadable);
                 Ok(overview)
             }
             _ => Err(Failure::from(CallError::Internal(

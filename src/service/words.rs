@@ -23,6 +23,18 @@ fn trigger_overflowed(name: &str) -> String {
 /// Definitions that are named; the rest is counted.
 const NAMED_MAX: usize = 4;
 
+fn unreadable(boards: &[String], definitions: &[String]) -> String {
+    let mut named = definitions[..definitions.len().min(NAMED_MAX)].join(", ");
+    if definitions.len() > NAMED_MAX {
+        named += &format!(" and {} more", definitions.len() - NAMED_MAX);
+    }
+    format!(
+        "The older software on {} cannot use these definitions: {named}. Scripts that need them \
+         may fail there. Update it.",
+        boards.join(", ")
+    )
+}
+
 fn names_unknown(lacking: &[(String, String)]) -> String {
     let named = lacking.iter().take(NAMED_MAX);
     let mut named: Vec<_> = named
@@ -72,6 +84,10 @@ pub(super) fn trouble(trouble: &Trouble) -> String {
              trigger. Update it.",
             names.join(", ")
         ),
+        Trouble::DefinitionsUnreadable {
+            boards,
+            definitions,
+        } => unreadable(boards, definitions),
         Trouble::StrongKeysPassedOver(names) => format!(
             "Strong keys are unknown to {}, of an older release: a get there misses them, and a \
              put there does not change them. Ask another board, and update that one.",

@@ -29,6 +29,23 @@ fn an_incomplete_or_empty_export_destroys_no_backup() {
 }
 
 #[test]
+fn a_backup_is_not_restored_through_a_board_that_would_fire_triggers() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let lines = "{\"backup\":1}\n{\"key\":\"a\",\"value\":1}\n{\"end\":1,\"complete\":true}";
+    std::fs::write(&file, lines).unwrap();
+    let older = Fake::new(|_, params| {
+        assert_eq!(params["triggers"], false);
+        error(
+            -32_602,
+            json!({"reason": "put has no parameter 'triggers'"}),
+        )
+    });
+    let output = older.run(&["import", file.path().to_str().unwrap()]);
+    assert_ne!(code(&output), 0);
+    assert!(text(&output.stderr).contains("update it"), "{output:?}");
+}
+
+#[test]
 fn an_incomplete_scan_does_not_say_that_there_are_no_keys() {
     let said = |degraded| text(&bucket(0, degraded).run(&["scan"]).stderr);
     assert!(said(false).contains("no such keys"));

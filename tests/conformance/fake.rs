@@ -16,7 +16,7 @@ use roundel::base::call::{
     Call, CallError, Coverage, Finger, Health, MemberView, NodeRef, NodeState, Overview, Reply,
     Target,
 };
-use roundel::base::endpoint::SocketAddr;
+use roundel::base::endpoint::{Name, SocketAddr};
 use roundel::base::id::Id;
 use roundel::base::item::{Item, Key, Record};
 use roundel::base::keys::{CodeView, Digits, Fingerprint, KeyName, KeyView};
@@ -56,6 +56,8 @@ pub struct State {
     pub store: String,
     /// Members that never answer a relay.
     pub silent: BTreeSet<Id>,
+    /// Members without protocol 5.
+    pub outdated: Vec<Name>,
     /// Services of other fakes.
     pub others: BTreeMap<Id, Service<Fake>>,
     /// The next call fails so.
@@ -190,6 +192,7 @@ impl State {
             },
             Call::Forget { id } if self.members.iter().any(|m| m.id == *id) => Reply::Done,
             Call::Forget { id } => return Err(CallError::UnknownNode(*id)),
+            Call::Define(_) => Reply::Done,
             Call::MakeCode => Reply::Code {
                 code: "1234-5678".parse().unwrap(),
                 view: CodeView {
@@ -271,7 +274,7 @@ impl State {
             uptime: Duration::from_millis(1_500),
             members: self.members.clone(),
             is_private: false,
-            outdated: vec![],
+            outdated: self.outdated.clone(),
             fingerprint: Fingerprint::Complete(Digits::of(&[1; 32])),
             settled: true,
             successors: vec![self.id],
@@ -392,6 +395,7 @@ pub fn alone(setup: Setup, at: SocketAddr) -> Alone {
         state: NodeState::Active,
         store: "open".into(),
         silent: BTreeSet::new(),
+        outdated: Vec::new(),
         others: BTreeMap::new(),
         failure: None,
         calls: Vec::new(),

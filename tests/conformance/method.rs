@@ -312,9 +312,15 @@ async fn a_bad_put_is_refused_by_the_name_of_its_parameter() {
         ("put", json!({"key": "k", "valeu": 1}), -32602, "'value'"),
         (
             "put",
-            json!(["k", 1, "one", null, null, 1, 1, 1, 5]),
+            json!(["k", 1, "one", null, null, 1, 1, 1, true, 5]),
             -32602,
-            "at most 8",
+            "at most 9",
+        ),
+        (
+            "put",
+            json!({"key": "k", "value": 1, "triggers": "no"}),
+            -32602,
+            "'triggers'",
         ),
     ])
     .await;

@@ -64,6 +64,13 @@ pub enum Trouble {
     NamesUnknown(Vec<(String, String)>),
     /// There is a program, and these boards are of a release that has none.
     ProgramPassedOver(Vec<String>),
+    /// Boards without protocol 5 cannot read some definitions, so scripts there run without them.
+    DefinitionsUnreadable {
+        /// The boards.
+        boards: Vec<String>,
+        /// The names of the definitions.
+        definitions: Vec<String>,
+    },
     /// There are strong keys, and these boards have gone back to a release that knows none.
     StrongKeysPassedOver(Vec<String>),
     /// So many strong keys of a ring that this one has met have no room here.

@@ -310,7 +310,7 @@ impl Import {
         let is_answer = matches!(error, RpcError::Answer(_));
         let why = error.to_string();
         let mut failure = Failure::from(error);
-        let is_old_board = failure.kind() == Kind::Usage && why.contains("'triggers'");
+        let is_old_board = why.contains("has no parameter 'triggers'");
         if is_old_board {
             failure = failure.with_next(
                 "this board's software cannot store items without firing triggers; update it, or \

@@ -24,12 +24,15 @@ fn known_members(kind: Kind) -> &'static str {
         Kind::Route => "name src dest type cond params rank paused",
         Kind::Alias => "name method defaults paused",
         Kind::Device => "name url usn address headers paused",
-        Kind::Zone => "name",
+        Kind::Zone => "",
     }
 }
 
 /// Names the part of a definition that needs protocol 5; `None` if every release can run it.
 pub fn new_feature(definition: &Definition) -> Option<String> {
+    if definition.kind == Kind::Zone {
+        return Some("a setting of the ring".to_owned());
+    }
     let members: BTreeMap<String, IgnoredAny> =
         serde_json::from_str(&definition.text).unwrap_or_default();
     let is_known = |name: &String| {

@@ -207,6 +207,8 @@ pub(super) struct Book {
     each_prefixes: Vec<String>,
     /// Events that triggers or routes wait for.
     pub(super) events: Vec<String>,
+    /// Names of the definitions that older boards cannot read, once somebody has asked.
+    pub(super) needing_protocol_5: OnceLock<Vec<String>>,
     /// The POSIX rule of the ring's time zone.
     pub(super) zone: Option<Arc<str>>,
     /// Definitions with the name that each lacks, once somebody has asked.

@@ -4,7 +4,9 @@
 //! would never run and never fail, and a daily timer would be reported after three days.
 
 use roundel_base::call::Trouble;
+use roundel_base::endpoint::Name;
 use roundel_base::program::{Kind, Program, Shelf};
+use roundel_proto::program::new_feature;
 
 use super::book::{Alias, Job, Route, read};
 use super::define::{Made, Way};
@@ -23,6 +25,22 @@ impl<B: Backend> Service<B> {
             lacking.collect()
         });
         (!lacking.is_empty()).then(|| Trouble::NamesUnknown(lacking.clone()))
+    }
+
+    /// The definitions that these boards, which lack protocol 5, cannot read.
+    pub(crate) fn definitions_unreadable(&self, outdated: &[Name]) -> Option<Trouble> {
+        let book = self.book().filter(|_| !outdated.is_empty())?;
+        let definitions = book.needing_protocol_5.get_or_init(|| {
+            let program = self.facts().program.borrow().clone();
+            let new = program
+                .definitions()
+                .filter(|(_, it, _)| new_feature(it).is_some());
+            new.map(|(slot, ..)| slot.name.clone()).collect()
+        });
+        (!definitions.is_empty()).then(|| Trouble::DefinitionsUnreadable {
+            boards: outdated.iter().map(Name::to_string).collect(),
+            definitions: definitions.clone(),
+        })
     }
 
     /// What the author of a new definition is told, if it lacks something or has a doubtful zone.

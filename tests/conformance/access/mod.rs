@@ -5,6 +5,7 @@ mod bson;
 mod code;
 mod key;
 mod message;
+mod older;
 mod stranger;
 mod token;
 mod udp;
