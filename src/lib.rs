@@ -95,6 +95,7 @@
 //! wire/      frame (framing)  peer/ (messages between boards)  httpu  ssdp/  mdns  xml
 //!            description  scpd  soap  gena  jsonrpc/ (and its BSON)  update (heads of images)
 //!            zmtp/ (ZeroMQ)  zre/ (Zyre's peers, @Once)  relay (message log)
+//!            device/ (URLs, requests, logins and responses of devices)
 //! security/  identity  certificate  password  key  hmac  hkdf  seal  spake2 (codes)  token
 //!            rnd1 (signed calls)  window  hex  cipher (encrypted links)
 //! telemetry/ counters  operation                    config/  file  check  valid  salvage
@@ -145,7 +146,8 @@
 //!            usage (/proc)  key_file
 //! cli/       run  demo/  put  get  remove  list  status  ring  nodes  call  search  join  leave
 //!            top/ (poll → model → view → draw)  shell/ (scan → parse → session; prompt)
-//!            doctor/  export  import/  key/  lock/  watch  script/  update  zre  relay
+//!            doctor/  export/  import/  backup (their file)  key/  script/  update  zre  relay
+//!            lock/  watch  supervisor/ (ends the commands of both)
 //!            completions  man, and what they share
 //!            bench/ (load: closed or open loop; workload, over a lean exchange)
 //! tests/     a folder for each target; docs/contributing.md has their table
