@@ -301,7 +301,10 @@ impl Caller<'_> {
         // A datagram holds the answer to one.
         let documents: Vec<Value> = match self.way.carrier {
             Carrier::Udp => requests,
-            Carrier::Tcp | Carrier::Tls => vec![requests.into()],
+            Carrier::Tcp | Carrier::Tls => requests
+                .chunks(roundel::base::limit::BATCH_MAX)
+                .map(Value::from)
+                .collect(),
         };
         let mut allowed = BTreeSet::new();
         for document in documents {
