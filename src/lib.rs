@@ -120,8 +120,8 @@
 //!   placement/    roster → copies of a key            replication/  one write or read: decided
 //!   ring/         pointers, structure chord | mesh,   clock/        hybrid, others, lamport
 //!                 partial/ (Zave's Chord)
-//!   program/      definitions of owners, a CRDT     duty/         timers and triggers: who runs
-//!                                                                   them, when, and after whom
+//!   program/      definitions of owners, a CRDT     duty/         timers, triggers and delays:
+//!                                                                   who runs them, and when
 //!   relay         the message log spreads             consensus/    voters keep one log: the order
 //!                                                                   of strong keys
 //! script/    mod (jobs, the traits of engine and host)  frame (between a board and its workers)
