@@ -5,7 +5,6 @@
 //! follows from now on, so its past and any changes that no rule can express are not known.
 
 use tz::TimeZone;
-use tz::timezone::TimeZoneSettings;
 
 use roundel_base::program::{TimeOfDay, Weekdays};
 
@@ -18,12 +17,6 @@ const NAMES: &str = include_str!("zone/names.txt");
 /// Whether the text is an IANA name or a POSIX rule.
 pub fn is_zone(text: &str) -> bool {
     read(text).is_some()
-}
-
-/// Whether the text is a POSIX rule without extensions, which boards of every release can read.
-pub fn is_plain_rule(text: &str) -> bool {
-    let settings = TimeZoneSettings::new(&[], |_| Err("no file is read".into()));
-    settings.parse_posix_tz(text).is_ok()
 }
 
 /// All IANA names, each with its POSIX rule.
@@ -156,8 +149,6 @@ mod tests {
         let israel = "IST-2IDT,M3.4.4/26,M10.5.0";
         let noon = times(12 * 60, israel, MARCH - 2 * 1_440, 2);
         assert_eq!(noon, ["03-26 10:00", "03-27 09:00"]);
-        assert!(is_plain_rule(BERLIN));
-        assert!(!is_plain_rule(israel) && !is_plain_rule("Europe/Berlin"));
     }
 
     #[test]

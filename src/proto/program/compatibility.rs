@@ -6,14 +6,21 @@
 
 use std::collections::BTreeMap;
 
+use serde::Deserialize;
 use serde::de::IgnoredAny;
+use tz::timezone::TimeZoneSettings;
 
-use roundel_base::program::{Definition, Kind, When};
+use roundel_base::program::{Definition, Kind};
 
 /// The byte that follows a definition which needs protocol 5.
 pub(super) const MARK: u8 = 5;
 
-/// The members that protocol 4 knows, separated by spaces. It may ignore the `address` of a
+#[derive(Deserialize)]
+struct Zoned {
+    zone: Option<String>,
+}
+
+/// The members that older boards know, separated by spaces. They may ignore the `address` of a
 /// device, which only restricts who receives the device's secrets.
 fn known_members(kind: Kind) -> &'static str {
     match kind {
@@ -43,11 +50,14 @@ pub fn new_feature(definition: &Definition) -> Option<String> {
     if let Some(name) = members.into_keys().find(|name| !is_known(name)) {
         return Some(format!("'{name}'"));
     }
-    let is_known = definition.duty.as_ref().is_none_or(|duty| {
-        matches!(
-            duty.when,
-            When::After { .. } | When::At { .. } | When::Touched { .. } | When::Event(_)
-        )
-    });
-    (!is_known).then(|| "this time zone".to_owned())
+    // Read from the text, because a paused timer has no duty.
+    let zoned: Zoned = serde_json::from_str(&definition.text).ok()?;
+    let is_new = zoned.zone.is_some_and(|zone| !is_plain_rule(&zone));
+    is_new.then(|| "this time zone".to_owned())
+}
+
+/// Whether a time zone is a POSIX rule without extensions, which boards of every release can read.
+pub fn is_plain_rule(zone: &str) -> bool {
+    let settings = TimeZoneSettings::new(&[], |_| Err("no file is read".into()));
+    settings.parse_posix_tz(zone).is_ok()
 }

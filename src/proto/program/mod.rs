@@ -24,7 +24,7 @@ use roundel_base::program::{Definition, Program, Shelf, Slot};
 use roundel_base::version::Version;
 use roundel_wire::peer::program::{Entry, Place};
 
-pub use compatibility::new_feature;
+pub use compatibility::{is_plain_rule, new_feature};
 
 /// The first byte on flash.
 const LAYOUT: u8 = 1;

@@ -2,6 +2,7 @@
 
 use roundel_base::program::{Kind, Program, Weekdays, When};
 use roundel_proto::duty::zone;
+use roundel_proto::program::is_plain_rule;
 use roundel_wire::jsonrpc::nearest;
 
 use super::book::{Job, RingZone, read, ring_zone};
@@ -48,7 +49,7 @@ pub(super) fn timer(args: &Args<'_>, job: &mut Job) -> Result<When, Failure> {
                 .ok_or_else(|| Failure::params("parameter 'at' is a time of day like \"07:30\""))?;
             let zone = job.zone.clone().unwrap_or_else(|| "UTC0".into());
             check_zone(&zone)?;
-            Ok(match weekdays.is_none() && zone::is_plain_rule(&zone) {
+            Ok(match weekdays.is_none() && is_plain_rule(&zone) {
                 true => When::At {
                     minute,
                     zone,
@@ -106,7 +107,7 @@ fn inverted_sign(zone: &str) -> Option<String> {
 
 /// Refuses text that is no zone, and names the one that is probably meant.
 pub(super) fn check_zone(text: &str) -> Result<(), Failure> {
-    if zone::is_plain_rule(text) || (text.len() <= ZONE_BYTES_MAX && zone::is_zone(text)) {
+    if is_plain_rule(text) || (text.len() <= ZONE_BYTES_MAX && zone::is_zone(text)) {
         return Ok(());
     }
     let names = || zone::names().map(|(name, _)| name);

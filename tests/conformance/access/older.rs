@@ -10,7 +10,7 @@ use roundel::security::key::Keyring;
 use serde_json::{Value, json};
 use tokio::sync::watch;
 
-use super::{House, from_here, house, key, posted};
+use super::{House, from_here, house, key, keyed, posted};
 
 async fn call(house: &House, method: &str, params: &Value) -> String {
     let request = json!({"jsonrpc": "2.0", "id": 1, "method": method, "params": params});
@@ -18,41 +18,49 @@ async fn call(house: &House, method: &str, params: &Value) -> String {
     String::from_utf8(answer.body.to_vec()).unwrap()
 }
 
+fn set_outdated(house: &House, names: &[&str]) {
+    house.alone.board.state().outdated = names.iter().map(|it| it.parse().unwrap()).collect();
+}
+
 #[tokio::test]
-async fn a_definition_that_an_older_board_cannot_run_is_refused_and_after_a_rollback_reported() {
-    let program = watch::Sender::new(Arc::new(Program::default()));
-    let receiver = program.subscribe();
-    let house = house(Access::Keyed, Some(Keyring::new(key(1))), |facts| {
-        facts.program = receiver;
-    });
-    let set_outdated = |names: &[&str]| {
-        house.alone.board.state().outdated = names.iter().map(|it| it.parse().unwrap()).collect();
-    };
+async fn a_definition_that_an_older_board_cannot_run_is_refused() {
+    let house = keyed();
     let timer = |zone| json!({"name": "t", "at": "07:30", "zone": zone});
+    let paused = json!({"name": "t", "at": "07:30", "zone": "Asia/Tokyo", "paused": true});
     let weekly = json!({"name": "bins", "at": "07:30", "weekdays": "thu"});
-    set_outdated(&["attic"]);
+    set_outdated(&house, &["attic"]);
     for (method, params) in [
         ("set_timer", weekly.clone()),
         ("set_timer", timer("Europe/Berlin")),
         ("set_timer", timer("IST-2IDT,M3.4.4/26,M10.5.0")),
+        ("set_timer", paused),
+        (
+            "set_trigger",
+            json!({"name": "t", "prefix": "", "each": true}),
+        ),
+        (
+            "set_device",
+            json!({"name": "d", "url": "http://a/", "user": "u", "password": "p"}),
+        ),
         ("set_program", json!({"zone": "CET-1"})),
         ("set_program", json!({ "timers": [weekly] })),
     ] {
         let answer = call(&house, method, &params).await;
         assert!(answer.contains("older software on attic"), "{answer}");
     }
-    assert!(
-        call(&house, "set_timer", &timer("CET-1"))
-            .await
-            .contains("\"result\"")
-    );
+    let answer = call(&house, "set_timer", &timer("CET-1")).await;
+    assert!(answer.contains("\"result\""), "{answer}");
+}
 
-    set_outdated(&[]);
-    assert!(
-        call(&house, "set_timer", &weekly)
-            .await
-            .contains("\"result\"")
-    );
+#[tokio::test]
+async fn after_a_rollback_a_newer_definition_is_reported_and_can_be_paused() {
+    let program = watch::Sender::new(Arc::new(Program::default()));
+    let receiver = program.subscribe();
+    let house = house(Access::Keyed, Some(Keyring::new(key(1))), |facts| {
+        facts.program = receiver;
+    });
+    let mut weekly = json!({"name": "bins", "at": "07:30", "weekdays": "thu"});
+    call(&house, "set_timer", &weekly).await;
     let Some(Call::Define(mut changes)) = house.alone.board.state().calls.pop() else {
         panic!("nothing was defined");
     };
@@ -74,18 +82,12 @@ async fn a_definition_that_an_older_board_cannot_run_is_refused_and_after_a_roll
         ..Program::default()
     }));
     let warning = "attic cannot use these definitions: bins";
-    assert!(
-        !call(&house, "get_node_state", &json!({}))
-            .await
-            .contains(warning)
-    );
-    set_outdated(&["attic"]);
-    let state = call(&house, "get_node_state", &json!({})).await;
-    assert!(state.contains(warning), "{state}");
-    let paused = json!({"name": "bins", "at": "07:30", "weekdays": "thu", "paused": true});
-    assert!(
-        call(&house, "set_timer", &paused)
-            .await
-            .contains("\"result\"")
-    );
+    let stats = call(&house, "get_node_stats", &json!({})).await;
+    assert!(!stats.contains(warning), "{stats}");
+    set_outdated(&house, &["attic"]);
+    let stats = call(&house, "get_node_stats", &json!({})).await;
+    assert!(stats.contains(warning), "{stats}");
+    weekly["paused"] = true.into();
+    let answer = call(&house, "set_timer", &weekly).await;
+    assert!(answer.contains("\"result\""), "{answer}");
 }

@@ -94,6 +94,6 @@ fn routes_lead_to_boards_of_this_cluster_alone() {
 fn a_password_in_a_url_is_refused_with_its_place() {
     let device = |url| define(Kind::Device, &format!(r#"{{"name":"d","url":"{url}"}}"#));
     let failure = device("http://me:sesame@lamp/").unwrap_err();
-    assert!(failure.reason().contains("Authorization"));
+    assert!(failure.reason().contains("'password'"));
     assert!(device("http://push?to=me@home").is_ok());
 }
