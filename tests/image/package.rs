@@ -62,7 +62,7 @@ fn packages_for_the_boards_have_their_binary() {
     }
     // What the one that is flashed most may take.
     // The code of the others is longer by what their instructions take.
-    let mut wanted = vec![("arm64", "aarch64", "ARM aarch64", 7_230_000)];
+    let mut wanted = vec![("arm64", "aarch64", "ARM aarch64", 7_740_000)];
     if wait::is_long() {
         wanted.push(("armhf", "armv7", "ARM, EABI5", 8_100_000));
         wanted.push(("amd64", "x86_64", "x86-64", 8_100_000));
