@@ -303,6 +303,7 @@ impl<B: Backend> Service<B> {
     async fn pass_on(&self, id: Id, request: &Request<'_>, asker: &Asker) -> Outcome {
         self.permit_request(request, asker.caller)?;
         self.refuse_secret(&request.method)?;
+        self.may_relay(&request.method, asker)?;
         let hops = request.hops.max(asker.hops);
         if hops >= limit::FORWARD_HOPS_MAX {
             return Err(Failure::new(

@@ -180,6 +180,11 @@ fn an_owners_script_or_alias_takes_precedence_over_a_newer_built_in_method() {
         .unwrap();
         assert_eq!(ask(board, "export_program", json!({})).unwrap(), "mine");
         assert_eq!(ask(board, "set_private", json!([7])).unwrap(), json!([7]));
+        for name in ["set_delay", "remove_delay", "get_delays"] {
+            ask(board, "set_alias", json!({"name": name, "method": "echo"})).unwrap();
+        }
+        let code_of_job = "ring.delay('a', 60000, 'echo'); ring.cancel('a')";
+        assert_eq!(job(board, code_of_job).unwrap(), true);
         let built_in = ask(board, "_export_program", json!({})).unwrap();
         assert_eq!(built_in["program"]["methods"][0]["code"], code);
     });

@@ -246,6 +246,43 @@ fn an_expired_key_runs_its_trigger_once_also_when_the_log_is_replayed() {
 }
 
 #[test]
+fn a_board_that_is_let_in_brings_no_delay_along() {
+    let mut world = World::new(3);
+    world.key = None;
+    world.partition(&[&[0, 1], &[2]]);
+    world.start_all();
+    world.run_for(SECOND * 4);
+    for (at, name) in [(0, "ours"), (2, "planted")] {
+        let delay = Some(Box::new(Delay {
+            duration_ms: 86_400_000,
+            method: "put".into(),
+            params: None,
+        }));
+        let name = name.to_owned();
+        world.ask(at, Call::SetDelay { name, delay }).unwrap();
+    }
+    world.ask(0, Call::Confirm { seen: None }).unwrap();
+    world.run_for(roundel_base::limit::PAIRING_TIME);
+    let id = world.nodes[2].id;
+    world.ask(0, Call::Accept { id }).unwrap();
+    world.heal();
+    world.announce(2);
+    world.converge(&all(3), SECOND * 60);
+    for _ in 0..2 {
+        world.run_for(SECOND * 15);
+        for at in all(3) {
+            let Ok(Reply::Delays(delays)) = world.ask(at, Call::Delays) else {
+                panic!("board {at} lists no delays");
+            };
+            let names: Vec<_> = delays.iter().map(|it| it.name.as_str()).collect();
+            assert_eq!(names, ["ours"], "board {at}");
+        }
+        world.kill(2);
+        world.start(2);
+    }
+}
+
+#[test]
 fn a_delay_runs_once_after_the_loss_of_either_of_two_boards_or_of_both() {
     for lost in [&[0][..], &[1], &[0, 1]] {
         let mut world = formed(2);

@@ -344,6 +344,7 @@ impl Board {
         if how != Admission::Member {
             // Whoever lets a board in does not let the code in that it brings along.
             self.program.drop_all(&mut self.cx, now);
+            self.duty.drop_delays(&mut self.cx, now);
         }
     }
 

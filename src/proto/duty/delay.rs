@@ -187,6 +187,17 @@ impl Duties {
         Ok(())
     }
 
+    /// Drops all delays, also from the disk: this board is entering another ring.
+    pub fn drop_delays(&mut self, now: Now, ring: &mut dyn Ring) {
+        self.wakes
+            .retain(|(_, it)| !matches!(it, Wake::Delay(_) | Wake::StoreDelays));
+        let dropped = std::mem::take(&mut self.delays);
+        self.is_unkept |= !dropped.bytes().is_empty();
+        for name in dropped.entries.keys() {
+            self.look_at(now, &Subject::delay(name), ring);
+        }
+    }
+
     /// The pending delays, ordered by name.
     pub fn delay_views(&self, now: Now) -> Vec<DelayView> {
         let views = self.delays.pending().map(|(name, it)| DelayView {

@@ -30,7 +30,13 @@ const TIMEOUT_MS: usize = 1_000;
 const REPLACEABLE: [&str; 4] = ["echo", "set_registry", "get_registry", "remove_registry"];
 /// Built-in methods that are newer than scripts. An owner may already use such a name, so a script
 /// or an alias takes precedence, and the page and the command line call them as `_name`.
-pub(super) const ADDED: &[&str] = &["set_private", "export_program"];
+pub(super) const ADDED: &[&str] = &[
+    "set_private",
+    "export_program",
+    "set_delay",
+    "remove_delay",
+    "get_delays",
+];
 
 /// Stands for a header's value or a part of a URL of a device, which is not shown.
 pub(super) const HIDDEN: &str = "…";

@@ -3,7 +3,7 @@
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
-use roundel_base::access::Scope;
+use roundel_base::access::{Caller, Scope};
 use roundel_base::call::{Call, Reply};
 use roundel_base::program::delay::{
     DURATION_MS_MAX, DURATION_MS_MIN, Delay, DelayView, PARAMS_BYTES_MAX,
@@ -46,8 +46,22 @@ pub(super) fn job_of(name: &str, delay: &Delay) -> Job {
 }
 
 impl<B: Backend> Service<B> {
+    /// Refuses to relay jobs and delays for an unauthenticated client. The board that receives them
+    /// learns only the client's scope, which is `write` on a trusted LAN.
+    pub(crate) fn may_relay(&self, method: &str, asker: &Asker) -> Result<(), Failure> {
+        let needs_proof = |it: Callee| it.is_for_delays() || it.verb() == Some(Verb::PostJob);
+        match asker.caller {
+            Caller::Stranger { .. } if self.resolve(method).is_some_and(needs_proof) => {
+                self.may_bring_code(asker)
+            }
+            _ => Ok(()),
+        }
+    }
+
     pub(super) async fn set_delay(&self, args: &Args<'_>, asker: &Asker) -> Result<Value, Failure> {
         self.may_bring_code(asker)?;
+        // Like a definition, a delay would outlast the confirmation of the ring.
+        self.author(asker)?;
         let name = define::name(args)?.to_string();
         let delay = Some(Box::new(self.read_delay(args)?));
         let answer = json!({ "name": name });
@@ -74,7 +88,8 @@ impl<B: Backend> Service<B> {
         Ok(answer)
     }
 
-    pub(super) async fn get_delays(&self) -> Result<Value, Failure> {
+    pub(super) async fn get_delays(&self, asker: &Asker) -> Result<Value, Failure> {
+        self.may_bring_code(asker)?;
         let row = |view: DelayView| {
             let Delay {
                 duration_ms,

@@ -109,7 +109,7 @@ impl<B: Backend> Service<B> {
                 }
                 Verb::SetDelay => written(&self.set_delay(args, asker).await?),
                 Verb::RemoveDelay => written(&self.remove_delay(args, asker).await?),
-                Verb::GetDelays => written(&self.get_delays().await?),
+                Verb::GetDelays => written(&self.get_delays(asker).await?),
                 Verb::SetRegistry => self.set_registry(args, asker),
                 Verb::GetRegistry => self.get_registry(args, asker),
                 Verb::RemoveRegistry => {
@@ -210,7 +210,7 @@ impl<B: Backend> Service<B> {
         self.run_work(work, asker.clone()).await
     }
 
-    fn author(&self, asker: &Asker) -> Result<Author, Failure> {
+    pub(super) fn author(&self, asker: &Asker) -> Result<Author, Failure> {
         let refuse = |reason| Err(Failure::new(Code::Unauthorized, reason));
         let keys = self.keys();
         let key = match (&keys.access, &keys.keyring) {

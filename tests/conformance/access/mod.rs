@@ -3,6 +3,7 @@
 
 mod bson;
 mod code;
+mod delay;
 mod key;
 mod message;
 mod older;

@@ -98,6 +98,11 @@ impl Duty {
         self.sweep.program_changed(cx, program);
     }
 
+    /// Drops the delays of the ring that this board is leaving for another one.
+    pub(super) fn drop_delays(&mut self, cx: &mut Context, now: Now) {
+        self.machine.drop_delays(now, &mut Copies(cx));
+    }
+
     /// What clients and the service say.
     pub(super) fn call(&mut self, cx: &mut Context, now: Now, id: CallId, call: Call) {
         match call {

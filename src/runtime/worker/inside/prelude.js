@@ -125,7 +125,7 @@
       if (typeof method !== 'string') {
         throw new Failure("ring.delay(name, ms, method, params) takes a method's name, as text");
       }
-      result('set_delay', { name, duration, method, params });
+      result('_set_delay', { name, duration, method, params });
     },
 
     /**
@@ -133,7 +133,7 @@
      * @param {string} name
      * @returns {boolean} whether it was pending
      */
-    cancel: (name) => result('remove_delay', { name }).removed,
+    cancel: (name) => result('_remove_delay', { name }).removed,
 
     /** The boards of the cluster. */
     boards: () => result('get_cluster_state').cluster.nodes,
