@@ -162,7 +162,8 @@ impl Defined {
             due = later;
         }
         let late = Duration::from_millis(now.wall.0 - due * MINUTE_MS);
-        match late > LOOK_TIME && now.time < settled {
+        // A board that has just started has not heard yet whether another one has fired this.
+        match now.time < settled {
             true => Err(Some(settled)),
             false => Ok(Firing { number: due, late }),
         }

@@ -237,6 +237,39 @@ fn a_long_timer_goes_on_after_a_power_cut_and_a_short_one_begins_anew() {
 }
 
 #[test]
+fn a_board_that_starts_just_after_a_time_of_day_waits_for_news_of_it() {
+    let minute = (WALL_MS / 60_000 + 1) % 1_440;
+    let when = When::At {
+        minute: minute as u16,
+        zone: "UTC0".into(),
+        again: true,
+    };
+    let duties = [(
+        "morning",
+        Duty {
+            when,
+            ..timer(0, true)
+        },
+    )];
+    let mut machine = alone(&duties);
+    let Some(Output::Keep(kept)) = std::iter::from_fn(|| machine.poll()).last() else {
+        panic!("a time of day is kept");
+    };
+    let later = |seconds: u64| Now {
+        time: Time(seconds * 1_000_000),
+        wall: WallTime((WALL_MS / 60_000 + 1) * 60_000 + (5 + seconds) * 1_000),
+    };
+    let mut machine = Duties::new(id(0), Time::ZERO);
+    machine.restore(&kept);
+    machine.handle_boards(later(0), BTreeMap::from([(id(0), 2)]), true, &mut Nowhere);
+    machine.handle_program(later(0), &program(&duties, WALL_MS), &mut Nowhere);
+    machine.handle_timeout(later(9), &mut Nowhere);
+    assert_eq!(machine.poll_due(), None);
+    machine.handle_timeout(later(10), &mut Nowhere);
+    assert!(machine.poll_due().is_some());
+}
+
+#[test]
 fn a_weekly_timer_fires_once_a_week() {
     let when = When::Weekly {
         minute: 0,
