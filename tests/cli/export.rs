@@ -46,6 +46,32 @@ fn a_backup_is_not_restored_through_a_board_that_would_fire_triggers() {
 }
 
 #[test]
+fn an_export_replaces_neither_a_redirected_output_nor_a_dangling_link() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = |name| dir.path().join(name);
+    let lines = |name| std::fs::read_to_string(path(name)).unwrap().lines().count();
+    let fake = bucket(3, false);
+    std::fs::write(path("log"), "earlier\n").unwrap();
+    let log = std::fs::File::options().append(true).open(path("log"));
+    let mut export = command(&["export", "/dev/stdout", "--node", &fake.address.to_string()]);
+    assert!(
+        export
+            .stdout(log.unwrap())
+            .output()
+            .unwrap()
+            .status
+            .success()
+    );
+    assert_eq!(lines("log"), 4);
+    std::os::unix::fs::symlink("target", path("link")).unwrap();
+    assert_eq!(
+        code(&fake.run(&["export", path("link").to_str().unwrap()])),
+        0
+    );
+    assert!(path("link").is_symlink() && lines("target") == 3);
+}
+
+#[test]
 fn an_incomplete_scan_does_not_say_that_there_are_no_keys() {
     let said = |degraded| text(&bucket(0, degraded).run(&["scan"]).stderr);
     assert!(said(false).contains("no such keys"));

@@ -29,7 +29,9 @@ impl Pending {
     /// permissions of the file that it replaces.
     pub(super) fn create(path: &Path, is_private: bool) -> io::Result<Self> {
         // A symbolic link stays one.
-        let destination = path.canonicalize().unwrap_or_else(|_| path.to_owned());
+        let dangling = |_| fs::read_link(path).map(|target| path.with_file_name(target));
+        let destination = path.canonicalize().or_else(dangling);
+        let destination = destination.unwrap_or_else(|_| path.to_owned());
         // Two exports to one file must not write into each other.
         let part = suffixed(&destination, &format!("{}.part", std::process::id()));
         let _stale = fs::remove_file(&part);
@@ -80,9 +82,12 @@ impl Drop for Pending {
     }
 }
 
-/// Whether nothing can take the place of this path, as with a pipe or a device.
+/// Whether nothing can take the place of this path, as with a pipe, a device or an open file
+/// descriptor.
 pub(super) fn is_stream(path: &Path) -> bool {
-    fs::metadata(path).is_ok_and(|found| !found.is_file() && !found.is_dir())
+    let descriptors = ["/dev/stdout", "/dev/stderr", "/dev/fd", "/proc/self/fd"];
+    descriptors.iter().any(|it| path.starts_with(it))
+        || fs::metadata(path).is_ok_and(|found| !found.is_file() && !found.is_dir())
 }
 
 /// Whether the first or, after a backup's header, the second line of a file is an item.

@@ -110,7 +110,8 @@ impl Export {
             )
         };
         if file::is_stream(path) {
-            let mut stream = BufWriter::new(File::create(path).map_err(failed)?);
+            let stream = File::options().append(true).open(path).map_err(failed)?;
+            let mut stream = BufWriter::new(stream);
             self.write(&mut stream).await?;
             return stream.flush().map(|()| Placed::AsAsked).map_err(failed);
         }
