@@ -2,6 +2,7 @@
 
 use serde_json::{Value, json};
 
+use crate::backup::roundel;
 use crate::keyed::{ask, job, keyed, reason, rpc};
 use crate::process::{DEADLINE, Daemon, until};
 
@@ -106,5 +107,34 @@ fn a_delay_that_cannot_work_is_refused_and_a_dry_run_starts_none() {
         assert_eq!(pending(board), json!([]));
         let error = job(board, "setTimeout(() => 1, 500)").unwrap_err();
         assert!(reason(&error).contains("ring.delay"), "{error}");
+    });
+}
+
+#[test]
+fn a_delay_and_the_values_of_each_outlast_a_pause_of_their_method() {
+    keyed(|board| {
+        define(
+            board,
+            "note",
+            "ring.put('ran/' + (event.value ?? event.cause), 1)",
+        );
+        let trigger = json!({"name": "t", "prefix": "door", "each": true, "method": "note"});
+        ask(board, "set_trigger", trigger).unwrap();
+        job(board, "ring.delay('off', 2000, 'note')").unwrap();
+        assert_eq!(roundel(board, &["script", "pause", "note"]).0, 0);
+        for value in ["open", "shut"] {
+            ask(board, "put", json!({"key": "door", "value": value})).unwrap();
+        }
+        // The delay that is due is tried before the one that ends after it.
+        job(
+            board,
+            "ring.delay('later', 2500, 'put', {key: 'passed', value: 1})",
+        )
+        .unwrap();
+        wait_for(board, "passed");
+        assert_eq!(roundel(board, &["script", "resume", "note"]).0, 0);
+        for key in ["ran/delay", "ran/open", "ran/shut"] {
+            wait_for(board, key);
+        }
     });
 }

@@ -442,7 +442,13 @@ fn device(args: &Args<'_>) -> Result<Made, Failure> {
     let name = name(args)?;
     let (url, usn) = (owned(args, "url")?, owned(args, "usn")?);
     let is_web = |url: &String| url.starts_with("http://") || url.starts_with("https://");
-    if url.is_some() == usn.is_some() || url.as_ref().is_some_and(|url| !is_web(url)) {
+    if url.as_ref().is_some_and(|url| !is_web(url)) {
+        return Err(Failure::params(
+            "parameter 'url' begins with http:// or https://, like \"http://192.168.1.20/\"; \
+             correct it",
+        ));
+    }
+    if url.is_some() == usn.is_some() {
         return Err(Failure::params(
             "a device has 'url' (\"http://192.168.1.20/\") or 'usn' (of a UPnP device, as \
              `roundel search` and others show it); give one of them",

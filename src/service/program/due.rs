@@ -73,7 +73,8 @@ fn mishap_words(mishap: Mishap) -> (&'static str, String) {
         Mishap::Full => skipped("the trigger's queue was full"),
         Mishap::Postponed => (
             "postponed",
-            "its method is busy, or has used this minute's processor time, writes or requests"
+            "its method is paused, busy, or has used this minute's processor time, writes or \
+             requests"
                 .to_owned(),
         ),
         Mishap::Circle => skipped("8 runs have led to this one: they set off each other"),
@@ -130,6 +131,12 @@ impl<B: Backend> Service<B> {
         let Some(job) = job else {
             return skip("its definition is gone, or was replaced");
         };
+        // Nothing later makes up for a delay or for one of `each`, so these outlast a pause.
+        let outlasts_pause = job.each || matches!(occasion.cause, Cause::Delay { .. });
+        let is_paused = |it: &str| self.resolve(it).is_none() && self.is_paused(it);
+        if outlasts_pause && job.method.as_deref().is_some_and(is_paused) {
+            return Ended::Postponed;
+        }
         if can_wait(&occasion.cause) && !self.has_budget(&job) {
             return Ended::Postponed;
         }
