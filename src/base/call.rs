@@ -163,7 +163,7 @@ pub enum Call {
         key: Key,
         /// Of the write.
         version: Version,
-        /// What was stored.
+        /// The value that the put stored.
         value: Value,
         /// The number of runs that led to the write.
         hops: u8,

@@ -143,7 +143,7 @@ pub enum When {
         zone: String,
         /// The days in that zone on which it fires.
         weekdays: Weekdays,
-        /// It fires on each of these days, not only on the next one.
+        /// Whether the timer repeats on each of these days, or fires only on the next one.
         again: bool,
     },
     /// Like [`When::Touched`], with options that need protocol 5.

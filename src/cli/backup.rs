@@ -25,7 +25,7 @@ pub(crate) struct Header {
     /// The time of the export, in UTC.
     #[serde(default)]
     pub(crate) created: String,
-    /// What the backup does not hold, in words.
+    /// Descriptions of the data that the backup leaves out.
     #[serde(default)]
     pub(crate) omitted: Vec<String>,
     /// Scripts, timers, triggers, routes, aliases, devices and the time zone.

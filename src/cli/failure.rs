@@ -40,7 +40,7 @@ pub struct Failure {
     next: String,
     /// The board's own error object, for machines.
     answer: Option<Value>,
-    /// It may pass by itself, although its kind is not `Unavailable`.
+    /// The failure may be temporary, although its kind is not `Unavailable`.
     is_transient: bool,
 }
 

@@ -112,7 +112,7 @@ struct Socket {
     channel: Channel,
     /// It is a REQ, and asks again only once it was answered.
     is_lockstep: bool,
-    /// It has sent no message yet, so an empty one is a probe.
+    /// The client has sent no message yet, so an empty one is a probe.
     may_probe: bool,
     /// The ZRE peer that it says it is.
     peer: Option<Uuid>,

@@ -44,7 +44,7 @@ pub(crate) struct Channel {
     buffer: BytesMut,
     /// The allocation behind the buffer is large, though what is left of it may be small.
     is_grown: bool,
-    /// What [`Channel::keep_alive`] has read ahead. Nothing follows an error.
+    /// Input that [`Channel::keep_alive`] has read ahead. Nothing follows an error.
     ahead: VecDeque<Result<Arrival, ZmtpError>>,
     /// The memory that this takes.
     ahead_bytes: usize,

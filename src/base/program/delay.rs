@@ -15,7 +15,7 @@ pub const DURATION_MS_MIN: u64 = 100;
 /// Milliseconds of the longest delay: a year, as for timers.
 pub const DURATION_MS_MAX: u64 = 366 * 86_400_000;
 
-/// What a delay does.
+/// The duration of a delay, and the call that it makes.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Delay {
     /// Milliseconds from its last start to the call.
@@ -40,7 +40,7 @@ impl Delay {
 pub struct DelayView {
     /// Its name.
     pub name: String,
-    /// What it does.
+    /// The delay's duration and call.
     pub delay: Delay,
     /// Milliseconds until the call; 0 while that waits or runs.
     pub left_ms: u64,

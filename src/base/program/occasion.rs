@@ -58,14 +58,14 @@ pub enum Cause {
         key: Key,
         /// Of the change.
         version: Version,
-        /// What happened to the key.
+        /// The change of the key.
         change: Change,
     },
     /// A named delay has run out. Needs protocol 5.
     Delay {
         /// Of its last start.
         version: Version,
-        /// What it does.
+        /// The delay's duration and call.
         delay: Delay,
     },
 }
@@ -84,7 +84,7 @@ impl Cause {
     }
 }
 
-/// What happened to a key.
+/// A change of a key: a put, a removal or an expiry.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Change {
     /// This value was stored.
@@ -123,7 +123,7 @@ pub enum Ended {
     Failed,
     /// It was not begun here: scripts are off on this board, or there is no room.
     Refused,
-    /// It could not begin yet: its method is busy or has used up a budget. It is due again shortly.
+    /// The run is retried shortly, because its method is paused, busy or over a budget.
     Postponed,
 }
 
@@ -151,7 +151,7 @@ pub enum Mishap {
     Interrupted(Id),
     /// It ran while this board was behind a split.
     Split(Id),
-    /// It waits, because its method is busy or has used up a budget.
+    /// The run waits, because its method is paused, busy or over a budget.
     Postponed,
 }
 

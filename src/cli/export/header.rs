@@ -14,7 +14,7 @@ use crate::tls::Tls;
 use roundel_base::time::WallTime;
 use roundel_runtime::tls::Pin;
 
-/// What no backup holds.
+/// Data that every backup leaves out.
 const ALWAYS_OMITTED: [&str; 3] = [
     "locks and the keys that end with them",
     "the cluster key, the owner's password and each board's settings",

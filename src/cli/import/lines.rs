@@ -32,11 +32,11 @@ pub struct Line {
     pub number: u64,
     /// Bytes up to its end.
     pub read: u64,
-    /// What it holds, or why it cannot be read.
+    /// The parsed line, or the reason why it cannot be parsed.
     pub content: Result<Content, String>,
 }
 
-/// What a line holds.
+/// A parsed line.
 #[derive(Debug)]
 pub enum Content {
     Item(Item),

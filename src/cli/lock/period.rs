@@ -37,7 +37,7 @@ pub(super) struct Period {
 /// The record of a run.
 #[derive(Debug, Serialize, Deserialize)]
 struct Run {
-    /// Who has run the command.
+    /// The client that ran the command.
     holder: String,
     invocation: Option<u32>,
     ttl_s: u64,

@@ -45,7 +45,7 @@ pub(crate) const GRACE: Duration = Duration::from_secs(2);
 /// The running program, also after an update has replaced its file.
 const PROGRAM: &str = "/proc/self/exe";
 
-/// What to run, and how.
+/// A command and the settings that it is started with.
 pub(crate) struct Launch<'a> {
     /// The program and its arguments.
     pub(crate) command: &'a [String],
@@ -66,11 +66,11 @@ pub(crate) struct Deadline {
     pub(crate) grace: Duration,
 }
 
-/// What has happened to the command.
+/// A change in the state of the command.
 pub(crate) enum Event {
     /// This signal has stopped it.
     Stopped(Signal),
-    /// It has exited by itself. Its descendants may still run.
+    /// The command has exited by itself. Its descendants may still run.
     Exited(ExitStatus),
     /// A signal has killed it, or it has exited after one from its terminal.
     Interrupted(ExitStatus),

@@ -1,4 +1,4 @@
-//! What sets triggers off: keys that clients and scripts write, keys that expire, and events.
+//! The causes of trigger runs: keys that clients and scripts write, keys that expire, and events.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -29,7 +29,7 @@ pub(super) struct Waiting {
 /// A trigger that waits for a key.
 struct Listener {
     name: String,
-    /// It runs every change.
+    /// The trigger runs for every change.
     each: bool,
 }
 

@@ -97,7 +97,7 @@ enum Phase {
 struct Origin {
     link: u32,
     from: SocketAddr,
-    /// It was sent to the board's address, not to the group.
+    /// The packet was sent to the board's address, not to the group.
     is_direct: bool,
 }
 

@@ -43,7 +43,7 @@ const PLACE_TIME_MAX: Duration = Duration::from_secs(24 * 3_600);
 /// See the module.
 pub struct Devices(Arc<Shared>);
 
-/// What all requests share.
+/// State that all requests to devices share.
 #[derive(Default)]
 struct Shared {
     interfaces: Vec<String>,
@@ -61,7 +61,7 @@ enum DeviceError {
     /// Nothing was sent that changes the device, so it may be tried at another address.
     #[error("{0}; see that it is on, and where set_device says")]
     Unreachable(String),
-    /// It was sent and may have been done: a second one could undo it.
+    /// The request was sent and may have taken effect, so it must not be retried.
     #[error("{0}; see that it is on, and where set_device says")]
     Unanswered(String),
     /// The device is there, but its certificate or its response cannot be accepted.

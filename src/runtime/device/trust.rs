@@ -156,7 +156,7 @@ fn public_key(certificate: &CertificateDer<'_>) -> Result<SubjectPublicKeyInfoDe
     Ok(webpki::spki_for_anchor(&anchor))
 }
 
-/// What is wrong with a certificate that is not pinned.
+/// Describes why a certificate that is not pinned was rejected.
 fn fault(error: &Error) -> &'static str {
     use CertificateError::{ExpiredContext, NotValidForNameContext, NotValidYetContext};
     match error {

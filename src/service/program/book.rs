@@ -69,7 +69,7 @@ pub(super) struct Job {
     /// Every change of a key runs, and not only the newest.
     #[serde(default, skip_serializing_if = "is_false")]
     pub(super) each: bool,
-    /// It also runs when the lease of a key runs out.
+    /// The trigger also runs when the lease of a key runs out.
     #[serde(default, skip_serializing_if = "is_false")]
     pub(super) expired: bool,
     /// What is called; none: its routes alone.

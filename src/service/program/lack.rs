@@ -43,7 +43,7 @@ impl<B: Backend> Service<B> {
         })
     }
 
-    /// What the author of a new definition is told, if it lacks something or has a doubtful zone.
+    /// The warning for a new definition that names an unknown method or has a doubtful zone.
     pub(super) fn warning(&self, made: &Made) -> Option<String> {
         let program = self.facts().program.borrow().clone();
         let of_zone = super::schedule::warning(made.kind, &made.text, &program);

@@ -32,7 +32,7 @@ pub enum UrlError {
     /// White space or a control character.
     #[error("it has a space or a control character; write a space as %20")]
     Character,
-    /// It has a fragment.
+    /// The URL has a fragment.
     #[error("the part after '#' is never sent; leave it out, or write the '#' as %23")]
     Fragment,
 }

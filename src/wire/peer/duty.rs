@@ -54,7 +54,7 @@ pub enum Duty {
         number: u64,
         /// The key and its version.
         touch: Touch,
-        /// What happened to the key.
+        /// The change of the key.
         change: Change,
         /// As in [`Duty::Touched`].
         told: Vec<Id>,
@@ -140,7 +140,7 @@ pub struct DelayState {
     pub name: String,
     /// Of its last start or cancellation.
     pub version: Version,
-    /// What it does, and after how many milliseconds; none: it has run or was cancelled.
+    /// The delay and its remaining milliseconds; `None` once it has run or was cancelled.
     pub pending: Option<(Delay, u64)>,
     /// The time was read from disk. A countdown that has run since the start of the delay wins.
     pub is_estimate: bool,

@@ -51,11 +51,11 @@ type Caller = (Id, u64);
 enum Stage {
     /// Its call ends at `until`. Its board last asked at `seen`.
     Waiting { until: Time, seen: Time },
-    /// It was told to take the lock, and has until then.
+    /// The waiter was told to take the lock, and has until this deadline.
     Called(Time),
     /// This request of its board is in the log.
     Taking(Caller),
-    /// It holds up later waiters until `blocks`, and is removed at `until`.
+    /// The waiter holds up later ones until `blocks`, and is removed at `until`.
     Absent { blocks: Time, until: Time },
 }
 

@@ -22,9 +22,9 @@ use crate::consensus::state::State;
 /// The decision about a request.
 #[derive(Debug)]
 pub(super) enum Admission {
-    /// It can be proposed, and adds at most this much.
+    /// The request can be proposed, and adds at most this much.
     Fits(Usage),
-    /// It does not fit.
+    /// The request does not fit.
     Exceeds(Limit),
     /// Whether it fits depends on entries that are not applied yet.
     Undecided,

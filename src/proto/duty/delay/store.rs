@@ -25,7 +25,7 @@ const RESTORED_TIME: Duration = Duration::from_secs(10);
 /// How often a restored delay checks whether the wall clock has been set.
 const CLOCK_TIME: Duration = Duration::from_secs(10);
 
-/// What the disk has of a pending delay.
+/// The state of a pending delay on disk.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Disk {
     /// This deadline.
@@ -75,7 +75,7 @@ impl Pending {
 }
 
 impl Delays {
-    /// What is to be stored; nothing in a ring that has never had a delay.
+    /// The bytes to store; empty in a ring that has never had a delay.
     pub(in crate::duty) fn bytes(&self) -> &[u8] {
         &self.store.bytes
     }

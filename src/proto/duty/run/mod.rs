@@ -133,7 +133,7 @@ pub(super) struct Wish {
     pub(super) is_assigned: bool,
     /// Nobody else is told.
     pub(super) is_quiet: bool,
-    /// It does not begin before this, because another board has blocked it.
+    /// The run does not begin before this time, because another board has blocked it.
     pub(super) not_before: Time,
 }
 
@@ -208,7 +208,7 @@ pub(super) struct Run {
     next: Option<Wish>,
     /// Its place in the order of arrival. A newer version of a key inherits it.
     place: u64,
-    /// What its queue has been charged for it.
+    /// The load that this run adds to its queue.
     load: Load,
     wake: Option<Time>,
 }
@@ -278,7 +278,7 @@ fn covers(one: &Cause, other: &Cause) -> bool {
     }
 }
 
-/// What this board is to do about a run that waits.
+/// This board's next step for a waiting run.
 enum Verdict {
     Begin,
     /// Look again at this time; none: when another run ends.

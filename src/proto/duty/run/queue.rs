@@ -33,7 +33,7 @@ const BLOCKED_TIME: Duration = Duration::from_millis(250);
 /// The other boards are told of a trigger's overflow at most this often.
 const OVERFLOW_NOTICE_TIME: Duration = Duration::from_secs(10);
 
-/// What subjects take of a queue.
+/// The entries and bytes that runs occupy in a queue.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(in crate::duty) struct Load {
     runs: usize,

@@ -1,4 +1,4 @@
-//! What a script asks of a device, and the HTTP request that this stands for.
+//! A script's request to a device, and its translation into an HTTP request.
 //!
 //! Arguments, query parameters, headers and the members of a JSON body keep the order in which
 //! the script wrote them: UPnP demands it (UDA 2.0 §3.2.1), and small devices rely on it.
@@ -20,7 +20,7 @@ use crate::program::Device;
 const REQUEST: &str = "request_device";
 const ACTION: &str = "call_action";
 
-/// What a script wants of a device.
+/// A script's request to a device.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Order {
     /// An exchange of HTTP.
@@ -59,7 +59,7 @@ pub struct Action {
     pub service: String,
     /// Its name.
     pub action: String,
-    /// What goes in. [`Action::arguments`] has them in order.
+    /// The input arguments. [`Action::arguments`] has them in order.
     #[serde(default)]
     pub args: BTreeMap<String, Value>,
     #[serde(skip)]
@@ -100,7 +100,7 @@ impl Order {
         }
     }
 
-    /// It only looks.
+    /// Whether the request is a GET or HEAD, which a dry run may send.
     pub(super) fn is_harmless(&self) -> bool {
         let Order::Request(exchange) = self else {
             return false;
