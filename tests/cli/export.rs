@@ -72,6 +72,27 @@ fn an_export_replaces_neither_a_redirected_output_nor_a_dangling_link() {
 }
 
 #[test]
+fn a_backup_with_a_damaged_header_stores_nothing() {
+    let oversized = format!(r#"{{"backup":1,"created":"{}"}}"#, "x".repeat(5_000_000));
+    for header in [
+        r#"{"backup":1,"program":{,}}"#,
+        r#" { "backup": "1"}"#,
+        &oversized,
+    ] {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, format!("{header}\n{{\"key\":\"a\",\"value\":1}}\n")).unwrap();
+        let fake = Fake::new(|_, _| result(Value::Null));
+        let output = fake.run(&["import", file.path().to_str().unwrap()]);
+        assert!(
+            text(&output.stderr).contains("header of the backup"),
+            "{output:?}"
+        );
+        assert_eq!(code(&output), 2);
+        assert!(!fake.requests().concat().contains("\"put\""));
+    }
+}
+
+#[test]
 fn an_incomplete_scan_does_not_say_that_there_are_no_keys() {
     let said = |degraded| text(&bucket(0, degraded).run(&["scan"]).stderr);
     assert!(said(false).contains("no such keys"));

@@ -91,6 +91,14 @@ fn read(
             let what = "this backup was written by newer software";
             return Err(Failure::usage(what, "update roundel, and import again"));
         }
+        // Without its header a backup would be imported as plain items, which fire triggers.
+        if let (Err(why), true) = (&content, is_header(&line)) {
+            return Err(Failure::usage(
+                format!("line {number}, the header of the backup, cannot be read: {why}"),
+                "correct it and import again; to store only the items, remove that line and use \
+                 --no-triggers",
+            ));
+        }
         let line = Line {
             number,
             read: total,
@@ -101,6 +109,14 @@ fn read(
         }
     }
     Ok(())
+}
+
+/// Whether a line begins like the header of a backup.
+fn is_header(line: &[u8]) -> bool {
+    let members = text::without_mark(line)
+        .trim_ascii_start()
+        .strip_prefix(b"{");
+    members.is_some_and(|it| it.trim_ascii_start().starts_with(b"\"backup\""))
 }
 
 /// Why a file that begins so is no list of items at all.
