@@ -1,7 +1,7 @@
 //! What a verb proves itself with: the cluster's key (`--key`), a token (`--token`), or nothing.
 //!
 //! With the key every call is signed and every answer checked, by a session that is begun with the
-//! first call (RND1, `security/rnd1.rs`). A token is shown as it is, so only to a process on this
+//! first call (RND1, `security::rnd1`). A token is shown as it is, so only to a process on this
 //! machine or within TLS.
 
 use std::net::SocketAddr;

@@ -5,7 +5,7 @@
 //! ```
 //!
 //! `length` counts the payload; `checksum` is CRC-16/CCITT-FALSE over header bytes 0..6 and the
-//! payload. What a payload means is `wire/peer.rs`. Version 0x02 (compression) is not spoken yet
+//! payload. What a payload means is `wire::peer`. Version 0x02 (compression) is not spoken yet
 //! and is refused. Source: DeCube's network protocol, "Binary Protocol".
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
@@ -21,7 +21,7 @@ pub const HEADER_BYTES: usize = 8;
 /// A frame: its type byte and its payload.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Frame {
-    /// See `wire/peer.rs`; any value may arrive.
+    /// See `wire::peer`; any value may arrive.
     pub kind: u8,
     /// At most 1 MiB, and on a link or datagram of members what authenticates it.
     pub payload: Bytes,
@@ -61,7 +61,7 @@ pub enum FrameError {
 }
 
 impl Frame {
-    /// The frame's bytes. The size is not checked here: `wire/peer.rs` refuses to encode a message
+    /// The frame's bytes. The size is not checked here: `wire::peer` refuses to encode a message
     /// that is too large, and [`take`] refuses to read one.
     pub fn encode(&self) -> Bytes {
         assemble(self.kind, &[&self.payload])

@@ -1,4 +1,4 @@
-//! The in-memory driver: many boards in one process, with what `runtime/driver.rs` and the flash
+//! The in-memory driver: many boards in one process, with what `runtime::driver` and the flash
 //! store do for one board on a device.
 //!
 //! | | |

@@ -1,7 +1,7 @@
 //! A board's process: the machine, its streams, and the messages that must follow a store.
 //!
 //! Every driver in memory polls its boards through [`Process::poll`]. So the order of a machine's
-//! outputs and the rule "persist before send" stand in one place, as in `runtime/driver.rs` on a
+//! outputs and the rule "persist before send" stand in one place, as in `runtime::driver` on a
 //! device. Networks, media and clocks are the driver's own.
 
 use std::collections::{BTreeMap, BTreeSet};

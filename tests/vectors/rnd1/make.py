@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Writes the vectors beside it: RND1 a second time, from its description alone.
 
-The canonical form, the keys and the carriers are described in src/security/rnd1.rs. Run it
+The canonical form, the keys and the carriers are described in src/security/rnd1/mod.rs. Run it
 anywhere with Python 3.9; it needs no packages and must leave the files as they are.
 """
 

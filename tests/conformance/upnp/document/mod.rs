@@ -10,7 +10,7 @@ use roundel::wire::ssdp::ConfigId;
 use super::{AT, lint, request};
 use crate::fake::{Alone, Setup, alone};
 
-const MANUAL: &str = include_str!("../../../docs/upnp.md");
+const MANUAL: &str = include_str!("../../../../docs/upnp.md");
 
 fn board(name: &str) -> (Alone, Description) {
     let described = device::describe(&Id::of(b"board"), &name.parse().unwrap());

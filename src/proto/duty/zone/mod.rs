@@ -12,7 +12,7 @@ const MINUTE_SECONDS: i64 = 60;
 const DAY_SECONDS: i64 = 86_400;
 
 /// Each line has a POSIX rule and the names of its zones. `zone/names.sh` renews the file.
-const NAMES: &str = include_str!("zone/names.txt");
+const NAMES: &str = include_str!("names.txt");
 
 /// Whether the text is an IANA name or a POSIX rule.
 pub fn is_zone(text: &str) -> bool {

@@ -4,9 +4,9 @@
 //!
 //! Source: the kernel's `asm/unistd.h` of each architecture.
 
-const X86_64: &str = include_str!("syscall/x86_64.txt");
-const AARCH64: &str = include_str!("syscall/aarch64.txt");
-const ARM: &str = include_str!("syscall/arm.txt");
+const X86_64: &str = include_str!("x86_64.txt");
+const AARCH64: &str = include_str!("aarch64.txt");
+const ARM: &str = include_str!("arm.txt");
 
 /// The table of this program's architecture; the others are not linked in.
 const NATIVE: &str = if cfg!(target_arch = "x86_64") {

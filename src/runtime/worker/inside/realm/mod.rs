@@ -20,7 +20,7 @@ use crate::worker::{
     CALLS_MAX, HEAP_BYTES_MAX, IDLE_HEAP_BYTES_MAX, LEFT_OUT, LINE_BYTES_MAX, STACK_BYTES_MAX,
 };
 
-const PRELUDE: &str = include_str!("prelude.js");
+const PRELUDE: &str = include_str!("../prelude.js");
 /// Runs a text as a whole: its last value is the answer, and what it declares is gone with it. The
 /// text is no named parameter, since it would see that.
 const WHOLE: &str = "(function (params, event) { return eval(arguments[2]); })";
