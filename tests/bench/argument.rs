@@ -4,6 +4,8 @@ use std::path::PathBuf;
 
 use clap::Parser;
 
+use crate::ROUNDEL;
+
 /// Measures roundel against its peers and against bare servers, on this machine.
 ///
 /// Systems take turns, each on a fresh data directory. Prints medians with the least and the most,
@@ -35,7 +37,7 @@ pub struct Args {
     /// Measure this roundel. Cargo's own is built with what the bench needs besides, and unwinds;
     /// tests/bench/run names the one that is released.
     #[arg(long, value_name = "FILE", env = "ROUNDEL_BINARY",
-          default_value = env!("CARGO_BIN_EXE_roundel"))]
+          default_value = ROUNDEL)]
     pub binary: PathBuf,
     /// Show the changes against an earlier report.json.
     #[arg(long, value_name = "FILE")]

@@ -15,45 +15,21 @@ mod etcd;
 mod fault;
 mod figure;
 mod goal;
-#[path = "../lan/http.rs"]
-#[allow(dead_code)]
-mod http;
-#[path = "../lan/lab.rs"]
-#[allow(dead_code)]
-mod lab;
 mod lan;
 mod machine;
 mod measure;
-#[path = "../lan/netns.rs"]
-#[allow(dead_code)]
-mod netns;
-#[path = "../lan/node.rs"]
-#[allow(dead_code)]
-mod node;
 mod ours;
 mod plain;
 mod process;
 mod redis;
 mod report;
-#[path = "../lan/ring.rs"]
-#[allow(dead_code)]
-mod ring;
 mod row;
 mod serf;
 #[path = "../scale/survey.rs"]
 mod survey;
-#[path = "../lan/switch.rs"]
-#[allow(dead_code)]
-mod switch;
-#[path = "../lan/wait.rs"]
-#[allow(dead_code)]
-mod wait;
 #[path = "../scale/world.rs"]
 #[allow(dead_code)]
 mod world;
-#[path = "../lan/writer.rs"]
-#[allow(dead_code)]
-mod writer;
 
 use std::process::ExitCode;
 
@@ -63,6 +39,9 @@ use fault::Fault;
 use machine::Conditions;
 use report::{Report, RowReport};
 use row::{Context, Row};
+
+/// The program that Cargo built for this target.
+const ROUNDEL: &str = env!("CARGO_BIN_EXE_roundel");
 
 fn main() -> ExitCode {
     let own: Vec<String> = std::env::args().skip(1).collect();

@@ -8,13 +8,12 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use roundel::security::key::ClusterKey;
+use roundel_test_support::lab::node::Node;
+use roundel_test_support::lab::{Lab, ring};
 
 use crate::fault::Fault;
-use crate::lab::Lab;
-use crate::node::Node;
-use crate::ours;
-use crate::ring;
 use crate::row::Context;
+use crate::{ROUNDEL, ours};
 
 /// Boards of a large ring.
 pub const BOARDS: usize = 30;
@@ -51,8 +50,8 @@ pub enum Medium {
 /// gives it to them.
 pub fn keyed(context: &Context, name: &str, boards: usize, medium: Medium) -> Lab {
     let mut lab = match medium {
-        Medium::Disk => Lab::new(name, boards),
-        Medium::Memory => Lab::in_memory(name, boards),
+        Medium::Disk => Lab::new(ROUNDEL, name, boards),
+        Medium::Memory => Lab::in_memory(ROUNDEL, name, boards),
     };
     lab.program = context.binary.clone().into();
     let secret = ours::random().expect("the system draws random bytes");

@@ -7,8 +7,9 @@ use std::process::{Child, Command, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use roundel_test_support::lab::Lab;
+
 use crate::fault::Fault;
-use crate::lab::Lab;
 use crate::lan::Log;
 use crate::process::{Usage, installed, usage};
 

@@ -1,9 +1,9 @@
 //! The bucket by hand: put, get, edit and remove, as JSON, text and bytes; pages; clear faults.
 
+use roundel_test_support::namespace::exclusive;
 use serde_json::json;
 
 use crate::driver::Browser;
-use crate::namespace::alone;
 use crate::process::Ring;
 
 const WRITES: &str = "!document.getElementById('browse-new').hidden";
@@ -45,7 +45,7 @@ fn remove(browser: &Browser, ring: &mut Ring) {
 
 #[test]
 fn an_item_is_put_read_edited_and_removed() {
-    alone(|| {
+    exclusive(|| {
         let mut ring = Ring::of(&["calm-heron", "brave-otter", "attic"]);
         let browser = Browser::start();
         browser.open(&ring.board(0).page());
@@ -116,7 +116,7 @@ fn an_item_is_put_read_edited_and_removed() {
 
 #[test]
 fn a_write_that_needs_an_absent_board_says_so_and_what_to_do() {
-    alone(|| {
+    exclusive(|| {
         // Of two the one that is left would go on.
         let mut ring = Ring::of(&["calm-heron", "brave-otter", "attic"]);
         ring.board(1).kill();
@@ -147,7 +147,7 @@ fn a_write_that_needs_an_absent_board_says_so_and_what_to_do() {
 
 #[test]
 fn nothing_is_replaced_that_its_owner_has_not_seen() {
-    alone(|| {
+    exclusive(|| {
         let mut ring = Ring::of(&["calm-heron"]);
         let put = |ring: &mut Ring, value: &str| {
             let item = json!({"key": "lamp", "value": value});
@@ -195,7 +195,7 @@ fn nothing_is_replaced_that_its_owner_has_not_seen() {
 
 #[test]
 fn any_bytes_come_back_as_they_are() {
-    alone(|| {
+    exclusive(|| {
         let mut ring = Ring::of(&["calm-heron"]);
         let browser = Browser::start();
         browser.open(&ring.board(0).page());
@@ -232,7 +232,7 @@ fn any_bytes_come_back_as_they_are() {
 
 #[test]
 fn items_are_searched_and_read_page_by_page() {
-    alone(|| {
+    exclusive(|| {
         let mut ring = Ring::of(&["calm-heron", "brave-otter"]);
         for number in 0..45 {
             let item = json!({"key": format!("sensor/{number:02}"), "value": number});
@@ -275,7 +275,7 @@ fn items_are_searched_and_read_page_by_page() {
 
 #[test]
 fn several_are_found_by_a_part_of_their_keys_and_removed_at_once() {
-    alone(|| {
+    exclusive(|| {
         let mut ring = Ring::of(&["calm-heron"]);
         for key in ["Attic/Lamp", "cellar/lamp-2", "cellar/pump", "LAMP", "z"] {
             let item = json!({"key": key, "value": 1});
@@ -314,7 +314,7 @@ fn several_are_found_by_a_part_of_their_keys_and_removed_at_once() {
 
 #[test]
 fn a_page_has_as_many_items_as_it_says_however_large() {
-    alone(|| {
+    exclusive(|| {
         let mut ring = Ring::of(&["calm-heron"]);
         // Two fill what the board sends at once.
         let value = "v".repeat(120_000);
@@ -336,7 +336,7 @@ fn a_page_has_as_many_items_as_it_says_however_large() {
 
 #[test]
 fn keys_that_differ_look_different() {
-    alone(|| {
+    exclusive(|| {
         let mut ring = Ring::of(&["calm-heron"]);
         let long = "k".repeat(300);
         let keys = [
@@ -386,7 +386,7 @@ fn keys_that_differ_look_different() {
 
 #[test]
 fn a_backup_is_saved_and_restored() {
-    alone(|| {
+    exclusive(|| {
         let mut ring = Ring::of(&["calm-heron"]);
         for number in 0..229 {
             let item = json!({"key": format!("k{number:03}"), "value": {"n": number}});

@@ -1,11 +1,11 @@
 //! What comes from the network is text: hostile keys and values on a real board, hostile names,
 //! states and events in what a board says.
 
+use roundel_test_support::namespace::exclusive;
 use serde_json::json;
 
 use crate::canned::{Canned, Say};
 use crate::driver::Browser;
-use crate::namespace::alone;
 use crate::process::Ring;
 
 const HOSTILE: &str = "<img src=x onerror=\"window.hit=1\"><script>window.hit=2</script>'&amp;";
@@ -20,7 +20,7 @@ fn assert_harmless(browser: &Browser) {
 
 #[test]
 fn hostile_keys_and_values_are_shown_as_text() {
-    alone(|| {
+    exclusive(|| {
         let mut ring = Ring::of(&["calm-heron"]);
         let item = json!({"key": HOSTILE, "value": HOSTILE});
         ring.board(0).call("put", item).unwrap();
@@ -51,7 +51,7 @@ fn hostile_keys_and_values_are_shown_as_text() {
 
 #[test]
 fn names_states_and_events_that_nobody_foresaw_are_shown_as_text() {
-    alone(|| {
+    exclusive(|| {
         let mut say = Say::ring(5);
         say.node(1)["name"] = json!(HOSTILE);
         say.node(1)["addr"] = json!("javascript:window.hit=3//");

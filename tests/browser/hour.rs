@@ -1,10 +1,10 @@
 //! An owner's first hour with boards that run from cards, on a phone: claimed, given a key, a third
 //! board let in, one unplugged and back, and a copy of everything taken.
 
+use roundel_test_support::namespace::exclusive;
 use serde_json::json;
 
 use crate::driver::Browser;
-use crate::namespace::alone;
 use crate::owner::lan;
 use crate::process::{Ring, until};
 
@@ -67,7 +67,7 @@ fn put(browser: &Browser, key: &str) {
 
 #[test]
 fn the_first_hour_of_an_owner_with_a_phone() {
-    alone(|| {
+    exclusive(|| {
         lan();
         let mut ring = Ring::of_cards("lan0", &["calm-heron", "brave-otter"], CODE);
         let browser = Browser::start();
@@ -124,7 +124,7 @@ fn the_first_hour_of_an_owner_with_a_phone() {
 
 #[test]
 fn a_board_that_a_stranger_claimed_is_taken_back_with_its_card() {
-    alone(|| {
+    exclusive(|| {
         lan();
         let mut ring = Ring::of_cards("lan0", &["calm-heron"], CODE);
         let browser = Browser::start();
@@ -155,7 +155,7 @@ fn a_board_that_a_stranger_claimed_is_taken_back_with_its_card() {
 
 #[test]
 fn a_board_that_was_claimed_by_itself_joins_the_other_from_its_page() {
-    alone(|| {
+    exclusive(|| {
         lan();
         let mut ring = Ring::of_cards("lan0", &["calm-heron"], CODE);
         let browser = Browser::start();

@@ -1,10 +1,10 @@
 //! A ring of two hundred boards stays smooth: frames are counted while everything changes.
 
+use roundel_test_support::namespace::exclusive;
 use serde_json::Value;
 
 use crate::canned::{Canned, Say};
 use crate::driver::Browser;
-use crate::namespace::alone;
 
 /// Frames for three seconds: the median, the 95th percentile and the longest, milliseconds.
 const FRAMES: &str = "
@@ -27,7 +27,7 @@ const MEDIAN_MS_MAX: f64 = 34.0;
 
 #[test]
 fn two_hundred_boards_that_keep_changing_are_smooth() {
-    alone(|| {
+    exclusive(|| {
         let mut say = Say::ring(200);
         say.busy = true;
         let canned = Canned::serve(say);

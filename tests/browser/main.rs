@@ -12,7 +12,6 @@ mod hostile;
 mod hour;
 mod large;
 mod message;
-mod namespace;
 mod owner;
 mod process;
 mod ring;

@@ -1,14 +1,14 @@
 //! The message log on the page: lines come by themselves, and stay text.
 
+use roundel_test_support::namespace::exclusive;
 use serde_json::json;
 
 use crate::driver::Browser;
-use crate::namespace::alone;
 use crate::process::Ring;
 
 #[test]
 fn the_page_shows_the_message_log_of_a_board_that_keeps_one() {
-    alone(|| {
+    exclusive(|| {
         let ring = Ring::tolerant("calm-heron", "relay.on = true\n");
         let board = &ring.boards()[0];
         let log = |text: &str| {
@@ -32,7 +32,7 @@ fn the_page_shows_the_message_log_of_a_board_that_keeps_one() {
 
 #[test]
 fn the_page_of_any_other_board_has_no_messages() {
-    alone(|| {
+    exclusive(|| {
         let ring = Ring::of(&["calm-heron"]);
         let browser = Browser::start();
         browser.open(&ring.boards()[0].page());

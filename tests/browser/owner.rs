@@ -3,10 +3,10 @@
 
 use std::process::Command;
 
+use roundel_test_support::namespace::exclusive;
 use serde_json::{Value, json};
 
 use crate::driver::Browser;
-use crate::namespace::alone;
 use crate::process::{Ring, exchange, until};
 
 const KEY: [u8; 32] = [7; 32];
@@ -88,7 +88,7 @@ fn claim(browser: &Browser, ring: &mut Ring) {
 
 #[test]
 fn a_stranger_reads_and_the_owner_claims_logs_out_and_in_over_https() {
-    alone(|| {
+    exclusive(|| {
         lan();
         let mut ring = Ring::reached_by("lan0", "attic", Some(KEY));
         let browser = Browser::start();
@@ -157,7 +157,7 @@ fn a_stranger_reads_and_the_owner_claims_logs_out_and_in_over_https() {
 
 #[test]
 fn the_owner_makes_the_ring_private_and_others_see_only_the_login() {
-    alone(|| {
+    exclusive(|| {
         lan();
         let mut ring = Ring::reached_by("lan0", "attic", Some(KEY));
         let browser = Browser::start();
@@ -206,7 +206,7 @@ fn claim_here(ring: &mut Ring) {
 
 #[test]
 fn the_owner_of_one_board_is_that_of_all_and_confirms_the_ring() {
-    alone(|| {
+    exclusive(|| {
         let mut ring = Ring::of(&["attic", "cellar", "kitchen"]);
         claim_here(&mut ring);
         let browser = Browser::start();
@@ -242,7 +242,7 @@ fn the_owner_of_one_board_is_that_of_all_and_confirms_the_ring() {
 
 #[test]
 fn a_board_that_asks_is_let_in_from_the_page() {
-    alone(|| {
+    exclusive(|| {
         let mut ring = Ring::reached_by("lo", "attic", Some(KEY));
         claim_here(&mut ring);
         ring.add("newcomer");
@@ -265,7 +265,7 @@ fn a_board_that_asks_is_let_in_from_the_page() {
 
 #[test]
 fn a_board_that_asks_is_refused_from_the_page() {
-    alone(|| {
+    exclusive(|| {
         let mut ring = Ring::reached_by("lo", "attic", Some(KEY));
         claim_here(&mut ring);
         ring.add("newcomer");
@@ -289,7 +289,7 @@ fn a_board_that_asks_is_refused_from_the_page() {
 
 #[test]
 fn a_code_that_the_page_makes_lets_the_board_in_that_it_is_entered_on() {
-    alone(|| {
+    exclusive(|| {
         let mut ring = Ring::reached_by("lo", "attic", Some(KEY));
         claim_here(&mut ring);
         ring.add("newcomer");
@@ -319,7 +319,7 @@ fn a_code_that_the_page_makes_lets_the_board_in_that_it_is_entered_on() {
 
 #[test]
 fn a_ring_that_trusts_its_lan_says_so() {
-    alone(|| {
+    exclusive(|| {
         let mut ring = Ring::of(&["attic"]);
         let browser = Browser::start();
         browser.open(&ring.board(0).page());
@@ -336,7 +336,7 @@ fn a_ring_that_trusts_its_lan_says_so() {
 
 #[test]
 fn an_open_ring_says_so_in_red_with_and_without_scripts() {
-    alone(|| {
+    exclusive(|| {
         let mut ring = Ring::open("attic");
         let said = "This ring is open: whoever reaches it may change everything in it.";
         let request = format!(
@@ -373,7 +373,7 @@ fn an_open_ring_says_so_in_red_with_and_without_scripts() {
 
 #[test]
 fn what_was_wrong_at_the_start_is_a_banner_with_and_without_scripts() {
-    alone(|| {
+    exclusive(|| {
         let mut ring = Ring::tolerant("attic", "\nport = \"<b>\"\n");
         let said = "config.toml, line 2: port = \"<b>\" is not possible";
         let at = ring.board(0).at();

@@ -5,10 +5,10 @@ use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
 use nix::sys::signal::Signal;
+use roundel_test_support::namespace::exclusive;
 use serde_json::{Value, json};
 
 use crate::driver::Browser;
-use crate::namespace::alone;
 use crate::process::{Board, DEADLINE, Ring, exchange, until};
 
 /// What is done to the ring is seen within this.
@@ -96,7 +96,7 @@ fn assert_shows_three(browser: &Browser) {
 
 #[test]
 fn the_page_shows_three_boards_then_a_fourth_then_its_absence_and_return() {
-    alone(|| {
+    exclusive(|| {
         let mut ring = Ring::of(&["calm-heron", "brave-otter", "attic"]);
         let browser = Browser::start();
         browser.open(&ring.board(0).page());
@@ -154,7 +154,7 @@ fn the_page_shows_three_boards_then_a_fourth_then_its_absence_and_return() {
 
 #[test]
 fn a_suspicion_its_end_and_a_farewell_are_seen_within_a_second() {
-    alone(|| {
+    exclusive(|| {
         let mut ring = Ring::of(&["calm-heron", "brave-otter", "attic", "cellar"]);
         let browser = Browser::start();
         browser.open(&ring.board(0).page());
@@ -204,7 +204,7 @@ fn a_suspicion_its_end_and_a_farewell_are_seen_within_a_second() {
 
 #[test]
 fn two_rings_that_meet_become_one_on_the_page() {
-    alone(|| {
+    exclusive(|| {
         let mut ring = Ring::of(&["calm-heron"]);
         ring.add_alone("attic");
         until("a ring of its own", || {
@@ -239,7 +239,7 @@ fn two_rings_that_meet_become_one_on_the_page() {
 
 #[test]
 fn a_lookup_marks_owner_and_copies_and_draws_the_way() {
-    alone(|| {
+    exclusive(|| {
         let mut ring = Ring::of(&["calm-heron", "brave-otter", "attic", "cellar"]);
         let browser = Browser::start();
         browser.open(&ring.board(0).page());
@@ -295,7 +295,7 @@ fn a_lookup_marks_owner_and_copies_and_draws_the_way() {
 
 #[test]
 fn the_page_outlives_its_board() {
-    alone(|| {
+    exclusive(|| {
         let mut ring = Ring::of(&["calm-heron", "brave-otter", "attic"]);
         let browser = Browser::start();
         browser.open(&ring.board(0).page());
@@ -343,7 +343,7 @@ fn the_page_outlives_its_board() {
 
 #[test]
 fn the_first_data_is_there_at_once() {
-    alone(|| {
+    exclusive(|| {
         let mut ring = Ring::of(&["calm-heron", "brave-otter", "attic"]);
         let at = ring.board(0).at();
         let start = Instant::now();
@@ -386,7 +386,7 @@ fn the_first_data_is_there_at_once() {
 
 #[test]
 fn a_board_that_will_not_come_back_is_forgotten_from_the_page() {
-    alone(|| {
+    exclusive(|| {
         let mut ring = Ring::of(&["calm-heron", "brave-otter", "attic"]);
         ring.board(2).kill();
         let browser = Browser::start();

@@ -1,9 +1,9 @@
 //! Scripts on the page: tried before they are saved, and their runs on any board.
 
+use roundel_test_support::namespace::exclusive;
 use serde_json::{Value, json};
 
 use crate::driver::Browser;
-use crate::namespace::alone;
 use crate::process::{Board, Ring, until};
 
 fn done(board: &Board, method: &str, params: Value) -> Value {
@@ -25,7 +25,7 @@ fn programmed(names: &[&str], code: &str) -> (Ring, Browser) {
 
 #[test]
 fn a_method_is_tried_without_a_change_and_saved_without_a_loss() {
-    alone(|| {
+    exclusive(|| {
         let (ring, browser) = programmed(&["attic"], "function wake() { return 1 }");
         let board = &ring.boards()[0];
         browser.click("#script-new");
@@ -67,7 +67,7 @@ fn a_method_is_tried_without_a_change_and_saved_without_a_loss() {
 
 #[test]
 fn a_timer_that_fails_on_another_board_shows_by_itself() {
-    alone(|| {
+    exclusive(|| {
         let code = "function wake() { print('<img src=x>'); throw new Error('no lamp') }";
         let (ring, browser) = programmed(&["attic", "cellar"], code);
         let cellar = &ring.boards()[1];
@@ -87,7 +87,7 @@ fn a_timer_that_fails_on_another_board_shows_by_itself() {
 
 #[test]
 fn an_edit_keeps_the_settings_and_a_backup_holds_the_scripts() {
-    alone(|| {
+    exclusive(|| {
         let code = "function wake(params, event) { ring.put('sent/' + event.key, 1) }";
         let (ring, browser) = programmed(&["attic"], code);
         let board = &ring.boards()[0];

@@ -3,10 +3,10 @@
 use std::fs;
 use std::path::Path;
 
+use roundel_test_support::namespace::exclusive;
 use serde_json::{Value, json};
 
 use crate::driver::{Browser, ENTER, TAB};
-use crate::namespace::alone;
 use crate::process::Ring;
 
 fn filled() -> Ring {
@@ -58,7 +58,7 @@ const FAINT: &str = "
 
 #[test]
 fn the_page_fits_a_phone_and_a_wide_screen_in_light_and_dark() {
-    alone(|| {
+    exclusive(|| {
         let mut ring = filled();
         let browser = Browser::start();
         for (width, height, kind) in [
@@ -126,7 +126,7 @@ fn a_checker_of_accessibility_finds_nothing_serious_in_light_and_dark() {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("target/axe/node_modules/axe-core");
     let axe = fs::read_to_string(path.join("axe.min.js"));
     let axe = axe.expect("axe-core is installed; ./tests/run does that");
-    alone(|| {
+    exclusive(|| {
         let mut ring = filled();
         let browser = Browser::start();
         // A wide screen, an upright tablet, and a laptop's page at twice its size.
@@ -173,7 +173,7 @@ fn a_picture_for_the_readme_is_made_and_the_kept_one_is_small() {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/browser/page.png");
     let bytes = fs::metadata(path).expect("the picture is kept").len();
     assert!((10_000..=BYTES_MAX).contains(&bytes), "{bytes} bytes");
-    alone(|| {
+    exclusive(|| {
         let mut ring = Ring::of(&["calm-heron", "brave-otter", "attic"]);
         for (key, value) in [
             ("attic/temperature", json!(20.5)),
@@ -202,7 +202,7 @@ fn a_picture_for_the_readme_is_made_and_the_kept_one_is_small() {
 
 #[test]
 fn everything_is_reached_by_keyboard_and_has_a_name() {
-    alone(|| {
+    exclusive(|| {
         let mut ring = filled();
         let browser = Browser::start();
         browser.open(&ring.board(0).page());
@@ -268,7 +268,7 @@ fn everything_is_reached_by_keyboard_and_has_a_name() {
 
 #[test]
 fn without_scripts_the_page_is_a_table_of_states() {
-    alone(|| {
+    exclusive(|| {
         let mut ring = filled();
         let browser = Browser::start();
         browser.devtools(

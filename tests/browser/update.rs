@@ -9,10 +9,10 @@ use base64::engine::general_purpose::STANDARD;
 use roundel::base::id::Id;
 use roundel::security::identity::{Identity, Signer};
 use roundel::wire::update::{Release, Signed, Update};
+use roundel_test_support::namespace::exclusive;
 use tempfile::TempDir;
 
 use crate::driver::Browser;
-use crate::namespace::alone;
 use crate::process::Ring;
 
 const RELEASE: &str = "BOARD=rpi4\nVERSION=0.1.0\nCOMMIT=0000000000000000000000000000000000000000\n\
@@ -78,7 +78,7 @@ fn kept(data: &Path, name: &str) -> Option<Vec<u8>> {
 
 #[test]
 fn an_update_is_taken_from_the_page_and_one_of_another_key_refused() {
-    alone(|| {
+    exclusive(|| {
         let (ours, other) = (key(), key());
         let layer = image_of(&ours);
         let ring = Ring::of_image("calm-heron", layer.path());

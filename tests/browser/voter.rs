@@ -1,14 +1,14 @@
 //! The page says who decides on strong keys, and what to do when nobody can.
 
+use roundel_test_support::namespace::exclusive;
 use serde_json::json;
 
 use crate::driver::Browser;
-use crate::namespace::alone;
 use crate::process::{Ring, until};
 
 #[test]
 fn voters_are_named_and_so_is_what_to_do_when_too_few_are_there() {
-    alone(|| {
+    exclusive(|| {
         let names = ["attic", "cellar", "roof"];
         let mut ring = Ring::of(&names);
         let browser = Browser::start();
@@ -32,7 +32,7 @@ fn voters_are_named_and_so_is_what_to_do_when_too_few_are_there() {
 
 #[test]
 fn the_casting_vote_warns_of_unplugging_and_a_strong_key_has_a_revision_for_a_date() {
-    alone(|| {
+    exclusive(|| {
         let mut ring = Ring::of(&["attic", "cellar"]);
         let (casting, _) = until("a casting vote", || {
             let put = json!({"key": "strong/a", "value": 1});

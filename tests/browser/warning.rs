@@ -5,9 +5,9 @@ use std::thread;
 
 use nix::sched::{CloneFlags, unshare};
 use nix::unistd::gettid;
+use roundel_test_support::namespace::exclusive;
 
 use crate::driver::Browser;
-use crate::namespace::alone;
 use crate::process::Ring;
 
 fn ip(lines: &[&str]) {
@@ -19,7 +19,7 @@ fn ip(lines: &[&str]) {
 
 #[test]
 fn the_page_loads_at_the_first_visit_through_the_certificate_warning() {
-    alone(|| {
+    exclusive(|| {
         let laptop = gettid();
         let (started, is_started) = std::sync::mpsc::channel();
         let (done, is_done) = std::sync::mpsc::channel::<()>();

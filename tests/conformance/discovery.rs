@@ -13,9 +13,9 @@ use roundel::runtime::discovery::{self, Discovery, Notice, Settings, search};
 use roundel::runtime::probe::probe;
 use roundel::wire::description::Description;
 use roundel::wire::ssdp::Target;
+use roundel_test_support::namespace::{Lan, command, enter, text};
+use roundel_test_support::wait::until_true;
 use tokio::sync::{mpsc, oneshot};
-
-use super::namespace::{Lan, command, enter, text, until};
 
 const PATIENCE: Duration = Duration::from_secs(5);
 
@@ -123,7 +123,7 @@ fn start_all(lan: &Lan, count: usize) -> Vec<Board> {
 fn boards_on_one_lan_hear_each_other_and_the_farewell() {
     let lan = Lan::new(3);
     let mut boards = start_all(&lan, 3);
-    let time = until("all hear all", PATIENCE, || {
+    let time = until_true("all hear all", PATIENCE, || {
         everyone_hears_everyone(&boards)
     });
     println!("3 boards heard each other after {time:?}");
@@ -132,7 +132,7 @@ fn boards_on_one_lan_hear_each_other_and_the_farewell() {
     assert_eq!(one.endpoint, "192.0.2.2:38400".parse().unwrap());
     assert_eq!((one.cluster.as_str(), one.boot), ("lab", Some(1)));
     boards[1].stop();
-    until("the farewell is heard", PATIENCE, || {
+    until_true("the farewell is heard", PATIENCE, || {
         boards[0].hinted(|hint| hint.node == id(1) && hint.kind == HintKind::ByeBye)
     });
     assert!(
@@ -145,7 +145,7 @@ fn boards_on_one_lan_hear_each_other_and_the_farewell() {
 fn thirty_boards_started_together_hear_each_other() {
     let lan = Lan::new(30);
     let boards = start_all(&lan, 30);
-    let time = until("all hear all", PATIENCE, || {
+    let time = until_true("all hear all", PATIENCE, || {
         everyone_hears_everyone(&boards)
     });
     println!("30 boards heard each other after {time:?}");
@@ -180,9 +180,9 @@ fn other_control_points_see_every_board_and_nothing_malformed() {
         .args(["-q", "-i", "br0", "-f", "udp port 1900", "-w"])
         .arg(&file);
     let capture = Running::start(&mut capture);
-    until("the capture runs", PATIENCE, || file.exists());
+    until_true("the capture runs", PATIENCE, || file.exists());
     let mut boards = start_all(&lan, 3);
-    until("all hear all", PATIENCE, || {
+    until_true("all hear all", PATIENCE, || {
         everyone_hears_everyone(&boards)
     });
     let output = command(&lan.host(2), "gssdp-discover")
@@ -211,7 +211,7 @@ fn other_control_points_see_every_board_and_nothing_malformed() {
             .unwrap();
         String::from_utf8_lossy(&output.stdout).lines().count()
     };
-    until("farewells are captured", PATIENCE, || {
+    until_true("farewells are captured", PATIENCE, || {
         read("ssdp && frame contains \"ssdp:byebye\"") >= 3 * 5
     });
     drop(capture);
@@ -233,7 +233,7 @@ fn answers_of_the_crate_alone_are_enough() {
     let mut deaf = settings(0);
     (deaf.interfaces, deaf.listen, deaf.advertise) = (Vec::new(), false, false);
     let mut deaf = Board::start(&lan.host(0), deaf);
-    until("the crate finds it", PATIENCE, || {
+    until_true("the crate finds it", PATIENCE, || {
         deaf.hinted(|hint| hint.node == id(1))
     });
     assert!(!neighbour.hears(0), "it is not announced");
@@ -248,7 +248,7 @@ fn board_with_no_multicast_route_finds_and_is_found() {
         Board::start(&lan.host(0), unnamed),
         Board::start(&lan.host(1), settings(1)),
     ];
-    until("both hear", PATIENCE, || everyone_hears_everyone(&boards));
+    until_true("both hear", PATIENCE, || everyone_hears_everyone(&boards));
 }
 
 #[test]
@@ -261,7 +261,7 @@ fn interface_that_comes_later_is_taken_up_and_a_changed_address_is_told() {
     ];
     assert!(boards[0].discovery().addresses().is_empty());
     lan.ip(0, &["address", "add", "192.0.2.1/24", "dev", "eth0"]);
-    until("both hear", PATIENCE, || everyone_hears_everyone(&boards));
+    until_true("both hear", PATIENCE, || everyone_hears_everyone(&boards));
     assert_eq!(
         boards[0].drawn.load(Ordering::SeqCst),
         100,
@@ -271,7 +271,7 @@ fn interface_that_comes_later_is_taken_up_and_a_changed_address_is_told() {
     lan.ip(0, &["address", "del", "192.0.2.1/24", "dev", "eth0"]);
     lan.ip(0, &["address", "replace", "192.0.2.77/24", "dev", "eth0"]);
     let moved = "192.0.2.77:38400".parse().unwrap();
-    until("the new address is heard", PATIENCE, || {
+    until_true("the new address is heard", PATIENCE, || {
         boards[1].hinted(|hint| hint.node == id(0) && hint.endpoint == moved)
     });
     assert!(boards[0].drawn.load(Ordering::SeqCst) > 100, "a new BOOTID");
@@ -286,14 +286,14 @@ fn carrier_that_comes_back_is_announced_on_anew() {
     lan.set_port(0, "down");
     let boards = start_all(&lan, 2);
     // Three searches and three sets of five are out; the next is many seconds away.
-    until("both have said all", PATIENCE, || {
+    until_true("both have said all", PATIENCE, || {
         boards
             .iter()
             .all(|board| board.discovery().stats().sent >= 18)
     });
     assert!(!boards[0].hears(1) && !boards[1].hears(0));
     lan.set_port(0, "up");
-    until("both hear", PATIENCE, || everyone_hears_everyone(&boards));
+    until_true("both hear", PATIENCE, || everyone_hears_everyone(&boards));
     let drawn = boards[0].drawn.load(Ordering::SeqCst);
     assert_eq!(drawn, 100, "the same address needs no new BOOTID");
 }
@@ -310,7 +310,7 @@ fn ipv6_alone_is_enough() {
         })
         .collect();
     // Duplicate address detection takes up to two seconds.
-    until("both hear", 2 * PATIENCE, || {
+    until_true("both hear", 2 * PATIENCE, || {
         everyone_hears_everyone(&boards)
     });
     let heard = boards[0].discovery().heard();
@@ -332,7 +332,7 @@ fn boards_share_one_host_on_loopback() {
             Board::start(&lan.host(0), settings)
         })
         .collect();
-    until("all hear all", PATIENCE, || {
+    until_true("all hear all", PATIENCE, || {
         everyone_hears_everyone(&boards)
     });
     let found = enter(&lan.host(0), || {

@@ -11,7 +11,6 @@ mod http;
 mod httpu;
 mod jsonrpc;
 mod method;
-mod namespace;
 mod owner;
 mod page;
 mod ssdp;

@@ -1,11 +1,13 @@
 //! Every action called by a strict foreign client, with good arguments and with bad ones.
 
 use roundel::service::device::SERVICES;
+use roundel_test_support::lab::node::Node;
+use roundel_test_support::lab::{Board, Lab};
+use roundel_test_support::wait;
 use serde_json::Value;
 
+use crate::ROUNDEL;
 use crate::client::{json_lines, location, start_on_loopback, strict};
-use crate::lab::{Board, Lab};
-use crate::node::Node;
 
 /// Runs an action; its out arguments.
 ///
@@ -42,13 +44,13 @@ fn ring_of_two(lab: &Lab) -> (Node<'_>, Node<'_>) {
     let (node, other) = (Node::start(lab, 0), Node::start(lab, 1));
     let ids = [node.id.clone(), other.id.clone()];
     let look = || node.sees_ring(&ids).and(other.sees_ring(&ids));
-    crate::wait::until("a ring of two", crate::client::PATIENCE, look);
+    wait::until("a ring of two", crate::client::PATIENCE, look);
     (node, other)
 }
 
 #[test]
 fn every_action_succeeds_with_good_arguments() {
-    let lab = Lab::new("cp-actions", 3);
+    let lab = Lab::new(ROUNDEL, "cp-actions", 3);
     let (node, other) = ring_of_two(&lab);
     // On the board itself: from elsewhere on the LAN nobody may change the ring.
     let (board, url) = (lab.board(0), location(&node));
@@ -117,7 +119,7 @@ fn every_action_succeeds_with_good_arguments() {
 
 #[test]
 fn strong_keys_are_put_got_and_removed_like_others() {
-    let lab = Lab::new("cp-strong", 3);
+    let lab = Lab::new(ROUNDEL, "cp-strong", 3);
     let (node, _other) = ring_of_two(&lab);
     let (board, url) = (lab.board(0), location(&node));
     let bucket = |action: &str, arguments: &[&str]| {
@@ -136,7 +138,7 @@ fn strong_keys_are_put_got_and_removed_like_others() {
 
 #[test]
 fn wrong_calls_get_the_error_of_the_standard() {
-    let lab = Lab::unplugged("cp-errors", 1);
+    let lab = Lab::unplugged(ROUNDEL, "cp-errors", 1);
     allow_writes(&lab, "n1");
     let node = start_on_loopback(&lab);
     let (board, url) = (lab.board(0), location(&node));

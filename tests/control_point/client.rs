@@ -7,11 +7,10 @@ use std::time::Duration;
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
+use roundel_test_support::lab::node::{Node, Start};
+use roundel_test_support::lab::{Board, Lab};
+use roundel_test_support::wait;
 use serde_json::Value;
-
-use crate::lab::{Board, Lab};
-use crate::node::{Node, Start};
-use crate::wait;
 
 /// What a control point does takes less.
 pub const PATIENCE: Duration = Duration::from_secs(15);

@@ -7,11 +7,12 @@ use std::time::Duration;
 
 use nix::sched::{CloneFlags, unshare};
 use roundel::wire::mdns::{Asked, Data, Kind, Message, Record};
+use roundel_test_support::lab::node::{Node, Start};
+use roundel_test_support::lab::{Board, Lab};
+use roundel_test_support::wait;
 
+use crate::ROUNDEL;
 use crate::client::{Listening, installed, script};
-use crate::lab::{Board, Lab};
-use crate::node::{Node, Start};
-use crate::wait;
 
 const GROUP: Ipv4Addr = Ipv4Addr::new(224, 0, 0, 251);
 const DEADLINE: Duration = Duration::from_secs(40);
@@ -113,7 +114,7 @@ fn page_status(asker: &Board, node: &Node, name: &str) -> String {
 
 #[test]
 fn a_second_board_of_the_same_name_takes_the_next_one() {
-    let lab = Lab::new("cp-conflict", 3);
+    let lab = Lab::new(ROUNDEL, "cp-conflict", 3);
     let phone = lab.board(2);
     let rule = "add table ip t; add chain ip t c { type filter hook input priority 0; }; \
                 add rule ip t c udp sport 5353 ip ttl != 255 drop";
@@ -146,7 +147,7 @@ fn a_second_board_of_the_same_name_takes_the_next_one() {
 
 #[test]
 fn of_a_board_and_avahi_the_first_keeps_its_names() {
-    let lab = Lab::new("cp-avahi", 5);
+    let lab = Lab::new(ROUNDEL, "cp-avahi", 5);
     let phone = lab.board(4);
     let _attic = start_board(&lab, 0, "attic");
     let _avahi = start_avahi(&lab, 1, "kitchen");
@@ -161,7 +162,7 @@ fn of_a_board_and_avahi_the_first_keeps_its_names() {
 
 #[test]
 fn the_page_answers_under_the_name_that_avahi_chose() {
-    let lab = Lab::new("cp-renamed", 2);
+    let lab = Lab::new(ROUNDEL, "cp-renamed", 2);
     let _both = [0, 1].map(|at| start_avahi(&lab, at, "raspberrypi"));
     let (node, phone) = (Node::start(&lab, 1), lab.board(0));
     let address = lab.board(1).address().to_string();

@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 
 use roundel::service::device::SERVICES;
+use roundel_test_support::lab::node::Node;
+use roundel_test_support::lab::{Board, Lab};
 use rupnp::Device;
 
+use crate::ROUNDEL;
 use crate::client::{location, start_on_loopback};
-use crate::lab::{Board, Lab};
-use crate::node::Node;
 
 /// What rupnp made of a board: each service's actions, and what an action answered.
 async fn read(url: String) -> (BTreeMap<String, Vec<String>>, BTreeMap<String, String>) {
@@ -37,13 +38,13 @@ async fn read(url: String) -> (BTreeMap<String, Vec<String>>, BTreeMap<String, S
 
 #[test]
 fn rupnp_reads_device_and_services_on_loopback() {
-    let lab = Lab::unplugged("cp-rupnp-lo", 1);
+    let lab = Lab::unplugged(ROUNDEL, "cp-rupnp-lo", 1);
     reads_everything(lab.board(0), &start_on_loopback(&lab));
 }
 
 #[test]
 fn rupnp_reads_device_and_services_over_the_bridge() {
-    let lab = Lab::new("cp-rupnp", 2);
+    let lab = Lab::new(ROUNDEL, "cp-rupnp", 2);
     reads_everything(lab.board(1), &Node::start(&lab, 0));
 }
 

@@ -6,12 +6,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use roundel_test_support::lab::Lab;
+use roundel_test_support::lab::node::Node;
+use roundel_test_support::wait::{is_long, until};
 use serde_json::{Value, json};
 
+use crate::ROUNDEL;
 use crate::client::{Listening, json_lines, location, upnp_client};
-use crate::lab::Lab;
-use crate::node::Node;
-use crate::wait::{is_long, until};
 
 /// The values of a variable, in the order they were told.
 fn told(said: &str, variable: &str) -> Vec<Value> {
@@ -23,7 +24,7 @@ fn told(said: &str, variable: &str) -> Vec<Value> {
 
 #[test]
 fn strict_client_hears_a_join_and_a_leave() {
-    let lab = Lab::new("cp-events", 3);
+    let lab = Lab::new(ROUNDEL, "cp-events", 3);
     let node = Node::start(&lab, 0);
     let arguments = ["--strict", "subscribe", &location(&node), "*"];
     let listening = Listening::start(&lab, 2, "events", &upnp_client(), &arguments);
@@ -104,7 +105,7 @@ fn subscribe(lab: &Lab, board: usize, to: SocketAddr, fields: String) -> String 
 
 #[test]
 fn subscriber_that_never_answers_costs_one_connection_and_is_dropped() {
-    let lab = Lab::new("cp-silent", 2);
+    let lab = Lab::new(ROUNDEL, "cp-silent", 2);
     let node = Node::start(&lab, 0);
     let (at, taken) = silent_subscriber(&lab, 1);
     let fields = format!("NT: upnp:event\r\nCALLBACK: <http://{at}/>\r\n");

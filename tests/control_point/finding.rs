@@ -2,11 +2,13 @@
 
 use std::collections::BTreeSet;
 
+use roundel_test_support::lab::Lab;
+use roundel_test_support::lab::node::{Node, Start};
+use roundel_test_support::wait;
 use serde_json::Value;
 
+use crate::ROUNDEL;
 use crate::client::{Listening, json_lines, start_on_loopback, strict, upnp_client};
-use crate::lab::Lab;
-use crate::node::{Node, Start};
 
 /// What a board is to announce beside its two UDNs.
 const TYPES: [&str; 7] = [
@@ -47,7 +49,7 @@ fn all_are_there(found: &BTreeSet<String>) {
 
 #[test]
 fn strict_search_finds_every_device_and_service() {
-    let lab = Lab::new("cp-search", 2);
+    let lab = Lab::new(ROUNDEL, "cp-search", 2);
     let node = Node::start(&lab, 0);
     let said = strict(
         lab.board(1),
@@ -77,7 +79,7 @@ fn strict_search_finds_every_device_and_service() {
 
 #[test]
 fn strict_search_finds_everything_on_loopback() {
-    let lab = Lab::unplugged("cp-lo", 1);
+    let lab = Lab::unplugged(ROUNDEL, "cp-lo", 1);
     let _node = start_on_loopback(&lab);
     let said = strict(
         lab.board(0),
@@ -88,7 +90,7 @@ fn strict_search_finds_everything_on_loopback() {
 
 #[test]
 fn strict_client_hears_alive_and_farewell() {
-    let lab = Lab::new("cp-advertise", 2);
+    let lab = Lab::new(ROUNDEL, "cp-advertise", 2);
     let arguments = [
         "--strict",
         "--timeout",
@@ -125,7 +127,7 @@ fn listens(lab: &Lab, board: usize) {
         // 239.255.255.250 as the kernel writes it.
         said.contains("FAFFFFEF").then_some(()).ok_or(said)
     };
-    crate::wait::until("the client listens", crate::client::PATIENCE, look);
+    wait::until("the client listens", crate::client::PATIENCE, look);
 }
 
 /// What is said up to the last line that is whole.
@@ -135,7 +137,7 @@ fn whole_lines(said: &str) -> &str {
 
 #[test]
 fn gssdp_finds_every_device_and_service() {
-    let lab = Lab::unplugged("cp-gssdp", 2);
+    let lab = Lab::unplugged(ROUNDEL, "cp-gssdp", 2);
     lab.plug(0..2);
     let _node = Node::start(&lab, 0);
     gssdp(&lab, 1, "eth0", "10.77.0.1");
@@ -143,7 +145,7 @@ fn gssdp_finds_every_device_and_service() {
 
 #[test]
 fn gssdp_finds_everything_on_loopback() {
-    let lab = Lab::unplugged("cp-gssdp-lo", 1);
+    let lab = Lab::unplugged(ROUNDEL, "cp-gssdp-lo", 1);
     let _node = start_on_loopback(&lab);
     gssdp(&lab, 0, "lo", "127.0.0.1");
 }
@@ -161,7 +163,7 @@ fn gssdp(lab: &Lab, board: usize, interface: &str, address: &str) {
 /// A board without any route announces itself and is found all the same.
 #[test]
 fn board_without_a_route_is_found() {
-    let lab = Lab::new("cp-route", 2);
+    let lab = Lab::new(ROUNDEL, "cp-route", 2);
     lab.board(0).ip("route del default dev eth0\n");
     let mut node = Node::exec(&lab, 0, Start::on(0));
     node.wait_ready();

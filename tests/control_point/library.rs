@@ -1,11 +1,13 @@
 //! JSON-RPC libraries that know nothing of this product call it at `/jsonrpc`.
 
+use roundel_test_support::lab::Lab;
+
+use crate::ROUNDEL;
 use crate::client::{installed, script, start_on_loopback};
-use crate::lab::Lab;
 
 #[test]
 fn json_rpc_libraries_read_answers_and_errors() {
-    let lab = Lab::new("cp-library", 1);
+    let lab = Lab::new(ROUNDEL, "cp-library", 1);
     let node = start_on_loopback(&lab);
     let (at, board) = (node.endpoint().to_string(), lab.board(0));
     let python = board.output(

@@ -1,13 +1,14 @@
 //! A script switches a lamp that is not ours: GUPnP's network light, under a display of its own,
 //! and a web server whose name Python's zeroconf announces.
 
+use roundel_test_support::lab::Lab;
+use roundel_test_support::lab::node::Node;
+use roundel_test_support::wait;
 use serde_json::{Value, json};
 
+use crate::ROUNDEL;
 use crate::client::{Listening, PATIENCE, installed, json_lines};
-use crate::lab::Lab;
-use crate::node::Node;
 use crate::search::binary;
-use crate::wait;
 
 /// What the light calls its service.
 const SERVICE: &str = "SwitchPower";
@@ -35,7 +36,7 @@ fn job(node: &Node, code: &str) -> Result<Value, String> {
 
 #[test]
 fn a_script_switches_a_light_of_another_make() {
-    let lab = Lab::new("cp-light", 2);
+    let lab = Lab::new(ROUNDEL, "cp-light", 2);
     let node = Node::start(&lab, 0);
     node.call("confirm_cluster", json!({}))
         .expect("the board is asked on its own machine");
@@ -82,7 +83,7 @@ fn a_script_switches_a_light_of_another_make() {
 
 #[test]
 fn a_script_reaches_another_host_by_its_local_name() {
-    let lab = Lab::new("cp-named", 2);
+    let lab = Lab::new(ROUNDEL, "cp-named", 2);
     let node = Node::start(&lab, 0);
     node.call("confirm_cluster", json!({}))
         .expect("the board is asked on its own machine");

@@ -9,29 +9,14 @@ mod conflict;
 mod device;
 mod event;
 mod finding;
-#[path = "../lan/http.rs"]
-#[allow(dead_code)]
-mod http;
-#[path = "../lan/lab.rs"]
-#[allow(dead_code)]
-mod lab;
 mod library;
 mod light;
 mod name;
-#[path = "../lan/netns.rs"]
-#[allow(dead_code)]
-mod netns;
-#[path = "../lan/node.rs"]
-#[allow(dead_code)]
-mod node;
 mod question;
 mod search;
-#[path = "../lan/switch.rs"]
-#[allow(dead_code)]
-mod switch;
 mod timing;
-#[path = "../lan/wait.rs"]
-#[allow(dead_code)]
-mod wait;
 mod zeromq;
 mod zre;
+
+/// The program that Cargo built for this target.
+const ROUNDEL: &str = env!("CARGO_BIN_EXE_roundel");

@@ -1,14 +1,16 @@
 //! A phone knows no UPnP: it finds boards and their page by names, which a foreign client of
 //! multicast DNS looks up here.
 
+use roundel_test_support::lab::Lab;
+use roundel_test_support::lab::node::Node;
+use roundel_test_support::wait;
+
+use crate::ROUNDEL;
 use crate::client::{PATIENCE, installed, script};
-use crate::lab::Lab;
-use crate::node::Node;
-use crate::wait;
 
 #[test]
 fn a_phone_finds_each_board_and_one_that_speaks_for_the_ring() {
-    let lab = Lab::new("cp-name", 3);
+    let lab = Lab::new(ROUNDEL, "cp-name", 3);
     for name in ["n1", "n2"] {
         let path = lab.directory().join(format!("{name}.toml"));
         std::fs::write(path, "mdns = true\n").expect("the lab's directory is there");

@@ -4,9 +4,10 @@ use std::net::{SocketAddr, UdpSocket};
 use std::time::{Duration, Instant};
 
 use roundel::runtime::httpmu::group;
+use roundel_test_support::lab::node::Node;
+use roundel_test_support::lab::{Board, Lab};
 
-use crate::lab::{Board, Lab};
-use crate::node::Node;
+use crate::ROUNDEL;
 
 /// Boards answer within a second, and busy machines are slow.
 const ANSWERS_TIME: Duration = Duration::from_secs(6);
@@ -42,7 +43,7 @@ fn ask_all(board: &Board, body: String) -> Vec<(SocketAddr, String)> {
 
 #[test]
 fn all_boards_answer_a_question_and_nobody_a_command() {
-    let lab = Lab::new("cp-question", 4);
+    let lab = Lab::new(ROUNDEL, "cp-question", 4);
     for name in ["n1", "n2"] {
         let path = lab.directory().join(format!("{name}.toml"));
         std::fs::write(path, "httpmu = true\n").expect("the lab's directory is there");

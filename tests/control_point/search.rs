@@ -6,11 +6,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
+use roundel_test_support::lab::node::Node;
+use roundel_test_support::lab::{Board, Lab};
 use serde_json::Value;
 
+use crate::ROUNDEL;
 use crate::client::json_lines;
-use crate::lab::{Board, Lab};
-use crate::node::Node;
 
 const GROUP: Ipv4Addr = Ipv4Addr::new(239, 255, 255, 250);
 /// Its name has the one control that colours terminals and that XML can carry (CSI in 8 bits).
@@ -80,7 +81,7 @@ fn by_udn<'a>(devices: &'a [Value], udn: &str) -> &'a Value {
 
 #[test]
 fn nobody_on_the_lan_is_said_and_not_listed() {
-    let lab = Lab::new("cp-nobody", 1);
+    let lab = Lab::new(ROUNDEL, "cp-nobody", 1);
     let said = lab
         .board(0)
         .output(&binary(), &["search", "--all", "--interface", "eth0"]);
@@ -92,12 +93,12 @@ fn nobody_on_the_lan_is_said_and_not_listed() {
 
 pub fn binary() -> String {
     let named = std::env::var("ROUNDEL_BINARY");
-    named.unwrap_or_else(|_| env!("CARGO_BIN_EXE_roundel").to_owned())
+    named.unwrap_or_else(|_| ROUNDEL.to_owned())
 }
 
 #[test]
 fn every_device_is_listed_and_only_fetched_from_where_it_answered() {
-    let lab = Lab::new("cp-all", 7);
+    let lab = Lab::new(ROUNDEL, "cp-all", 7);
     let node = Node::start(&lab, 0);
     let url = |board: usize, port: u16| {
         let at = SocketAddr::from((lab.board(board).address(), port));

@@ -3,10 +3,12 @@
 use std::net::{Ipv4Addr, UdpSocket};
 use std::time::{Duration, Instant};
 
+use roundel_test_support::lab::Lab;
+use roundel_test_support::lab::node::{Node, Start};
+use roundel_test_support::wait::median_and_p99;
+
+use crate::ROUNDEL;
 use crate::client::PATIENCE;
-use crate::lab::Lab;
-use crate::node::{Node, Start};
-use crate::wait::median_and_p99;
 
 const GROUP: Ipv4Addr = Ipv4Addr::new(239, 255, 255, 250);
 const SECOND: Duration = Duration::from_secs(1);
@@ -30,7 +32,7 @@ fn search(host: &str, mx: &str) -> String {
 #[test]
 fn alive_is_heard_soon_after_exec() {
     const GOAL: Duration = Duration::from_millis(150);
-    let lab = Lab::in_memory("cp-alive", 2);
+    let lab = Lab::in_memory(ROUNDEL, "cp-alive", 2);
     let mut times = Vec::new();
     for start in 0..5 {
         let socket = lab.board(1).agent().run(|| {
@@ -64,7 +66,7 @@ fn alive_is_heard_soon_after_exec() {
 #[test]
 fn searches_are_answered_in_time() {
     const GOAL: Duration = Duration::from_millis(20);
-    let lab = Lab::new("cp-answers", 2);
+    let lab = Lab::new(ROUNDEL, "cp-answers", 2);
     let _node = Node::start(&lab, 0);
     let address = lab.board(1).address();
     let socket = lab

@@ -1,15 +1,16 @@
 //! Clients of libzmq and of JeroMQ ask a board over ZeroMQ.
 
+use roundel_test_support::lab::Lab;
+use roundel_test_support::lab::node::Node;
+use roundel_test_support::wait;
 use serde_json::{Value, json};
 
+use crate::ROUNDEL;
 use crate::client::{PATIENCE, installed, json_lines, script, start_on_loopback};
-use crate::lab::Lab;
-use crate::node::Node;
-use crate::wait;
 
 #[test]
 fn sockets_of_libzmq_put_get_and_call() {
-    let lab = Lab::new("cp-zeromq", 1);
+    let lab = Lab::new(ROUNDEL, "cp-zeromq", 1);
     let node = start_on_loopback(&lab);
     let to = format!("tcp://{}", node.endpoint());
     let said = (lab.board(0)).output(&installed("venv/bin/python"), &[&script("zeromq.py"), &to]);
@@ -57,7 +58,7 @@ fn sockets_of_libzmq_put_get_and_call() {
 
 #[test]
 fn socket_of_version_two_is_answered() {
-    let lab = Lab::new("cp-jeromq", 1);
+    let lab = Lab::new(ROUNDEL, "cp-jeromq", 1);
     let node = start_on_loopback(&lab);
     let to = format!("tcp://{}", node.endpoint());
     let put = r#"{"do":"put","data":{"key":"j","value":5}}"#;
@@ -72,7 +73,7 @@ fn socket_of_version_two_is_answered() {
 
 #[test]
 fn heartbeats_are_answered_during_a_watch_and_a_probe_is_skipped() {
-    let lab = Lab::new("cp-heartbeat", 2);
+    let lab = Lab::new(ROUNDEL, "cp-heartbeat", 2);
     let node = Node::start(&lab, 0);
     let params = json!({"prefix": "strong/"});
     let (watch, _) = wait::until("strong keys work", PATIENCE, || {

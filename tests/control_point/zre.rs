@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
+use roundel_test_support::lab::Lab;
+use roundel_test_support::lab::node::{Node, Start};
+use roundel_test_support::wait;
 use serde_json::{Value, json};
 
+use crate::ROUNDEL;
 use crate::client::{Listening, installed, script};
-use crate::lab::Lab;
-use crate::node::{Node, Start};
-use crate::wait;
 
 /// Longer than any of these conversations takes.
 const SECONDS: &str = "40";
@@ -46,7 +47,7 @@ fn heard(peer: &Listening, what: &str, fits: impl Fn(&Value) -> bool) -> Value {
 
 #[test]
 fn boards_and_pyre_peers_whisper_and_shout() {
-    let lab = Lab::new("cp-zre", 3);
+    let lab = Lab::new(ROUNDEL, "cp-zre", 3);
     let mut node = board(&lab, 0, "kitchen", "[zre]\non = true\n");
     let ask = r#"{"do":"get","data":{"key":"nothing"}}"#;
     let alpha = peer(&lab, 1, "alpha", &["--ask", ask]);
@@ -106,7 +107,7 @@ fn boards_and_pyre_peers_whisper_and_shout() {
 
 #[test]
 fn peer_that_holds_elections_and_crashes_is_answered_at_each_start() {
-    let lab = Lab::new("cp-zre-crash", 2);
+    let lab = Lab::new(ROUNDEL, "cp-zre-crash", 2);
     let node = board(&lab, 0, "kitchen", "[zre]\non = true\n");
     let (script, to) = (script("zre_crash.py"), format!("tcp://{}", node.endpoint()));
     for start in 0..3 {
@@ -120,7 +121,7 @@ fn peer_that_holds_elections_and_crashes_is_answered_at_each_start() {
 
 #[test]
 fn server_of_once_tells_peers_of_each_other() {
-    let lab = Lab::new("cp-once", 3);
+    let lab = Lab::new(ROUNDEL, "cp-once", 3);
     let _node = board(&lab, 0, "server", "[zre]\nserver = true\n");
     let first = peer(&lab, 1, "first", &["--port", "5671"]);
     heard(&first, "the server", |it| {
@@ -143,7 +144,7 @@ fn server_of_once_tells_peers_of_each_other() {
 /// Two networks on one cable, told apart by the port of their beacons, and a server between them.
 #[test]
 fn bridges_of_once_join_two_networks() {
-    let lab = Lab::new("cp-bridge", 5);
+    let lab = Lab::new(ROUNDEL, "cp-bridge", 5);
     let server = board(&lab, 0, "server", "cluster = \"s\"\n[zre]\nserver = true\n");
     let at = server.endpoint().ip();
     let bridge = |port: u16| {

@@ -15,11 +15,11 @@ use roundel::security::hex;
 use roundel::security::key::ClusterKey;
 use roundel::security::rnd1::Carriage;
 use roundel::security::rnd1::client::{ClientSession, Sent};
+use roundel_test_support::namespace::alone;
 use serde_json::Value;
 use tempfile::TempDir;
 
 use crate::client;
-use crate::namespace::alone;
 use crate::process::{DEADLINE, Daemon};
 
 /// A directory with a key, and the configuration of a board that grants loopback only reads.

@@ -4,10 +4,10 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::Command;
 
+use roundel_test_support::namespace::alone;
 use serde_json::{Value, json};
 
 use crate::keyed::{ask, job, keyed};
-use crate::namespace::alone;
 use crate::process::{DEADLINE, Daemon, until};
 
 /// Runs the command line, and returns its exit code and all that it printed.

@@ -6,10 +6,10 @@
 use roundel::base::limit;
 use roundel::security::key::ClusterKey;
 use roundel::service::method::{Method, Param, Table, Takes};
+use roundel_test_support::namespace::alone;
 use serde_json::{Map, Value, json};
 
 use crate::client;
-use crate::namespace::alone;
 use crate::process::{DEADLINE, Daemon, until};
 
 /// Methods that break up the ring when they succeed, so they are called last.

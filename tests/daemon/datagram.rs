@@ -9,10 +9,10 @@ use roundel::base::limit;
 use roundel::base::rng::{RngExt, seeded};
 use roundel::wire::frame::Frame;
 use roundel::wire::peer::{Message, RingCall};
+use roundel_test_support::namespace::alone;
 use serde_json::{Value, json};
 
 use crate::client;
-use crate::namespace::alone;
 use crate::peer::{hello, stranger};
 use crate::process::{CLUSTER, DEADLINE, Daemon, until};
 

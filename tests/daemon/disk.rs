@@ -5,10 +5,10 @@ use std::fs::{self, File};
 use std::io::Write;
 use std::path::Path;
 
+use roundel_test_support::namespace::{alone, run};
 use serde_json::{Value, json};
 
 use crate::client;
-use crate::namespace::{alone, run};
 use crate::process::{DEADLINE, Daemon, until};
 
 /// A little more than a board wants free.

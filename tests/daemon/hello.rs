@@ -8,9 +8,9 @@ use roundel::proto::session::{Handshake, Step};
 use roundel::security::identity::Signer;
 use roundel::wire::frame::Frame;
 use roundel::wire::peer::{Knowledge, Message, RingCall};
+use roundel_test_support::namespace::alone;
 
 use crate::client::{exchange, parse};
-use crate::namespace::alone;
 use crate::peer::{Peer, give_key, handle, hello, stranger};
 use crate::process::{DEADLINE, Daemon};
 

@@ -3,10 +3,10 @@
 use std::net::SocketAddr;
 
 use roundel::security::key::ClusterKey;
+use roundel_test_support::namespace::alone;
 use serde_json::{Value, json};
 
 use crate::client;
-use crate::namespace::alone;
 use crate::process::Daemon;
 
 /// Runs a test against a board whose ring has a key.

@@ -15,8 +15,8 @@ use roundel::wire::peer::{
     Agreement, Hello, Knowledge, Message, RangePage, ReadResult, ReplicaWrite, RingCall, RingReply,
     RosterState, Suspicion, WriteResult,
 };
+use roundel_test_support::namespace::alone;
 
-use crate::namespace::alone;
 use crate::peer::{Peer, give_key, hello, stranger};
 use crate::process::{CLUSTER, Daemon};
 

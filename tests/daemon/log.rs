@@ -1,6 +1,7 @@
 //! The log of a running board, as people filter and read it: a layer is a module of roundel.
 
-use crate::namespace::alone;
+use roundel_test_support::namespace::alone;
+
 use crate::peer::{Peer, give_key};
 use crate::process::Daemon;
 

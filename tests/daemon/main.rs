@@ -18,7 +18,6 @@ mod keyed;
 mod link;
 mod lock;
 mod log;
-mod namespace;
 mod owner;
 mod peer;
 mod privilege;

@@ -5,9 +5,9 @@ use std::io::Write;
 use std::os::unix::fs::PermissionsExt;
 use std::process::{Command, Stdio};
 
+use roundel_test_support::namespace::alone;
 use serde_json::{Value, json};
 
-use crate::namespace::alone;
 use crate::process::{DEADLINE, Daemon, until};
 
 /// Posts JSON as curl does, with a jar of cookies.

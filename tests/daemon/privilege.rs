@@ -3,7 +3,8 @@
 use std::fs;
 use std::process::Command;
 
-use crate::namespace::alone;
+use roundel_test_support::namespace::alone;
+
 use crate::process::Daemon;
 
 /// The capabilities of every thread, and whether it may gain some: fields of /proc/PID/status.

@@ -5,10 +5,10 @@ use std::net::TcpListener;
 use std::process::Command;
 
 use roundel::security::key::ClusterKey;
+use roundel_test_support::namespace::alone;
 use serde_json::{Value, json};
 
 use crate::keyed::{ask, job, keyed, reason};
-use crate::namespace::alone;
 use crate::process::{DEADLINE, Daemon, until};
 
 /// Defines a method by the body of its function.

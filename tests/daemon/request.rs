@@ -1,10 +1,10 @@
 //! Requests that are refused, each with a JSON body, a code and a sentence that helps.
 
 use base64::Engine;
+use roundel_test_support::namespace::alone;
 use serde_json::{Value, json};
 
 use crate::client::{self, Answer};
-use crate::namespace::alone;
 use crate::process::Daemon;
 
 fn with_board(work: impl FnOnce(&Daemon) + Send) {

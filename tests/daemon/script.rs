@@ -8,11 +8,11 @@ use nix::unistd::Pid;
 use roundel::base::access::Scope;
 use roundel::security::key::ClusterKey;
 use roundel::security::token::Token;
+use roundel_test_support::namespace::{self, alone};
 use serde_json::{Value, json};
 
 use crate::client;
 use crate::keyed::{ask, code, job, keyed, keyed_with, reason, rpc};
-use crate::namespace::{self, alone};
 use crate::process::{DEADLINE, Daemon, until};
 
 #[test]

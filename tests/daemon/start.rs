@@ -6,10 +6,10 @@ use std::net::{TcpListener, TcpStream, UdpSocket};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
+use roundel_test_support::namespace::{alone, run};
 use serde_json::json;
 
 use crate::client;
-use crate::namespace::{alone, run};
 use crate::process::{DEADLINE, Daemon, Ended, command, ends, until};
 
 fn assert_refused(ended: &Ended, code: i32, hints: &[&str]) {

@@ -5,11 +5,11 @@ use std::path::Path;
 use nix::sys::signal::Signal;
 use roundel::base::store::{Batch, Change, META_ROSTER};
 use roundel::runtime::store::{Options, Store, StoreReply};
+use roundel_test_support::namespace::alone;
 use serde_json::json;
 use tokio::sync::mpsc;
 
 use crate::client;
-use crate::namespace::alone;
 use crate::process::{DEADLINE, Daemon, until};
 
 #[test]

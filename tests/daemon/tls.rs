@@ -8,10 +8,10 @@ use std::time::{Duration, Instant};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use roundel::base::id::Id;
+use roundel_test_support::namespace::alone;
 use serde_json::Value;
 
 use crate::client::{connect, read_to_end};
-use crate::namespace::alone;
 use crate::process::{DEADLINE, Daemon, until};
 
 /// Runs a program with that on its standard input.

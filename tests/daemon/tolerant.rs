@@ -6,10 +6,10 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use roundel_test_support::namespace::{alone, run};
 use serde_json::{Value, json};
 
 use crate::client;
-use crate::namespace::{alone, run};
 use crate::process::{DEADLINE, Daemon, command, ends, until};
 
 const KEY_LINE: &str =

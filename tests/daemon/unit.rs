@@ -8,10 +8,10 @@ use std::time::Duration;
 
 use nix::sys::signal::Signal;
 use roundel::security::key::ClusterKey;
+use roundel_test_support::namespace::alone;
 use serde_json::json;
 
 use crate::keyed::ask;
-use crate::namespace::alone;
 use crate::process::{DEADLINE, Daemon, command, until};
 
 const UNIT: &str = include_str!("../../board/common/systemd/roundel.service");

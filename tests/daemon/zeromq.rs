@@ -6,9 +6,9 @@ use std::time::{Duration, Instant};
 use bytes::BytesMut;
 use roundel::base::limit;
 use roundel::wire::zmtp::{self, OPENING, SocketType};
+use roundel_test_support::namespace::alone;
 
 use crate::client::{connect, exchange, read_to_end};
-use crate::namespace::alone;
 use crate::process::Daemon;
 
 /// All that a client says before its first message.

@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
+use roundel_test_support::namespace;
 use serde_json::{Value, json};
 
 /// A board is ready, or has ended, within this.
@@ -46,7 +47,7 @@ pub fn until<T>(what: &str, deadline: Duration, mut look: impl FnMut() -> Result
 /// Copies a data directory whose board does not run.
 pub fn copy(from: &Path, to: &Path) {
     let [from, to] = [from, to].map(|path| path.display().to_string());
-    crate::namespace::run("cp", &["-a", &from, &to]);
+    namespace::run("cp", &["-a", &from, &to]);
 }
 
 /// A running board, alone in its ring unless others are started beside it.

@@ -8,7 +8,7 @@ use std::os::fd::AsRawFd;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use crate::namespace::run;
+use roundel_test_support::namespace::run;
 
 /// `EXT4_GOING_FLAGS_NOLOGFLUSH`.
 const NO_LOG_FLUSH: u32 = 2;

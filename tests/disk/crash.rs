@@ -6,8 +6,9 @@
 use std::path::Path;
 use std::time::Duration;
 
+use roundel_test_support::namespace::alone;
+
 use crate::board::{self, Board, Kept, READY_TIME_MAX, until};
-use crate::namespace::alone;
 use crate::point::{self, Point};
 
 /// Writes of a scripted life.

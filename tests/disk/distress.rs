@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
+use roundel_test_support::namespace::alone;
 use serde_json::{Value, json};
 
 use crate::board::{Board, UNAVAILABLE, until};
 use crate::card::Card;
-use crate::namespace::alone;
 
 const DEADLINE: Duration = Duration::from_secs(10);
 

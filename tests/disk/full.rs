@@ -4,11 +4,11 @@ use std::fs::{self, File};
 use std::io::Write;
 use std::path::Path;
 
+use roundel_test_support::namespace::alone;
 use serde_json::json;
 
 use crate::board::Board;
 use crate::card::Card;
-use crate::namespace::alone;
 
 /// Room for a store, its reserve, and what must be free for puts.
 const CARD_MIB: u64 = 400;

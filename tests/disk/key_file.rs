@@ -5,10 +5,10 @@
 use std::fs;
 use std::path::Path;
 
+use roundel_test_support::namespace::alone;
 use serde_json::{Value, json};
 
 use crate::board::{Board, READY_TIME_MAX, until};
-use crate::namespace::alone;
 use crate::point::{self, Point};
 
 /// Crash points that CI runs.

@@ -11,11 +11,11 @@ use std::sync::Mutex;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use roundel_test_support::namespace::{alone, run};
 use serde_json::json;
 
 use crate::board;
 use crate::card::Card;
-use crate::namespace::{alone, run};
 use crate::power::{self, Dice, RECOVERY_TIME_MAX};
 use crate::recording::{self, CLIENTS, Recording};
 use crate::write_log::{Event, WriteLog};

@@ -23,8 +23,6 @@ mod write_log;
 #[allow(dead_code)]
 #[path = "../daemon/client.rs"]
 mod client;
-#[path = "../daemon/namespace.rs"]
-mod namespace;
 mod process {
     //! How long the shared client waits.
     pub const DEADLINE: std::time::Duration = std::time::Duration::from_secs(10);

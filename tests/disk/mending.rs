@@ -8,10 +8,10 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use roundel_test_support::namespace::alone;
 use serde_json::{Value, json};
 
 use crate::board::{self, Board, Kept, READY_TIME_MAX, UNAVAILABLE, until};
-use crate::namespace::alone;
 use crate::point::{self, Point};
 
 /// Writes of the life before, each under a key of its own.

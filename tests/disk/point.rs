@@ -9,8 +9,9 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 
+use roundel_test_support::namespace::alone;
+
 use crate::board;
-use crate::namespace::alone;
 
 /// What changes a medium. Those on sockets and pipes are among them: crash points like any other.
 const CALLS: &str = "write,pwrite64,writev,pwritev,fdatasync,fsync,sync_file_range,rename,\

@@ -5,12 +5,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use roundel_test_support::namespace::alone;
 use serde_json::json;
 
 use crate::board::{self, Board, Kept};
 use crate::card::Card;
 use crate::distress::Fault;
-use crate::namespace::alone;
 
 /// Clients that write at the same time, so that groups form.
 const CLIENTS: usize = 3;

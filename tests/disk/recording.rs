@@ -12,10 +12,10 @@ use std::process::{Command, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use roundel_test_support::namespace::run;
 use serde_json::{Value, json};
 
 use crate::board::{self, Board};
-use crate::namespace::run;
 use crate::power::{self, Dice};
 use crate::write_log::WriteLog;
 

@@ -4,10 +4,12 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
+use roundel_test_support::lab::Lab;
+use roundel_test_support::wait;
+
+use crate::ROUNDEL;
 use crate::boot::{self, RING_TIME_MAX};
 use crate::guest::{self, Guest};
-use crate::lab::Lab;
-use crate::wait;
 
 /// The key that `image/build.sh --key new` kept beside an image.
 const KEY: &str = concat!(
@@ -34,7 +36,7 @@ fn sees(guest: &Guest<'_>) -> Result<Vec<String>, String> {
 /// A key that no image has.
 fn another_key(lab: &Lab) -> String {
     let path = lab.directory().join("another.key");
-    let output = Command::new(env!("CARGO_BIN_EXE_roundel"))
+    let output = Command::new(ROUNDEL)
         .args(["key", "new"])
         .arg(&path)
         .output()
@@ -50,7 +52,7 @@ fn guests_of_one_key_form_a_ring_by_link_local_addresses_and_another_stays_out()
         println!("left out: four machines at once; ./tests/run --long boots them");
         return;
     }
-    let lab = Lab::new("alone", 1);
+    let lab = Lab::new(ROUNDEL, "alone", 1);
     lab.board(0).ip("addr add 169.254.255.1/16 dev eth0\n");
     let out = lab.directory().join("image");
     let image = guest::build("aarch64-virt", &["--key", "new"], &out);

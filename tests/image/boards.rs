@@ -4,8 +4,9 @@
 use std::fs;
 use std::path::Path;
 
+use roundel_test_support::wait;
+
 use crate::guest;
-use crate::wait;
 
 /// The goal for an image with the firmware of Wi-Fi.
 const WIFI_BYTES_MAX: u64 = 64_000_000;

@@ -10,13 +10,13 @@ use std::sync::{Arc, OnceLock};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
+use roundel_test_support::lab::Lab;
+use roundel_test_support::lab::node::{self, Node, Start};
+use roundel_test_support::wait;
 use serde_json::{Value, json};
 
 use crate::guest::{self, Guest, Machine, READY_TIME_MAX};
-use crate::lab::Lab;
-use crate::left_out;
-use crate::node::{self, Node, Start};
-use crate::wait;
+use crate::{ROUNDEL, left_out};
 
 /// A guest is in a ring within this after it is ready: an emulated machine is slow.
 pub const RING_TIME_MAX: Duration = Duration::from_secs(60);
@@ -288,7 +288,7 @@ fn the_image_boots_joins_a_ring_and_comes_back_after_a_power_cut() {
     }
     // Boards pair in the ten minutes after their first start, and a busy machine builds for longer.
     let image = image();
-    let lab = Lab::new("image", 3);
+    let lab = Lab::new(ROUNDEL, "image", 3);
     let _dhcp = Dhcp::start(&lab);
     let mut nodes: Vec<Node<'_>> = (0..2)
         .map(|board| Node::exec(&lab, board, Start::on(board)))

@@ -3,18 +3,19 @@
 use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
 
+use roundel_test_support::lab::Lab;
 use serde_json::json;
 
+use crate::ROUNDEL;
 use crate::boot::{self, Dhcp};
 use crate::guest::{Guest, Machine};
-use crate::lab::Lab;
 
 /// The guest looks at its cables every few seconds, and DHCP takes as long.
 const NEW_ADDRESS_TIME_MAX: Duration = Duration::from_secs(20);
 
 #[test]
 fn a_cable_that_moves_gets_an_address_of_its_new_network_within_seconds() {
-    let lab = Lab::new("cable", 1);
+    let lab = Lab::new(ROUNDEL, "cable", 1);
     let first = Dhcp::start(&lab);
     let (card, boot) = boot::card_of(&lab, boot::image(), 0);
     let machine = Machine {

@@ -3,12 +3,13 @@
 use std::net::{Ipv4Addr, UdpSocket};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use roundel_test_support::lab::Lab;
+use roundel_test_support::wait;
 use serde_json::{Value, json};
 
+use crate::ROUNDEL;
 use crate::boot::{self, Dhcp};
 use crate::guest::{Guest, Machine};
-use crate::lab::Lab;
-use crate::wait;
 
 /// Seconds between 1900, where NTP begins, and 1970.
 const NTP_TO_UNIX_S: u64 = 2_208_988_800;
@@ -50,7 +51,7 @@ fn is_clock_set(guest: &Guest<'_>) -> Result<bool, String> {
 
 #[test]
 fn a_board_that_was_off_says_that_its_clock_is_a_guess_until_it_is_told_the_time() {
-    let lab = Lab::new("clock", 1);
+    let lab = Lab::new(ROUNDEL, "clock", 1);
     let _dhcp = Dhcp::start(&lab);
     let (card, boot) = boot::card_of(&lab, boot::image(), 0);
     let machine = Machine {

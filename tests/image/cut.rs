@@ -3,13 +3,14 @@
 
 use std::time::{Duration, Instant};
 
+use roundel_test_support::lab::Lab;
+use roundel_test_support::wait;
 use serde_json::{Value, json};
 
+use crate::ROUNDEL;
 use crate::boot::{self, RING_TIME_MAX};
 use crate::guest::Guest;
-use crate::lab::Lab;
 use crate::update::{self, Bench, RESTART_TIME_MAX};
-use crate::wait;
 
 /// From a power cut until the update is good, or the board is back: a start, the write anew, a
 /// restart, a minute in the ring.
@@ -54,7 +55,7 @@ fn a_power_cut_at_any_moment_of_an_update_in_a_ring_loses_nothing() {
         println!("left out: it starts the machine a dozen times; ./tests/run --long does");
         return;
     }
-    let lab = Lab::new("update-cut", 1);
+    let lab = Lab::new(ROUNDEL, "update-cut", 1);
     let bench = Bench::new(&lab);
     let node = [update::neighbour(&lab)];
     let mut guest = bench.start();

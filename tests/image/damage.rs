@@ -5,13 +5,14 @@ use std::fs::File;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
+use roundel_test_support::lab::Lab;
+use roundel_test_support::wait;
 use serde_json::json;
 
+use crate::ROUNDEL;
 use crate::boot::{self, RING_TIME_MAX};
 use crate::guest::Guest;
-use crate::lab::Lab;
 use crate::medium::{put, wait_diskless, wait_for_value};
-use crate::wait;
 
 /// Where the entry of the data partition is in the card's table, and in it the start in sectors.
 const DATA_START_AT: u64 = 446 + 3 * 16 + 8;
@@ -59,7 +60,7 @@ fn problems(guest: &Guest<'_>) -> String {
 
 #[test]
 fn a_damaged_data_partition_is_repaired_and_a_lost_one_leaves_the_board_diskless() {
-    let lab = Lab::new("damage", 1);
+    let lab = Lab::new(ROUNDEL, "damage", 1);
     lab.board(0).ip("addr add 169.254.255.1/16 dev eth0\n");
     let card = boot::card_of(&lab, boot::image(), 0);
     let mut guest = boot::power_on(&lab, 0, &card);

@@ -11,12 +11,10 @@ use std::process::{Child, Command, Stdio};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+use roundel_test_support::lab::node::{self, RpcError};
+use roundel_test_support::lab::{Lab, netns};
+use roundel_test_support::wait;
 use serde_json::{Value, json};
-
-use crate::lab::Lab;
-use crate::netns;
-use crate::node::{self, RpcError};
-use crate::wait;
 
 /// Power-on to `ready`: five times the goal of 15 s.
 pub const READY_TIME_MAX: Duration = Duration::from_secs(75);

@@ -5,11 +5,13 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
+use roundel_test_support::lab::Lab;
+use roundel_test_support::lab::node::{Node, Start};
+use roundel_test_support::wait;
+
+use crate::ROUNDEL;
 use crate::boot::{self, Dhcp};
 use crate::guest::{Guest, Machine};
-use crate::lab::Lab;
-use crate::node::{Node, Start};
-use crate::wait;
 
 /// From the first look at a roundel that hangs until the watchdog has bitten: four times two looks
 /// of 9 s, and the 30 s of the watchdog, on a busy machine.
@@ -79,7 +81,7 @@ fn a_board_that_hangs_shows_it_and_is_restarted_by_its_watchdog() {
         println!("left out: it waits for a watchdog; ./tests/run --long does");
         return;
     }
-    let lab = Lab::new("hang", 1);
+    let lab = Lab::new(ROUNDEL, "hang", 1);
     let _dhcp = Dhcp::start(&lab);
     let (card, boot) = boot::card_of(&lab, boot::image(), 0);
     crate::guest::write_boot_file(&card, "roundel.toml", &boot::settings());

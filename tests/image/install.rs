@@ -3,14 +3,14 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use crate::guest;
-use crate::lab::Lab;
-use crate::left_out;
-use crate::wait;
+use roundel_test_support::lab::Lab;
+use roundel_test_support::wait;
+
+use crate::{ROUNDEL, guest, left_out};
 
 /// Three boards meet, one dies, nothing is lost.
 fn does_its_job(program: &Path) {
-    let lab = Lab::new("install", 1);
+    let lab = Lab::new(ROUNDEL, "install", 1);
     let said = lab
         .board(0)
         .output(&program.display().to_string(), &["demo", "--once"]);
@@ -51,7 +51,7 @@ fn the_archive_has_the_program_and_its_pages() {
         return;
     }
     // The one that runs here is built for the long run alone.
-    let own = Path::new(env!("CARGO_BIN_EXE_roundel")).to_owned();
+    let own = Path::new(ROUNDEL).to_owned();
     let binary = if wait::is_long() {
         guest::binary("x86_64")
     } else {

@@ -2,19 +2,20 @@
 
 use std::time::{Duration, Instant};
 
+use roundel_test_support::lab::Lab;
+use roundel_test_support::lab::node::{Node, Start};
+use roundel_test_support::wait;
 use serde_json::json;
 
+use crate::ROUNDEL;
 use crate::boot::{self, Dhcp};
 use crate::guest::{self, Guest, Machine};
-use crate::lab::Lab;
-use crate::node::{Node, Start};
-use crate::wait;
 
 fn boots_and_joins(board: &'static str) {
     // First: the boards pair for ten minutes only.
     let out = tempfile::tempdir().expect("a directory");
     let image = guest::build(board, &[], out.path());
-    let lab = Lab::new(board, 2);
+    let lab = Lab::new(ROUNDEL, board, 2);
     let _dhcp = Dhcp::start(&lab);
     let mut nodes: Vec<Node<'_>> = (0..2)
         .map(|board| Node::exec(&lab, board, Start::on(board)))

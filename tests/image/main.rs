@@ -11,32 +11,17 @@ mod cut;
 mod damage;
 mod guest;
 mod hang;
-#[path = "../lan/http.rs"]
-#[allow(dead_code)]
-mod http;
 mod install;
-#[path = "../lan/lab.rs"]
-#[allow(dead_code)]
-mod lab;
 mod left_out;
 mod machines;
 mod medium;
-#[path = "../lan/netns.rs"]
-#[allow(dead_code)]
-mod netns;
-#[path = "../lan/node.rs"]
-#[allow(dead_code)]
-mod node;
 mod package;
 mod problem;
 mod rolling;
 mod script;
-#[path = "../lan/switch.rs"]
-#[allow(dead_code)]
-mod switch;
 mod udev;
 mod unit;
 mod update;
-#[path = "../lan/wait.rs"]
-#[allow(dead_code)]
-mod wait;
+
+/// The program that Cargo built for this target.
+const ROUNDEL: &str = env!("CARGO_BIN_EXE_roundel");

@@ -6,13 +6,12 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
+use roundel_test_support::lab::Lab;
+use roundel_test_support::wait;
 use serde_json::json;
 
-use crate::boot;
 use crate::guest::{self, Guest, Machine};
-use crate::lab::Lab;
-use crate::left_out;
-use crate::wait;
+use crate::{ROUNDEL, boot, left_out};
 
 /// roundel ends in order, the store is copied, roundel starts: five times what it takes here.
 const MOVE_TIME_MAX: Duration = Duration::from_secs(60);
@@ -172,7 +171,7 @@ fn a_usb_disk_is_the_medium_and_is_told_when_it_is_away() {
     if !left_out::has_time("medium::a_usb_disk_is_the_medium_and_is_told_when_it_is_away") {
         return;
     }
-    let lab = Lab::new("medium", 1);
+    let lab = Lab::new(ROUNDEL, "medium", 1);
     lab.board(0).ip("addr add 169.254.255.1/16 dev eth0\n");
     let card = guest::card(boot::image(), lab.directory());
     let rule = include_str!("../../udev/package/60-roundel-medium.rules");

@@ -3,10 +3,10 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use crate::guest;
-use crate::lab::Lab;
-use crate::left_out;
-use crate::wait;
+use roundel_test_support::lab::Lab;
+use roundel_test_support::wait;
+
+use crate::{ROUNDEL, guest, left_out};
 
 /// Makes a package and gives its path.
 fn make(architecture: &str, binary: &Path) -> PathBuf {
@@ -36,10 +36,10 @@ fn field(package: &Path, name: &str) -> String {
 
 #[test]
 fn the_package_is_installed_started_and_removed() {
-    let package = make("amd64", Path::new(env!("CARGO_BIN_EXE_roundel")));
+    let package = make("amd64", Path::new(ROUNDEL));
     assert_eq!(field(&package, "Architecture"), "amd64");
     assert_eq!(field(&package, "Version"), env!("CARGO_PKG_VERSION"));
-    let lab = Lab::new("package", 1);
+    let lab = Lab::new(ROUNDEL, "package", 1);
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/image/package.sh");
     let said = lab.board(0).output(
         "unshare",

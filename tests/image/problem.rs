@@ -1,19 +1,19 @@
 //! What an owner got wrong on the boot partition: the guest starts all the same and says so.
 
+use roundel_test_support::lab::Lab;
+use roundel_test_support::wait;
 use serde_json::json;
 
 use crate::boot::{self, RING_TIME_MAX};
 use crate::guest::{self, Guest, Machine};
-use crate::lab::Lab;
-use crate::left_out;
-use crate::wait;
+use crate::{ROUNDEL, left_out};
 
 #[test]
 fn a_guest_with_malformed_files_starts_and_says_what_is_wrong() {
     if !left_out::has_time("problem::a_guest_with_malformed_files_starts_and_says_what_is_wrong") {
         return;
     }
-    let lab = Lab::new("problem", 1);
+    let lab = Lab::new(ROUNDEL, "problem", 1);
     lab.board(0).ip("addr add 169.254.255.1/16 dev eth0\n");
     let card = guest::card(boot::image(), lab.directory());
     guest::write_boot_file(

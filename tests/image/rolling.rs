@@ -8,13 +8,13 @@ use std::time::{Duration, Instant};
 
 use roundel::security::identity::Signer;
 use roundel::wire::update::{HEAD_BYTES, Signed};
+use roundel_test_support::lab::Lab;
+use roundel_test_support::wait;
 use serde_json::{Value, json};
 
 use crate::boot::{self, Dhcp};
 use crate::guest::Guest;
-use crate::lab::Lab;
-use crate::update;
-use crate::wait;
+use crate::{ROUNDEL, update};
 
 /// Each of two boards is sent the update, restarts, and is in the ring for a minute.
 const ROLL_TIME_MAX: Duration = Duration::from_secs(900);
@@ -47,7 +47,7 @@ fn roll(lab: &Lab, guest: &Guest<'_>) -> Receiver<(Option<i32>, String)> {
     let (done, told) = mpsc::channel();
     std::thread::spawn(move || {
         let run = move || {
-            Command::new(env!("CARGO_BIN_EXE_roundel"))
+            Command::new(ROUNDEL)
                 .args(["update", "--rolling", "--node", &to, "--key"])
                 .arg(update::name("cluster.key"))
                 .arg(next)
@@ -87,7 +87,7 @@ fn a_rolling_update_has_one_board_restart_at_a_time() {
         println!("left out: two machines start twice; ./tests/run --long does");
         return;
     }
-    let lab = Lab::new("rolling", 1);
+    let lab = Lab::new(ROUNDEL, "rolling", 1);
     let _dhcp = Dhcp::start(&lab);
     let cards = [0, 1].map(|number| boot::card_of(&lab, &update::name("img.zst"), number));
     let start = |number: usize| boot::power_on(&lab, number, &cards[number]);

@@ -3,8 +3,9 @@
 use std::process::Command;
 use std::time::Instant;
 
+use roundel_test_support::wait;
+
 use crate::guest;
-use crate::wait;
 
 /// Cases of each property: an emulated processor has a tenth of the speed.
 const CASES: &str = "32";

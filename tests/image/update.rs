@@ -11,15 +11,15 @@ use std::time::Duration;
 use roundel::base::id::Id;
 use roundel::security::identity::{Identity, Signer};
 use roundel::wire::update::{HEAD_BYTES, Signed};
+use roundel_test_support::lab::Lab;
+use roundel_test_support::lab::netns::Agent;
+use roundel_test_support::lab::node::{Node, Start};
+use roundel_test_support::wait;
 use serde_json::{Value, json};
 
 use crate::boot::{self, Dhcp, boot_files};
 use crate::guest::{self, Guest, Machine};
-use crate::lab::Lab;
-use crate::left_out;
-use crate::netns::Agent;
-use crate::node::{Node, Start};
-use crate::wait;
+use crate::{ROUNDEL, left_out};
 
 const BOARD: &str = "aarch64-virt";
 /// An update is sent, written, checked and the machine shut down within this.
@@ -137,7 +137,7 @@ impl<'a> Bench<'a> {
         let (file, to) = (file.to_owned(), guest.endpoint().to_string());
         let key = name("cluster.key");
         self.owner.begin(move || {
-            let output = Command::new(env!("CARGO_BIN_EXE_roundel"))
+            let output = Command::new(ROUNDEL)
                 .arg("update")
                 .arg(file)
                 .args(["--node", &to, "--key"])
@@ -270,7 +270,7 @@ fn a_good_update_is_kept_and_every_other_leaves_the_board_as_it_was() {
     ) {
         return;
     }
-    let lab = Lab::new("update", 1);
+    let lab = Lab::new(ROUNDEL, "update", 1);
     let bench = Bench::new(&lab);
     let mut guest = bench.start();
     let said = guest.shell("roundel put kept here 2>&1 | tail -n 1");
@@ -341,7 +341,7 @@ fn an_update_whose_program_ends_again_and_again_is_given_up() {
         println!("left out: it starts the machine three times; ./tests/run --long does");
         return;
     }
-    let lab = Lab::new("update-ends", 1);
+    let lab = Lab::new(ROUNDEL, "update-ends", 1);
     let bench = Bench::new(&lab);
     let mut guest = bench.start();
     let ends = "rm bin/roundel; printf '#!/bin/sh\\nexit 1\\n' >bin/roundel; chmod 755 bin/roundel";
@@ -369,7 +369,7 @@ fn an_update_that_hangs_at_its_start_is_given_up() {
         println!("left out: it starts the machine three times; ./tests/run --long does");
         return;
     }
-    let lab = Lab::new("update-hangs", 1);
+    let lab = Lab::new(ROUNDEL, "update-hangs", 1);
     let bench = Bench::new(&lab);
     // Its quarter of an hour is one minute.
     let line = bench.boot.join("cmdline.txt");
@@ -394,7 +394,7 @@ fn an_update_that_does_not_join_its_ring_in_time_is_given_up() {
         println!("left out: it starts the machine three times; ./tests/run --long does");
         return;
     }
-    let lab = Lab::new("update-apart", 1);
+    let lab = Lab::new(ROUNDEL, "update-apart", 1);
     let bench = Bench::new(&lab);
     let node = [neighbour(&lab)];
     let mut guest = bench.start();

@@ -3,12 +3,13 @@
 use std::fs;
 use std::time::Duration;
 
+use roundel_test_support::lab::Lab;
+use roundel_test_support::lab::node::Node;
+use roundel_test_support::lab::ring::{self, Bucket};
+use roundel_test_support::wait;
 use serde_json::json;
 
-use crate::lab::Lab;
-use crate::node::Node;
-use crate::ring::{self, Bucket};
-use crate::wait;
+use crate::ROUNDEL;
 
 /// Seconds a board may be absent in these tests.
 const GRACE_SECONDS: u64 = 6;
@@ -29,7 +30,7 @@ fn form(lab: &Lab) -> Vec<Node<'_>> {
 
 #[test]
 fn detector_phi_finds_a_kill_and_harms_nobody_who_is_slow() {
-    let lab = Lab::new("phi", 5);
+    let lab = Lab::new(ROUNDEL, "phi", 5);
     for board in 1..=5 {
         let path = lab.directory().join(format!("n{board}.toml"));
         fs::write(path, "detector = \"phi\"\n").expect("the lab's directory is there");
@@ -105,7 +106,7 @@ fn has_copies(nodes: &[Node], count: usize) -> Result<(), String> {
 
 #[test]
 fn killed_board_is_given_up_restored_and_returns_without_what_was_removed() {
-    let lab = Lab::new("given-up", 5);
+    let lab = Lab::new(ROUNDEL, "given-up", 5);
     let mut nodes = form(&lab);
     let mut bucket = Bucket::default();
     bucket.fill(&nodes, 60);
@@ -154,7 +155,7 @@ fn killed_board_is_given_up_restored_and_returns_without_what_was_removed() {
 
 #[test]
 fn two_of_five_that_are_cut_off_give_nobody_up_and_come_back() {
-    let lab = Lab::new("minority", 5);
+    let lab = Lab::new(ROUNDEL, "minority", 5);
     let nodes = form(&lab);
     let mut bucket = Bucket::default();
     bucket.fill(&nodes, 60);

@@ -5,11 +5,12 @@ use std::io::{Read, Write};
 use std::net::IpAddr;
 use std::time::Duration;
 
+use roundel_test_support::lab::Lab;
+use roundel_test_support::lab::node::{Node, binary, call};
+use roundel_test_support::{http, wait};
 use serde_json::{Value, json};
 
-use crate::lab::Lab;
-use crate::node::{Node, binary, call};
-use crate::wait;
+use crate::ROUNDEL;
 use crate::zre::{board, peer};
 use crate::zre_load::{LOG_PORT, SETTINGS, connect, idle_log_connections};
 
@@ -38,7 +39,7 @@ fn texts(node: &Node, kind: &str) -> Vec<String> {
 
 #[test]
 fn idle_connections_keep_nobody_from_logging() {
-    let lab = Lab::new("log-idle", 3);
+    let lab = Lab::new(ROUNDEL, "log-idle", 3);
     let addresses = (1..=64).map(|last| format!("addr add 10.77.8.{last}/16 dev eth0\n"));
     lab.board(1).ip(&addresses.collect::<String>());
     let node = board(&lab, SETTINGS);
@@ -56,7 +57,7 @@ fn idle_connections_keep_nobody_from_logging() {
 
 #[test]
 fn audit_lines_cannot_be_forged_or_pushed_out() {
-    let lab = Lab::new("log-audit", 3);
+    let lab = Lab::new(ROUNDEL, "log-audit", 3);
     let mut node = board(&lab, SETTINGS);
     node.call("confirm_cluster", json!({})).unwrap();
     let alias = json!({"name": "try", "method": "set_program", "defaults": {"dry": true}});
@@ -67,7 +68,7 @@ fn audit_lines_cannot_be_forged_or_pushed_out() {
     node.call("try", json!({})).unwrap();
     let (to, here) = (node.endpoint(), node.board().agent());
     let dry = r#"{"jsonrpc":"2.0","id":1,"method":"stabilize_ring","dry":true}"#;
-    let answer = here.run(move || crate::http::request(to, "POST", "/rpc", dry.as_bytes()));
+    let answer = here.run(move || http::request(to, "POST", "/rpc", dry.as_bytes()));
     assert!(String::from_utf8_lossy(&answer.unwrap().body).contains("would"));
 
     let refuse = move || assert!(call(to, "rotate_key", json!({})).is_err());
@@ -105,7 +106,9 @@ fn audit_lines_cannot_be_forged_or_pushed_out() {
     };
     assert!((5..10).contains(&of(1)) && of(2) == 1, "{refusals:?}");
     let arguments = ["relay", "log", "-n", "1000", "--node", &to.to_string()];
-    let shown = node.board().output(&binary().to_string_lossy(), &arguments);
+    let shown = node
+        .board()
+        .output(&binary(ROUNDEL).to_string_lossy(), &arguments);
     let origins = shown.lines().filter_map(|it| it.split("  ").nth(1));
     assert_eq!(origins.filter(|it| *it == "AUDIT").count(), 2, "{shown}");
     assert!(node.terminate().success());

@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
+use roundel_test_support::lab::Lab;
+use roundel_test_support::lab::node::Node;
+use roundel_test_support::wait;
 use serde_json::json;
 
-use crate::lab::Lab;
-use crate::node::Node;
+use crate::ROUNDEL;
 use crate::script::{ring_of, set, wait_for};
-use crate::wait;
 
 /// Waits until every board has a trigger.
 fn wait_for_trigger(nodes: &[Node]) {
@@ -22,7 +23,7 @@ fn wait_for_trigger(nodes: &[Node]) {
 
 #[test]
 fn every_value_of_a_burst_runs_once_and_a_delay_outlives_two_of_three_boards() {
-    let lab = Lab::new("automation", 3);
+    let lab = Lab::new(ROUNDEL, "automation", 3);
     let mut nodes = ring_of(&lab);
     let code = "function seen(params, event) { \
                 ring.put(['seen', event.key, Date.now(), event.value].join('/'), 1) }";

@@ -3,16 +3,16 @@
 use std::fs;
 use std::time::Duration;
 
+use roundel_test_support::lab::node::Node;
+use roundel_test_support::lab::{Lab, ring};
 use serde_json::json;
 
+use crate::ROUNDEL;
 use crate::keys::give_key;
-use crate::lab::Lab;
-use crate::node::Node;
-use crate::ring;
 
 #[test]
 fn a_backup_from_another_host_is_whole_and_outlasts_an_export_of_one_board() {
-    let lab = Lab::new("backup", 4);
+    let lab = Lab::new(ROUNDEL, "backup", 4);
     (0..3).for_each(|board| give_key(&lab, board, 7));
     let mut nodes: Vec<_> = (0..3).map(|board| Node::start(&lab, board)).collect();
     ring::wait_for_ring(&nodes, Duration::from_secs(30));
@@ -26,7 +26,7 @@ fn a_backup_from_another_host_is_whole_and_outlasts_an_export_of_one_board() {
     let at = nodes[0].endpoint().to_string();
     let export = |more: &[&str]| {
         let words = [&["export", "--all", &file, "--node", &at], more].concat();
-        lab.board(3).output(env!("CARGO_BIN_EXE_roundel"), &words)
+        lab.board(3).output(ROUNDEL, &words)
     };
     let said = export(&[]);
     assert!(said.contains("add --key FILE"), "{said}");

@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use roundel::wire::zmtp::{self, OPENING, SocketType};
+use roundel_test_support::lab::node::Node;
+use roundel_test_support::wait;
 use serde_json::{Value, json};
 
 use crate::flood::connect;
-use crate::node::Node;
-use crate::wait;
 
 /// Everything here happens within this, even on a busy machine.
 pub const PATIENCE: Duration = Duration::from_secs(40);

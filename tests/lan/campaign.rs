@@ -5,14 +5,15 @@ use std::net::UdpSocket;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use roundel_test_support::lab::Lab;
+use roundel_test_support::lab::node::Node;
+use roundel_test_support::lab::ring::{self, Bucket};
+use roundel_test_support::lab::switch::Plan;
+use roundel_test_support::lab::writer::Load;
+use roundel_test_support::wait;
 use serde_json::json;
 
-use crate::lab::Lab;
-use crate::node::Node;
-use crate::ring::{self, Bucket};
-use crate::switch::Plan;
-use crate::wait;
-use crate::writer::Load;
+use crate::ROUNDEL;
 
 /// A paused board is back within this after it goes on.
 const BACK_TIME_MAX: Duration = Duration::from_secs(10);
@@ -37,7 +38,7 @@ fn last(duration: Duration) {
 #[test]
 fn kills_under_load_lose_no_acknowledged_put() {
     let cycles = if wait::is_long() { 200 } else { 20 };
-    let lab = Lab::new("kills", 5);
+    let lab = Lab::new(ROUNDEL, "kills", 5);
     let mut nodes = five(&lab);
     let load = Load::start("kills", [&nodes[0], &nodes[2], &nodes[4]]);
     let (mut kills, mut slowest) = (0, Duration::ZERO);
@@ -63,7 +64,7 @@ fn kills_under_load_lose_no_acknowledged_put() {
 
 #[test]
 fn paused_board_is_back_soon_after_it_goes_on() {
-    let lab = Lab::new("pauses", 5);
+    let lab = Lab::new(ROUNDEL, "pauses", 5);
     let nodes = five(&lab);
     let load = Load::start("pauses", [&nodes[1], &nodes[2], &nodes[3]]);
     let pauses: &[u64] = match wait::is_long() {
@@ -113,7 +114,7 @@ fn digests(nodes: &[Node]) -> Result<Vec<String>, String> {
 
 #[test]
 fn copies_are_equal_soon_after_a_heal() {
-    let lab = Lab::new("equal", 3);
+    let lab = Lab::new(ROUNDEL, "equal", 3);
     // Three boards and three copies: what each holds is the same.
     let nodes = ring::form(&lab, 0..3);
     ring::wait_until_settled(&nodes);
@@ -156,7 +157,7 @@ fn copies_are_equal_soon_after_a_heal() {
 #[test]
 fn flapping_link_loses_no_acknowledged_put() {
     let flaps = if wait::is_long() { 60 } else { 10 };
-    let lab = Lab::new("flaps", 5);
+    let lab = Lab::new(ROUNDEL, "flaps", 5);
     let nodes = five(&lab);
     let load = Load::start("flaps", [&nodes[0], &nodes[1], &nodes[3]]);
     for flap in 0..flaps {
@@ -172,7 +173,7 @@ fn flapping_link_loses_no_acknowledged_put() {
 
 #[test]
 fn board_that_is_not_heard_but_hears_harms_nobody() {
-    let lab = Lab::new("one-way", 5);
+    let lab = Lab::new(ROUNDEL, "one-way", 5);
     let nodes = five(&lab);
     for (from, to, what) in [
         (&[0][..], &[1, 2, 3, 4][..], "not heard by any"),
@@ -193,7 +194,7 @@ fn board_that_is_not_heard_but_hears_harms_nobody() {
 
 #[test]
 fn stranger_that_takes_a_boards_address_harms_no_acknowledged_put() {
-    let lab = Lab::unplugged("duplicate", 6);
+    let lab = Lab::unplugged(ROUNDEL, "duplicate", 6);
     lab.plug(0..5);
     let nodes = five(&lab);
     let load = Load::start("duplicate", [&nodes[0], &nodes[1], &nodes[4]]);
@@ -231,7 +232,7 @@ fn stranger_that_takes_a_boards_address_harms_no_acknowledged_put() {
 
 #[test]
 fn ring_forms_where_four_of_five_multicast_frames_are_lost() {
-    let lab = Lab::new("loss80", 5);
+    let lab = Lab::new(ROUNDEL, "loss80", 5);
     lab.lose_multicast(80);
     let mut nodes = ring::exec(&lab, 0..5);
     nodes.iter_mut().for_each(Node::wait_ready);
@@ -244,7 +245,7 @@ fn ring_forms_where_four_of_five_multicast_frames_are_lost() {
 
 #[test]
 fn ring_forms_and_works_over_a_slow_lossy_reordering_network() {
-    let lab = Lab::new("switch", 5);
+    let lab = Lab::new(ROUNDEL, "switch", 5);
     let switch = lab.switch(Plan {
         seed: 20_261,
         delay: (Duration::ZERO, Duration::from_millis(40)),
@@ -274,7 +275,7 @@ fn ring_forms_and_works_over_a_slow_lossy_reordering_network() {
 
 #[test]
 fn partition_under_load_heals_to_one_ring() {
-    let lab = Lab::new("halves", 5);
+    let lab = Lab::new(ROUNDEL, "halves", 5);
     let nodes = five(&lab);
     let load = Load::start("halves", &nodes);
     for _ in 0..if wait::is_long() { 10 } else { 2 } {

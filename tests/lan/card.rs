@@ -5,11 +5,12 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
+use roundel_test_support::lab::node::{Node, RpcError};
+use roundel_test_support::lab::{Lab, ring};
+use roundel_test_support::wait;
 use serde_json::json;
 
-use crate::lab::Lab;
-use crate::node::{Node, RpcError};
-use crate::{ring, wait};
+use crate::ROUNDEL;
 
 const KEYS: usize = 300;
 /// A board that was emptied is filled within a minute, however slow the machine.
@@ -49,7 +50,7 @@ fn wait_until_whole(nodes: &[Node<'_>], board: usize, items: usize) {
 #[test]
 fn card_put_back_from_a_copy_brings_nothing_back_and_is_a_member_within_seconds() {
     for boards in [2, 3] {
-        let lab = Lab::new("copied", boards);
+        let lab = Lab::new(ROUNDEL, "copied", boards);
         let mut nodes = filled(&lab, boards);
         nodes[1].kill();
         let (data, kept) = (lab.directory().join("data2"), lab.directory().join("copy"));
@@ -85,7 +86,7 @@ fn files_below(directory: &Path, found: &mut Vec<PathBuf>) {
 #[test]
 fn store_with_a_file_cut_short_is_filled_by_the_others_and_goes_on_alone() {
     for boards in [1, 2, 3] {
-        let lab = Lab::new("cut", boards);
+        let lab = Lab::new(ROUNDEL, "cut", boards);
         let mut nodes = filled(&lab, boards);
         let (last, mut held) = (boards - 1, json!(KEYS));
         for (name, parts) in [("current", 0), ("0.jnl", 2), ("format", 0)] {

@@ -4,12 +4,12 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use roundel_test_support::lab::node::Node;
+use roundel_test_support::lab::{Lab, ring};
+use roundel_test_support::wait;
 use serde_json::json;
 
-use crate::lab::Lab;
-use crate::node::Node;
-use crate::ring;
-use crate::wait;
+use crate::ROUNDEL;
 
 /// Fills the journals until the record lies in a table alone.
 const FILLER_MAX: usize = 1_500;
@@ -68,7 +68,7 @@ pub fn flip(store: &Path, value: &str) {
 
 #[test]
 fn board_whose_store_is_damaged_again_at_once_ends_and_says_what_to_do() {
-    let lab = Lab::new("worn", 1);
+    let lab = Lab::new(ROUNDEL, "worn", 1);
     let mut node = Node::start(&lab, 0);
     let store = lab.directory().join("data1/store/db");
     for (round, value) in ["the first of two values", "the second of two values"]
@@ -95,7 +95,7 @@ fn board_whose_store_is_damaged_again_at_once_ends_and_says_what_to_do() {
 
 #[test]
 fn corrupt_record_is_fetched_from_a_copy_and_reported_and_never_served() {
-    let lab = Lab::new("damage", 3);
+    let lab = Lab::new(ROUNDEL, "damage", 3);
     let mut nodes = ring::form(&lab, 0..3);
     let value = "a value that is found on the medium";
     let put = json!({"key": "rotten", "value": value, "consistency": "all"});
@@ -143,7 +143,7 @@ fn corrupt_record_is_fetched_from_a_copy_and_reported_and_never_served() {
 
 #[test]
 fn board_with_a_damaged_log_brings_nothing_back_and_is_filled_by_the_others() {
-    let lab = Lab::new("damage", 3);
+    let lab = Lab::new(ROUNDEL, "damage", 3);
     let mut nodes = ring::form(&lab, 0..3);
     for number in 0..20 {
         let put = json!({

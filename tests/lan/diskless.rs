@@ -5,12 +5,12 @@ use std::process::Command;
 use std::time::Duration;
 
 use nix::sched::{CloneFlags, unshare};
+use roundel_test_support::lab::node::{Node, Start};
+use roundel_test_support::lab::{Lab, ring};
+use roundel_test_support::wait;
 use serde_json::{Value, json};
 
-use crate::lab::Lab;
-use crate::node::{Node, Start};
-use crate::ring;
-use crate::wait;
+use crate::ROUNDEL;
 
 /// The others hold a board to be absent within this.
 const ABSENT_MAX: Duration = Duration::from_secs(15);
@@ -63,7 +63,7 @@ fn stats(node: &Node) -> Value {
 
 #[test]
 fn board_with_a_read_only_data_directory_serves_and_harms_nobody() {
-    let lab = Lab::new("diskless", 4);
+    let lab = Lab::new(ROUNDEL, "diskless", 4);
     let nodes = ring::form(&lab, 0..3);
     make_read_only(&lab, 3);
     let mut diskless = Node::start(&lab, 3);
@@ -89,7 +89,7 @@ fn board_with_a_read_only_data_directory_serves_and_harms_nobody() {
     assert_eq!(own["safe_to_unplug"], true);
     // The board it was asked at says it, and so does any other.
     let at = nodes[0].endpoint().to_string();
-    let binary = env!("CARGO_BIN_EXE_roundel");
+    let binary = ROUNDEL;
     let said = lab.board(0).output(binary, &["nodes", "--node", &at]);
     let line = said.lines().find(|line| line.contains(&diskless.name));
     let line = line.unwrap_or_else(|| panic!("{said}"));

@@ -3,16 +3,17 @@
 
 use std::time::{Duration, Instant};
 
+use roundel_test_support::lab::Lab;
+use roundel_test_support::lab::node::{Node, Start};
+use roundel_test_support::lab::ring::{self, Bucket};
+use roundel_test_support::wait;
 use serde_json::json;
 
-use crate::lab::Lab;
-use crate::node::{Node, Start};
-use crate::ring::{self, Bucket};
-use crate::wait;
+use crate::ROUNDEL;
 
 #[test]
 fn kill_of_any_one_of_five_loses_nothing_and_no_put_fails() {
-    let lab = Lab::new("kill", 5);
+    let lab = Lab::new(ROUNDEL, "kill", 5);
     let mut nodes = ring::form(&lab, 0..5);
     let mut bucket = Bucket::default();
     bucket.fill(&nodes, 50);
@@ -48,7 +49,7 @@ fn kill_of_any_one_of_five_loses_nothing_and_no_put_fails() {
 
 #[test]
 fn restart_of_all_nodes_keeps_all_data() {
-    let lab = Lab::new("restart", 5);
+    let lab = Lab::new(ROUNDEL, "restart", 5);
     let mut nodes = ring::form(&lab, 0..5);
     let ids = ring::ids(&nodes);
     let mut bucket = Bucket::default();
@@ -75,7 +76,7 @@ fn restart_of_all_nodes_keeps_all_data() {
 
 #[test]
 fn partition_makes_two_rings_that_know_what_they_do_not_know_and_heals_to_one() {
-    let lab = Lab::new("partition", 5);
+    let lab = Lab::new(ROUNDEL, "partition", 5);
     let nodes = ring::form(&lab, 0..5);
     let mut bucket = Bucket::default();
     bucket.fill(&nodes, 150);
@@ -114,7 +115,7 @@ fn partition_makes_two_rings_that_know_what_they_do_not_know_and_heals_to_one() 
 
 #[test]
 fn paused_board_comes_back_without_harm() {
-    let lab = Lab::new("pause", 5);
+    let lab = Lab::new(ROUNDEL, "pause", 5);
     let nodes = ring::form(&lab, 0..5);
     let mut bucket = Bucket::default();
     bucket.fill(&nodes, 50);
@@ -131,7 +132,7 @@ fn paused_board_comes_back_without_harm() {
 
 #[test]
 fn ring_forms_where_every_third_multicast_frame_is_lost() {
-    let lab = Lab::new("loss", 5);
+    let lab = Lab::new(ROUNDEL, "loss", 5);
     lab.lose_multicast(33);
     let nodes = ring::form(&lab, 0..5);
     let mut bucket = Bucket::default();
@@ -141,7 +142,7 @@ fn ring_forms_where_every_third_multicast_frame_is_lost() {
 
 #[test]
 fn data_directory_in_use_is_refused_and_says_what_to_do() {
-    let lab = Lab::new("in-use", 1);
+    let lab = Lab::new(ROUNDEL, "in-use", 1);
     let mut first = Node::start(&lab, 0);
     lab.expect_error("in use");
     let again = Start {
@@ -159,7 +160,7 @@ fn data_directory_in_use_is_refused_and_says_what_to_do() {
 
 #[test]
 fn cloned_card_is_refused_and_says_what_to_do() {
-    let lab = Lab::new("clone", 4);
+    let lab = Lab::new(ROUNDEL, "clone", 4);
     let mut nodes = ring::form(&lab, 0..3);
     let mut bucket = Bucket::default();
     bucket.fill(&nodes, 20);

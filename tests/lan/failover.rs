@@ -6,12 +6,13 @@ use std::process::{Child, Command, Stdio};
 use std::thread::sleep;
 use std::time::Duration;
 
+use roundel_test_support::lab::Lab;
+use roundel_test_support::lab::node::{Node, binary};
+use roundel_test_support::wait;
 use serde_json::json;
 
-use crate::lab::Lab;
-use crate::node::{Node, binary};
+use crate::ROUNDEL;
 use crate::strong::{ring_of, wait_for_voters};
-use crate::wait;
 
 const PATIENCE: Duration = Duration::from_secs(30);
 /// Twice the promised time, for a busy machine. A client that only timed out would take longer.
@@ -27,7 +28,7 @@ impl Client {
     fn start(lab: &Lab, host: usize, name: &str, line: &str) -> Self {
         let output = lab.directory().join(name);
         let file = File::create(&output).expect("the lab's directory is there");
-        let mut command = Command::new(binary());
+        let mut command = Command::new(binary(ROUNDEL));
         command.args(line.split_whitespace()).stdin(Stdio::null());
         command.env_remove("ROUNDEL_NODE");
         command
@@ -56,7 +57,7 @@ impl Drop for Client {
 
 #[test]
 fn clients_that_start_before_the_board_wait_for_it() {
-    let lab = Lab::new("failover-early", 2);
+    let lab = Lab::new(ROUNDEL, "failover-early", 2);
     let named = format!("--node {}", lab.board(0).address());
     let clients = [("named", &*named), ("searching", "")].map(|(name, target)| {
         let watch = format!("watch strong/a {target}");
@@ -83,7 +84,7 @@ fn clients_that_start_before_the_board_wait_for_it() {
 
 /// A watcher and a waiter use board 0 when `fail` happens. The laptop is host 3.
 fn clients_move_after(test: &str, fail: impl Fn(&Lab)) {
-    let lab = Lab::new(test, 4);
+    let lab = Lab::new(ROUNDEL, test, 4);
     let nodes = ring_of(&lab, 3);
     nodes[1].put("strong/a", "before").expect("a put");
     wait_for_voters(&nodes[1], 3);

@@ -14,13 +14,14 @@ use std::time::{Duration, Instant};
 
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use roundel::base::id::Id;
+use roundel_test_support::lab::netns::Agent;
+use roundel_test_support::lab::node::{Node, call};
+use roundel_test_support::lab::{Board, Lab, ring};
+use roundel_test_support::wait;
 use serde_json::json;
 use socket2::{Domain, Protocol, Socket, Type};
 
-use crate::lab::{Board, Lab};
-use crate::netns::Agent;
-use crate::node::{Node, call};
-use crate::{ring, wait};
+use crate::ROUNDEL;
 
 /// Boards of the ring; the first is flooded.
 const RING: usize = 3;
@@ -43,7 +44,7 @@ pub const MEMORY_MAX: u64 = 128 * 1_024 * 1_024;
 pub fn lab(test: &str) -> Lab {
     let (_, most) = getrlimit(Resource::RLIMIT_NOFILE).expect("a limit");
     setrlimit(Resource::RLIMIT_NOFILE, most, most).expect("it may be raised as far as that");
-    let lab = Lab::new(test, RING + 2);
+    let lab = Lab::new(ROUNDEL, test, RING + 2);
     let addresses: String = (1..=ADDRESSES)
         .map(|last| format!("addr add 10.77.8.{last}/16 dev eth0\n"))
         .collect();

@@ -5,13 +5,14 @@ use std::net::{IpAddr, Ipv6Addr, SocketAddr, SocketAddrV6};
 use std::time::Duration;
 
 use roundel::wire::httpu;
+use roundel_test_support::lab::{Lab, ring};
+use roundel_test_support::wait;
 use serde_json::json;
 use socket2::{Domain, Protocol, Socket, Type};
 
+use crate::ROUNDEL;
 use crate::flood::{Forger, v4};
 use crate::keys::give_key;
-use crate::lab::Lab;
-use crate::{ring, wait};
 
 /// The lab's addresses of its first two boards.
 const VICTIM: &str = "fd77::1";
@@ -72,7 +73,7 @@ fn put(key: &str, host: &str) -> Vec<u8> {
 
 #[test]
 fn a_datagram_off_the_wire_is_never_from_this_board() {
-    let lab = Lab::new("forgery", 2);
+    let lab = Lab::new(ROUNDEL, "forgery", 2);
     give_key(&lab, 0, 1);
     let nodes = ring::form(&lab, 0..1);
     let at = v4(nodes[0].endpoint());

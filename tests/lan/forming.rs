@@ -2,20 +2,20 @@
 
 use std::time::{Duration, Instant};
 
+use roundel_test_support::lab::Lab;
+use roundel_test_support::lab::node::{Node, Start};
+use roundel_test_support::lab::ring::{self, Bucket};
+use roundel_test_support::{http, wait};
 use serde_json::json;
 
-use crate::http;
-use crate::lab::Lab;
-use crate::node::{Node, Start};
-use crate::ring::{self, Bucket};
-use crate::wait;
+use crate::ROUNDEL;
 
 /// From the first exec until every node sees all and has the right successor; the median of
 /// `rounds` fresh labs.
 fn time_to_form(boards: usize, rounds: usize, deadline: Duration) -> Duration {
     let mut times = Vec::new();
     for _ in 0..rounds {
-        let lab = Lab::in_memory("form", boards);
+        let lab = Lab::in_memory(ROUNDEL, "form", boards);
         let start = Instant::now();
         let mut nodes = ring::exec(&lab, 0..boards);
         nodes.iter_mut().for_each(Node::wait_ready);
@@ -43,7 +43,7 @@ fn thirty_boards_started_together_form_a_ring() {
 
 #[test]
 fn late_board_is_in_the_ring_soon() {
-    let lab = Lab::new("late", 6);
+    let lab = Lab::new(ROUNDEL, "late", 6);
     let mut nodes = ring::form(&lab, 0..5);
     let start = Instant::now();
     nodes.push(Node::start(&lab, 5));
@@ -54,7 +54,7 @@ fn late_board_is_in_the_ring_soon() {
 
 #[test]
 fn orderly_leave_loses_nothing() {
-    let lab = Lab::new("leave", 5);
+    let lab = Lab::new(ROUNDEL, "leave", 5);
     let mut nodes = ring::form(&lab, 0..5);
     let mut bucket = Bucket::default();
     bucket.fill(&nodes, 100);
@@ -82,7 +82,7 @@ fn orderly_leave_loses_nothing() {
 
 #[test]
 fn first_answer_comes_soon_after_the_start() {
-    let lab = Lab::new("answer", 1);
+    let lab = Lab::new(ROUNDEL, "answer", 1);
     let mut times = Vec::new();
     for _ in 0..5 {
         let mut node = Node::exec(&lab, 0, Start::on(0));

@@ -4,8 +4,10 @@ use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream, UdpSocket};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use crate::lab::Lab;
-use crate::wait;
+use roundel_test_support::lab::Lab;
+use roundel_test_support::wait;
+
+use crate::ROUNDEL;
 
 const PORT: u16 = 38_400;
 
@@ -29,7 +31,7 @@ fn reaches(lab: &Lab, from: usize, to: usize) -> Result<(), String> {
 #[test]
 fn thirty_boards_stand_in_a_few_seconds_and_leave_nothing_behind() {
     let start = Instant::now();
-    let lab = Lab::new("thirty", 30);
+    let lab = Lab::new(ROUNDEL, "thirty", 30);
     let built = start.elapsed();
     listen(&lab, 29);
     let look = || reaches(&lab, 0, 29);
@@ -51,7 +53,7 @@ fn thirty_boards_stand_in_a_few_seconds_and_leave_nothing_behind() {
 
 #[test]
 fn partition_cuts_groups_from_each_other_only_and_heals() {
-    let lab = Lab::new("cut", 4);
+    let lab = Lab::new(ROUNDEL, "cut", 4);
     (0..4).for_each(|board| listen(&lab, board));
     let deadline = Duration::from_secs(3);
     wait::until("they meet", deadline, || {
@@ -68,7 +70,7 @@ fn partition_cuts_groups_from_each_other_only_and_heals() {
 
 #[test]
 fn cable_can_be_pulled_and_put_back() {
-    let lab = Lab::new("cable", 2);
+    let lab = Lab::new(ROUNDEL, "cable", 2);
     listen(&lab, 1);
     let deadline = Duration::from_secs(5);
     wait::until("they meet", deadline, || reaches(&lab, 0, 1));
@@ -81,7 +83,7 @@ fn cable_can_be_pulled_and_put_back() {
 #[test]
 fn multicast_reaches_every_board_and_can_be_lost_alone() {
     let group = Ipv4Addr::new(239, 255, 255, 250);
-    let lab = Lab::new("multicast", 2);
+    let lab = Lab::new(ROUNDEL, "multicast", 2);
     let receiver = lab.board(1).agent().run(move || {
         let socket = UdpSocket::bind((group, PORT)).expect("the port is free");
         socket
@@ -116,7 +118,7 @@ fn multicast_reaches_every_board_and_can_be_lost_alone() {
 #[test]
 fn error_in_a_log_fails_the_test_unless_it_was_expected() {
     let lab = |expected: bool| {
-        let lab = Lab::new("errors", 0);
+        let lab = Lab::new(ROUNDEL, "errors", 0);
         let line = "2026-01-01T00:00:00Z ERROR roundel: planted\nINFO an ERROR of others here\n";
         std::fs::write(lab.directory().join("n.log"), line).unwrap();
         if expected {

@@ -5,13 +5,13 @@ use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
 use std::time::{Duration, Instant};
 
+use roundel_test_support::lab::node::{Node, Start};
+use roundel_test_support::lab::{Board, Lab, netns, ring};
+use roundel_test_support::wait;
 use serde_json::{Value, json};
 use socket2::SockRef;
 
-use crate::lab::{Board, Lab};
-use crate::node::{Node, Start};
-use crate::ring;
-use crate::wait;
+use crate::ROUNDEL;
 
 /// Boards that can hear each other are one ring within this.
 const TOGETHER_MAX: Duration = Duration::from_secs(20);
@@ -46,7 +46,7 @@ fn problems(node: &Node) -> String {
 fn read_all(lab: &Lab, board: usize, node: &Node) -> [(&'static str, String); 3] {
     let at = node.endpoint().to_string();
     let run = |program: &str, arguments: &[&str]| lab.board(board).output(program, arguments);
-    let roundel = env!("CARGO_BIN_EXE_roundel");
+    let roundel = ROUNDEL;
     let page = run("curl", &["-s", &format!("http://{at}/presentation")]);
     // Without scripts it has everything in words.
     let words = page.split('<').filter_map(|part| part.split_once('>'));
@@ -96,7 +96,7 @@ fn are_one(nodes: &[Node]) {
 #[test]
 fn a_board_without_an_address_of_the_lan_is_a_member_and_stops_nobody() {
     for own in ["", "addr add 169.254.7.5/16 dev eth0\n"] {
-        let lab = Lab::new("home-alone", 2);
+        let lab = Lab::new(ROUNDEL, "home-alone", 2);
         without_addresses(lab.board(1));
         lab.board(1).ip(own);
         let first = start(&lab, 0);
@@ -112,7 +112,7 @@ fn a_board_without_an_address_of_the_lan_is_a_member_and_stops_nobody() {
 #[test]
 fn boards_that_nobody_gives_addresses_are_one_ring() {
     for kinds in [1, 2] {
-        let lab = Lab::new("home-link", 3);
+        let lab = Lab::new(ROUNDEL, "home-link", 3);
         for board in 0..3 {
             without_addresses(lab.board(board));
             if kinds == 2 {
@@ -139,7 +139,7 @@ fn plug_between(lab: &Lab, one: usize, other: usize) {
 
 #[test]
 fn a_board_behind_the_second_interface_of_another_is_in_its_ring() {
-    let lab = Lab::new("home-second", 2);
+    let lab = Lab::new(ROUNDEL, "home-second", 2);
     lab.board(1).ip("link set eth0 down\n");
     plug_between(&lab, 0, 1);
     let nodes = [start(&lab, 0), start(&lab, 1)];
@@ -184,7 +184,7 @@ fn search(board: &Board, from: Ipv4Addr, times: usize) -> Vec<BTreeSet<String>> 
 
 #[test]
 fn every_search_by_either_interface_is_answered() {
-    let lab = Lab::new("home-search", 3);
+    let lab = Lab::new(ROUNDEL, "home-search", 3);
     plug_between(&lab, 0, 2);
     lab.board(2)
         .ip("link set eth0 down\nroute add default dev eth1\n");
@@ -207,7 +207,7 @@ fn every_search_by_either_interface_is_answered() {
 
 #[test]
 fn a_cable_beside_wifi_gives_one_address_that_stays() {
-    let lab = Lab::new("home-both", 2);
+    let lab = Lab::new(ROUNDEL, "home-both", 2);
     lab.plug_second(0, "wlan0", "10.77.9.9");
     // As on a board's card; elsewhere NetworkManager takes the routes of a cable that is out.
     let ignore = "net.ipv4.conf.all.ignore_routes_with_linkdown=1";
@@ -231,7 +231,7 @@ fn a_cable_beside_wifi_gives_one_address_that_stays() {
 
 #[test]
 fn a_datagram_is_answered_from_the_address_it_was_sent_to() {
-    let lab = Lab::new("home-address", 2);
+    let lab = Lab::new(ROUNDEL, "home-address", 2);
     lab.board(0).ip("addr add 10.77.5.5/16 dev eth0\n");
     let port = start(&lab, 0).endpoint().port();
     let _node = start(&lab, 0);
@@ -255,7 +255,7 @@ fn a_datagram_is_answered_from_the_address_it_was_sent_to() {
 
 #[test]
 fn a_board_behind_a_firewall_stops_nobody_and_is_told_what_to_open() {
-    let lab = Lab::new("home-firewall", 2);
+    let lab = Lab::new(ROUNDEL, "home-firewall", 2);
     let wall = |rules: &str| {
         let table = format!(
             "table inet wall {{}}\ndelete table inet wall\ntable inet wall {{\n\
@@ -263,7 +263,7 @@ fn a_board_behind_a_firewall_stops_nobody_and_is_told_what_to_open() {
         );
         lab.board(1)
             .agent()
-            .run(move || crate::netns::feed("nft", &["-f", "-"], &table));
+            .run(move || netns::feed("nft", &["-f", "-"], &table));
     };
     wall(
         "iif lo accept\nct state established,related accept\nudp dport 1900 accept\n\

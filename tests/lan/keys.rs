@@ -5,13 +5,13 @@ use std::fs;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
+use roundel_test_support::lab::node::Node;
+use roundel_test_support::lab::writer::Load;
+use roundel_test_support::lab::{Lab, ring};
+use roundel_test_support::wait;
 use serde_json::{Value, json};
 
-use crate::lab::Lab;
-use crate::node::Node;
-use crate::ring;
-use crate::wait;
-use crate::writer::Load;
+use crate::ROUNDEL;
 
 const FORM_MAX: Duration = Duration::from_secs(15);
 /// A revoked board is out within this.
@@ -60,7 +60,7 @@ fn assert_one_key(lab: &Lab, nodes: &[Node]) -> String {
 
 #[test]
 fn boards_without_a_key_pair_and_go_on_after_a_restart() {
-    let lab = Lab::in_memory("pair", 3);
+    let lab = Lab::in_memory(ROUNDEL, "pair", 3);
     let mut nodes = ring::form(&lab, 0..3);
     let paired = assert_one_key(&lab, &nodes);
     assert_eq!(state(&nodes[0])["access"], "provisional");
@@ -87,7 +87,7 @@ fn boards_without_a_key_pair_and_go_on_after_a_restart() {
 fn said(node: &Node, words: &[&str]) -> String {
     let at = node.endpoint().to_string();
     let words = [words, &["--node", &at]].concat();
-    node.board().output(env!("CARGO_BIN_EXE_roundel"), &words)
+    node.board().output(ROUNDEL, &words)
 }
 
 /// The fingerprint that every board shows, in its status, beside the number of boards.
@@ -111,7 +111,7 @@ fn wait_for_fingerprint(nodes: &[Node]) -> String {
 
 #[test]
 fn boards_that_pair_show_one_fingerprint_until_it_is_confirmed() {
-    let lab = Lab::in_memory("fingerprint", 4);
+    let lab = Lab::in_memory(ROUNDEL, "fingerprint", 4);
     let mut nodes = ring::form(&lab, 0..3);
     let first = wait_for_fingerprint(&nodes);
     for node in &nodes {
@@ -175,7 +175,7 @@ fn boards_that_pair_show_one_fingerprint_until_it_is_confirmed() {
 
 #[test]
 fn board_that_comes_late_is_let_in_by_its_id() {
-    let lab = Lab::in_memory("accept", 3);
+    let lab = Lab::in_memory(ROUNDEL, "accept", 3);
     let mut nodes = ring::form(&lab, 0..2);
     nodes[0]
         .call("confirm_cluster", json!({}))
@@ -197,7 +197,7 @@ fn board_that_comes_late_is_let_in_by_its_id() {
 
 /// What `roundel key …` prints on a board, and its exit code.
 fn key_verb(lab: &Lab, node: &Node, words: &str) -> (String, String) {
-    let binary = env!("CARGO_BIN_EXE_roundel");
+    let binary = ROUNDEL;
     let at = format!("127.0.0.1:{}", node.endpoint().port());
     let line = format!("{binary} {words} --node {at}; echo $?");
     let said = lab.board(node.index()).output("sh", &["-c", &line]);
@@ -208,7 +208,7 @@ fn key_verb(lab: &Lab, node: &Node, words: &str) -> (String, String) {
 
 #[test]
 fn board_whose_window_is_over_comes_in_by_a_code() {
-    let lab = Lab::in_memory("code", 4);
+    let lab = Lab::in_memory(ROUNDEL, "code", 4);
     (0..3).for_each(|board| give_key(&lab, board, 7));
     end_window(&lab, 3);
     let mut nodes = ring::form(&lab, 0..3);
@@ -240,7 +240,7 @@ fn board_whose_window_is_over_comes_in_by_a_code() {
     assert_eq!(members.len(), 3, "{members:?}");
     // Nobody is told a code over the LAN, not even with the key.
     let at = nodes[1].endpoint().to_string();
-    let binary = env!("CARGO_BIN_EXE_roundel");
+    let binary = ROUNDEL;
     let file = data(&lab, 1).join("cluster.key");
     let asked = ["call", "make_join_code", "--node", &at, "--key"];
     let asked = [&asked[..], &[file.to_str().expect("a path")]].concat();
@@ -263,7 +263,7 @@ fn board_whose_window_is_over_comes_in_by_a_code() {
 
 #[test]
 fn board_of_another_key_or_of_an_ended_window_stays_outside() {
-    let lab = Lab::in_memory("strange", 4);
+    let lab = Lab::in_memory(ROUNDEL, "strange", 4);
     give_key(&lab, 0, 1);
     give_key(&lab, 1, 1);
     give_key(&lab, 2, 2);
@@ -291,7 +291,7 @@ fn board_of_another_key_or_of_an_ended_window_stays_outside() {
 
 #[test]
 fn key_is_rotated_under_load_without_a_failed_call_and_a_board_is_revoked() {
-    let lab = Lab::in_memory("rotate", 5);
+    let lab = Lab::in_memory(ROUNDEL, "rotate", 5);
     (0..5).for_each(|board| give_key(&lab, board, 7));
     let mut nodes = ring::form(&lab, 0..5);
     ring::wait_until_settled(&nodes);

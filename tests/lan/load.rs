@@ -5,10 +5,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use crate::lab::Lab;
-use crate::node::{Node, Usage, call};
-use crate::ring;
-use crate::wait;
+use roundel_test_support::lab::node::{Node, Usage, call};
+use roundel_test_support::lab::{Lab, ring};
+use roundel_test_support::wait;
+
+use crate::ROUNDEL;
 
 const BOARDS: usize = 30;
 
@@ -47,7 +48,7 @@ fn known_after(survivors: &[Node], victim: &str, deadline: Duration) -> Vec<Dura
 
 #[test]
 fn kill_is_known_to_all_thirty_soon() {
-    let lab = Lab::new("known", BOARDS);
+    let lab = Lab::new(ROUNDEL, "known", BOARDS);
     let mut nodes = ring::form(&lab, 0..BOARDS);
     let kills = if wait::is_long() { 10 } else { 3 };
     let (mut all, mut last) = (Vec::new(), Vec::new());
@@ -105,7 +106,7 @@ impl Drop for Busy {
 
 #[test]
 fn nobody_is_declared_dead_while_all_cores_are_busy() {
-    let lab = Lab::new("busy", BOARDS);
+    let lab = Lab::new(ROUNDEL, "busy", BOARDS);
     let nodes = ring::form(&lab, 0..BOARDS);
     let ids = ring::ids(&nodes);
     let busy = Busy::start();
@@ -134,7 +135,7 @@ fn nobody_is_declared_dead_while_all_cores_are_busy() {
 
 #[test]
 fn idle_ring_of_thirty_costs_little_and_writes_nothing() {
-    let lab = Lab::new("idle", BOARDS);
+    let lab = Lab::new(ROUNDEL, "idle", BOARDS);
     let nodes = ring::form(&lab, 0..BOARDS);
     nodes[0].put("key", "value").expect("the ring is whole");
     let usage = || -> Vec<Usage> { nodes.iter().map(Node::usage).collect() };

@@ -3,14 +3,16 @@
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
-use crate::lab::Lab;
-use crate::node::{Node, Start};
-use crate::ring::{self, Bucket};
-use crate::wait;
+use roundel_test_support::lab::Lab;
+use roundel_test_support::lab::node::{Node, Start};
+use roundel_test_support::lab::ring::{self, Bucket};
+use roundel_test_support::wait;
+
+use crate::ROUNDEL;
 
 #[test]
 fn interface_that_appears_later_is_used() {
-    let lab = Lab::unplugged("interface", 3);
+    let lab = Lab::unplugged(ROUNDEL, "interface", 3);
     lab.plug(0..2);
     let mut nodes = ring::form(&lab, 0..2);
     let mut third = Node::exec(&lab, 2, Start::on(2));
@@ -41,7 +43,7 @@ fn interface_that_appears_later_is_used() {
 
 #[test]
 fn address_that_changes_moves_no_key_and_loses_none() {
-    let lab = Lab::new("address", 3);
+    let lab = Lab::new(ROUNDEL, "address", 3);
     let mut nodes = ring::form(&lab, 0..3);
     let ids = ring::ids(&nodes);
     let mut bucket = Bucket::default();
@@ -69,7 +71,7 @@ fn address_that_changes_moves_no_key_and_loses_none() {
 
 #[test]
 fn pulled_cable_that_is_put_back_heals() {
-    let lab = Lab::new("pulled", 3);
+    let lab = Lab::new(ROUNDEL, "pulled", 3);
     let nodes = ring::form(&lab, 0..3);
     let mut bucket = Bucket::default();
     bucket.fill(&nodes, 20);
@@ -86,7 +88,7 @@ fn pulled_cable_that_is_put_back_heals() {
 
 #[test]
 fn board_without_a_multicast_route_joins() {
-    let lab = Lab::new("route", 4);
+    let lab = Lab::new(ROUNDEL, "route", 4);
     for board in [1, 2] {
         lab.board(board).ip("route del default dev eth0\n");
     }
@@ -108,7 +110,7 @@ fn board_without_a_multicast_route_joins() {
 
 #[test]
 fn clusters_of_different_names_stay_apart() {
-    let lab = Lab::new("apart", 5);
+    let lab = Lab::new(ROUNDEL, "apart", 5);
     let start = |board: usize| {
         let cluster = if board < 3 { "red" } else { "blue" };
         Node::exec(

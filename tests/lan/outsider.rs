@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
+use roundel_test_support::lab::node::{Node, Start};
+use roundel_test_support::lab::{Board, Lab, ring};
+use roundel_test_support::wait;
 
-use crate::lab::{Board, Lab};
-use crate::node::{Node, Start};
-use crate::ring;
-use crate::wait;
+use crate::ROUNDEL;
 
 /// `upnp-client` of async-upnp-client, where ./tests/run puts it.
 fn upnp_client() -> String {
@@ -35,7 +35,7 @@ fn assert_sees_all(tool: &str, output: &str, nodes: &[Node]) {
 
 #[test]
 fn gssdp_discover_sees_every_node() {
-    let lab = Lab::new("gssdp", 6);
+    let lab = Lab::new(ROUNDEL, "gssdp", 6);
     let nodes = ring::form(&lab, 0..5);
     let outsider = lab.board(5);
     let arguments = [
@@ -89,7 +89,7 @@ fn listen_while<'a>(
 
 #[test]
 fn upnp_client_search_and_advertisements_see_every_node() {
-    let lab = Lab::new("upnp-client", 6);
+    let lab = Lab::new(ROUNDEL, "upnp-client", 6);
     let nodes = ring::form(&lab, 0..3);
     let outsider = lab.board(5);
     let bind = outsider.address().to_string();
@@ -104,7 +104,7 @@ fn upnp_client_search_and_advertisements_see_every_node() {
 
 #[test]
 fn tools_on_loopback_see_every_node() {
-    let lab = Lab::unplugged("loopback", 1);
+    let lab = Lab::unplugged(ROUNDEL, "loopback", 1);
     let exec = |number: usize| {
         let start = Start {
             interface: Some("lo"),
@@ -130,7 +130,7 @@ fn tools_on_loopback_see_every_node() {
 
 #[test]
 fn tshark_finds_nothing_malformed() {
-    let lab = Lab::new("tshark", 4);
+    let lab = Lab::new(ROUNDEL, "tshark", 4);
     let outsider = lab.board(3);
     let file = lab.directory().join("lan.pcapng");
     let path = file.display().to_string();

@@ -3,12 +3,13 @@
 
 use std::time::{Duration, Instant};
 
+use roundel_test_support::lab::Lab;
+use roundel_test_support::lab::node::{Node, Start};
+use roundel_test_support::lab::ring::{self, Bucket};
+use roundel_test_support::wait;
 use serde_json::{Value, json};
 
-use crate::lab::Lab;
-use crate::node::{Node, Start};
-use crate::ring::{self, Bucket};
-use crate::wait;
+use crate::ROUNDEL;
 
 /// Boards of the lab: a neighbourhood has 17.
 const BOARDS: usize = 20;
@@ -90,7 +91,7 @@ fn check_lookups(nodes: &[Node]) -> (usize, usize) {
 
 #[test]
 fn twenty_boards_in_mode_partial_keep_every_key_through_a_kill_and_a_leave() {
-    let lab = Lab::in_memory("partial", BOARDS);
+    let lab = Lab::in_memory(ROUNDEL, "partial", BOARDS);
     let begun = Instant::now();
     let mut nodes: Vec<Node> = (0..BOARDS).map(|board| start(&lab, board)).collect();
     nodes.iter_mut().for_each(Node::wait_ready);

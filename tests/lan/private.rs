@@ -7,14 +7,15 @@ use std::time::Duration;
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
+use roundel_test_support::lab::node::Node;
+use roundel_test_support::lab::{Lab, ring};
+use roundel_test_support::wait;
 use serde_json::json;
 
+use crate::ROUNDEL;
 use crate::caller::{self, PATIENCE, post, request, zeromq};
 use crate::keys::give_key;
-use crate::lab::Lab;
-use crate::node::Node;
 use crate::zre_load::{self, Peer};
-use crate::{ring, wait};
 
 /// The host of the lab that runs no board.
 const LAPTOP: usize = 3;
@@ -33,7 +34,7 @@ fn roundel(lab: &Lab, node: &Node, has_key: bool, words: &[&str]) -> String {
         words.extend(["--key", key.to_str().unwrap()]);
     }
     let laptop = lab.board(LAPTOP);
-    laptop.output(env!("CARGO_BIN_EXE_roundel"), &words)
+    laptop.output(ROUNDEL, &words)
 }
 
 /// Sends bytes from the laptop, and returns the open connection.
@@ -66,7 +67,7 @@ fn count(bytes: &[u8], text: &str) -> usize {
 
 #[test]
 fn a_capture_of_three_boards_under_load_contains_no_key_or_value() {
-    let lab = Lab::new("capture", 4);
+    let lab = Lab::new(ROUNDEL, "capture", 4);
     let file = lab.directory().join("lan.pcapng");
     let mut capture = Command::new("tshark");
     capture.args(["-q", "-i", "any", "-w"]).arg(&file);
@@ -112,7 +113,7 @@ fn a_capture_of_three_boards_under_load_contains_no_key_or_value() {
 
 #[test]
 fn the_command_line_switches_a_ring_to_private_and_then_picks_tls() {
-    let lab = Lab::new("private", 4);
+    let lab = Lab::new(ROUNDEL, "private", 4);
     let mut nodes = keyed(&lab);
     nodes[0].put("diary", "dear").unwrap();
     let expect = |node: &Node, has_key, words: &[&str], text: &str| {
@@ -139,7 +140,7 @@ fn the_command_line_switches_a_ring_to_private_and_then_picks_tls() {
 
 #[test]
 fn a_private_ring_closes_every_other_way_in_and_what_was_already_open() {
-    let lab = Lab::new("closed", 4);
+    let lab = Lab::new(ROUNDEL, "closed", 4);
     std::fs::write(lab.directory().join("n1.toml"), zre_load::SETTINGS).unwrap();
     let nodes = keyed(&lab);
     let (node, to) = (&nodes[0], nodes[0].endpoint());
@@ -186,14 +187,14 @@ fn a_private_ring_closes_every_other_way_in_and_what_was_already_open() {
 
 #[test]
 fn a_claimed_card_brings_no_password_session_or_waiting_call_into_a_keyed_ring() {
-    let lab = Lab::new("claimed", 4);
+    let lab = Lab::new(ROUNDEL, "claimed", 4);
     give_key(&lab, 0, 1);
     let nodes = [0, 1].map(|board| Node::start(&lab, board));
     let (ring, card) = (&nodes[0], &nodes[1]);
     let at = card.endpoint();
     let port = at.port().to_string();
     let words = ["key", "owner-code", "--port", &port];
-    let code = card.board().output(env!("CARGO_BIN_EXE_roundel"), &words);
+    let code = card.board().output(ROUNDEL, &words);
     let jar = lab.directory().join("jar").display().to_string();
     let curl = |url: String, body: serde_json::Value| {
         let mut curl = Command::new("curl");

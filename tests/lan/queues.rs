@@ -2,13 +2,14 @@
 
 use std::net::{SocketAddr, TcpListener, UdpSocket};
 
+use roundel_test_support::lab::node::call;
+use roundel_test_support::lab::ring;
+use roundel_test_support::wait;
 use serde_json::{Value, json};
 
 use crate::caller::{PATIENCE, Pending, post, request, watch, zeromq};
 use crate::flood::{ATTACKER, Cage, LAPTOP, MEMORY_MAX, lab, resident};
-use crate::node::call;
 use crate::zre_load::{self, LOG_PORT};
-use crate::{ring, wait};
 
 /// Where the attacker accepts connections and never reads.
 const SINK_PORT: u16 = 9_000;

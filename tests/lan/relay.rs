@@ -6,11 +6,12 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::time::Duration;
 
+use roundel_test_support::lab::node::{self, Node};
+use roundel_test_support::lab::{Lab, ring};
+use roundel_test_support::wait;
 use serde_json::{Value, json};
 
-use crate::lab::Lab;
-use crate::node::Node;
-use crate::{ring, wait};
+use crate::ROUNDEL;
 
 const PORT: u16 = 55_552;
 const PATIENCE: Duration = Duration::from_secs(20);
@@ -74,7 +75,7 @@ fn have(nodes: &[&Node], texts: &[String]) {
 
 #[test]
 fn five_boards_log_each_message_once_though_one_dies() {
-    let lab = Lab::new("relay", 5);
+    let lab = Lab::new(ROUNDEL, "relay", 5);
     let mut nodes = with_log(&lab, 5);
     let mut texts = Vec::new();
     for number in 0..40 {
@@ -113,7 +114,7 @@ fn five_boards_log_each_message_once_though_one_dies() {
 
 #[test]
 fn clients_are_answered_and_wrong_lines_are_kept_apart() {
-    let lab = Lab::new("relay-client", 2);
+    let lab = Lab::new(ROUNDEL, "relay-client", 2);
     let nodes = with_log(&lab, 1);
     let said = tell(
         &lab,
@@ -164,7 +165,7 @@ fn line(reader: &mut impl BufRead) -> String {
 
 #[test]
 fn daemons_of_another_make_take_part() {
-    let lab = Lab::new("relay-daemon", 3);
+    let lab = Lab::new(ROUNDEL, "relay-daemon", 3);
     let daemon = lab.board(1).address();
     let settings = format!("[relay]\non = true\npeers = [\"{daemon}\"]\n");
     std::fs::write(lab.directory().join("n1.toml"), settings).expect("the lab's directory");
@@ -208,9 +209,9 @@ fn daemons_of_another_make_take_part() {
 
 #[test]
 fn relay_send_goes_to_every_board_in_turn_and_log_shows_it() {
-    let lab = Lab::new("relay-verb", 3);
+    let lab = Lab::new(ROUNDEL, "relay-verb", 3);
     let nodes = with_log(&lab, 3);
-    let program = crate::node::binary().to_string_lossy().into_owned();
+    let program = node::binary(ROUNDEL).to_string_lossy().into_owned();
     let at = nodes[0].endpoint().to_string();
     let run = |arguments: &[&str]| {
         let all = [&["relay"], arguments, &["--node", &at]].concat();

@@ -3,12 +3,13 @@
 
 use std::time::Duration;
 
+use roundel_test_support::lab::node::Node;
+use roundel_test_support::lab::{Lab, ring};
+use roundel_test_support::wait;
 use serde_json::{Value, json};
 
+use crate::ROUNDEL;
 use crate::keys::give_key;
-use crate::lab::Lab;
-use crate::node::Node;
-use crate::{ring, wait};
 
 /// Another board takes over within five seconds of a death, which takes some to be seen.
 const TAKEN_OVER_MAX: Duration = Duration::from_secs(40);
@@ -46,7 +47,7 @@ pub fn wait_for(node: &Node, prefix: &str, count: usize) -> Vec<String> {
 
 #[test]
 fn a_timer_goes_on_when_its_board_is_unplugged() {
-    let lab = Lab::new("script-timer", 3);
+    let lab = Lab::new(ROUNDEL, "script-timer", 3);
     let mut nodes = ring_of(&lab);
     let tick = "function tick() { ring.put('tick/' + Date.now() + '/' + ring.me.id, 1) }";
     set(
@@ -90,7 +91,7 @@ fn a_timer_goes_on_when_its_board_is_unplugged() {
 
 #[test]
 fn a_put_sets_off_its_trigger_once_in_the_ring() {
-    let lab = Lab::new("script-trigger", 3);
+    let lab = Lab::new(ROUNDEL, "script-trigger", 3);
     let nodes = ring_of(&lab);
     let code = "function seen(params, event) { \
                 ring.put('seen/' + event.key + '/' + event.value + '/' + Math.random(), 1) }";
@@ -128,7 +129,7 @@ fn absent(node: &Node) -> Result<usize, String> {
 
 #[test]
 fn boards_judge_as_their_owners_scripts_say_and_warn_them() {
-    let lab = Lab::new("script-strategy", 3);
+    let lab = Lab::new(ROUNDEL, "script-strategy", 3);
     for board in 1..=3 {
         let path = lab.directory().join(format!("n{board}.toml"));
         let text = "structure = \"script\"\ndetector = \"script\"\n";
@@ -201,7 +202,7 @@ fn wait_for_outcome(node: &Node, outcome: &str) {
 
 #[test]
 fn a_run_that_is_cut_off_is_on_record_and_so_are_runs_on_both_sides() {
-    let lab = Lab::new("script-split", 3);
+    let lab = Lab::new(ROUNDEL, "script-split", 3);
     let nodes = ring_of(&lab);
     let code = "function slow() { const end = Date.now() + 4000; while (Date.now() < end); }";
     set(

@@ -8,12 +8,13 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use roundel_test_support::lab::node::Node;
+use roundel_test_support::lab::{Lab, ring};
+use roundel_test_support::wait;
 use serde_json::{Value, json};
 
+use crate::ROUNDEL;
 use crate::keys::give_key;
-use crate::lab::Lab;
-use crate::node::Node;
-use crate::{ring, wait};
 
 const DEADLINE: Duration = Duration::from_secs(30);
 /// More calls than a queue has places.
@@ -54,7 +55,7 @@ impl Flood {
 
 #[test]
 fn a_flood_of_slow_scripts_gets_no_call_or_timer_of_the_owner_refused() {
-    let lab = Lab::new("script-flood", 3);
+    let lab = Lab::new(ROUNDEL, "script-flood", 3);
     (0..2).for_each(|board| give_key(&lab, board, 7));
     let nodes: Vec<_> = (0..2).map(|board| Node::start(&lab, board)).collect();
     ring::wait_for_ring(&nodes, DEADLINE);

@@ -10,11 +10,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use roundel_test_support::lab::node::{Node, call};
+use roundel_test_support::lab::{Board, Lab, ring};
+use roundel_test_support::wait;
 use serde_json::{Value, json};
 
-use crate::lab::{Board, Lab};
-use crate::node::{Node, call};
-use crate::{ring, wait};
+use crate::ROUNDEL;
 
 /// Boards that are killed and come back, one after the other.
 const CYCLES: usize = 8;
@@ -26,7 +27,6 @@ const STOPS: usize = 3;
 /// A write takes no longer while that happens, on a busy machine.
 const STOP_TIME_MAX: Duration = Duration::from_millis(700);
 const UNMET: i64 = -32_010;
-const ROUNDEL: &str = env!("CARGO_BIN_EXE_roundel");
 
 /// Boards that have found each other.
 pub fn ring_of(lab: &Lab, boards: usize) -> Vec<Node<'_>> {
@@ -122,7 +122,7 @@ fn assert_one_at_a_time(file: &Path, least: usize) {
 
 #[test]
 fn no_step_is_lost_and_no_lock_held_twice_while_boards_are_killed() {
-    let lab = Lab::new("strong-count", 3);
+    let lab = Lab::new(ROUNDEL, "strong-count", 3);
     let mut nodes = ring_of(&lab, 3);
     nodes[0]
         .call("put", json!({"key": "strong/a", "value": 1}))
@@ -186,7 +186,7 @@ fn spawn(board: &Board, arguments: &[&str]) -> Child {
 
 #[test]
 fn a_lock_goes_to_the_other_board_and_never_has_two_holders() {
-    let lab = Lab::new("strong-lock", 3);
+    let lab = Lab::new(ROUNDEL, "strong-lock", 3);
     let nodes = ring_of(&lab, 3);
     nodes[0]
         .call("put", json!({"key": "strong/a", "value": 1}))
@@ -241,7 +241,7 @@ fn a_lock_goes_to_the_other_board_and_never_has_two_holders() {
 
 #[test]
 fn a_watch_goes_on_through_the_death_of_its_board() {
-    let lab = Lab::new("strong-watch", 3);
+    let lab = Lab::new(ROUNDEL, "strong-watch", 3);
     let mut nodes = ring_of(&lab, 3);
     nodes[1]
         .call("put", json!({"key": "strong/a", "value": 1}))
@@ -278,7 +278,7 @@ fn a_watch_goes_on_through_the_death_of_its_board() {
 #[test]
 fn a_board_that_is_told_to_stop_interrupts_nobody() {
     for boards in [2, 3] {
-        let lab = Lab::new(&format!("strong-stop-{boards}"), boards);
+        let lab = Lab::new(ROUNDEL, &format!("strong-stop-{boards}"), boards);
         for board in 1..=boards {
             let file = lab.directory().join(format!("n{board}.toml"));
             fs::write(file, "on_terminate = \"stop\"\n").expect("a file");

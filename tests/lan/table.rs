@@ -17,12 +17,13 @@ use roundel::security::rnd1::Carriage;
 use roundel::security::rnd1::client::{ClientSession, Sent};
 use roundel::security::token::Token;
 use roundel::service::method::Table;
+use roundel_test_support::lab::netns::Agent;
+use roundel_test_support::lab::{Lab, ring};
+use roundel_test_support::wait;
 use serde_json::{Value, json};
 
+use crate::ROUNDEL;
 use crate::keys::give_key;
-use crate::lab::Lab;
-use crate::netns::Agent;
-use crate::{ring, wait};
 
 /// What a caller is granted, by where it asks from and how. `strict` is a board whose configuration
 /// says `loopback = "read"`, as behind a proxy. `-`: the request is refused whole.
@@ -468,7 +469,7 @@ fn every_caller_may_what_the_table_says_by_every_way_in() {
     let known: BTreeSet<&str> = table.methods().iter().map(|method| method.name).collect();
     let named: BTreeSet<&str> = needs.keys().copied().collect();
     assert_eq!(known, named, "the table names every method");
-    let lab = Lab::new("table", 3);
+    let lab = Lab::new(ROUNDEL, "table", 3);
     (0..2).for_each(|board| give_key(&lab, board, 1));
     std::fs::write(lab.directory().join("n2.toml"), "loopback = \"read\"\n").expect("room");
     let nodes = ring::form(&lab, 0..2);

@@ -6,13 +6,14 @@ use std::process::Command;
 use std::thread;
 use std::time::Duration;
 
+use roundel_test_support::lab::Lab;
+use roundel_test_support::lab::node::Node;
+use roundel_test_support::lab::ring::{self, UNAVAILABLE};
+use roundel_test_support::wait;
 use serde_json::{Value, json};
 
-use crate::lab::Lab;
-use crate::node::Node;
-use crate::ring::{self, UNAVAILABLE};
 use crate::strong::{GONE_ON_MAX, ring_of, wait_for_voters};
-use crate::{damage, wait};
+use crate::{ROUNDEL, damage};
 
 /// Seconds a board may be absent where one is given up.
 const GRACE_SECONDS: u64 = 6;
@@ -142,7 +143,7 @@ fn impatient<'a>(lab: &'a Lab, boards: usize) -> Vec<Node<'a>> {
 
 #[test]
 fn one_board_decides_alone_before_and_after_a_power_cut() {
-    let lab = Lab::new("voters-1", 1);
+    let lab = Lab::new(ROUNDEL, "voters-1", 1);
     let mut nodes = ring_of(&lab, 1);
     let mut written = Written::default();
     written.put(&nodes[0], "first");
@@ -154,7 +155,7 @@ fn one_board_decides_alone_before_and_after_a_power_cut() {
 
 #[test]
 fn of_two_boards_the_one_with_the_casting_vote_goes_on() {
-    let lab = Lab::new("voters-2", 2);
+    let lab = Lab::new(ROUNDEL, "voters-2", 2);
     let mut nodes = ring_of(&lab, 2);
     let mut written = Written::default();
     written.put(&nodes[0], "first");
@@ -196,7 +197,7 @@ fn of_two_boards_the_one_with_the_casting_vote_goes_on() {
 
 #[test]
 fn three_boards_go_on_without_any_one_and_give_up_who_stays_away() {
-    let lab = Lab::new("voters-3", 3);
+    let lab = Lab::new(ROUNDEL, "voters-3", 3);
     let mut nodes = impatient(&lab, 3);
     let mut written = Written::default();
     written.put(&nodes[0], "first");
@@ -242,7 +243,7 @@ fn three_boards_go_on_without_any_one_and_give_up_who_stays_away() {
 
 #[test]
 fn two_boards_go_on_by_themselves_when_the_casting_card_is_damaged_or_both_are() {
-    let lab = Lab::new("voters-damaged", 2);
+    let lab = Lab::new(ROUNDEL, "voters-damaged", 2);
     let mut nodes = ring_of(&lab, 2);
     let mut written = Written::default();
     written.put(&nodes[0], "first");
@@ -265,7 +266,7 @@ fn two_boards_go_on_by_themselves_when_the_casting_card_is_damaged_or_both_are()
 
 #[test]
 fn a_voter_that_the_ring_gave_up_is_waited_for_until_its_owner_strikes_it_off() {
-    let lab = Lab::new("voters-awaited", 3);
+    let lab = Lab::new(ROUNDEL, "voters-awaited", 3);
     let mut nodes = impatient(&lab, 3);
     let mut written = Written::default();
     written.put(&nodes[0], "first");
@@ -295,7 +296,7 @@ fn voters_of(node: &Node) -> Result<Vec<String>, String> {
 
 #[test]
 fn of_four_boards_the_spare_one_takes_the_vote_of_one_that_is_gone() {
-    let lab = Lab::new("voters-4", 4);
+    let lab = Lab::new(ROUNDEL, "voters-4", 4);
     let mut nodes = ring_of(&lab, 4);
     let mut written = Written::default();
     written.put(&nodes[0], "first");
@@ -324,7 +325,7 @@ fn of_four_boards_the_spare_one_takes_the_vote_of_one_that_is_gone() {
 
 #[test]
 fn five_boards_go_on_without_any_two() {
-    let lab = Lab::new("voters-5", 5);
+    let lab = Lab::new(ROUNDEL, "voters-5", 5);
     let mut nodes = impatient(&lab, 5);
     let mut written = Written::default();
     written.put(&nodes[0], "first");

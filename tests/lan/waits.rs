@@ -5,14 +5,15 @@ use std::net::{SocketAddr, UdpSocket};
 use std::process::{Child, Command, Stdio};
 
 use roundel::service::quota::{WAITS_MAX, WAITS_PER_SOURCE_MAX};
+use roundel_test_support::lab::node::{binary, call};
+use roundel_test_support::lab::{Lab, ring};
+use roundel_test_support::{http, wait};
 use serde_json::json;
 
+use crate::ROUNDEL;
 use crate::caller::{PATIENCE, Pending, expect, post, request, watch, zeromq};
 use crate::flood::{ATTACKER, Cage, LAPTOP, MEMORY_MAX, lab, resident};
 use crate::keys::give_key;
-use crate::lab::Lab;
-use crate::node::{binary, call};
-use crate::{http, ring, wait};
 
 const REFUSAL: &str = "too many calls are waiting";
 
@@ -37,7 +38,7 @@ fn assert_served(lab: &Lab, to: SocketAddr) {
 /// Starts the command line on the laptop; its output goes to the file `name`.
 fn start(lab: &Lab, name: &str, arguments: &[&str]) -> Child {
     let output = File::create(lab.directory().join(name)).expect("the lab's directory is there");
-    let mut command = Command::new(binary());
+    let mut command = Command::new(binary(ROUNDEL));
     command.args(arguments).stdin(Stdio::null());
     command
         .stderr(output.try_clone().expect("a file"))

@@ -4,12 +4,13 @@ use std::net::{IpAddr, UdpSocket};
 use std::time::Duration;
 
 use roundel::wire::zre::once::Message;
+use roundel_test_support::lab::node::Node;
+use roundel_test_support::lab::{Lab, ring};
+use roundel_test_support::wait;
 use serde_json::{Value, json};
 
-use crate::lab::Lab;
-use crate::node::Node;
+use crate::ROUNDEL;
 use crate::zre_load::{self, Peer};
-use crate::{ring, wait};
 
 const PATIENCE: Duration = Duration::from_secs(20);
 /// What the three loads together may add to a board's peak memory.
@@ -44,7 +45,7 @@ fn peak_bytes(node: &Node) -> u64 {
 
 #[test]
 fn zre_peers_exhaust_neither_memory_nor_the_log_file() {
-    let lab = Lab::new("zre-load", 3);
+    let lab = Lab::new(ROUNDEL, "zre-load", 3);
     let mut node = board(&lab, zre_load::SETTINGS);
     let value = "v".repeat(500_000);
     node.put("large", &value).unwrap();
@@ -70,7 +71,7 @@ fn zre_peers_exhaust_neither_memory_nor_the_log_file() {
 
 #[test]
 fn zre_calls_that_wait_delay_no_other_call() {
-    let lab = Lab::new("zre-wait", 3);
+    let lab = Lab::new(ROUNDEL, "zre-wait", 3);
     let node = board(&lab, zre_load::SETTINGS);
     node.put("lamp", "on").unwrap();
     let lock = |wait_s| json!({"name": "door", "ttl_s": 60, "wait_s": wait_s});
@@ -91,7 +92,7 @@ fn zre_calls_that_wait_delay_no_other_call() {
 
 #[test]
 fn zre_bridge_takes_lists_from_its_configured_server_only() {
-    let lab = Lab::new("zre-list", 5);
+    let lab = Lab::new(ROUNDEL, "zre-list", 5);
     let address = |host| IpAddr::from(lab.board(host).address());
     let [server, named_by_server, named_by_other] = [1, 3, 4].map(|host| {
         let socket = lab

@@ -26,11 +26,11 @@ use std::process::{Child, Command, Output, Stdio};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use nix::sched::{CloneFlags, unshare};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use roundel::config::{Config, ConfigError, File};
 use roundel::service::method::Table;
+use roundel_test_support::namespace::alone;
 use serde_json::Value;
 
 /// The pages, in the order in which their commands run: what one stores the next can read.
@@ -245,23 +245,7 @@ fn serve(stream: TcpStream, asked: &Mutex<String>) -> std::io::Result<()> {
     reader.get_mut().write_all(answer.as_bytes())
 }
 
-/// Leaves the machine's network for one that has `lo` and nothing else.
-fn enter_own_network() {
-    assert!(
-        nix::unistd::geteuid().is_root(),
-        "this test makes a network namespace and needs root: run it as root or in a container \
-         with CAP_SYS_ADMIN and CAP_NET_ADMIN"
-    );
-    unshare(CloneFlags::CLONE_NEWNET).expect("root may make a network namespace");
-    let output = Command::new("ip")
-        .args(["link", "set", "lo", "up"])
-        .output();
-    let output = output.expect("iproute2 is installed");
-    assert!(output.status.success(), "{output:?}");
-}
-
 fn run_all() {
-    enter_own_network();
     let directory = tempfile::tempdir().unwrap();
     fs::write(directory.path().join("photo.jpg"), [0xff, 0xd8, 0xff, 0xe0]).unwrap();
     let devices = Devices::start();
@@ -333,10 +317,7 @@ fn stops_on_sigterm(board: &mut Child, directory: &Path) {
 
 #[test]
 fn every_command_of_the_manual_says_what_the_manual_says() {
-    // The namespace is the thread's, and goes with it and the boards.
-    if let Err(panic) = std::thread::spawn(run_all).join() {
-        std::panic::resume_unwind(panic);
-    }
+    alone(run_all);
 }
 
 #[test]

@@ -1,7 +1,8 @@
 //! `roundel lock` as a job of a shell: in the foreground, in the background and in a pipeline.
 
+use roundel_test_support::namespace::alone;
+
 use crate::board::Board;
-use crate::namespace::alone;
 use crate::pty::Pty;
 
 /// Says a word, reads a line from the terminal and says that. No answer is in what was typed.

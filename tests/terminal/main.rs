@@ -5,8 +5,6 @@
 
 mod board;
 mod lock;
-#[path = "../daemon/namespace.rs"]
-mod namespace;
 mod panic;
 mod pty;
 mod shell;

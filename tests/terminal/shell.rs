@@ -4,10 +4,10 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 
 use nix::sys::signal::Signal;
+use roundel_test_support::namespace::alone;
 use serde_json::Value;
 
 use crate::board::{Board, ring, roundel};
-use crate::namespace::alone;
 use crate::pty::Pty;
 
 #[test]

@@ -1,10 +1,10 @@
 //! `roundel top`: what it shows of a ring, and that it gives the terminal back.
 
 use nix::sys::signal::Signal;
+use roundel_test_support::namespace::alone;
 use serde_json::Value;
 
 use crate::board::{ring, roundel, until};
-use crate::namespace::alone;
 use crate::pty::Pty;
 
 /// Leaves the screen that a full-screen program uses.

@@ -262,6 +262,7 @@ pub fn dead_files(sources: &[Source]) -> Vec<String> {
                 | ["tests", _, "main.rs"]
                 | ["tests", "bench", "bench.rs"]
                 | ["tests", "driver", "mod.rs"]
+                | ["tests", "support", "lib.rs"]
                 // A package of its own, with what it shares with the replay of its corpora.
                 | ["tests", "fuzz", _]
                 | ["tests", "fuzz", "fuzz_targets", _]

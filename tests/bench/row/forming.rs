@@ -3,16 +3,17 @@
 
 use std::time::Instant;
 
+use roundel_test_support::lab::node::Node;
+use roundel_test_support::lab::{Lab, ring};
+use roundel_test_support::wait;
+
+use crate::ROUNDEL;
 use crate::fault::Fault;
 use crate::figure::{Figure, Figures};
 use crate::goal::Goal;
-use crate::lab::Lab;
 use crate::lan::{BOARDS, FORM_TIME_MAX, Medium, guarded, keyed};
-use crate::node::Node;
-use crate::ring;
 use crate::row::{Context, Row, in_turn};
 use crate::serf::{self, Serf};
-use crate::wait;
 
 const NUMBER: u32 = 13;
 const TIME: (&str, &str) = ("start of 30 until all see all", "s");
@@ -59,7 +60,7 @@ fn ours(context: &Context) -> Result<f64, Fault> {
 }
 
 fn serfs(_: &Context) -> Result<f64, Fault> {
-    let lab = Lab::in_memory("forming-serf", BOARDS);
+    let lab = Lab::in_memory(ROUNDEL, "forming-serf", BOARDS);
     let start = Instant::now();
     let agents = Serf::exec_all(&lab, BOARDS)?;
     let seen = serf::until_all_see(&agents, BOARDS, start, FORM_TIME_MAX)?;

@@ -4,14 +4,15 @@
 use std::thread;
 use std::time::Duration;
 
+use roundel_test_support::lab::node::Node;
+use roundel_test_support::lab::ring;
+use roundel_test_support::lab::writer::Load;
+
 use crate::fault::Fault;
 use crate::figure::{Figure, Figures};
 use crate::goal::Goal;
 use crate::lan::{FORM_TIME_MAX, Medium, formed, guarded, keyed};
-use crate::node::Node;
-use crate::ring;
 use crate::row::{Context, Row};
-use crate::writer::Load;
 
 const NUMBER: u32 = 16;
 const BOARDS: usize = 3;

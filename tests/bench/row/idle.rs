@@ -6,12 +6,14 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
+use roundel_test_support::lab::Lab;
+use roundel_test_support::lab::node::Node;
+
+use crate::ROUNDEL;
 use crate::fault::Fault;
 use crate::figure::{Figure, Figures};
 use crate::goal::Goal;
-use crate::lab::Lab;
 use crate::lan::{BOARDS, FORM_TIME_MAX, Medium, formed, guarded, keyed};
-use crate::node::Node;
 use crate::process::Usage;
 use crate::row::{Context, Row};
 use crate::serf::{self, Serf};
@@ -51,7 +53,7 @@ fn run(context: &Context) -> Result<Vec<Figure>, Fault> {
     guarded(|| {
         let [alone, ring] = [1, BOARDS].map(|boards| keyed(context, "idle", boards, Medium::Disk));
         let [alone, ring] = [(&alone, 1), (&ring, BOARDS)].map(|(lab, boards)| formed(lab, boards));
-        let [one, all] = [1, BOARDS].map(|boards| Lab::in_memory("idle-serf", boards));
+        let [one, all] = [1, BOARDS].map(|boards| Lab::in_memory(ROUNDEL, "idle-serf", boards));
         let [one, all] = [(&one, 1), (&all, BOARDS)].map(|(lab, boards)| agents(lab, boards));
         let (one, all) = (one?, all?);
         let systems: [(&str, &dyn Fn() -> Usages); 4] = [

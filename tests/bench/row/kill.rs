@@ -7,14 +7,14 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use roundel::base::id::Id;
+use roundel_test_support::lab::node::Node;
+use roundel_test_support::lab::{Lab, ring};
 
+use crate::ROUNDEL;
 use crate::fault::Fault;
 use crate::figure::{Figure, Figures};
 use crate::goal::Goal;
-use crate::lab::Lab;
 use crate::lan::{BOARDS, FORM_TIME_MAX, Log, Medium, formed, guarded, keyed, told_after};
-use crate::node::Node;
-use crate::ring;
 use crate::row::{Context, Row, in_turn};
 use crate::serf::{self, Serf};
 
@@ -100,7 +100,7 @@ fn ours(context: &Context) -> Result<Vec<Vec<Duration>>, Fault> {
 }
 
 fn serfs(_: &Context) -> Result<Vec<Vec<Duration>>, Fault> {
-    let lab = Lab::in_memory("kill-serf", BOARDS);
+    let lab = Lab::in_memory(ROUNDEL, "kill-serf", BOARDS);
     let start = Instant::now();
     let mut agents = Serf::exec_all(&lab, BOARDS)?;
     serf::until_all_see(&agents, BOARDS, start, FORM_TIME_MAX)?;

@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use roundel::runtime::device::Devices;
 use roundel::service::program::device::{Exchange, Order, Speaker};
+use roundel_test_support::namespace::alone;
 use serde_json::{Value, json};
 
 use super::mock::{Mock, PATIENCE, ok};
 use super::{USN, answer_searches};
 use crate::keyed::{ask, keyed, reason};
-use crate::namespace::alone;
 use crate::process::{Daemon, until};
 
 fn slow_lamp(board: &Daemon, delay_ms: u64) -> Mock {

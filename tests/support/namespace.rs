@@ -1,16 +1,50 @@
-//! A LAN of network namespaces: one with a bridge, one for each host; gone when it is dropped.
+//! Namespaces that keep a test's traffic and mounts away from the host.
 //!
-//! Needs root and iproute2 and says so loudly without. Nothing leaves by a real interface.
+//! [`alone`] runs a test on a thread with its own network namespace, which has only `lo`, and its
+//! own mount namespace. [`Lan`] joins several network namespaces with a bridge. Both need root and
+//! iproute2.
 
 use std::fs::File;
 use std::process::{Command, Output};
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::thread::JoinHandle;
-use std::time::{Duration, Instant};
+use std::sync::{Mutex, PoisonError};
+use std::thread::{self, JoinHandle};
 
-use nix::sched::{CloneFlags, setns};
+use nix::sched::{CloneFlags, setns, unshare};
 
 static LANS: AtomicU32 = AtomicU32::new(0);
+static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
+
+/// Runs `work` where nothing leaves and no mount stays; what it starts belongs there too.
+///
+/// # Panics
+/// Without root, and when `work` does.
+pub fn alone<T: Send>(work: impl FnOnce() -> T + Send) -> T {
+    assert_root();
+    let run = || {
+        let flags = CloneFlags::CLONE_NEWNET | CloneFlags::CLONE_NEWNS;
+        unshare(flags).expect("root may make namespaces");
+        run("mount", &["--make-rprivate", "/"]);
+        run("ip", &["link", "set", "lo", "up"]);
+        work()
+    };
+    let joined = thread::scope(|scope| scope.spawn(run).join());
+    joined.unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+}
+
+/// Like [`alone`], but one test at a time, for tests that measure time.
+pub fn exclusive<T: Send>(work: impl FnOnce() -> T + Send) -> T {
+    let _turn = ONE_AT_A_TIME.lock().unwrap_or_else(PoisonError::into_inner);
+    alone(work)
+}
+
+/// Runs a program that must succeed.
+pub fn run(program: &str, arguments: &[&str]) {
+    let output = Command::new(program).args(arguments).output();
+    let output = output.unwrap_or_else(|error| panic!("{program} runs: {error}"));
+    let errors = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success(), "{program} {arguments:?}: {errors}");
+}
 
 /// Hosts `0..hosts` with `eth0` = 192.0.2.(host+1)/24 on one bridge.
 pub struct Lan {
@@ -21,11 +55,7 @@ pub struct Lan {
 impl Lan {
     /// Makes the namespaces.
     pub fn new(hosts: usize) -> Self {
-        assert!(
-            nix::unistd::geteuid().is_root(),
-            "this test makes network namespaces and needs root: run it as root or in a container \
-             with CAP_SYS_ADMIN and CAP_NET_ADMIN"
-        );
+        assert_root();
         let count = LANS.fetch_add(1, Ordering::Relaxed);
         let name = format!("rdt{}-{count}", std::process::id());
         let lan = Lan { name, hosts };
@@ -94,12 +124,7 @@ impl Drop for Lan {
 }
 
 fn ip(arguments: &[&str]) {
-    let output = Command::new("ip")
-        .args(arguments)
-        .output()
-        .expect("iproute2 is installed");
-    let error = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "ip {arguments:?}: {error}");
+    run("ip", arguments);
 }
 
 /// Runs `work` on a thread of its own inside a namespace.
@@ -108,7 +133,7 @@ pub fn enter<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> JoinHandle<T> {
     let path = format!("/run/netns/{namespace}");
-    std::thread::spawn(move || {
+    thread::spawn(move || {
         let file = File::open(&path).expect("the namespace was made");
         setns(file, CloneFlags::CLONE_NEWNET).expect("root may enter a namespace");
         work()
@@ -128,15 +153,10 @@ pub fn text(output: &Output) -> String {
     parts.map(|part| String::from_utf8_lossy(part)).concat()
 }
 
-/// Waits for a condition; panics with `what` when it does not come true within `patience`.
-pub fn until(what: &str, patience: Duration, mut condition: impl FnMut() -> bool) -> Duration {
-    let start = Instant::now();
-    while !condition() {
-        assert!(
-            start.elapsed() < patience,
-            "{what}: not within {patience:?}"
-        );
-        std::thread::park_timeout(Duration::from_millis(5));
-    }
-    start.elapsed()
+fn assert_root() {
+    assert!(
+        nix::unistd::geteuid().is_root(),
+        "this test makes namespaces and needs root: run it as root or in a container with \
+         CAP_SYS_ADMIN and CAP_NET_ADMIN"
+    );
 }

@@ -4,6 +4,12 @@
 //! Dropping a lab ends its nodes and removes its namespaces; what a killed run left is removed by
 //! the next. When a test fails, its nodes' logs stay below `target/lan` and their ends are shown.
 
+pub mod netns;
+pub mod node;
+pub mod ring;
+pub mod switch;
+pub mod writer;
+
 use std::cell::RefCell;
 use std::ffi::OsString;
 use std::fs;
@@ -13,8 +19,8 @@ use std::process::Command;
 use std::sync::Once;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use crate::netns::{self, Agent};
-use crate::switch::{Plan, Switch, open_port};
+use self::netns::Agent;
+use self::switch::{Plan, Switch, open_port};
 
 static LABS: AtomicUsize = AtomicUsize::new(0);
 static SWEEP: Once = Once::new();
@@ -83,42 +89,45 @@ impl Board {
 
 impl Lab {
     /// A LAN with `boards` boards, 10.77.0.1/16 and up.
-    pub fn new(test: &str, boards: usize) -> Self {
-        let lab = Lab::unplugged(test, boards);
+    ///
+    /// `built` is the path of the program that Cargo built; see [`node::binary`].
+    pub fn new(built: &str, test: &str, boards: usize) -> Self {
+        let lab = Lab::unplugged(built, test, boards);
         lab.plug(0..boards);
         lab
     }
 
     /// Its data directories lie in memory where there is enough of it: where many boards of one
     /// machine start at once, its one disk would be what is timed.
-    pub fn in_memory(test: &str, boards: usize) -> Self {
+    pub fn in_memory(built: &str, test: &str, boards: usize) -> Self {
         let memory = Path::new("/dev/shm");
         let free = nix::sys::statvfs::statvfs(memory)
             .map_or(0, |it| it.blocks_available() * it.fragment_size());
         let lab = if free >= MEMORY_FREE_MIN {
-            Lab::with_medium(test, boards, &memory.join("roundel-lan"))
+            Lab::with_medium(built, test, boards, &memory.join("roundel-lan"))
         } else {
             println!(
                 "the data lies on disk: {free} bytes are free in {}",
                 memory.display()
             );
-            Lab::unplugged(test, boards)
+            Lab::unplugged(built, test, boards)
         };
         lab.plug(0..boards);
         lab
     }
 
     /// A LAN whose boards have no `eth0` yet.
-    pub fn unplugged(test: &str, boards: usize) -> Self {
-        let target = Path::new(env!("CARGO_MANIFEST_DIR")).join("target/lan");
-        Lab::with_medium(test, boards, &target)
+    pub fn unplugged(built: &str, test: &str, boards: usize) -> Self {
+        let root = Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2);
+        let target = root.expect("the crate is tests/support").join("target/lan");
+        Lab::with_medium(built, test, boards, &target)
     }
 
     /// Its data directories lie below `medium`.
     ///
     /// # Panics
     /// Without root: a lab makes namespaces.
-    fn with_medium(test: &str, boards: usize, medium: &Path) -> Self {
+    fn with_medium(built: &str, test: &str, boards: usize, medium: &Path) -> Self {
         assert!(
             nix::unistd::geteuid().is_root(),
             "the LAN lab makes namespaces: run it as root"
@@ -162,7 +171,7 @@ impl Lab {
             hub,
             boards,
             directory,
-            program: crate::node::binary(),
+            program: node::binary(built),
             expected_errors: RefCell::default(),
         }
     }

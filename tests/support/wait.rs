@@ -30,6 +30,12 @@ pub fn until<T>(
     }
 }
 
+/// Like [`until`], for a condition that has no value and no reason.
+pub fn until_true(what: &str, deadline: Duration, mut condition: impl FnMut() -> bool) -> Duration {
+    let look = || condition().then_some(()).ok_or_else(|| "false".to_owned());
+    until(what, deadline, look).1
+}
+
 /// Asks every `interval` for as long as `duration`; every look must be well.
 ///
 /// # Panics

@@ -9,9 +9,9 @@ use std::time::{Duration, Instant};
 
 use serde_json::json;
 
-use crate::netns::Agent;
-use crate::node::{Node, call};
-use crate::ring;
+use super::netns::Agent;
+use super::node::{Node, call};
+use super::ring;
 use crate::wait;
 
 /// Between two puts of a client.

@@ -11,8 +11,8 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::{Value, json};
 
+use super::{Board, Lab};
 use crate::http;
-use crate::lab::{Board, Lab};
 use crate::wait;
 
 /// A node says that it is ready within this.
@@ -376,9 +376,8 @@ impl Drop for Node<'_> {
 }
 
 /// The program under test: the one just built, unless ROUNDEL_BINARY names another.
-pub fn binary() -> OsString {
-    let built = || env!("CARGO_BIN_EXE_roundel").into();
-    std::env::var_os("ROUNDEL_BINARY").unwrap_or_else(built)
+pub fn binary(built: &str) -> OsString {
+    std::env::var_os("ROUNDEL_BINARY").unwrap_or_else(|| built.into())
 }
 
 /// A JSON-RPC call from wherever this thread is.

@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
-use crate::lab::Lab;
-use crate::node::{Node, RpcError, Start};
+use super::Lab;
+use super::node::{Node, RpcError, Start};
 use crate::wait;
 
 /// "Too few copies answered": nothing is known of the value's absence.
@@ -122,6 +122,11 @@ impl Bucket {
     /// How many those are.
     pub fn len(&self) -> usize {
         self.acknowledged.len()
+    }
+
+    /// Whether no key was acknowledged.
+    pub fn is_empty(&self) -> bool {
+        self.acknowledged.is_empty()
     }
 
     fn allows(&self, key: &str, value: &str) -> bool {
