@@ -19,7 +19,6 @@ mod lan;
 mod machine;
 mod measure;
 mod ours;
-mod plain;
 mod process;
 mod redis;
 mod report;

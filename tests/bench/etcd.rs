@@ -22,7 +22,7 @@ use tonic_prost::ProstCodec;
 use crate::bare::local;
 use crate::fault::Fault;
 use crate::measure::{KEYS, key, value};
-use crate::plain;
+use crate::process::fetch;
 use crate::process::{Process, free_ports, installed};
 use crate::row::Context;
 
@@ -91,7 +91,11 @@ impl Etcd {
     pub fn put(member: SocketAddr) -> Result<(), Fault> {
         let put = json!({"key": BASE64_STANDARD.encode("first"),
             "value": BASE64_STANDARD.encode("durable")});
-        plain::post(member, GATEWAY_PUT, put.to_string().as_bytes()).map(drop)
+        let body = put.to_string();
+        fetch(member, |it| {
+            it.send_json("POST", GATEWAY_PUT, body.as_bytes())
+        })
+        .map(drop)
     }
 
     /// Which of the members leads.
@@ -100,8 +104,8 @@ impl Etcd {
     /// None does, or one does not answer.
     pub fn leader(members: &[SocketAddr]) -> Result<usize, Fault> {
         for (index, member) in members.iter().enumerate() {
-            let status = plain::post(*member, GATEWAY_STATUS, b"{}")?;
-            let status: serde_json::Value = serde_json::from_slice(&status)?;
+            let status = fetch(*member, |it| it.send_json("POST", GATEWAY_STATUS, b"{}"))?;
+            let status: serde_json::Value = serde_json::from_str(&status)?;
             if status["leader"] == status["header"]["member_id"] {
                 return Ok(index);
             }

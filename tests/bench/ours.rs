@@ -3,15 +3,17 @@
 use std::fs;
 use std::net::SocketAddr;
 use std::path::Path;
-use std::time::Instant;
 
 use nix::unistd::getpid;
 use roundel::security::key::ClusterKey;
+use roundel_test_support::client::Client;
+use roundel_test_support::daemon::Launch;
+use roundel_test_support::wait;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use crate::fault::Fault;
-use crate::process::{POLL, Process, START_TIME_MAX};
+use crate::process::{POLL, Process, REQUEST_TIMEOUT, START_TIME_MAX};
 use crate::row::Context;
 
 /// Whether a ring has a key.
@@ -54,27 +56,16 @@ impl Ring {
         let mut processes = Vec::new();
         for (index, port) in ports.iter().enumerate() {
             let name = format!("node-{}", index + 1);
-            let mut args: Vec<String> = [
-                "run",
-                "--interface",
-                "lo",
-                "--config",
-                "roundel.toml",
-                "--cluster",
-                &cluster,
-                "--name",
-                &name,
-                "--data",
-                &name,
-                "--port",
-                &port.to_string(),
-            ]
-            .map(str::to_owned)
-            .to_vec();
-            if access == Access::Keyed {
-                args.extend(["--key-file", "cluster.key"].map(str::to_owned));
-            }
-            processes.push(Process::start(dir.path(), &name, &context.binary, &args)?);
+            let key_file = (access == Access::Keyed).then_some("cluster.key");
+            let launch = Launch::new(&context.binary, &name)
+                .cluster(&cluster)
+                .name(&name)
+                .interface("lo")
+                .port(*port)
+                .option("--config", "roundel.toml")
+                .optional("--key-file", key_file);
+            let args = launch.arguments();
+            processes.push(Process::start(dir.path(), &name, &context.binary, args)?);
         }
         Ok(Ring {
             processes,
@@ -134,28 +125,16 @@ pub fn write_private(path: &Path, text: &str) -> Result<(), Fault> {
 /// # Errors
 /// No connection, no answer within the time of a start, an error of the node.
 pub fn ask(address: SocketAddr, method: &str, params: &Value) -> Result<Value, Fault> {
-    let call = json!({"jsonrpc": "2.0", "id": 1, "method": method, "params": params});
-    let answer = crate::plain::post(address, "/rpc", call.to_string().as_bytes())?;
-    let mut answer: Value = serde_json::from_slice(&answer)?;
-    match answer.get("error") {
-        Some(error) => Err(Fault::new(format!("{address} answers {method}: {error}"))),
-        None => Ok(answer["result"].take()),
-    }
+    let answer = Client::new(address, REQUEST_TIMEOUT).try_call(method, params.clone())?;
+    answer.map_err(|error| Fault::new(format!("{address} answers {method}: {error}")))
 }
 
 /// Tries until a put is on the storage of two nodes.
 pub fn until_durable(address: SocketAddr) -> Result<(), Fault> {
-    let start = Instant::now();
-    loop {
-        let params = json!({"key": "bench/first", "value": "durable"});
-        let why = match ask(address, "put", &params) {
-            Ok(written) if written["acks"].as_u64() >= Some(2) => return Ok(()),
-            Ok(written) => Fault::new(written.to_string()),
-            Err(fault) => fault,
-        };
-        if start.elapsed() > START_TIME_MAX {
-            return Err(why.of("no durable put since the start"));
-        }
-        std::thread::sleep(POLL);
-    }
+    let params = json!({"key": "bench/first", "value": "durable"});
+    let put = || match ask(address, "put", &params)? {
+        written if written["acks"].as_u64() >= Some(2) => Ok(()),
+        written => Err(Fault::new(written.to_string())),
+    };
+    wait::poll(START_TIME_MAX, POLL, put).map_err(|why| why.of("no durable put since the start"))
 }

@@ -1,11 +1,15 @@
 //! Server processes: started, watched, measured from /proc, ended.
 
-use std::fs::{self, File};
+use std::fs;
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
-use std::thread;
-use std::time::{Duration, Instant};
+use std::process::Command;
+use std::time::Duration;
+
+use nix::unistd::Pid;
+use roundel_test_support::client::{Answer, Client};
+use roundel_test_support::process::{self, KILL_WITH_PARENT};
+use roundel_test_support::wait;
 
 use crate::fault::Fault;
 
@@ -13,17 +17,13 @@ use crate::fault::Fault;
 pub const START_TIME_MAX: Duration = Duration::from_secs(30);
 /// How long a server is left alone between two looks whether it answers.
 pub const POLL: Duration = Duration::from_millis(1);
-/// Processor time in /proc is counted in these.
-const TICKS_A_SECOND: f64 = 100.0;
+/// The limit for connecting to a server, and for each read and write.
+pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A running server; it ends with the value, or with this process.
 pub struct Process {
-    child: Child,
+    child: process::Process,
     name: String,
-    log: PathBuf,
-    output: PathBuf,
-    /// When it was executed.
-    pub started: Instant,
 }
 
 /// What processes have used.
@@ -45,40 +45,31 @@ impl Process {
         program: &Path,
         args: impl IntoIterator<Item = impl AsRef<std::ffi::OsStr>>,
     ) -> Result<Self, Fault> {
-        let (log, output) = (
-            dir.join(format!("{name}.log")),
-            dir.join(format!("{name}.out")),
-        );
-        let (log_file, output_file) = (File::create(&log)?, File::create(&output)?);
-        let started = Instant::now();
-        let child = Command::new("setpriv")
-            .args(["--pdeathsig", "KILL", "--"])
-            .arg(program)
-            .args(args)
-            .env_remove("RUST_LOG")
-            .current_dir(dir)
-            .stdin(Stdio::null())
-            .stdout(output_file)
-            .stderr(log_file)
-            .spawn()
+        let [output, log] = ["out", "log"].map(|ending| dir.join(format!("{name}.{ending}")));
+        // Not `bound_command`: the start of one more program would add to the measured times.
+        let [setpriv, options @ ..] = KILL_WITH_PARENT;
+        let mut command = Command::new(setpriv);
+        command.args(options).arg(program).args(args);
+        command.env_remove("RUST_LOG").current_dir(dir);
+        let child = process::Process::spawn_with_files(&mut command, &output, &log)
             .map_err(|error| Fault::from(error).of("setpriv (util-linux) cannot be run"))?;
-        Ok(Process {
-            child,
-            name: name.to_owned(),
-            log,
-            output,
-            started,
-        })
+        let name = name.to_owned();
+        Ok(Process { child, name })
     }
 
     /// Its number.
     pub fn pid(&self) -> u32 {
-        self.child.id()
+        self.child.pid().as_raw().cast_unsigned()
+    }
+
+    /// The time since the program was executed.
+    pub fn age(&self) -> Duration {
+        self.child.age()
     }
 
     /// What it has printed.
     pub fn printed(&self) -> String {
-        fs::read_to_string(&self.output).unwrap_or_default()
+        self.child.printed()
     }
 
     /// Looks until there is something, or the process has ended, or time is up.
@@ -87,20 +78,14 @@ impl Process {
         what: &str,
         mut look: impl FnMut(&Self) -> Option<T>,
     ) -> Result<T, Fault> {
-        let start = Instant::now();
-        loop {
-            if let Some(found) = look(self) {
-                return Ok(found);
-            }
-            if let Some(status) = self.child.try_wait()? {
-                return Err(self.fault(&format!("it ended with {status}")));
-            }
-            if start.elapsed() > START_TIME_MAX {
-                let seconds = START_TIME_MAX.as_secs();
-                return Err(self.fault(&format!("{what}: not within {seconds} s")));
-            }
-            thread::sleep(POLL);
-        }
+        let outcome = wait::poll(START_TIME_MAX, POLL, || match look(self) {
+            Some(found) => Ok(Ok(found)),
+            None => self.child.exit_status().map(Err).ok_or(()),
+        });
+        let seconds = START_TIME_MAX.as_secs();
+        outcome
+            .map_err(|()| self.fault(&format!("{what}: not within {seconds} s")))?
+            .map_err(|status| self.fault(&format!("it ended with {status}")))
     }
 
     /// Waits until it takes TCP connections.
@@ -112,7 +97,7 @@ impl Process {
 
     /// A fault of this process, with the end of its log.
     pub fn fault(&self, what: &str) -> Fault {
-        let log = fs::read_to_string(&self.log).unwrap_or_default();
+        let log = self.child.log();
         let lines: Vec<&str> = log.lines().collect();
         let end = lines[lines.len().saturating_sub(4)..].join("\n    ");
         Fault::new(format!("{}: {what}\n    {end}", self.name))
@@ -124,41 +109,28 @@ impl Process {
     }
 }
 
-impl Drop for Process {
-    fn drop(&mut self) {
-        // It may have ended by itself.
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-    }
-}
-
 /// What a process has used so far, by /proc.
 pub fn usage(pid: u32) -> Result<Usage, Fault> {
-    let read = |name: &str| fs::read_to_string(format!("/proc/{pid}/{name}"));
-    let odd = |name: &str| Fault::new(format!("/proc/{pid}/{name} has another form"));
-    let stat = read("stat")?;
-    let (_, after) = stat.rsplit_once(") ").ok_or_else(|| odd("stat"))?;
-    // proc_pid_stat(5): utime and stime are fields 14 and 15, and the state is field 3.
-    let ticks: Vec<f64> = after
-        .split_whitespace()
-        .skip(11)
-        .take(2)
-        .filter_map(|field| field.parse().ok())
-        .collect();
-    let value = |text: &str, name: &str| -> Option<f64> {
-        let line = text.lines().find_map(|line| line.strip_prefix(name))?;
-        line.split_whitespace().next()?.parse().ok()
-    };
-    let kib = value(&read("status")?, "VmRSS:").ok_or_else(|| odd("status"))?;
-    let written = value(&read("io")?, "write_bytes:").ok_or_else(|| odd("io"))?;
-    if ticks.len() != 2 {
-        return Err(odd("stat"));
-    }
+    let usage = process::Usage::of(Pid::from_raw(pid.cast_signed()))?;
     Ok(Usage {
-        cpu_s: (ticks[0] + ticks[1]) / TICKS_A_SECOND,
-        rss_bytes: kib * 1_024.0,
-        written_bytes: written,
+        cpu_s: usage.cpu.as_secs_f64(),
+        rss_bytes: usage.rss_bytes as f64,
+        written_bytes: usage.write_bytes as f64,
     })
+}
+
+/// Sends a request with `send`, and returns the body of the answer.
+///
+/// # Errors
+/// No connection, no answer in time, or not status 200.
+pub fn fetch(
+    address: SocketAddr,
+    send: impl FnOnce(Client) -> std::io::Result<Answer>,
+) -> Result<String, Fault> {
+    match send(Client::new(address, REQUEST_TIMEOUT))? {
+        Answer { status: 200, body } => Ok(body),
+        Answer { body, .. } => Err(Fault::new(format!("{address} answers {body}"))),
+    }
 }
 
 /// The processes that this one has started and that still run: of a board, the workers of scripts.

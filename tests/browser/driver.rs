@@ -2,15 +2,18 @@
 //! what that lacks, the DevTools protocol.
 
 use std::fs;
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Stdio};
 use std::thread;
 use std::time::Duration;
 
 use base64::Engine;
+use roundel_test_support::client::Client;
+use roundel_test_support::process::bound_command;
+use roundel_test_support::wait::{until, until_timed};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::process::{artefacts, exchange, until};
+use crate::process::{DEADLINE, artefacts};
 
 const PORT: u16 = 9_515;
 /// Nothing is looked up, fetched or reported; the namespace has no way out anyway.
@@ -52,8 +55,7 @@ impl Browser {
 
     fn start_with(accepts_any_certificate: bool) -> Self {
         let profile = tempfile::tempdir().expect("there is room for a profile");
-        let driver = Command::new("setpriv")
-            .args(["--pdeathsig", "KILL", "chromedriver"])
+        let driver = bound_command("chromedriver")
             .arg(format!("--port={PORT}"))
             .stdin(Stdio::null())
             .stdout(Stdio::null())
@@ -65,9 +67,11 @@ impl Browser {
             session: String::new(),
             _profile: profile,
         };
-        until("chromedriver answers (package chromium-driver)", || {
-            request("GET", "/status", &Value::Null)
-        });
+        until(
+            "chromedriver answers (package chromium-driver)",
+            DEADLINE,
+            || request("GET", "/status", &Value::Null),
+        );
         let directory = format!("--user-data-dir={}", browser._profile.path().display());
         let arguments: Vec<&str> = ARGUMENTS.into_iter().chain([directory.as_str()]).collect();
         let capabilities = json!({"capabilities": {"alwaysMatch": {
@@ -122,7 +126,7 @@ impl Browser {
 
     /// Waits until an expression is true; answers how long that took.
     pub fn wait(&self, what: &str, expression: &str) -> Duration {
-        let (_, took) = until(what, || {
+        let (_, took) = until_timed(what, DEADLINE, || {
             match self.run(&format!("return Boolean({expression})")) {
                 Value::Bool(true) => Ok(()),
                 _ => Err(format!(
@@ -136,7 +140,7 @@ impl Browser {
 
     /// Waits until an element shows a text.
     pub fn shows(&self, selector: &str, text: &str) {
-        until(text, || {
+        until(text, DEADLINE, || {
             let shown = self.text(selector);
             shown.contains(text).then_some(()).ok_or(shown)
         });
@@ -277,14 +281,11 @@ fn request(method: &str, path: &str, body: &Value) -> Result<Value, String> {
     } else {
         body.to_string()
     };
-    let text = format!(
-        "{method} {path} HTTP/1.1\r\nHost: 127.0.0.1:{PORT}\r\nContent-Type: application/json\r\n\
-         Connection: close\r\nContent-Length: {}\r\n\r\n{body}",
-        body.len()
-    );
-    let answer = exchange(([127, 0, 0, 1], PORT).into(), &text).ok_or("no answer")?;
-    let (_, body) = answer.split_once("\r\n\r\n").ok_or("no body")?;
-    let answer: Value = serde_json::from_str(body).map_err(|error| format!("{error}: {body}"))?;
+    // Chromedriver keeps its connections open.
+    let client = Client::new(([127, 0, 0, 1], PORT).into(), DEADLINE).without_waiting_for_close();
+    let answer = client.send_json(method, path, body.as_bytes());
+    let body = answer.map_err(|error| format!("no answer: {error}"))?.body;
+    let answer: Value = serde_json::from_str(&body).map_err(|error| format!("{error}: {body}"))?;
     match answer["value"].get("error") {
         Some(_) => Err(answer["value"].to_string()),
         None => Ok(answer["value"].clone()),

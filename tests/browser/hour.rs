@@ -2,11 +2,12 @@
 //! board let in, one unplugged and back, and a copy of everything taken.
 
 use roundel_test_support::namespace::exclusive;
+use roundel_test_support::wait::until;
 use serde_json::json;
 
 use crate::driver::Browser;
 use crate::owner::lan;
-use crate::process::{Ring, until};
+use crate::process::{DEADLINE, Ring};
 
 const CODE: &str = "0123-4567\r\n";
 const PASSWORD: &str = "correct horse";
@@ -40,7 +41,7 @@ fn claim(browser: &Browser, ring: &mut Ring) {
     browser.click("#door-go");
     browser.wait("the owner", &says("reader-act", "Account"));
     for index in 0..ring.boards().len() {
-        until("the ring has a key", || {
+        until("the ring has a key", DEADLINE, || {
             let state = ring.board(index).call("get_key_state", json!({}));
             match state {
                 Ok(state) if state["access"] == "keyed" => Ok(()),
@@ -97,7 +98,7 @@ fn the_first_hour_of_an_owner_with_a_phone() {
         ring.board(1).start();
         ring.settle(3);
         browser.wait("all is well", &says("health-ring", "3 boards, all present"));
-        until("what it missed is there", || {
+        until("what it missed is there", DEADLINE, || {
             let listed = ring.board(1).call("list_items", json!({}));
             let listed = listed.map_err(|error| error.to_string())?.to_string();
             match listed.contains("written meanwhile") {
@@ -165,7 +166,7 @@ fn a_board_that_was_claimed_by_itself_joins_the_other_from_its_page() {
         // The second one is opened and claimed before anybody lets it in.
         ring.add_card("lan0", "attic", CODE);
         let state = "get_node_state";
-        until("it runs", || {
+        until("it runs", DEADLINE, || {
             ring.board(1)
                 .call(state, json!({}))
                 .map_err(|it| it.to_string())

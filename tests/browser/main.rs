@@ -20,3 +20,6 @@ mod shape;
 mod update;
 mod voter;
 mod warning;
+
+/// The program that Cargo built for this target.
+const ROUNDEL: &str = env!("CARGO_BIN_EXE_roundel");

@@ -4,10 +4,11 @@
 use std::process::Command;
 
 use roundel_test_support::namespace::exclusive;
+use roundel_test_support::wait::until;
 use serde_json::{Value, json};
 
 use crate::driver::Browser;
-use crate::process::{Ring, exchange, until};
+use crate::process::{DEADLINE, Ring};
 
 const KEY: [u8; 32] = [7; 32];
 const PASSWORD: &str = "correct horse";
@@ -42,7 +43,7 @@ fn reader(word: &str) -> String {
 
 /// The code that a board logs once it is ready, which is later than it is a member.
 fn code_of(ring: &mut Ring) -> String {
-    let (code, _) = until("a code is logged", || {
+    let code = until("a code is logged", DEADLINE, || {
         let log = ring.board(0).log();
         let plain = log.replace("\u{1b}[3mcode\u{1b}[0m\u{1b}[2m=\u{1b}[0m", "code=");
         let code = plain
@@ -194,14 +195,10 @@ fn the_owner_makes_the_ring_private_and_others_see_only_the_login() {
 /// Claims a board from its own machine, as the page does.
 fn claim_here(ring: &mut Ring) {
     let body = json!({"code": code_of(ring), "password": PASSWORD}).to_string();
-    let at = ring.board(0).at();
-    let request = format!(
-        "POST /presentation/claim HTTP/1.1\r\nHost: {at}\r\nContent-Type: application/json\r\n\
-         Content-Length: {}\r\nConnection: close\r\n\r\n{body}",
-        body.len()
-    );
-    let answer = exchange(at, &request).expect("an answer");
-    assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");
+    let client = ring.board(0).client();
+    let answer = client.send_json("POST", "/presentation/claim", body.as_bytes());
+    let answer = answer.expect("an answer");
+    assert_eq!(answer.status, 200, "{answer:?}");
 }
 
 #[test]
@@ -228,7 +225,7 @@ fn the_owner_of_one_board_is_that_of_all_and_confirms_the_ring() {
         browser.click("#sure-go");
         browser.wait("no banner", "document.getElementById('banner').hidden");
         for index in 0..3 {
-            until("the board is keyed", || {
+            until("the board is keyed", DEADLINE, || {
                 let state = ring.board(index).call("get_key_state", json!({}));
                 match state {
                     Ok(state) if state["access"] == "keyed" => Ok(()),
@@ -339,11 +336,8 @@ fn an_open_ring_says_so_in_red_with_and_without_scripts() {
     exclusive(|| {
         let mut ring = Ring::open("attic");
         let said = "This ring is open: whoever reaches it may change everything in it.";
-        let request = format!(
-            "GET /presentation HTTP/1.1\r\nHost: {}\r\nConnection: close\r\n\r\n",
-            ring.board(0).at()
-        );
-        let document = exchange(ring.board(0).at(), &request).expect("it answers");
+        let answer = ring.board(0).client().get("/presentation");
+        let document = answer.expect("it answers").body;
         let row = format!("<div data-tone=\"bad\"><p>{said}</p></div>");
         assert!(document.contains(&row), "the document says so: {document}");
         let browser = Browser::start();
@@ -376,10 +370,8 @@ fn what_was_wrong_at_the_start_is_a_banner_with_and_without_scripts() {
     exclusive(|| {
         let mut ring = Ring::tolerant("attic", "\nport = \"<b>\"\n");
         let said = "config.toml, line 2: port = \"<b>\" is not possible";
-        let at = ring.board(0).at();
-        let request =
-            format!("GET /presentation HTTP/1.1\r\nHost: {at}\r\nConnection: close\r\n\r\n");
-        let document = exchange(at, &request).expect("it answers");
+        let answer = ring.board(0).client().get("/presentation");
+        let document = answer.expect("it answers").body;
         let spelt = said.replace('<', "&lt;").replace('>', "&gt;");
         let spelt = spelt.replace('"', "&quot;");
         assert!(

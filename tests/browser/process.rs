@@ -1,43 +1,28 @@
 //! Boards of a test: processes on `lo` with a data directory each, and calls to them.
 
-use std::fs::{self, File};
-use std::io::{BufRead, BufReader, Read, Write};
-use std::net::{SocketAddr, TcpStream};
+use std::fs;
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
-use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use nix::sys::signal::{Signal, kill};
-use nix::unistd::Pid;
+use nix::sys::signal::Signal;
 use roundel::security::key::ClusterKey;
+use roundel_test_support::client::Client;
+use roundel_test_support::daemon::{Daemon, Launch};
+use roundel_test_support::wait::until;
 use serde_json::{Value, json};
 use tempfile::TempDir;
+
+use crate::ROUNDEL;
 
 /// Everything here is done within this, even on a busy machine.
 pub const DEADLINE: Duration = Duration::from_secs(20);
 const FIRST_PORT: u16 = 38_400;
 
-/// Asks until `look` gives a value; answers it and how long that took.
-///
-/// # Panics
-/// At the deadline, with what was still missing.
-pub fn until<T>(what: &str, mut look: impl FnMut() -> Result<T, String>) -> (T, Duration) {
-    let start = Instant::now();
-    loop {
-        match look() {
-            Ok(value) => return (value, start.elapsed()),
-            Err(missing) if start.elapsed() > DEADLINE => {
-                panic!("{what}: not within {DEADLINE:?}: {missing}")
-            }
-            Err(_) => thread::park_timeout(Duration::from_millis(10)),
-        }
-    }
-}
-
 /// A board.
 pub struct Board {
-    child: Option<Child>,
+    /// The process, unless it was killed.
+    daemon: Option<Daemon>,
     name: String,
     port: u16,
     directory: PathBuf,
@@ -184,7 +169,7 @@ impl Ring {
     fn board_named(&self, name: &str, discovery: bool) -> Board {
         let number = self.boards.len();
         Board {
-            child: None,
+            daemon: None,
             name: name.to_owned(),
             port: FIRST_PORT + u16::try_from(number).expect("there are few boards"),
             directory: self.directory.path().join(number.to_string()),
@@ -199,15 +184,20 @@ impl Ring {
 
     /// Waits until so many boards are members and all of them say so.
     pub fn settle(&self, boards: usize) {
-        for board in self.boards.iter().filter(|board| board.child.is_some()) {
-            until(&format!("{boards} boards at {}", board.name), || {
-                let nodes = board.nodes().ok_or("it does not answer")?;
-                let well = |node: &&Value| node["standing"] == "member" && node["alive"] == true;
-                match nodes.iter().filter(well).count() == boards {
-                    true => Ok(()),
-                    false => Err(format!("{nodes:?}")),
-                }
-            });
+        for board in self.boards.iter().filter(|board| board.daemon.is_some()) {
+            until(
+                &format!("{boards} boards at {}", board.name),
+                DEADLINE,
+                || {
+                    let nodes = board.nodes().ok_or("it does not answer")?;
+                    let well =
+                        |node: &&Value| node["standing"] == "member" && node["alive"] == true;
+                    match nodes.iter().filter(well).count() == boards {
+                        true => Ok(()),
+                        false => Err(format!("{nodes:?}")),
+                    }
+                },
+            );
         }
     }
 
@@ -226,7 +216,6 @@ impl Board {
     /// Starts the process.
     pub fn start(&mut self) {
         fs::create_dir_all(&self.directory).expect("the directory is ours");
-        let file = |name| File::create(self.directory.join(name)).expect("the directory is ours");
         let config = format!(
             "{2}open = {1}\n[ssdp]\nlisten = {0}\nsearch = {0}\nadvertise = {0}\n",
             self.discovery,
@@ -238,49 +227,38 @@ impl Board {
         let card = self.card.map(|code| {
             let card = self.directory.join("owner-code.txt");
             fs::write(&card, code).expect("the directory is ours");
-            ["--owner-code".into(), card.into_os_string()]
+            card
         });
-        let mut command = Command::new("setpriv");
+        let mut launch = Launch::new(ROUNDEL, self.data())
+            .cluster("home")
+            .name(&self.name)
+            .interface(self.interface)
+            .port(self.port)
+            .option("--config", path)
+            .optional("--owner-code", card)
+            .args(self.wrong.map(|_| "--tolerant"));
         if let Some(layer) = &self.layer {
-            command = Command::new("unshare");
-            command.args(["--mount", "--propagation", "private"]);
-            command.args(["sh", "-euc", OVERLAY, "sh"]);
-            command.arg(layer).arg(&self.directory).arg("setpriv");
+            launch = launch
+                .wrapper(["unshare", "--mount", "--propagation", "private"])
+                .wrapper(["sh", "-euc", OVERLAY, "sh"])
+                .wrapper([layer, &self.directory]);
         }
-        let child = command
-            .args(["--pdeathsig", "KILL", env!("CARGO_BIN_EXE_roundel"), "run"])
-            .args([
-                "--interface",
-                self.interface,
-                "--cluster",
-                "home",
-                "--name",
-                &self.name,
-            ])
-            .args(["--port", &self.port.to_string(), "--data"])
-            .arg(self.directory.join("data"))
-            .arg("--config")
-            .arg(path)
-            .args(self.wrong.map(|_| "--tolerant"))
-            .args(card.into_iter().flatten())
-            .stdin(Stdio::null())
-            .stdout(file("out"))
-            .stderr(file("log"))
-            .spawn();
-        self.child = Some(child.expect("setpriv runs (util-linux)"));
+        self.daemon = Some(launch.spawn(DEADLINE));
     }
 
     /// Ends the process as a power cut would.
     pub fn kill(&mut self) {
-        let mut child = self.child.take().expect("it runs");
-        child.kill().expect("it is our child");
-        child.wait().expect("it is our child");
+        self.daemon.take().expect("it runs").kill();
     }
 
     /// Sends it a signal.
     pub fn signal(&self, signal: Signal) {
-        let id = self.child.as_ref().expect("it runs").id();
-        kill(Pid::from_raw(id as i32), signal).expect("it is our child");
+        self.daemon.as_ref().expect("it runs").signal(signal);
+    }
+
+    /// A client of the board.
+    pub fn client(&self) -> Client {
+        Client::new(self.at(), DEADLINE)
     }
 
     /// The board's page.
@@ -300,7 +278,7 @@ impl Board {
 
     /// What it has logged.
     pub fn log(&self) -> String {
-        fs::read_to_string(self.directory.join("log")).unwrap_or_default()
+        self.daemon.as_ref().expect("it runs").log()
     }
 
     /// The lines of its cluster's state; none when it does not answer.
@@ -314,64 +292,9 @@ impl Board {
     /// # Errors
     /// The error object, or null when nobody answers.
     pub fn call(&self, method: &str, params: Value) -> Result<Value, Value> {
-        let request = json!({"jsonrpc": "2.0", "id": 1, "method": method, "params": params});
-        let body = request.to_string();
-        let head = format!(
-            "POST /rpc HTTP/1.1\r\nHost: {}\r\nContent-Type: application/json\r\n\
-             Connection: close\r\nContent-Length: {}\r\n\r\n",
-            self.at(),
-            body.len()
-        );
-        let text = exchange(self.at(), &(head + &body)).ok_or(Value::Null)?;
-        let (_, answer) = text.split_once("\r\n\r\n").ok_or(Value::Null)?;
-        let answer: Value = serde_json::from_str(answer).map_err(|_| Value::Null)?;
-        match answer.get("error") {
-            Some(error) => Err(error.clone()),
-            None => Ok(answer["result"].clone()),
-        }
+        let answer = self.client().try_call(method, params);
+        answer.unwrap_or(Err(Value::Null))
     }
-}
-
-impl Drop for Board {
-    fn drop(&mut self) {
-        if let Some(mut child) = self.child.take() {
-            // It may have ended.
-            let _ = child.kill();
-            let _ = child.wait();
-        }
-        if thread::panicking() {
-            let log = fs::read_to_string(self.directory.join("log")).unwrap_or_default();
-            let tail: Vec<_> = log.lines().rev().take(5).collect();
-            eprintln!(
-                "the end of the log of {}, last line first: {tail:#?}",
-                self.name
-            );
-        }
-    }
-}
-
-/// Sends a request and reads its answer; the text of head and body.
-pub fn exchange(to: SocketAddr, request: &str) -> Option<String> {
-    let mut stream = TcpStream::connect_timeout(&to, DEADLINE).ok()?;
-    stream.set_read_timeout(Some(DEADLINE)).ok()?;
-    stream.write_all(request.as_bytes()).ok()?;
-    let mut reader = BufReader::new(stream);
-    let (mut head, mut length) = (String::new(), 0);
-    while !head.ends_with("\r\n\r\n") {
-        let start = head.len();
-        if reader.read_line(&mut head).ok()? == 0 {
-            return None;
-        }
-        if let Some((name, value)) = head[start..].split_once(':')
-            && name.eq_ignore_ascii_case("content-length")
-        {
-            length = value.trim().parse().ok()?;
-        }
-    }
-    // Chromedriver keeps its connections open, so that the end is not waited for.
-    let mut body = vec![0; length];
-    reader.read_exact(&mut body).ok()?;
-    Some(head + &String::from_utf8(body).ok()?)
 }
 
 /// Where artefacts are kept.

@@ -6,10 +6,11 @@ use std::time::{Duration, Instant};
 
 use nix::sys::signal::Signal;
 use roundel_test_support::namespace::exclusive;
+use roundel_test_support::wait::until;
 use serde_json::{Value, json};
 
 use crate::driver::Browser;
-use crate::process::{Board, DEADLINE, Ring, exchange, until};
+use crate::process::{Board, DEADLINE, Ring};
 
 /// What is done to the ring is seen within this.
 const SEEN_MAX: Duration = Duration::from_secs(1);
@@ -44,7 +45,7 @@ fn lag(
 ) -> Duration {
     let mut known_at = None;
     let mut shown_at = None;
-    let (lag, _) = until(what, || {
+    let lag = until(what, DEADLINE, || {
         if known_at.is_none() && ring.board(0).nodes().is_some_and(|nodes| known(&nodes)) {
             known_at = Some(Instant::now());
         }
@@ -207,7 +208,7 @@ fn two_rings_that_meet_become_one_on_the_page() {
     exclusive(|| {
         let mut ring = Ring::of(&["calm-heron"]);
         ring.add_alone("attic");
-        until("a ring of its own", || {
+        until("a ring of its own", DEADLINE, || {
             match ring.board(1).nodes().map(|nodes| nodes.len()) {
                 Some(1) => Ok(()),
                 other => Err(format!("{other:?}")),
@@ -347,8 +348,8 @@ fn the_first_data_is_there_at_once() {
         let mut ring = Ring::of(&["calm-heron", "brave-otter", "attic"]);
         let at = ring.board(0).at();
         let start = Instant::now();
-        let page = format!("GET /presentation HTTP/1.1\r\nHost: {at}\r\nConnection: close\r\n\r\n");
-        let document = exchange(at, &page).expect("the page");
+        let answer = ring.board(0).client().get("/presentation");
+        let document = answer.expect("it answers").body;
         let whole = start.elapsed();
         assert!(document.contains("brave-otter") && document.contains("3 boards, all present"));
 

@@ -1,14 +1,17 @@
 //! Scripts on the page: tried before they are saved, and their runs on any board.
 
 use roundel_test_support::namespace::exclusive;
+use roundel_test_support::wait::until;
 use serde_json::{Value, json};
 
 use crate::driver::Browser;
-use crate::process::{Board, Ring, until};
+use crate::process::{Board, DEADLINE, Ring};
 
 fn done(board: &Board, method: &str, params: Value) -> Value {
     let call = || board.call(method, params.clone());
-    until(method, || call().map_err(|error| error.to_string())).0
+    until(method, DEADLINE, || {
+        call().map_err(|error| error.to_string())
+    })
 }
 
 /// A ring that takes definitions and has one, and the page of its first board.

@@ -1,10 +1,11 @@
 //! The page says who decides on strong keys, and what to do when nobody can.
 
 use roundel_test_support::namespace::exclusive;
+use roundel_test_support::wait::until;
 use serde_json::json;
 
 use crate::driver::Browser;
-use crate::process::{Ring, until};
+use crate::process::{DEADLINE, Ring};
 
 #[test]
 fn voters_are_named_and_so_is_what_to_do_when_too_few_are_there() {
@@ -13,7 +14,7 @@ fn voters_are_named_and_so_is_what_to_do_when_too_few_are_there() {
         let mut ring = Ring::of(&names);
         let browser = Browser::start();
         browser.open(&ring.board(0).page());
-        until("a strong key", || {
+        until("a strong key", DEADLINE, || {
             let put = ring
                 .board(0)
                 .call("put", json!({"key": "strong/a", "value": 1}));
@@ -34,7 +35,7 @@ fn voters_are_named_and_so_is_what_to_do_when_too_few_are_there() {
 fn the_casting_vote_warns_of_unplugging_and_a_strong_key_has_a_revision_for_a_date() {
     exclusive(|| {
         let mut ring = Ring::of(&["attic", "cellar"]);
-        let (casting, _) = until("a casting vote", || {
+        let casting = until("a casting vote", DEADLINE, || {
             let put = json!({"key": "strong/a", "value": 1});
             ring.board(0)
                 .call("put", put)

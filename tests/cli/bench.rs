@@ -2,14 +2,16 @@
 //! fails is reported, and Ctrl-C ends it in order.
 
 use std::collections::BTreeSet;
-use std::process::{Command, Stdio};
-use std::time::{Duration, Instant};
+use std::process::Stdio;
+use std::time::Duration;
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
+use roundel_test_support::process;
+use roundel_test_support::wait::until_true;
 use serde_json::Value;
 
-use crate::{Fake, roundel};
+use crate::{Fake, ROUNDEL, roundel};
 
 /// A board that takes everything.
 fn willing() -> Fake {
@@ -102,18 +104,16 @@ fn bench_without_a_board_is_unavailable_and_a_bad_number_is_usage() {
 fn bench_ends_in_order_on_an_interrupt() {
     let fake = willing();
     let address = fake.address.to_string();
-    let child = Command::new(env!("CARGO_BIN_EXE_roundel"))
+    let child = process::command(ROUNDEL)
         .args(["bench", "--seconds", "600", "--keys", "10", "--node"])
         .args([&address, "--json", "--operation", "put"])
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
         .spawn()
         .expect("the program runs");
-    let start = Instant::now();
-    while keys(&fake, "put").is_empty() {
-        assert!(start.elapsed() < Duration::from_secs(20), "it puts nothing");
-        std::thread::park_timeout(Duration::from_millis(5));
-    }
+    until_true("it puts a key", Duration::from_secs(20), || {
+        !keys(&fake, "put").is_empty()
+    });
     let pid = Pid::from_raw(child.id().cast_signed());
     kill(pid, Signal::SIGINT).expect("it is our child");
     let output = child.wait_with_output().expect("it is our child");

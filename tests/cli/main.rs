@@ -15,10 +15,12 @@ use std::io::{Read, Write};
 use std::net::TcpListener;
 use std::process::{Command, Output, Stdio};
 
+use self::fake::Fake;
+use roundel_test_support::process;
 use serde_json::{Value, json};
 
-use self::fake::Fake;
-
+/// The program that Cargo built for this target.
+const ROUNDEL: &str = env!("CARGO_BIN_EXE_roundel");
 const VERBS: &[&str] = &[
     "key",
     "run",
@@ -48,7 +50,7 @@ const VERBS: &[&str] = &[
 ];
 
 fn command(args: &[&str]) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_roundel"));
+    let mut command = process::command(ROUNDEL);
     command
         .args(args)
         .env_remove("ROUNDEL_NODE")

@@ -10,10 +10,11 @@ use std::time::{Duration, Instant};
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
+use roundel_test_support::process;
 use serde_json::{Value, json};
 
 use crate::fake::Fake;
-use crate::{code, command, error, result, text};
+use crate::{ROUNDEL, code, command, error, result, text};
 
 const TTL: Duration = Duration::from_secs(5);
 /// Starts a process that heeds no SIGTERM, and has the output open for as long as it lives.
@@ -50,8 +51,8 @@ fn granting(renewals: usize, other: Option<SocketAddr>) -> (Fake, Arc<OnceLock<I
 
 /// The program, with signals set by this option of `env`, whatever the tests have inherited.
 pub fn with_signals(option: &str) -> Command {
-    let mut command = Command::new("env");
-    command.args([option, env!("CARGO_BIN_EXE_roundel")]);
+    let mut command = process::command("env");
+    command.args([option, ROUNDEL]);
     command.stdin(Stdio::null());
     command.stdout(Stdio::piped()).stderr(Stdio::piped());
     command

@@ -7,10 +7,11 @@ use std::process::{Child, ExitStatus};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::thread::sleep;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use nix::sys::signal::{Signal, kill, killpg};
 use nix::unistd::Pid;
+use roundel_test_support::wait::until_true;
 use serde_json::json;
 
 use crate::fake::Fake;
@@ -25,6 +26,8 @@ timeout 60 sh -c "$work" &
 setsid sh -c "$work" &
 (setsid sh -c "$work" &)
 "#;
+/// The deadline is well before the workers would end by themselves.
+const DEADLINE: Duration = Duration::from_secs(20);
 const LOCK: &[&str] = &["lock", "a", "--ttl", "15s"];
 const WATCH: &[&str] = &["watch", "strong/"];
 
@@ -111,7 +114,9 @@ impl Job {
     }
 
     fn wait_for_workers(&self) {
-        until("the workers end", || self.shared.running().is_empty());
+        until_true("the workers end", DEADLINE, || {
+            self.shared.running().is_empty()
+        });
     }
 }
 
@@ -122,15 +127,6 @@ impl Drop for Job {
         }
         let _ = self.verb.kill();
         let _ = self.verb.wait();
-    }
-}
-
-/// The deadline is well before the workers would end by themselves.
-fn until(what: &str, is_done: impl Fn() -> bool) {
-    let began = Instant::now();
-    while !is_done() {
-        assert!(began.elapsed() < Duration::from_secs(20), "{what}");
-        sleep(Duration::from_millis(10));
     }
 }
 
@@ -218,7 +214,7 @@ fn a_watch_ends_every_descendant_before_a_signal_ends_it() {
 #[test]
 fn a_watch_keeps_the_daemons_of_a_command_that_has_exited() {
     let mut job = Job::start(WATCH, "exit");
-    until("the supervisor exits", || {
+    until_true("the supervisor exits", DEADLINE, || {
         kill(job.supervisor, None).is_err()
     });
     kill(job.id(), Signal::SIGTERM).unwrap();

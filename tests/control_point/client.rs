@@ -2,13 +2,14 @@
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Stdio};
 use std::time::Duration;
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use roundel_test_support::lab::node::{Node, Start};
 use roundel_test_support::lab::{Board, Lab};
+use roundel_test_support::process::bound_command;
 use roundel_test_support::wait;
 use serde_json::Value;
 
@@ -77,9 +78,8 @@ impl Listening {
         let output = lab.directory().join(format!("{name}.txt"));
         let file = File::create(&output).expect("the lab's directory is there");
         let errors = file.try_clone().expect("a file can be shared");
-        let mut command = Command::new("setpriv");
+        let mut command = bound_command(program);
         command
-            .args(["--pdeathsig", "KILL", program])
             .args(arguments)
             .env("PYTHONUNBUFFERED", "1")
             .stdin(Stdio::null())
@@ -101,7 +101,7 @@ impl Listening {
             said if is_so(&said) => Ok(()),
             said => Err(format!("it said {said}")),
         };
-        wait::until(what, PATIENCE, look).1
+        wait::until_timed(what, PATIENCE, look).1
     }
 }
 

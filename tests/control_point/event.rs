@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use roundel_test_support::lab::Lab;
 use roundel_test_support::lab::node::Node;
-use roundel_test_support::wait::{is_long, until};
+use roundel_test_support::wait::{is_long, until, until_timed};
 use serde_json::{Value, json};
 
 use crate::ROUNDEL;
@@ -150,7 +150,7 @@ fn subscriber_that_never_answers_costs_one_connection_and_is_dropped() {
         let gone = answer.starts_with("HTTP/1.1 412");
         gone.then_some(()).ok_or(answer)
     };
-    let (_, after) = until("it is dropped", Duration::from_secs(60), renewed);
+    let (_, after) = until_timed("it is dropped", Duration::from_secs(60), renewed);
     println!("dropped {after:?} after its third event");
     node.call("remove", json!({"key": "0"}))
         .expect("a lone board removes");

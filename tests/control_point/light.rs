@@ -2,13 +2,12 @@
 //! and a web server whose name Python's zeroconf announces.
 
 use roundel_test_support::lab::Lab;
-use roundel_test_support::lab::node::Node;
+use roundel_test_support::lab::node::{Node, binary};
 use roundel_test_support::wait;
 use serde_json::{Value, json};
 
 use crate::ROUNDEL;
 use crate::client::{Listening, PATIENCE, installed, json_lines};
-use crate::search::binary;
 
 /// What the light calls its service.
 const SERVICE: &str = "SwitchPower";
@@ -57,11 +56,11 @@ fn a_script_switches_a_light_of_another_make() {
     );
     let search = ["search", "--all", "--interface", "eth0", "--json"];
     let find = || {
-        let found = json_lines(&lab.board(0).output(&binary(), &search));
+        let found = json_lines(&lab.board(0).output(&binary(ROUNDEL), &search));
         let hall = found.into_iter().find(|device| device["name"] == "Hall");
         hall.ok_or_else(|| light.said())
     };
-    let (hall, _) = wait::until("the light is found", PATIENCE, find);
+    let hall = wait::until("the light is found", PATIENCE, find);
     let usn = hall["udn"].as_str().expect("it has a name of its own");
     node.call("set_device", json!({"name": "hall", "usn": usn}))
         .expect("an administrator defines it");
@@ -99,5 +98,5 @@ fn a_script_reaches_another_host_by_its_local_name() {
         let status = job(&node, "ring.request('lamp', {method: 'post'}).status");
         status.map_err(|error| format!("{error}: {}", lamp.said()))
     };
-    assert_eq!(wait::until("the lamp answers", PATIENCE, request).0, 204);
+    assert_eq!(wait::until("the lamp answers", PATIENCE, request), 204);
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-use roundel_test_support::lab::node::Node;
+use roundel_test_support::lab::node::{Node, binary};
 use roundel_test_support::lab::{Board, Lab};
 use serde_json::Value;
 
@@ -82,18 +82,14 @@ fn by_udn<'a>(devices: &'a [Value], udn: &str) -> &'a Value {
 #[test]
 fn nobody_on_the_lan_is_said_and_not_listed() {
     let lab = Lab::new(ROUNDEL, "cp-nobody", 1);
-    let said = lab
-        .board(0)
-        .output(&binary(), &["search", "--all", "--interface", "eth0"]);
+    let said = lab.board(0).output(
+        &binary(ROUNDEL),
+        &["search", "--all", "--interface", "eth0"],
+    );
     assert!(
         said.starts_with("roundel: no UPnP device answers on the LAN\n  next: "),
         "{said}"
     );
-}
-
-pub fn binary() -> String {
-    let named = std::env::var("ROUNDEL_BINARY");
-    named.unwrap_or_else(|_| ROUNDEL.to_owned())
 }
 
 #[test]
@@ -118,7 +114,7 @@ fn every_device_is_listed_and_only_fetched_from_where_it_answered() {
     announce(lab.board(4), "large", url(4, 80));
     serve(lab.board(5), 80, None);
     announce(lab.board(5), "silent", url(5, 80));
-    let binary = binary();
+    let binary = binary(ROUNDEL);
     let start = Instant::now();
     let said = lab.board(6).output(
         &binary,

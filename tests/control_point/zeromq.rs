@@ -76,7 +76,7 @@ fn heartbeats_are_answered_during_a_watch_and_a_probe_is_skipped() {
     let lab = Lab::new(ROUNDEL, "cp-heartbeat", 2);
     let node = Node::start(&lab, 0);
     let params = json!({"prefix": "strong/"});
-    let (watch, _) = wait::until("strong keys work", PATIENCE, || {
+    let watch = wait::until("strong keys work", PATIENCE, || {
         let watch = node.call("watch_items", params.clone());
         watch.map_err(|error| error.message)
     });

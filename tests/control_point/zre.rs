@@ -42,7 +42,7 @@ fn heard(peer: &Listening, what: &str, fits: impl Fn(&Value) -> bool) -> Value {
         let found = events.filter(|it| fits(it)).last();
         found.ok_or_else(|| said.clone())
     };
-    wait::until(what, Duration::from_secs(30), look).0
+    wait::until(what, Duration::from_secs(30), look)
 }
 
 #[test]
@@ -69,7 +69,7 @@ fn boards_and_pyre_peers_whisper_and_shout() {
     assert_eq!(reply["status"], "not-found", "{reply}");
 
     let call = |method: &str, params: Value| node.call(method, params).expect("it is answered");
-    let (peers, _) = wait::until("the board knows both", Duration::from_secs(20), || {
+    let peers = wait::until("the board knows both", Duration::from_secs(20), || {
         let peers = call("get_peers", json!({}));
         let count = peers["peers"].as_array().map_or(0, Vec::len);
         if count == 2 {

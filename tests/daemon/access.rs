@@ -6,7 +6,7 @@
 use std::fs;
 use std::net::{SocketAddr, UdpSocket};
 use std::path::{Path, PathBuf};
-use std::process::{Command, Output};
+use std::process::Output;
 use std::time::{Duration, Instant};
 
 use base64::Engine;
@@ -15,12 +15,15 @@ use roundel::security::hex;
 use roundel::security::key::ClusterKey;
 use roundel::security::rnd1::Carriage;
 use roundel::security::rnd1::client::{ClientSession, Sent};
+use roundel_test_support::client::Client;
+use roundel_test_support::daemon::Daemon;
 use roundel_test_support::namespace::alone;
+use roundel_test_support::process;
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::client;
-use crate::process::{DEADLINE, Daemon};
+use crate::ROUNDEL;
+use crate::process::{DEADLINE, assert_well, start_board};
 
 /// A directory with a key, and the configuration of a board that grants loopback only reads.
 struct Place {
@@ -48,7 +51,7 @@ impl Place {
         let text = |path: PathBuf| path.display().to_string();
         let (config, key) = (text(self.config()), text(self.key_file()));
         let data = self.directory.path().join("data");
-        Daemon::start(&data, &["--config", &config, "--key-file", &key])
+        start_board(&data, &["--config", &config, "--key-file", &key])
     }
 }
 
@@ -57,7 +60,7 @@ fn key() -> ClusterKey {
 }
 
 fn roundel(args: &[&str], environment: &[(&str, &str)]) -> Output {
-    Command::new(env!("CARGO_BIN_EXE_roundel"))
+    process::command(ROUNDEL)
         .args(args)
         .envs(environment.iter().copied())
         .output()
@@ -136,7 +139,7 @@ fn verbs_prove_themselves_with_a_key_or_a_token() {
         );
         assert_eq!(board.logged(&token("read")[..40]), 0, "no token is logged");
         board.signal(nix::sys::signal::Signal::SIGTERM);
-        board.wait_end();
+        board.wait_exit(DEADLINE);
     });
 }
 
@@ -154,7 +157,9 @@ fn everything_said(board: &Daemon) -> Vec<u8> {
             let call = serde_json::json!({"jsonrpc": "2.0", "id": 1, "method": method.name,
                     "params": params});
             said.extend(
-                client::post(board.at, call.to_string().as_bytes())
+                board
+                    .client()
+                    .post(call.to_string().as_bytes())
                     .body
                     .into_bytes(),
             );
@@ -171,7 +176,7 @@ fn everything_said(board: &Daemon) -> Vec<u8> {
         "/rnd1",
     ];
     for path in paths {
-        said.extend(client::get(board.at, path).body.into_bytes());
+        said.extend(board.client().get(path).unwrap().body.into_bytes());
     }
     for verb in [
         &["status"][..],
@@ -195,7 +200,7 @@ fn no_method_and_no_document_tells_a_secret() {
         let key_file = directory.path().join("cluster.key");
         fs::write(&key_file, key().to_text()).expect("it is ours");
         let data = directory.path().join("data");
-        let mut board = Daemon::start(&data, &["--key-file", file(&key_file)]);
+        let mut board = start_board(&data, &["--key-file", file(&key_file)]);
         let told = roundel(
             &["key", "token", "--scope", "admin", "--data", file(&data)],
             &[],
@@ -223,7 +228,7 @@ fn no_method_and_no_document_tells_a_secret() {
                 assert!(!whole.contains(&packed), "{name} is told in base64");
             }
         }
-        board.assert_well();
+        assert_well(&mut board);
     });
 }
 
@@ -246,7 +251,7 @@ fn a_key_of_another_cluster_is_refused_and_one_is_not_asked_for_where_there_is_n
         );
         fs::write(place.config(), "open = true\n").expect("it is ours");
         let (data, config) = (place.directory.path().join("open"), place.config());
-        let keyless = Daemon::start(&data, &["--config", file(&config)]);
+        let keyless = start_board(&data, &["--config", file(&config)]);
         let (code, said) = put(&keyless);
         assert!(code == Some(5) && said.contains("it has no key"), "{said}");
     });
@@ -282,7 +287,7 @@ fn datagram(at: SocketAddr, fields: &str, body: &str) -> Vec<u8> {
 
 /// A session by the board's challenge.
 fn session(at: SocketAddr) -> ClientSession {
-    let said: Value = client::get(at, "/rnd1").json();
+    let said: Value = Client::new(at, DEADLINE).get("/rnd1").unwrap().json();
     let member = |name: &str| said[name].as_str().expect("a challenge has it");
     let (board, nonce) = (hex::decode(member("to")), hex::decode(member("nonce")));
     ClientSession::new(

@@ -2,17 +2,20 @@
 
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
-use std::process::Command;
 
+use roundel_test_support::daemon::Daemon;
 use roundel_test_support::namespace::alone;
+use roundel_test_support::process;
+use roundel_test_support::wait::until;
 use serde_json::{Value, json};
 
-use crate::keyed::{ask, job, keyed};
-use crate::process::{DEADLINE, Daemon, until};
+use crate::ROUNDEL;
+use crate::keyed::{job, keyed};
+use crate::process::{DEADLINE, start_board};
 
 /// Runs the command line, and returns its exit code and all that it printed.
 pub fn roundel(board: &Daemon, words: &[&str]) -> (i32, String) {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_roundel"));
+    let mut command = process::command(ROUNDEL);
     command.args(words).args(["--node", &board.at.to_string()]);
     let output = command.output().unwrap();
     let printed = [output.stdout, output.stderr].concat();
@@ -24,7 +27,9 @@ pub fn roundel(board: &Daemon, words: &[&str]) -> (i32, String) {
 
 /// Defines one of each kind. The trigger notes each alarm under `sent/`.
 fn fill(board: &Daemon) {
-    ask(board, "put", json!({"key": "alarm/old", "value": 1})).unwrap();
+    board
+        .call("put", json!({"key": "alarm/old", "value": 1}))
+        .unwrap();
     let code =
         "function send(params, event) {\n ring.put('sent/' + (event.key ?? event.cause), 1) }";
     let program = json!({
@@ -39,22 +44,30 @@ fn fill(board: &Daemon) {
         ],
         "zone": "Europe/Berlin",
     });
-    ask(board, "set_program", program).unwrap();
+    board.call("set_program", program).unwrap();
     let triggers = json!([
         {"name": "alarms", "prefix": "alarm/", "method": "send"},
         {"name": "news", "event": "method_added", "method": "send"},
     ]);
-    ask(board, "set_program", json!({ "triggers": triggers })).unwrap();
+    board
+        .call("set_program", json!({ "triggers": triggers }))
+        .unwrap();
 }
 
 /// Fires the trigger once, and returns all that it has sent by then.
 fn sent(board: &Daemon) -> Value {
-    ask(board, "put", json!({"key": "alarm/probe", "value": 1})).unwrap();
+    board
+        .call("put", json!({"key": "alarm/probe", "value": 1}))
+        .unwrap();
     until("the alarm", DEADLINE, || {
-        ask(board, "get", json!({"key": "sent/alarm/probe"})).map_err(|it| it.to_string())
+        board
+            .call("get", json!({"key": "sent/alarm/probe"}))
+            .map_err(|it| it.to_string())
     });
     let keys = job(board, "ring.list('sent/').items.map((it) => it.key)").unwrap();
-    ask(board, "remove", json!({"key": "sent/alarm/probe"})).unwrap();
+    board
+        .call("remove", json!({"key": "sent/alarm/probe"}))
+        .unwrap();
     keys
 }
 
@@ -96,7 +109,7 @@ fn a_backup_restores_every_definition_and_fires_no_trigger() {
             let (code, said) = roundel(board, &["import", &file]);
             assert_eq!(code, 0, "{said}");
             assert!(said.contains("8 definitions restored"), "{said}");
-            let restored = ask(board, "export_program", json!({})).unwrap();
+            let restored = board.call("export_program", json!({})).unwrap();
             assert_eq!(restored["program"], header["program"]);
             assert_eq!(sent(board), json!(["sent/alarm/probe"]));
         }
@@ -131,13 +144,14 @@ fn a_backup_without_secrets_names_the_devices_that_need_them() {
         let config = directory.path().join("roundel.toml");
         std::fs::write(&config, "open = true\n").unwrap();
         let options = ["--config", config.to_str().unwrap()];
-        let open = Daemon::start(&directory.path().join("data"), &options);
+        let open = start_board(&directory.path().join("data"), &options);
         let (code, said) = roundel(&open, &["import", &file]);
         assert!(
             code != 0 && said.contains("scripts were not restored"),
             "{said}"
         );
-        ask(&open, "get", json!({"key": "alarm/old"})).expect("the items are restored");
+        open.call("get", json!({"key": "alarm/old"}))
+            .expect("the items are restored");
     });
 }
 
@@ -157,7 +171,9 @@ fn a_plain_import_fires_triggers_unless_told_not_to() {
         );
         assert_eq!(roundel(board, &["import", &file]).0, 0);
         until("the old alarm", DEADLINE, || {
-            ask(board, "get", json!({"key": "sent/alarm/old"})).map_err(|it| it.to_string())
+            board
+                .call("get", json!({"key": "sent/alarm/old"}))
+                .map_err(|it| it.to_string())
         });
     });
 }
@@ -166,26 +182,28 @@ fn a_plain_import_fires_triggers_unless_told_not_to() {
 fn an_owners_script_or_alias_takes_precedence_over_a_newer_built_in_method() {
     keyed(|board| {
         let code = "function export_program() { return 'mine' }";
-        ask(
-            board,
-            "set_method",
-            json!({"name": "export_program", "code": code}),
-        )
-        .unwrap();
-        ask(
-            board,
-            "set_alias",
-            json!({"name": "set_private", "method": "echo"}),
-        )
-        .unwrap();
-        assert_eq!(ask(board, "export_program", json!({})).unwrap(), "mine");
-        assert_eq!(ask(board, "set_private", json!([7])).unwrap(), json!([7]));
+        board
+            .call(
+                "set_method",
+                json!({"name": "export_program", "code": code}),
+            )
+            .unwrap();
+        board
+            .call(
+                "set_alias",
+                json!({"name": "set_private", "method": "echo"}),
+            )
+            .unwrap();
+        assert_eq!(board.call("export_program", json!({})).unwrap(), "mine");
+        assert_eq!(board.call("set_private", json!([7])).unwrap(), json!([7]));
         for name in ["set_delay", "remove_delay", "get_delays"] {
-            ask(board, "set_alias", json!({"name": name, "method": "echo"})).unwrap();
+            board
+                .call("set_alias", json!({"name": name, "method": "echo"}))
+                .unwrap();
         }
         let code_of_job = "ring.delay('a', 60000, 'echo'); ring.cancel('a')";
         assert_eq!(job(board, code_of_job).unwrap(), true);
-        let built_in = ask(board, "_export_program", json!({})).unwrap();
+        let built_in = board.call("_export_program", json!({})).unwrap();
         assert_eq!(built_in["program"]["methods"][0]["code"], code);
     });
 }

@@ -7,10 +7,10 @@ use roundel::base::limit;
 use roundel::security::key::ClusterKey;
 use roundel::service::method::{Method, Param, Table, Takes};
 use roundel_test_support::namespace::alone;
+use roundel_test_support::wait::until;
 use serde_json::{Map, Value, json};
 
-use crate::client;
-use crate::process::{DEADLINE, Daemon, until};
+use crate::process::{DEADLINE, assert_well, start_logging};
 
 /// Methods that break up the ring when they succeed, so they are called last.
 const LAST: [&str; 2] = ["set_private", "leave_ring"];
@@ -155,12 +155,12 @@ fn every_parameter_at_and_past_its_limit_gets_a_result_or_a_reason() {
         std::fs::write(&key, ClusterKey::new(3, [0x5a; 32]).to_text()).unwrap();
         let mut boards = ["38400", "38401", "38402"].map(|port| {
             let flags = ["--key-file", key.to_str().unwrap(), "--port", port];
-            Daemon::start_logging(&directory.path().join(port), &flags, "roundel=info")
+            start_logging(&directory.path().join(port), &flags, "roundel=info")
         });
         until("three boards vote", DEADLINE * 4, || {
             // Voters are chosen when the first strong key is written.
-            let _ = client::call(boards[0].at, "put", json!({"key": "strong/a", "value": 1}));
-            let state = client::call(boards[0].at, "get_strong_state", json!({}));
+            let _ = boards[0].call("put", json!({"key": "strong/a", "value": 1}));
+            let state = boards[0].call("get_strong_state", json!({}));
             match state
                 .as_ref()
                 .map(|it| it["voters"].as_array().map(Vec::len))
@@ -173,7 +173,7 @@ fn every_parameter_at_and_past_its_limit_gets_a_result_or_a_reason() {
         methods.sort_by_key(|method| LAST.iter().position(|name| *name == method.name));
         for method in methods {
             if LAST.contains(&method.name) {
-                boards.iter_mut().for_each(Daemon::assert_well);
+                boards.iter_mut().for_each(assert_well);
             }
             for (number, request) in requests(method).iter().enumerate() {
                 // One board leaves, and the other two remain a ring.
@@ -182,7 +182,7 @@ fn every_parameter_at_and_past_its_limit_gets_a_result_or_a_reason() {
                 } else {
                     number % 3
                 }];
-                let answer = client::post(board.at, request.as_bytes()).json();
+                let answer = board.client().post(request.as_bytes()).json();
                 let error = &answer["error"];
                 let has_reason = error["data"]["reason"]
                     .as_str()
@@ -194,7 +194,9 @@ fn every_parameter_at_and_past_its_limit_gets_a_result_or_a_reason() {
                 );
             }
         }
-        boards[..2].iter_mut().for_each(Daemon::assert_well);
-        client::call(boards[2].at, "echo", json!([])).expect("the board that left still runs");
+        boards[..2].iter_mut().for_each(assert_well);
+        boards[2]
+            .call("echo", json!([]))
+            .expect("the board that left still runs");
     });
 }

@@ -9,12 +9,13 @@ use roundel::base::limit;
 use roundel::base::rng::{RngExt, seeded};
 use roundel::wire::frame::Frame;
 use roundel::wire::peer::{Message, RingCall};
+use roundel_test_support::client::{Answer, Client};
 use roundel_test_support::namespace::alone;
+use roundel_test_support::wait::until;
 use serde_json::{Value, json};
 
-use crate::client;
 use crate::peer::{hello, stranger};
-use crate::process::{CLUSTER, DEADLINE, Daemon, until};
+use crate::process::{CLUSTER, DEADLINE, assert_small, assert_well, id_of, start_board};
 
 const SSDP: SocketAddr = SocketAddr::new(
     std::net::IpAddr::V4(Ipv4Addr::new(239, 255, 255, 250)),
@@ -68,7 +69,7 @@ fn assert_answers(socket: &UdpSocket, at: SocketAddr) {
     socket.send_to(&good, at).expect("lo is up");
     let mut answer = [0; 2_048];
     let length = socket.recv(&mut answer).expect("it answers");
-    let answer = client::parse(&answer[..length]);
+    let answer = Answer::parse(&answer[..length]).unwrap();
     assert_eq!(answer.status, 200);
     assert_eq!(answer.json()["result"][0], "still here");
 }
@@ -77,7 +78,7 @@ fn assert_answers(socket: &UdpSocket, at: SocketAddr) {
 fn datagrams_that_are_no_message_are_dropped_in_silence() {
     alone(|| {
         let data = tempfile::tempdir().expect("a directory");
-        let mut daemon = Daemon::start(data.path(), &[]);
+        let mut daemon = start_board(data.path(), &[]);
         let before_bytes = daemon.rss_bytes();
         let socket = socket();
         let whole = Message::Hello(hello(&stranger())).encode();
@@ -134,8 +135,8 @@ fn datagrams_that_are_no_message_are_dropped_in_silence() {
         // The first datagram that comes back answers this.
         assert_answers(&socket, daemon.at);
         assert_eq!(queue(daemon.at.port()).1, 0, "every datagram was read");
-        daemon.assert_small(before_bytes);
-        daemon.assert_well();
+        assert_small(&daemon, before_bytes);
+        assert_well(&mut daemon);
     });
 }
 
@@ -143,7 +144,7 @@ fn datagrams_that_are_no_message_are_dropped_in_silence() {
 fn requests_with_bad_heads_are_told_so_in_one_small_datagram() {
     alone(|| {
         let data = tempfile::tempdir().expect("a directory");
-        let mut daemon = Daemon::start(data.path(), &[]);
+        let mut daemon = start_board(data.path(), &[]);
         let before_bytes = daemon.rss_bytes();
         let socket = socket();
         let (at, json) = (daemon.at, "Content-Type: application/json");
@@ -188,13 +189,13 @@ fn requests_with_bad_heads_are_told_so_in_one_small_datagram() {
                 .recv(&mut answer)
                 .unwrap_or_else(|e| panic!("{e}: {shown}"));
             assert!(length <= limit::DATAGRAM_BYTES_MAX);
-            let answer = client::parse(&answer[..length]);
+            let answer = Answer::parse(&answer[..length]).unwrap();
             assert_eq!(answer.status, status, "{shown}: {answer:?}");
             assert!(answer.json()["error"]["code"].is_i64(), "{answer:?}");
         }
         assert_answers(&socket, at);
-        daemon.assert_small(before_bytes);
-        daemon.assert_well();
+        assert_small(&daemon, before_bytes);
+        assert_well(&mut daemon);
     });
 }
 
@@ -214,7 +215,9 @@ fn notify(index: u32, more: &str) -> Vec<u8> {
 }
 
 fn members(at: SocketAddr) -> Value {
-    let state = client::call(at, "get_cluster_state", json!({})).expect("a state");
+    let state = Client::new(at, DEADLINE)
+        .call("get_cluster_state", json!({}))
+        .expect("a state");
     state["cluster"]["nodes"].clone()
 }
 
@@ -222,7 +225,7 @@ fn members(at: SocketAddr) -> Value {
 fn forged_announcements_make_no_member_and_fill_no_memory() {
     alone(|| {
         let data = tempfile::tempdir().expect("a directory");
-        let mut daemon = Daemon::start(data.path(), &[]);
+        let mut daemon = start_board(data.path(), &[]);
         let before_bytes = daemon.rss_bytes();
         let socket = socket();
         for index in 0..10_000 {
@@ -234,8 +237,8 @@ fn forged_announcements_make_no_member_and_fill_no_memory() {
         drained(SSDP.port());
         assert_eq!(queue(SSDP.port()).1, 0, "every announcement was read");
         assert_eq!(members(daemon.at).as_array().map(Vec::len), Some(1));
-        daemon.assert_small(before_bytes);
-        daemon.assert_well();
+        assert_small(&daemon, before_bytes);
+        assert_well(&mut daemon);
     });
 }
 
@@ -243,7 +246,7 @@ fn forged_announcements_make_no_member_and_fill_no_memory() {
 fn rubbish_on_the_discovery_port_is_survived() {
     alone(|| {
         let data = tempfile::tempdir().expect("a directory");
-        let mut daemon = Daemon::start(data.path(), &[]);
+        let mut daemon = start_board(data.path(), &[]);
         let before_bytes = daemon.rss_bytes();
         let socket = socket();
         let good = notify(1, "");
@@ -286,7 +289,7 @@ fn rubbish_on_the_discovery_port_is_survived() {
         let search = "M-SEARCH * HTTP/1.1\r\nHOST: 127.0.0.1:1900\r\nMAN: \"ssdp:discover\"\r\n\
                       ST: upnp:rootdevice\r\n\r\n";
         socket.send_to(search.as_bytes(), own).expect("lo is up");
-        let udn = daemon.id.udn(false);
+        let udn = id_of(&daemon).udn(false);
         until("the search is answered", DEADLINE, || {
             let mut answer = [0; 2_048];
             let length = socket
@@ -296,7 +299,7 @@ fn rubbish_on_the_discovery_port_is_survived() {
             let is_it = text.contains(&udn) && text.contains("ST: upnp:rootdevice");
             is_it.then_some(()).ok_or(text)
         });
-        daemon.assert_small(before_bytes);
-        daemon.assert_well();
+        assert_small(&daemon, before_bytes);
+        assert_well(&mut daemon);
     });
 }

@@ -1,24 +1,26 @@
 //! Named delays on a real board: what a run can do with them, and what is refused.
 
+use roundel_test_support::daemon::Daemon;
+use roundel_test_support::wait::until;
 use serde_json::{Value, json};
 
 use crate::backup::roundel;
-use crate::keyed::{ask, job, keyed, reason, rpc};
-use crate::process::{DEADLINE, Daemon, until};
+use crate::keyed::{job, keyed, reason, rpc};
+use crate::process::DEADLINE;
 
 fn define(board: &Daemon, name: &str, body: &str) {
     let code = format!("function {name}(params, event) {{ {body} }}");
     let method = json!({"name": name, "code": code, "timeout": 5_000});
-    ask(board, "set_method", method).unwrap();
+    board.call("set_method", method).unwrap();
 }
 
 fn pending(board: &Daemon) -> Value {
-    ask(board, "get_delays", json!({})).unwrap()["delays"].clone()
+    board.call("get_delays", json!({})).unwrap()["delays"].clone()
 }
 
 fn wait_for(board: &Daemon, key: &str) -> Value {
     until(key, DEADLINE, || {
-        let item = ask(board, "get", json!({ "key": key }));
+        let item = board.call("get", json!({ "key": key }));
         item.map(|it| it["value"].clone())
             .map_err(|it| it.to_string())
     })
@@ -33,7 +35,9 @@ fn a_run_starts_restarts_and_cancels_a_delay() {
             "ring.put('off/' + event.name, [event.cause, params])",
         );
         let start = "ring.delay('hall', 3600000, 'off', 1); ring.delay('yard', 3600000, 'off')";
-        ask(board, "post_job", json!({"code": start, "timeout": 5_000})).unwrap();
+        board
+            .call("post_job", json!({"code": start, "timeout": 5_000}))
+            .unwrap();
         let hall = &pending(board)[0];
         assert_eq!(
             (&hall["name"], &hall["params"]),
@@ -42,7 +46,7 @@ fn a_run_starts_restarts_and_cancels_a_delay() {
         assert!(hall["left_ms"].as_u64() > Some(3_000_000), "{hall}");
         let change =
             "ring.delay('hall', 200, 'off', 2); [ring.cancel('yard'), ring.cancel('yard')]";
-        let cancelled = ask(board, "post_job", json!({"code": change, "timeout": 5_000}));
+        let cancelled = board.call("post_job", json!({"code": change, "timeout": 5_000}));
         assert_eq!(cancelled.unwrap(), json!([true, false]));
         assert_eq!(wait_for(board, "off/hall"), json!(["delay", 2]));
         until("nothing is pending", DEADLINE, || {
@@ -61,7 +65,7 @@ fn restarts_are_no_writes_and_a_delay_that_restarts_itself_is_no_circle() {
                     if (params < 10) ring.delay('next', 100, 'step', params + 1); \
                     else ring.put('done', params)";
         define(board, "step", body);
-        ask(board, "step", json!(0)).unwrap();
+        board.call("step", json!(0)).unwrap();
         assert_eq!(wait_for(board, "done"), 10);
     });
 }
@@ -77,12 +81,9 @@ fn a_delay_that_cannot_work_is_refused_and_a_dry_run_starts_none() {
                 .extend(change.as_object().unwrap().clone());
             params
         };
-        ask(
-            board,
-            "set_alias",
-            json!({"name": "code", "method": "post_job"}),
-        )
-        .unwrap();
+        board
+            .call("set_alias", json!({"name": "code", "method": "post_job"}))
+            .unwrap();
         for (change, hint) in [
             (json!({"duration": 5}), "milliseconds"),
             (json!({"duration": 1.5}), "milliseconds"),
@@ -93,7 +94,7 @@ fn a_delay_that_cannot_work_is_refused_and_a_dry_run_starts_none() {
             (json!({"method": "code"}), "brings code"),
             (json!({"params": "x".repeat(1_023)}), "1,024 bytes"),
         ] {
-            let error = ask(board, "set_delay", set(change)).unwrap_err();
+            let error = board.call("set_delay", set(change)).unwrap_err();
             assert!(reason(&error).contains(hint), "{error}");
         }
         let params = set(json!({}));
@@ -101,7 +102,7 @@ fn a_delay_that_cannot_work_is_refused_and_a_dry_run_starts_none() {
             "jsonrpc": "2.0", "id": 1, "method": "set_delay", "params": params, "dry": true
         });
         assert_eq!(
-            rpc(board.at, &dry)["result"]["would"][0]["method"],
+            rpc(board.client(), &dry)["result"]["would"][0]["method"],
             "set_delay"
         );
         assert_eq!(pending(board), json!([]));
@@ -119,11 +120,13 @@ fn a_delay_and_the_values_of_each_outlast_a_pause_of_their_method() {
             "ring.put('ran/' + (event.value ?? event.cause), 1)",
         );
         let trigger = json!({"name": "t", "prefix": "door", "each": true, "method": "note"});
-        ask(board, "set_trigger", trigger).unwrap();
+        board.call("set_trigger", trigger).unwrap();
         job(board, "ring.delay('off', 2000, 'note')").unwrap();
         assert_eq!(roundel(board, &["script", "pause", "note"]).0, 0);
         for value in ["open", "shut"] {
-            ask(board, "put", json!({"key": "door", "value": value})).unwrap();
+            board
+                .call("put", json!({"key": "door", "value": value}))
+                .unwrap();
         }
         // The delay that is due is tried before the one that ends after it.
         job(

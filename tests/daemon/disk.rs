@@ -5,17 +5,18 @@ use std::fs::{self, File};
 use std::io::Write;
 use std::path::Path;
 
+use roundel_test_support::daemon::Daemon;
 use roundel_test_support::namespace::{alone, run};
+use roundel_test_support::wait::until;
 use serde_json::{Value, json};
 
-use crate::client;
-use crate::process::{DEADLINE, Daemon, until};
+use crate::process::{DEADLINE, assert_well, start_board};
 
 /// A little more than a board wants free.
 const CARD_MIB: u64 = 130;
 
 fn put(daemon: &Daemon, key: &str) -> Result<Value, Value> {
-    client::call(daemon.at, "put", json!({"key": key, "value": "v"}))
+    daemon.call("put", json!({"key": key, "value": "v"}))
 }
 
 fn fill(path: &Path, mib: u64) {
@@ -33,8 +34,8 @@ fn with_card(work: impl FnOnce(&mut Daemon, &Path) + Send) {
         let path = card.path().display().to_string();
         let size = format!("size={CARD_MIB}m");
         run("mount", &["-t", "tmpfs", "-o", &size, "card", &path]);
-        let mut daemon = Daemon::start(&card.path().join("data"), &[]);
-        daemon.assert_well();
+        let mut daemon = start_board(&card.path().join("data"), &[]);
+        assert_well(&mut daemon);
         work(&mut daemon, &card.path().join("ballast"));
     });
 }
@@ -63,19 +64,21 @@ fn a_full_card_refuses_puts_alone_and_recovers_by_itself() {
         let (refused, error) = refused(daemon, ballast);
         assert_eq!(error["code"], -32003, "{error}");
         daemon.logs("the medium is nearly full");
-        let read = client::call(daemon.at, "get", json!({"key": "a"})).expect("a get");
+        let read = daemon.call("get", json!({"key": "a"})).expect("a get");
         assert_eq!(read["value"], "v");
-        let removed = client::call(daemon.at, "remove", json!({"key": "b"})).expect("a remove");
+        let removed = daemon
+            .call("remove", json!({"key": "b"}))
+            .expect("a remove");
         assert_eq!(removed["removed"], true);
         for key in ["b", &refused] {
-            let none = client::call(daemon.at, "get", json!({"key": key})).unwrap_err();
+            let none = daemon.call("get", json!({"key": key})).unwrap_err();
             assert_eq!(none["code"], -32004, "{key}");
         }
         fs::remove_file(ballast).expect("our file");
         until("puts are taken again", DEADLINE, || {
             put(daemon, &refused).map_err(|error| error.to_string())
         });
-        daemon.assert_well();
+        assert_well(daemon);
     });
 }
 

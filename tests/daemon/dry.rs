@@ -1,9 +1,9 @@
 //! A dry run on a real board answers as the real run does, and leaves nothing behind.
 
+use roundel_test_support::daemon::Daemon;
 use serde_json::{Value, json};
 
-use crate::keyed::{ask, code, job, keyed, rpc};
-use crate::process::Daemon;
+use crate::keyed::{code, job, keyed, rpc};
 
 /// Each line is tried by itself: what it answers, or the code of its refusal, goes into the result.
 const STEPS: [&str; 30] = [
@@ -45,15 +45,15 @@ const STEPS: [&str; 30] = [
 fn dry(board: &Daemon, method: &str, params: Value) -> Value {
     let request =
         json!({"jsonrpc": "2.0", "id": 1, "method": method, "params": params, "dry": true});
-    rpc(board.at, &request)
+    rpc(board.client(), &request)
 }
 
 /// All that a run could have changed.
 fn everything(board: &Daemon) -> [Value; 3] {
     [
-        ask(board, "scan_items", json!({})).unwrap(),
-        ask(board, "get_registry", json!({"key": "n"})).unwrap(),
-        ask(board, "get_strong_state", json!({})).unwrap(),
+        board.call("scan_items", json!({})).unwrap(),
+        board.call("get_registry", json!({"key": "n"})).unwrap(),
+        board.call("get_strong_state", json!({})).unwrap(),
     ]
 }
 
@@ -62,14 +62,16 @@ fn a_dry_run_answers_as_the_real_one_and_changes_nothing() {
     keyed(|board| {
         let before = "ring.put('q/a', 1); ring.put('q/c', 1); ring.put('strong/a', 1); \
                       set_registry('n', 1); ring.call('take_lock', {name: 'taken', ttl_s: 600})";
-        ask(board, "post_job", json!({"code": before, "timeout": 5_000})).unwrap();
+        board
+            .call("post_job", json!({"code": before, "timeout": 5_000}))
+            .unwrap();
         let before = everything(board);
         let code = "var old, lease; \
                     params.map(step => { try { return eval(step) } catch (e) { return e.code } })";
         let params = json!({"code": code, "params": STEPS, "timeout": 5_000});
         let tried = dry(board, "post_job", params.clone())["result"].clone();
         assert_eq!(everything(board), before);
-        let done = ask(board, "post_job", params).unwrap();
+        let done = board.call("post_job", params).unwrap();
         for (place, step) in STEPS.iter().enumerate() {
             assert_eq!(tried["result"][place], done[place], "{step}");
         }
@@ -91,7 +93,7 @@ fn a_dry_definition_is_checked_and_not_kept() {
         assert_eq!(code(&set("function f( {")["error"]), -32022);
         let told = set("function f() {}");
         assert_eq!(told["result"]["would"][0]["method"], "set_method", "{told}");
-        assert_eq!(code(&ask(board, "f", json!({})).unwrap_err()), -32601);
+        assert_eq!(code(&board.call("f", json!({})).unwrap_err()), -32601);
     });
 }
 

@@ -8,21 +8,22 @@ use roundel::proto::session::{Handshake, Step};
 use roundel::security::identity::Signer;
 use roundel::wire::frame::Frame;
 use roundel::wire::peer::{Knowledge, Message, RingCall};
+use roundel_test_support::client::Answer;
+use roundel_test_support::daemon::Daemon;
 use roundel_test_support::namespace::alone;
 
-use crate::client::{exchange, parse};
 use crate::peer::{Peer, give_key, handle, hello, stranger};
-use crate::process::{DEADLINE, Daemon};
+use crate::process::{DEADLINE, assert_small, assert_well, start_board};
 
 fn with_board(work: impl FnOnce(&Daemon) + Send) {
     alone(|| {
         let data = tempfile::tempdir().expect("a directory");
         give_key(data.path());
-        let mut daemon = Daemon::start(data.path(), &[]);
+        let mut daemon = start_board(data.path(), &[]);
         let before_bytes = daemon.rss_bytes();
         work(&daemon);
-        daemon.assert_small(before_bytes);
-        daemon.assert_well();
+        assert_small(&daemon, before_bytes);
+        assert_well(&mut daemon);
     });
 }
 
@@ -32,25 +33,32 @@ fn streams_of_rubbish_are_closed() {
         // Nothing a byte can begin but a letter, a frame, TLS or ZeroMQ.
         for first in (0..=u8::MAX).filter(|byte| !byte.is_ascii_alphabetic()) {
             if ![0x01, 0x02, 0x16, 0xff].contains(&first) {
-                assert_eq!(exchange(daemon.at, &[first, 0, 0, 0]), b"", "{first:#04x}");
+                assert_eq!(
+                    daemon.client().exchange(&[first, 0, 0, 0]).unwrap(),
+                    b"",
+                    "{first:#04x}"
+                );
             }
         }
         // ZeroMQ greets whoever begins like it, and waits for the rest.
         assert_eq!(
-            exchange(daemon.at, b"\xff\0\0\0"),
+            daemon.client().exchange(b"\xff\0\0\0").unwrap(),
             b"\xff\0\0\0\0\0\0\0\x01\x7f\x03"
         );
         // An alert of TLS: the record cannot be decoded.
         assert_eq!(
-            exchange(daemon.at, b"\x16\0\0\0"),
+            daemon.client().exchange(b"\x16\0\0\0").unwrap(),
             b"\x15\x03\x03\0\x02\x02\x32"
         );
         let tls = b"\x16\x03\x01\x00\xc4\x01\x00\x00\xc0\x03\x03";
-        assert_eq!(exchange(daemon.at, tls), b"");
+        assert_eq!(daemon.client().exchange(tls).unwrap(), b"");
         daemon.logs("a TLS client was too slow");
         for nonsense in ["GET", "HELO mail.example\r\n\r\n", "GET / HTTP/9.9\r\n\r\n"] {
-            let answer = exchange(daemon.at, format!("{nonsense}\r\n\r\n").as_bytes());
-            assert_eq!(parse(&answer).status, 400, "{nonsense}");
+            let answer = daemon
+                .client()
+                .exchange(format!("{nonsense}\r\n\r\n").as_bytes())
+                .unwrap();
+            assert_eq!(Answer::parse(&answer).unwrap().status, 400, "{nonsense}");
         }
     });
 }

@@ -1,13 +1,12 @@
 //! A board whose ring has a key, and calls to it.
 
-use std::net::SocketAddr;
-
 use roundel::security::key::ClusterKey;
+use roundel_test_support::client::Client;
+use roundel_test_support::daemon::Daemon;
 use roundel_test_support::namespace::alone;
 use serde_json::{Value, json};
 
-use crate::client;
-use crate::process::Daemon;
+use crate::process::start_board;
 
 /// Runs a test against a board whose ring has a key.
 pub fn keyed(test: impl FnOnce(&Daemon) + Send + 'static) {
@@ -24,25 +23,16 @@ pub fn keyed_with(first: impl FnOnce() + Send, test: impl FnOnce(&Daemon) + Send
         std::fs::write(&key, text).expect("it is ours");
         let key = key.to_str().expect("the path is text");
         let data = directory.path().join("data");
-        test(&Daemon::start(&data, &["--key-file", key]));
+        test(&start_board(&data, &["--key-file", key]));
     });
 }
 
-pub fn rpc(at: SocketAddr, request: &Value) -> Value {
-    client::post(at, request.to_string().as_bytes()).json()
-}
-
-pub fn ask(board: &Daemon, method: &str, params: Value) -> Result<Value, Value> {
-    let request = json!({"jsonrpc": "2.0", "id": 1, "method": method, "params": params});
-    let answer = rpc(board.at, &request);
-    match answer.get("error") {
-        Some(error) => Err(error.clone()),
-        None => Ok(answer["result"].clone()),
-    }
+pub fn rpc(client: Client, request: &Value) -> Value {
+    client.post(request.to_string().as_bytes()).json()
 }
 
 pub fn job(board: &Daemon, code: &str) -> Result<Value, Value> {
-    ask(board, "post_job", json!({"code": code, "timeout": 300}))
+    board.call("post_job", json!({"code": code, "timeout": 300}))
 }
 
 pub fn code(error: &Value) -> i64 {

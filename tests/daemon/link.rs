@@ -15,21 +15,22 @@ use roundel::wire::peer::{
     Agreement, Hello, Knowledge, Message, RangePage, ReadResult, ReplicaWrite, RingCall, RingReply,
     RosterState, Suspicion, WriteResult,
 };
+use roundel_test_support::daemon::Daemon;
 use roundel_test_support::namespace::alone;
 
 use crate::peer::{Peer, give_key, hello, stranger};
-use crate::process::{CLUSTER, Daemon};
+use crate::process::{CLUSTER, assert_small, assert_well, id_of, start_board};
 
 fn with_board(work: impl FnOnce(&Daemon) + Send) {
     alone(|| {
         let data = tempfile::tempdir().expect("a directory");
         give_key(data.path());
-        let mut daemon = Daemon::start(data.path(), &[]);
-        daemon.assert_well();
+        let mut daemon = start_board(data.path(), &[]);
+        assert_well(&mut daemon);
         let before_bytes = daemon.rss_bytes();
         work(&daemon);
-        daemon.assert_small(before_bytes);
-        daemon.assert_well();
+        assert_small(&daemon, before_bytes);
+        assert_well(&mut daemon);
     });
 }
 
@@ -227,7 +228,7 @@ fn rosters_of_impossible_clusters_are_refused() {
             let Some(Message::RingCall { call, .. }) = asked else {
                 panic!("the board asks to join: {asked:?}");
             };
-            let members = [me.id(), daemon.id];
+            let members = [me.id(), id_of(daemon)];
             let state = RosterState {
                 cluster: cluster(points, copies),
                 entries: members

@@ -1,21 +1,24 @@
 //! `roundel lock --once-per` against a real board.
 
-use std::process::{Child, Command, Output, Stdio};
+use std::process::{Child, Output, Stdio};
 use std::thread::sleep;
 use std::time::Duration;
 
+use roundel_test_support::daemon::Daemon;
+use roundel_test_support::process;
+use roundel_test_support::wait::until;
 use serde_json::json;
 
-use crate::keyed::{ask, keyed};
-use crate::process::{Daemon, until};
+use crate::ROUNDEL;
+use crate::keyed::keyed;
 
 const RECORD: &str = "strong/lock/once-per/backup";
 
 /// Starts the verb on a device of that name, which has clocks of its own as far as the verb knows.
 fn start(board: &Daemon, device: &str, period: &str, command: &[&str]) -> Child {
-    let mut lock = Command::new("unshare");
+    let mut lock = process::command("unshare");
     lock.args(["--uts", "sh", "-c", r#"hostname "$0" && exec "$@""#, device]);
-    lock.args([env!("CARGO_BIN_EXE_roundel"), "lock", "backup"]);
+    lock.args([ROUNDEL, "lock", "backup"]);
     lock.args(["--once-per", period, "--node", &board.at.to_string(), "--"]);
     lock.args(command).stdin(Stdio::piped());
     lock.stdout(Stdio::piped()).stderr(Stdio::piped());
@@ -45,7 +48,7 @@ fn of_devices_that_start_together_or_one_after_the_other_one_runs() {
         for device in ["a", "b", "c", "d"] {
             assert!(!has_run(start(board, device, "1d", &["echo"])));
         }
-        ask(board, "remove", json!({"key": RECORD})).unwrap();
+        board.call("remove", json!({"key": RECORD})).unwrap();
         assert!(has_run(start(board, "d", "1d", &["echo"])));
     });
 }
@@ -54,14 +57,14 @@ fn of_devices_that_start_together_or_one_after_the_other_one_runs() {
 fn the_record_expires_before_the_period_ends_and_another_device_runs_then() {
     keyed(|board| {
         assert!(has_run(start(board, "a", "1m", &["echo"])));
-        let listed = ask(board, "scan_items", json!({"prefix": RECORD})).unwrap();
+        let listed = board.call("scan_items", json!({"prefix": RECORD})).unwrap();
         let ttl_s = listed["items"][0]["ttl_s"].as_u64().unwrap();
         assert!((24..=54).contains(&ttl_s), "{listed}");
-        ask(board, "remove", json!({"key": RECORD})).unwrap();
+        board.call("remove", json!({"key": RECORD})).unwrap();
 
         assert!(has_run(start(board, "a", "2s", &["echo"])));
         until("the record expires", Duration::from_secs(20), || {
-            let record = ask(board, "get", json!({"key": RECORD}));
+            let record = board.call("get", json!({"key": RECORD}));
             record.map_or(Ok(()), |record| Err(record.to_string()))
         });
         assert!(has_run(start(board, "b", "2s", &["echo"])));
@@ -73,9 +76,11 @@ fn a_record_that_expires_late_does_not_delay_the_device_that_wrote_it() {
     keyed(|board| {
         assert!(has_run(start(board, "a", "1d", &["echo"])));
         // The record of a short period, which the ring keeps for too long.
-        let mut record = ask(board, "get", json!({"key": RECORD})).unwrap()["value"].take();
+        let mut record = board.call("get", json!({"key": RECORD})).unwrap()["value"].take();
         record["ttl_s"] = 1.into();
-        ask(board, "put", json!({"key": RECORD, "value": record})).unwrap();
+        board
+            .call("put", json!({"key": RECORD, "value": record}))
+            .unwrap();
         sleep(Duration::from_millis(1_100));
         assert!(!has_run(start(board, "b", "1d", &["echo"])));
         assert!(has_run(start(board, "a", "1d", &["echo"])));

@@ -3,7 +3,7 @@
 use roundel_test_support::namespace::alone;
 
 use crate::peer::{Peer, give_key};
-use crate::process::Daemon;
+use crate::process::start_logging;
 
 /// What a stranger's frame makes the machines log.
 const SAID: &str = "a frame came before the hello was complete";
@@ -21,7 +21,7 @@ fn a_filter_by_layer_lets_its_lines_through_and_no_others() {
             let file = data.path().join("settings.toml");
             std::fs::write(&file, settings).expect("there is room");
             let more = ["--config", file.to_str().expect("a plain path")];
-            let daemon = Daemon::start_logging(data.path(), &more, "roundel::proto=trace");
+            let daemon = start_logging(data.path(), &more, "roundel::proto=trace");
             let mut peer = Peer::connect(daemon.at);
             peer.send(&roundel::wire::peer::Message::HelloAck {
                 signature: vec![],

@@ -7,7 +7,6 @@
 mod access;
 mod backup;
 mod boundary;
-mod client;
 mod datagram;
 mod delay;
 mod device;
@@ -37,3 +36,6 @@ mod watch;
 mod worker;
 mod zeromq;
 mod zone;
+
+/// The program that Cargo built for this target.
+const ROUNDEL: &str = env!("CARGO_BIN_EXE_roundel");

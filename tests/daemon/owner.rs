@@ -5,10 +5,14 @@ use std::io::Write;
 use std::os::unix::fs::PermissionsExt;
 use std::process::{Command, Stdio};
 
+use roundel_test_support::daemon::Daemon;
 use roundel_test_support::namespace::alone;
+use roundel_test_support::process;
+use roundel_test_support::wait::until;
 use serde_json::{Value, json};
 
-use crate::process::{DEADLINE, Daemon, until};
+use crate::ROUNDEL;
+use crate::process::{DEADLINE, assert_well, start_board};
 
 /// Posts JSON as curl does, with a jar of cookies.
 fn post(url: &str, jar: &str, body: &Value) -> Value {
@@ -28,7 +32,7 @@ fn post(url: &str, jar: &str, body: &Value) -> Value {
 
 /// `roundel key owner-code` for that board.
 fn owner_code(daemon: &Daemon, more: &[&str]) -> String {
-    let output = Command::new(env!("CARGO_BIN_EXE_roundel"))
+    let output = process::command(ROUNDEL)
         .args(["key", "owner-code", "--port", &daemon.at.port().to_string()])
         .args(more)
         .output()
@@ -40,7 +44,7 @@ fn owner_code(daemon: &Daemon, more: &[&str]) -> String {
 
 /// The process waits for work: nothing runs that would take its processor.
 fn cpu_ticks(daemon: &Daemon) -> u64 {
-    let path = format!("/proc/{}/stat", daemon.process_id());
+    let path = format!("/proc/{}/stat", daemon.pid());
     let stat = fs::read_to_string(path).expect("it runs");
     let (_, rest) = stat.rsplit_once(')').expect("a name stands in brackets");
     let fields: Vec<_> = rest.split_whitespace().collect();
@@ -52,7 +56,7 @@ fn cpu_ticks(daemon: &Daemon) -> u64 {
 fn code_of_the_console_claims_the_page_and_the_cookie_is_the_owners() {
     alone(|| {
         let data = tempfile::tempdir().expect("a directory");
-        let mut daemon = Daemon::start(data.path(), &[]);
+        let mut daemon = start_board(data.path(), &[]);
         daemon.logs("nobody owns this board yet");
         let code = owner_code(&daemon, &[]).trim().to_owned();
         assert!(daemon.log().contains(&code), "it is the one of the log");
@@ -93,7 +97,7 @@ fn code_of_the_console_claims_the_page_and_the_cookie_is_the_owners() {
             !daemon.log().contains("correct horse"),
             "no secret is logged"
         );
-        daemon.assert_well();
+        assert_well(&mut daemon);
     });
 }
 
@@ -101,7 +105,7 @@ fn code_of_the_console_claims_the_page_and_the_cookie_is_the_owners() {
 fn attempts_of_strangers_neither_take_the_processor_nor_memory() {
     alone(|| {
         let data = tempfile::tempdir().expect("a directory");
-        let mut daemon = Daemon::start(data.path(), &[]);
+        let mut daemon = start_board(data.path(), &[]);
         let jar = data.path().join("jar");
         let jar = jar.to_str().expect("a plain path");
         let url = |name: &str| format!("http://{}/presentation/{name}", daemon.at);
@@ -132,6 +136,6 @@ fn attempts_of_strangers_neither_take_the_processor_nor_memory() {
             grown_bytes <= 4 * 1_024 * 1_024,
             "a hash's memory is given back"
         );
-        daemon.assert_well();
+        assert_well(&mut daemon);
     });
 }

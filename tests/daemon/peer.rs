@@ -13,8 +13,8 @@ use roundel::security::identity::{Identity, Signer};
 use roundel::security::key::{ClusterKey, Keyring};
 use roundel::wire::frame::{self, Frame};
 use roundel::wire::peer::{Door, Hello, Knowledge, Message};
+use roundel_test_support::client::Client;
 
-use crate::client::connect;
 use crate::process::{CLUSTER, DEADLINE};
 
 /// A key nobody has seen before.
@@ -104,7 +104,7 @@ impl Peer {
     /// Connects and says nothing.
     pub fn connect(to: SocketAddr) -> Self {
         Peer {
-            stream: connect(to),
+            stream: Client::new(to, DEADLINE).connect().unwrap(),
             buffer: BytesMut::new(),
             keys: None,
         }

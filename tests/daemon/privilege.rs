@@ -3,9 +3,11 @@
 use std::fs;
 use std::process::Command;
 
+use roundel_test_support::daemon::Daemon;
 use roundel_test_support::namespace::alone;
 
-use crate::process::Daemon;
+use crate::ROUNDEL;
+use crate::process::{assert_well, start_board};
 
 /// The capabilities of every thread, and whether it may gain some: fields of /proc/PID/status.
 fn left(daemon: &Daemon, field: &str) -> Vec<String> {
@@ -23,8 +25,8 @@ fn left(daemon: &Daemon, field: &str) -> Vec<String> {
 fn a_board_started_as_root_gives_up_every_capability() {
     alone(|| {
         let data = tempfile::tempdir().expect("a directory");
-        let mut daemon = Daemon::start(data.path(), &[]);
-        daemon.assert_well();
+        let mut daemon = start_board(data.path(), &[]);
+        assert_well(&mut daemon);
         for field in ["CapPrm:", "CapEff:", "CapInh:", "CapAmb:", "CapBnd:"] {
             let threads = left(&daemon, field);
             assert!(threads.len() > 1, "the store has threads of its own");
@@ -47,8 +49,8 @@ fn with_another_users_directory_the_right_to_use_it_stays() {
         let data = tempfile::tempdir().expect("a directory");
         let nobody = Some(65_534);
         std::os::unix::fs::chown(data.path(), nobody, nobody).expect("we are root");
-        let mut daemon = Daemon::start(data.path(), &[]);
-        daemon.assert_well();
+        let mut daemon = start_board(data.path(), &[]);
+        assert_well(&mut daemon);
         // CAP_DAC_OVERRIDE and CAP_FOWNER.
         let kept = format!("{:016x}", (1 << 1) | (1 << 3));
         assert!(left(&daemon, "CapEff:").iter().all(|value| *value == kept));
@@ -66,7 +68,7 @@ fn the_systemd_unit_is_sound_and_tight() {
     let copy = directory.path().join("roundel.service");
     let text = fs::read_to_string(unit).expect("the unit");
     // The program need not be installed where the unit expects it.
-    let here = text.replace("/usr/bin/roundel", env!("CARGO_BIN_EXE_roundel"));
+    let here = text.replace("/usr/bin/roundel", ROUNDEL);
     fs::write(&copy, here).expect("our file");
     let analyze = |arguments: &[&str]| {
         let output = Command::new("systemd-analyze")

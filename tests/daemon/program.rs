@@ -2,24 +2,29 @@
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;
-use std::process::Command;
 
 use roundel::security::key::ClusterKey;
+use roundel_test_support::daemon::Daemon;
 use roundel_test_support::namespace::alone;
+use roundel_test_support::process;
+use roundel_test_support::wait::until;
 use serde_json::{Value, json};
 
-use crate::keyed::{ask, job, keyed, reason};
-use crate::process::{DEADLINE, Daemon, until};
+use crate::ROUNDEL;
+use crate::keyed::{job, keyed, reason};
+use crate::process::{DEADLINE, start_board};
 
 /// Defines a method by the body of its function.
 fn method(board: &Daemon, name: &str, body: &str) {
     let code = format!("function {name}(params, event) {{ {body} }}");
-    ask(board, "set_method", json!({"name": name, "code": code})).unwrap();
+    board
+        .call("set_method", json!({"name": name, "code": code}))
+        .unwrap();
 }
 
 /// What `roundel script` prints.
 fn script(board: &Daemon, words: &[&str]) -> String {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_roundel"));
+    let mut command = process::command(ROUNDEL);
     command.arg("script").args(words);
     let output = command.args(["--node", &board.at.to_string()]).output();
     let output = output.expect("it is the program");
@@ -28,7 +33,7 @@ fn script(board: &Daemon, words: &[&str]) -> String {
 }
 
 fn runs(board: &Daemon, name: &str) -> Vec<Value> {
-    let log = ask(board, "get_script_log", json!({"name": name})).unwrap();
+    let log = board.call("get_script_log", json!({"name": name})).unwrap();
     log["runs"].as_array().unwrap().clone()
 }
 
@@ -49,9 +54,11 @@ fn routes_keep_their_order_through_pause_pull_and_push() {
         assert_eq!(script(board, &["push", path]), "nothing differs\n");
         for name in ["b", "a"] {
             method(board, name, &format!("return '{name}'"));
-            ask(board, "set_route", json!({"src": "echo", "dest": name})).unwrap();
+            board
+                .call("set_route", json!({"src": "echo", "dest": name}))
+                .unwrap();
         }
-        let last = || ask(board, "echo", json!(1)).unwrap();
+        let last = || board.call("echo", json!(1)).unwrap();
         for which in ["--all", "echo>b"] {
             script(board, &["pause", which]);
             script(board, &["resume", which]);
@@ -59,11 +66,13 @@ fn routes_keep_their_order_through_pause_pull_and_push() {
         }
         script(board, &["pull", path]);
         assert_eq!(script(board, &["push", path]), "nothing differs\n");
-        ask(board, "set_program", json!({"replace": true})).unwrap();
+        board.call("set_program", json!({"replace": true})).unwrap();
         script(board, &["push", path]);
         assert_eq!(last(), "a");
         let turned = json!([{"src": "echo", "dest": "a"}, {"src": "echo", "dest": "b"}]);
-        ask(board, "set_program", json!({"routes": turned})).unwrap();
+        board
+            .call("set_program", json!({"routes": turned}))
+            .unwrap();
         assert_eq!(last(), "b");
     });
 }
@@ -74,14 +83,16 @@ fn a_devices_secret_outlasts_pull_and_push_and_goes_to_no_other_address() {
         let lamp = TcpListener::bind("127.0.0.1:0").unwrap();
         let url = format!("http://{}/", lamp.local_addr().unwrap());
         let device = |url, token| json!({"name": "lamp", "url": url, "headers": {"token": token}});
-        ask(board, "set_device", device(&*url, "sesame")).unwrap();
+        board.call("set_device", device(&*url, "sesame")).unwrap();
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().to_str().unwrap();
         script(board, &["pull", path]);
         let pulled = std::fs::read_to_string(directory.path().join("program.json"));
         assert!(!pulled.unwrap().contains("sesame"));
         assert_eq!(script(board, &["push", path]), "nothing differs\n");
-        let error = ask(board, "set_device", device("http://127.0.0.1:9/", "…")).unwrap_err();
+        let error = board
+            .call("set_device", device("http://127.0.0.1:9/", "…"))
+            .unwrap_err();
         assert!(reason(&error).contains("write the value"), "{error}");
         script(board, &["pause", "lamp"]);
         script(board, &["resume", "lamp"]);
@@ -95,7 +106,7 @@ fn a_devices_secret_outlasts_pull_and_push_and_goes_to_no_other_address() {
             head
         });
         method(board, "wake", "return ring.request('lamp').status");
-        assert_eq!(ask(board, "wake", json!({})).unwrap(), 204);
+        assert_eq!(board.call("wake", json!({})).unwrap(), 204);
         assert!(
             heard
                 .join()
@@ -110,7 +121,7 @@ fn a_devices_secret_outlasts_pull_and_push_and_goes_to_no_other_address() {
 fn a_definition_that_would_destroy_another_or_cannot_work_changes_nothing() {
     keyed(|board| {
         method(board, "wake", "return 1");
-        let before = ask(board, "get_program", json!({}));
+        let before = board.call("get_program", json!({}));
         let broken = json!([{"name": "f", "code": "function f( {"}]);
         for (method, params, hint) in [
             (
@@ -134,10 +145,10 @@ fn a_definition_that_would_destroy_another_or_cannot_work_changes_nothing() {
                 "line 1",
             ),
         ] {
-            let error = ask(board, method, params).unwrap_err();
+            let error = board.call(method, params).unwrap_err();
             assert!(reason(&error).contains(hint), "{error}");
         }
-        assert_eq!(ask(board, "get_program", json!({})), before);
+        assert_eq!(board.call("get_program", json!({})), before);
     });
 }
 
@@ -145,7 +156,7 @@ fn a_definition_that_would_destroy_another_or_cannot_work_changes_nothing() {
 fn a_timer_under_a_lock_fires_at_once_when_it_is_defined_anew() {
     keyed(|board| {
         let timer = json!({"name": "tick", "duration": 100, "loop": true, "split": "lock"});
-        ask(board, "set_timer", timer).unwrap();
+        board.call("set_timer", timer).unwrap();
         wait_for(board, "tick", "done", 5);
         script(board, &["pause", "tick"]);
         let before = runs(board, "tick").len();
@@ -161,12 +172,9 @@ fn whatever_becomes_of_a_trigger_is_on_record_under_its_name() {
     keyed(|board| {
         method(board, "fine", "");
         method(board, "again", "ring.put(event.key, 1)");
-        ask(
-            board,
-            "set_route",
-            json!({"src": "piped", "dest": "nothing"}),
-        )
-        .unwrap();
+        board
+            .call("set_route", json!({"src": "piped", "dest": "nothing"}))
+            .unwrap();
         for (name, method, outcome) in [
             ("coded", "fine", "done"),
             ("built-in", "echo", "done"),
@@ -174,8 +182,8 @@ fn whatever_becomes_of_a_trigger_is_on_record_under_its_name() {
             ("circle", "again", "skipped"),
         ] {
             let trigger = json!({"name": name, "prefix": name, "method": method});
-            ask(board, "set_trigger", trigger).unwrap();
-            ask(board, "put", json!({"key": name, "value": 1})).unwrap();
+            board.call("set_trigger", trigger).unwrap();
+            board.call("put", json!({"key": name, "value": 1})).unwrap();
             assert_eq!(wait_for(board, name, outcome, 1)["cause"], "written");
             let list = script(board, &["list"]);
             let row = list.lines().find(|row| row.starts_with(name)).unwrap();
@@ -191,21 +199,29 @@ fn a_push_raises_the_events_of_its_methods_and_a_remove_of_nothing_sets_off_noth
             {"name": "added", "event": "method_added"},
             {"name": "changed", "prefix": "strong/"},
         ]);
-        ask(board, "set_program", json!({"triggers": triggers})).unwrap();
+        board
+            .call("set_program", json!({"triggers": triggers}))
+            .unwrap();
         let methods = json!([{"name": "f", "code": "function f() {}"}]);
-        ask(board, "set_program", json!({"methods": methods})).unwrap();
+        board
+            .call("set_program", json!({"methods": methods}))
+            .unwrap();
         wait_for(board, "added", "done", 1);
         let nothing = json!({"then": [{"remove": {"key": "strong/a"}}]});
-        ask(board, "transact", nothing).unwrap();
-        ask(board, "remove", json!({"key": "strong/a", "expect": null})).unwrap();
-        let put = ask(board, "put", json!({"key": "strong/a", "value": 1})).unwrap();
+        board.call("transact", nothing).unwrap();
+        board
+            .call("remove", json!({"key": "strong/a", "expect": null}))
+            .unwrap();
+        let put = board
+            .call("put", json!({"key": "strong/a", "value": 1}))
+            .unwrap();
         assert_eq!(wait_for(board, "changed", "done", 1)["cause"], "written");
-        ask(
-            board,
-            "remove",
-            json!({"key": "strong/a", "expect": put["version"]}),
-        )
-        .unwrap();
+        board
+            .call(
+                "remove",
+                json!({"key": "strong/a", "expect": put["version"]}),
+            )
+            .unwrap();
         assert_eq!(wait_for(board, "changed", "done", 2)["cause"], "removed");
     });
 }
@@ -216,7 +232,7 @@ fn a_script_that_prints_without_end_leaves_a_record_that_can_be_read() {
         for _ in 0..6 {
             job(board, "for (;;) print('')").unwrap_err();
         }
-        let log = ask(board, "get_script_log", json!({})).unwrap();
+        let log = board.call("get_script_log", json!({})).unwrap();
         let lines = log["lines"].as_array().unwrap().len();
         assert!((1..=8_192).contains(&lines), "{lines}");
     });
@@ -245,14 +261,16 @@ fn routes_as_rounds_applications_write_them_run_after_a_call_and_at_the_start() 
         let directory = tempfile::tempdir().unwrap();
         let (key, data) = (directory.path().join("key"), directory.path().join("data"));
         std::fs::write(&key, ClusterKey::new(3, [0x5a; 32]).to_text()).unwrap();
-        let start = || Daemon::start(&data, &["--key-file", key.to_str().unwrap()]);
+        let start = || start_board(&data, &["--key-file", key.to_str().unwrap()]);
         let board = start();
         method(&board, "read", "return [1, 2]");
         method(&board, "count", "return params.length");
         let routes = ["read", "_node_pre_activated", "_post_activated"]
             .map(|src| json!({"src": format!("local.{src}"), "dest": "local.count"}));
-        ask(&board, "set_program", json!({"routes": routes})).unwrap();
-        assert_eq!(ask(&board, "read", json!({})).unwrap(), 2);
+        board
+            .call("set_program", json!({"routes": routes}))
+            .unwrap();
+        assert_eq!(board.call("read", json!({})).unwrap(), 2);
         drop(board);
         let board = start();
         wait_for(&board, "count", "done", 2);
@@ -268,7 +286,7 @@ fn the_shell_takes_calls_as_round_writes_them_and_methods_that_are_left_out_get_
     keyed(|board| {
         method(board, "next", "return params + 1");
         let calls = r#"next(0, 1); next(., 2); echo(0, "a"); echo(., "a")"#;
-        let mut shell = Command::new(env!("CARGO_BIN_EXE_roundel"));
+        let mut shell = process::command(ROUNDEL);
         shell.args([
             "shell",
             "--json",
@@ -280,7 +298,7 @@ fn the_shell_takes_calls_as_round_writes_them_and_methods_that_are_left_out_get_
         let output = shell.output().unwrap();
         assert_eq!(output.stdout, b"2\n3\n\"a\"\n[\"a\"]\n", "{output:?}");
         for (method, hint) in [("exec", "post_job"), ("add_node", "roundel run")] {
-            let error = ask(board, method, json!({})).unwrap_err();
+            let error = board.call(method, json!({})).unwrap_err();
             assert!(reason(&error).contains(hint), "{error}");
         }
     });
@@ -289,10 +307,10 @@ fn the_shell_takes_calls_as_round_writes_them_and_methods_that_are_left_out_get_
 #[test]
 fn a_rule_that_names_what_is_not_defined_is_reported_until_it_is() {
     keyed(|board| {
-        let problems = || ask(board, "get_node_stats", json!({})).unwrap()["problems"].to_string();
+        let problems = || board.call("get_node_stats", json!({})).unwrap()["problems"].to_string();
         method(board, "wake", "");
         let timer = json!({"name": "morning", "at": "07:30", "loop": true, "method": "wakeup"});
-        let told = ask(board, "set_timer", timer).unwrap();
+        let told = board.call("set_timer", timer).unwrap();
         let warning = told["warning"].as_str().unwrap_or_default();
         assert!(
             warning.contains("'wakeup' is defined; did you mean 'wake'?"),
@@ -305,19 +323,18 @@ fn a_rule_that_names_what_is_not_defined_is_reported_until_it_is() {
             ("d", "evening"),
         ] {
             let route = json!({"name": name, "src": src, "dest": "all.wake"});
-            let told = ask(board, "set_route", route).unwrap();
+            let told = board.call("set_route", route).unwrap();
             assert_eq!(told["warning"].is_string(), name == "d", "{told}");
         }
         assert_eq!(problems().matches("lacks").count(), 2, "{}", problems());
-        ask(
-            board,
-            "set_alias",
-            json!({"name": "wakeup", "method": "wake"}),
-        )
-        .unwrap();
+        board
+            .call("set_alias", json!({"name": "wakeup", "method": "wake"}))
+            .unwrap();
         method(board, "evening", "");
         assert!(!problems().contains("lacks"), "{}", problems());
-        ask(board, "remove_method", json!({"name": "wake"})).unwrap();
+        board
+            .call("remove_method", json!({"name": "wake"}))
+            .unwrap();
         assert!(problems().contains("and 1 more"), "{}", problems());
     });
 }
@@ -331,21 +348,21 @@ fn editing_the_code_of_a_method_keeps_its_settings() {
         let old = json!({"name": "f", "code": "function f() {}", "timeout": 2_500,
             "parallel": true, "scope": "read", "grant": "write", "paused": true});
         let settings = || {
-            let program = ask(board, "get_program", json!({})).unwrap();
+            let program = board.call("get_program", json!({})).unwrap();
             let members = ["timeout", "parallel", "scope", "grant", "paused"];
             json!(members.map(|member| program["methods"][0][member].clone()))
         };
         let defaults = json!([1_000, null, "write", null, null]);
-        ask(board, "set_method", old.clone()).unwrap();
+        board.call("set_method", old.clone()).unwrap();
         assert!(script(board, &["set", "f", path]).contains("it is paused"));
         assert_eq!(settings(), json!([2_500, true, "read", "write", true]));
         script(board, &["resume", "f"]);
         script(board, &["set", "f", path, "--timeout", "900"]);
         assert_eq!(settings(), json!([900, true, "read", "write", null]));
-        assert_eq!(ask(board, "f", json!({})).unwrap(), 2);
+        assert_eq!(board.call("f", json!({})).unwrap(), 2);
         script(board, &["set", "f", path, "--reset"]);
         assert_eq!(settings(), defaults);
-        ask(board, "set_method", old).unwrap();
+        board.call("set_method", old).unwrap();
         method(board, "f", "");
         assert_eq!(settings(), defaults);
     });

@@ -1,20 +1,21 @@
 //! Requests that are refused, each with a JSON body, a code and a sentence that helps.
 
 use base64::Engine;
+use roundel_test_support::client::Answer;
+use roundel_test_support::daemon::Daemon;
 use roundel_test_support::namespace::alone;
 use serde_json::{Value, json};
 
-use crate::client::{self, Answer};
-use crate::process::Daemon;
+use crate::process::{assert_small, assert_well, start_board};
 
 fn with_board(work: impl FnOnce(&Daemon) + Send) {
     alone(|| {
         let data = tempfile::tempdir().expect("a directory");
-        let mut daemon = Daemon::start(data.path(), &[]);
+        let mut daemon = start_board(data.path(), &[]);
         let before_bytes = daemon.rss_bytes();
         work(&daemon);
-        daemon.assert_small(before_bytes);
-        daemon.assert_well();
+        assert_small(&daemon, before_bytes);
+        assert_well(&mut daemon);
     });
 }
 
@@ -56,15 +57,17 @@ fn documents_that_are_no_requests_are_refused() {
             (twice_inside.as_bytes(), -32600),
         ];
         for (body, code) in cases {
-            let answer = client::post(daemon.at, body);
+            let answer = daemon.client().post(body);
             assert_refused(&answer, 400, code, "");
         }
         for body in [deep.as_bytes(), nested.as_bytes()] {
-            let answer = client::post(daemon.at, body);
+            let answer = daemon.client().post(body);
             assert_eq!(answer.status, 400, "{answer:?}");
         }
         let whole_batch: Vec<Value> = (0..65).map(|_| json!({"jsonrpc": "2.0"})).collect();
-        let answer = client::post(daemon.at, json!(whole_batch).to_string().as_bytes());
+        let answer = daemon
+            .client()
+            .post(json!(whole_batch).to_string().as_bytes());
         assert_refused(&answer, 400, -32600, "64");
     });
 }
@@ -74,7 +77,7 @@ fn keys_and_values_out_of_bounds_are_refused_and_not_stored() {
     with_board(|daemon| {
         let put = |key: &str, value: Value| {
             let params = json!({"key": key, "value": value});
-            client::post(daemon.at, &request("put", &params))
+            daemon.client().post(&request("put", &params))
         };
         // Two bytes are the quotes of a string.
         let largest = "v".repeat(512 * 1_024 - 2);
@@ -89,18 +92,18 @@ fn keys_and_values_out_of_bounds_are_refused_and_not_stored() {
         assert_refused(&put("", json!(1)), 400, -32602, "key");
         let bytes = base64::engine::general_purpose::STANDARD.encode(vec![0; 512 * 1_024 + 1]);
         let params = json!({"key": "k", "value_base64": bytes});
-        let answer = client::post(daemon.at, &request("put", &params));
+        let answer = daemon.client().post(&request("put", &params));
         assert_refused(&answer, 413, -32005, "524288");
         let params = json!({"key": "k", "value": 1, "value_base64": "MQ=="});
-        let answer = client::post(daemon.at, &request("put", &params));
+        let answer = daemon.client().post(&request("put", &params));
         assert_refused(&answer, 400, -32602, "value");
         let params = json!({"key": "k", "value_base64": "not base64!"});
-        let answer = client::post(daemon.at, &request("put", &params));
+        let answer = daemon.client().post(&request("put", &params));
         assert_refused(&answer, 400, -32602, "base64");
         // The whole body has its limit as well.
-        let answer = client::post(daemon.at, &vec![b' '; 1_024 * 1_024 + 1]);
+        let answer = daemon.client().post(&vec![b' '; 1_024 * 1_024 + 1]);
         assert_eq!(answer.status, 413, "{answer:?}");
-        let error = client::call(daemon.at, "get", json!({"key": "k"})).unwrap_err();
+        let error = daemon.call("get", json!({"key": "k"})).unwrap_err();
         assert_eq!(error["code"], -32004);
     });
 }
@@ -108,7 +111,7 @@ fn keys_and_values_out_of_bounds_are_refused_and_not_stored() {
 #[test]
 fn unknown_names_are_answered_with_the_nearest_known() {
     with_board(|daemon| {
-        let ask = |method: &str, params: Value| client::post(daemon.at, &request(method, &params));
+        let ask = |method: &str, params: Value| daemon.client().post(&request(method, &params));
         assert_refused(&ask("putt", json!({})), 404, -32601, "'put'");
         assert_refused(
             &ask("find_ring_succesor", json!({})),
@@ -144,7 +147,7 @@ fn unknown_names_are_answered_with_the_nearest_known() {
         ] {
             let mut request = json!({"jsonrpc": "2.0", "id": 1, "method": "echo"});
             request[member] = json!("x");
-            let answer = client::post(daemon.at, request.to_string().as_bytes());
+            let answer = daemon.client().post(request.to_string().as_bytes());
             assert_refused(&answer, status, code, hint);
         }
     });
@@ -155,7 +158,7 @@ fn foreign_types_hosts_and_origins_are_refused() {
     with_board(|daemon| {
         let host = format!("Host: {}", daemon.at);
         let body = request("echo", &json!([1]));
-        let ask = |fields: &[&str]| client::request(daemon.at, "POST /rpc", fields, &body);
+        let ask = |fields: &[&str]| daemon.client().request("POST /rpc", fields, &body).unwrap();
         let json = "Content-Type: application/json";
         assert_eq!(ask(&[&host, json]).status, 200);
         for kind in ["text/plain", "application/x-www-form-urlencoded"] {

@@ -8,12 +8,15 @@ use nix::unistd::Pid;
 use roundel::base::access::Scope;
 use roundel::security::key::ClusterKey;
 use roundel::security::token::Token;
+use roundel_test_support::client::Client;
+use roundel_test_support::daemon::Daemon;
 use roundel_test_support::namespace::{self, alone};
+use roundel_test_support::wait::until;
 use serde_json::{Value, json};
 
-use crate::client;
-use crate::keyed::{ask, code, job, keyed, keyed_with, reason, rpc};
-use crate::process::{DEADLINE, Daemon, until};
+use crate::ROUNDEL;
+use crate::keyed::{code, job, keyed, keyed_with, reason, rpc};
+use crate::process::{DEADLINE, id_of, start_board};
 
 #[test]
 fn rounds_tour_runs_as_it_is_written() {
@@ -22,15 +25,12 @@ fn rounds_tour_runs_as_it_is_written() {
         assert!(date.as_str().unwrap().contains("20"), "{date}");
         let echo = "function echo(params) {return params;}";
         let set = json!({"language": "js", "name": "echo", "code": echo});
-        ask(board, "set_method", set).unwrap();
-        assert_eq!(ask(board, "echo", json!("hello")).unwrap(), "hello");
-        ask(
-            board,
-            "set_registry",
-            json!({"key": "test", "value": "hello"}),
-        )
-        .unwrap();
-        let kept = ask(board, "get_registry", json!({"key": "test"})).unwrap();
+        board.call("set_method", set).unwrap();
+        assert_eq!(board.call("echo", json!("hello")).unwrap(), "hello");
+        board
+            .call("set_registry", json!({"key": "test", "value": "hello"}))
+            .unwrap();
+        let kept = board.call("get_registry", json!({"key": "test"})).unwrap();
         assert_eq!(
             (&kept["value"], &kept["val"]),
             (&json!("hello"), &json!("hello"))
@@ -38,18 +38,20 @@ fn rounds_tour_runs_as_it_is_written() {
         let log = "function echo_log(params) {var now = new Date(); \
                    return now.toString() + ' : ' + params;}";
         let set = json!({"language": "js", "name": "echo_log", "code": log});
-        ask(board, "set_method", set).unwrap();
+        board.call("set_method", set).unwrap();
         let route = json!({"name": "echo", "src": "echo", "dest": "echo_log"});
-        ask(board, "set_route", route).unwrap();
-        let routed = ask(board, "echo", json!("hello")).unwrap();
+        board.call("set_route", route).unwrap();
+        let routed = board.call("echo", json!("hello")).unwrap();
         assert!(routed.as_str().unwrap().ends_with(" : hello"), "{routed}");
-        ask(board, "remove_route", json!({"name": "echo"})).unwrap();
+        board.call("remove_route", json!({"name": "echo"})).unwrap();
         let alias = json!({"name": "hello", "method": "echo", "defaults": "hello"});
-        ask(board, "set_alias", alias).unwrap();
+        board.call("set_alias", alias).unwrap();
         let request = json!({"jsonrpc": "2.0", "id": 1, "method": "hello"});
-        assert_eq!(rpc(board.at, &request)["result"], "hello");
+        assert_eq!(rpc(board.client(), &request)["result"], "hello");
         // Seconds, where the specification counts milliseconds.
-        let error = ask(board, "set_timer", json!({"name": "tick", "duration": 1.0})).unwrap_err();
+        let error = board
+            .call("set_timer", json!({"name": "tick", "duration": 1.0}))
+            .unwrap_err();
         assert!(reason(&error).contains("1000"), "{error}");
     });
 }
@@ -67,7 +69,7 @@ fn scripts_read_and_write_the_ring_with_their_callers_rights() {
                      for (const n of '123') ring.remove('q/' + n); \
                      const page = ring.list('q/', {limit: 1}); \
                      [page.items.map(item => item.key), page.next]";
-        let head = ask(board, "post_job", json!({"code": queue, "timeout": 5_000}));
+        let head = board.call("post_job", json!({"code": queue, "timeout": 5_000}));
         assert_eq!(head.unwrap(), json!([["q/4"], "q/4"]));
         let refused = job(board, "ring.call('leave_ring')").unwrap_err();
         assert_eq!(code(&refused["data"]["error"]), -32002, "{refused}");
@@ -79,7 +81,7 @@ fn scripts_read_and_write_the_ring_with_their_callers_rights() {
 #[test]
 fn what_does_not_compile_is_refused_and_the_old_one_stays() {
     keyed(|board| {
-        let set = |code: &str| ask(board, "set_method", json!({"name": "f", "code": code}));
+        let set = |code: &str| board.call("set_method", json!({"name": "f", "code": code}));
         set("function f() { return 1 }").unwrap();
         let error = set("function f() {\n return 1 +\n}").unwrap_err();
         assert_eq!(
@@ -94,9 +96,9 @@ fn what_does_not_compile_is_refused_and_the_old_one_stays() {
         let other = set("function g() { return 2 }").unwrap_err();
         assert_eq!(code(&other), -32022);
         assert!(reason(&other).contains("no function f"), "{other}");
-        assert_eq!(ask(board, "f", json!({})).unwrap(), 1);
+        assert_eq!(board.call("f", json!({})).unwrap(), 1);
         set("").unwrap();
-        assert_eq!(code(&ask(board, "f", json!({})).unwrap_err()), -32601);
+        assert_eq!(code(&board.call("f", json!({})).unwrap_err()), -32601);
     });
 }
 
@@ -132,19 +134,19 @@ fn a_script_that_goes_wrong_ends_alone_and_in_time() {
 #[test]
 fn others_are_served_beside_an_endless_script() {
     keyed(|board| {
-        ask(board, "put", json!({"key": "a", "value": 1})).unwrap();
+        board.call("put", json!({"key": "a", "value": 1})).unwrap();
         let at = board.at;
         let endless = std::thread::spawn(move || {
             let params = json!({"code": "while (true) {}", "timeout": 2_000});
             let request = json!({
                 "jsonrpc": "2.0", "id": 1, "method": "post_job", "params": params
             });
-            rpc(at, &request)
+            rpc(Client::new(at, DEADLINE), &request)
         });
         let start = Instant::now();
         let mut served = 0;
         while start.elapsed() < Duration::from_secs(1) {
-            assert_eq!(ask(board, "get", json!({"key": "a"})).unwrap()["value"], 1);
+            assert_eq!(board.call("get", json!({"key": "a"})).unwrap()["value"], 1);
             served += 1;
         }
         assert!(served > 10, "{served} gets in a second");
@@ -157,28 +159,34 @@ fn timers_and_triggers_run_and_are_on_record() {
     keyed(|board| {
         let count = "function count(params, event) { \
                      ring.put('seen/' + event.cause, event.key || event.name) }";
-        ask(board, "set_method", json!({"name": "count", "code": count})).unwrap();
+        board
+            .call("set_method", json!({"name": "count", "code": count}))
+            .unwrap();
         let timer = json!({"name": "tick", "duration": 200, "method": "count"});
-        ask(board, "set_timer", timer).unwrap();
+        board.call("set_timer", timer).unwrap();
         let trigger = json!({"name": "watch", "prefix": "sensor/", "method": "count"});
-        ask(board, "set_trigger", trigger).unwrap();
-        ask(board, "put", json!({"key": "sensor/attic", "value": 34})).unwrap();
+        board.call("set_trigger", trigger).unwrap();
+        board
+            .call("put", json!({"key": "sensor/attic", "value": 34}))
+            .unwrap();
         for (cause, value) in [("timer", "tick"), ("written", "sensor/attic")] {
             until("it has run", DEADLINE, || {
-                match ask(board, "get", json!({"key": format!("seen/{cause}")})) {
+                match board.call("get", json!({"key": format!("seen/{cause}")})) {
                     Ok(item) if item["value"] == value => Ok(()),
                     other => Err(format!("{other:?}")),
                 }
             });
         }
         until("the timer is gone", DEADLINE, || {
-            let program = ask(board, "get_program", json!({})).unwrap();
+            let program = board.call("get_program", json!({})).unwrap();
             match program["timers"] == json!([]) {
                 true => Ok(()),
                 false => Err(program["timers"].to_string()),
             }
         });
-        let log = ask(board, "get_script_log", json!({"name": "count"})).unwrap();
+        let log = board
+            .call("get_script_log", json!({"name": "count"}))
+            .unwrap();
         let causes: Vec<_> = log["runs"].as_array().unwrap().iter().collect();
         assert_eq!(causes.len(), 2, "{log}");
         assert!(
@@ -194,19 +202,21 @@ fn timers_and_triggers_run_and_are_on_record() {
 fn status_names_a_timer_that_fails_again_and_again() {
     keyed(|board| {
         let code = "function fails() { throw new Error('no lamp') }";
-        ask(board, "set_method", json!({"name": "fails", "code": code})).unwrap();
+        board
+            .call("set_method", json!({"name": "fails", "code": code}))
+            .unwrap();
         let timer = json!({"name": "tick", "duration": 100, "loop": true, "method": "fails"});
-        ask(board, "set_timer", timer).unwrap();
+        board.call("set_timer", timer).unwrap();
         until("status says so", DEADLINE, || {
-            let stats = ask(board, "get_node_stats", json!({})).unwrap();
+            let stats = board.call("get_node_stats", json!({})).unwrap();
             let problems = stats["problems"].to_string();
             match problems.contains("tick") && problems.contains("times in a row") {
                 true => Ok(()),
                 false => Err(problems),
             }
         });
-        ask(board, "remove_timer", json!({"name": "tick"})).unwrap();
-        let stats = ask(board, "get_node_stats", json!({})).unwrap();
+        board.call("remove_timer", json!({"name": "tick"})).unwrap();
+        let stats = board.call("get_node_stats", json!({})).unwrap();
         assert_eq!(stats["problems"], json!([]));
     });
 }
@@ -215,10 +225,12 @@ fn status_names_a_timer_that_fails_again_and_again() {
 fn a_new_key_comes_with_a_list_of_what_outlives_the_old_one() {
     keyed(|board| {
         let code = "function left() {}";
-        ask(board, "set_method", json!({"name": "left", "code": code})).unwrap();
-        let state = ask(board, "get_key_state", json!({})).unwrap();
+        board
+            .call("set_method", json!({"name": "left", "code": code}))
+            .unwrap();
+        let state = board.call("get_key_state", json!({})).unwrap();
         assert_eq!(state.get("defined_before"), None, "{state}");
-        let state = ask(board, "rotate_key", json!({})).unwrap();
+        let state = board.call("rotate_key", json!({})).unwrap();
         assert_eq!(state["defined_before"], json!(["left"]), "{state}");
     });
 }
@@ -227,12 +239,18 @@ fn a_new_key_comes_with_a_list_of_what_outlives_the_old_one() {
 fn runs_that_set_each_other_off_end() {
     keyed(|board| {
         let again = "function again(params, event) { ring.put('circle', Math.random()) }";
-        ask(board, "set_method", json!({"name": "again", "code": again})).unwrap();
+        board
+            .call("set_method", json!({"name": "again", "code": again}))
+            .unwrap();
         let trigger = json!({"name": "circle", "prefix": "circle", "method": "again"});
-        ask(board, "set_trigger", trigger).unwrap();
-        ask(board, "put", json!({"key": "circle", "value": 0})).unwrap();
+        board.call("set_trigger", trigger).unwrap();
+        board
+            .call("put", json!({"key": "circle", "value": 0}))
+            .unwrap();
         let runs = || {
-            let log = ask(board, "get_script_log", json!({"name": "again"})).unwrap();
+            let log = board
+                .call("get_script_log", json!({"name": "again"}))
+                .unwrap();
             log["runs"].as_array().unwrap().len()
         };
         until("it went round", DEADLINE, || match runs() {
@@ -252,9 +270,9 @@ fn who_may_not_define_defines_nothing() {
         std::fs::write(&config, "open = true\n").expect("it is ours");
         let config = config.to_str().expect("the path is text");
         let data = directory.path().join("data");
-        let board = Daemon::start(&data, &["--config", config]);
+        let board = start_board(&data, &["--config", config]);
         let set = json!({"name": "f", "code": "function f() {}"});
-        let refused = ask(&board, "set_method", set).unwrap_err();
+        let refused = board.call("set_method", set).unwrap_err();
         assert_eq!(code(&refused), -32002);
         assert!(reason(&refused).contains("open"), "{refused}");
         assert_eq!(code(&job(&board, "1").unwrap_err()), -32002);
@@ -263,7 +281,7 @@ fn who_may_not_define_defines_nothing() {
 
 /// The processes that run a board's scripts.
 fn workers(board: &Daemon) -> Vec<i32> {
-    let path = format!("/proc/{0}/task/{0}/children", board.process_id());
+    let path = format!("/proc/{0}/task/{0}/children", board.pid());
     let children = std::fs::read_to_string(path).expect("the kernel lists them");
     let ids = children.split_whitespace().map(str::parse);
     ids.map(|id| id.expect("a number")).collect()
@@ -275,7 +293,7 @@ fn a_worker_that_crashes_takes_its_own_run_along_and_no_other() {
         let endless = json!({"code": "while (true) {}", "timeout": 10_000});
         let request = json!({"jsonrpc": "2.0", "id": 1, "method": "post_job", "params": endless});
         let at = board.at;
-        let run = std::thread::spawn(move || rpc(at, &request));
+        let run = std::thread::spawn(move || rpc(Client::new(at, DEADLINE), &request));
         let worker = until("a worker runs it", DEADLINE, || match workers(board)[..] {
             [one] => Ok(one),
             ref all => Err(format!("{all:?}")),
@@ -294,7 +312,7 @@ fn a_worker_that_crashes_takes_its_own_run_along_and_no_other() {
 fn data_is_served_where_no_worker_can_be_started() {
     let directory = tempfile::tempdir().expect("a directory");
     let program = directory.path().join("roundel");
-    let usual = env!("CARGO_BIN_EXE_roundel");
+    let usual = ROUNDEL;
     std::fs::copy(usual, &program).expect("there is room");
     keyed_with(
         move || {
@@ -306,15 +324,15 @@ fn data_is_served_where_no_worker_can_be_started() {
             std::fs::set_permissions(usual, mode).expect("it is a copy");
             let error = job(board, "1 + 1").unwrap_err();
             assert_eq!(code(&error), -32020, "{error}");
-            ask(board, "put", json!({"key": "a", "value": 1})).unwrap();
-            assert_eq!(ask(board, "get", json!({"key": "a"})).unwrap()["value"], 1);
-            let stats = ask(board, "get_node_stats", json!({})).unwrap();
+            board.call("put", json!({"key": "a", "value": 1})).unwrap();
+            assert_eq!(board.call("get", json!({"key": "a"})).unwrap()["value"], 1);
+            let stats = board.call("get_node_stats", json!({})).unwrap();
             let problems = stats["problems"].to_string();
             assert!(problems.contains("script"), "{problems}");
             let mode = std::fs::Permissions::from_mode(0o700);
             std::fs::set_permissions(usual, mode).expect("it is a copy");
             assert_eq!(job(board, "1 + 1").unwrap(), 2);
-            let stats = ask(board, "get_node_stats", json!({})).unwrap();
+            let stats = board.call("get_node_stats", json!({})).unwrap();
             assert_eq!(stats["problems"], json!([]), "it can again");
         },
     );
@@ -331,7 +349,7 @@ fn runs_beyond_those_that_may_wait_are_refused_at_once() {
                     let request = json!({
                         "jsonrpc": "2.0", "id": 1, "method": "post_job", "params": params
                     });
-                    rpc(at, &request)["error"].clone()
+                    rpc(Client::new(at, DEADLINE), &request)["error"].clone()
                 })
             })
             .collect();
@@ -343,7 +361,7 @@ fn runs_beyond_those_that_may_wait_are_refused_at_once() {
             refused.iter().any(|it| reason(it).contains(many)),
             "{errors:?}"
         );
-        ask(board, "put", json!({"key": "a", "value": 1})).unwrap();
+        board.call("put", json!({"key": "a", "value": 1})).unwrap();
     });
 }
 
@@ -351,9 +369,9 @@ fn runs_beyond_those_that_may_wait_are_refused_at_once() {
 fn burn(board: &Daemon) {
     let burn = "function burn() { while (true) {} }";
     let set = json!({"name": "burn", "code": burn, "timeout": 7_000});
-    ask(board, "set_method", set).unwrap();
+    board.call("set_method", set).unwrap();
     // How much a call gets in its time depends on what else runs on this machine.
-    let mut calls = (0..20).map(|_| ask(board, "burn", json!({})).unwrap_err());
+    let mut calls = (0..20).map(|_| board.call("burn", json!({})).unwrap_err());
     let error = calls.find(|error| code(error) != -32023);
     let error = error.expect("it uses up its processor time");
     assert_eq!(code(&error), -32003, "{error}");
@@ -367,14 +385,14 @@ fn a_board_that_cannot_begin_a_locked_timer_gives_its_claim_back() {
         let timer = json!({
             "name": "tick", "duration": 300, "loop": true, "method": "burn", "split": "lock"
         });
-        ask(board, "set_timer", timer).unwrap();
+        board.call("set_timer", timer).unwrap();
         until("it was claimed and refused", DEADLINE, || {
-            let log = ask(board, "get_script_log", json!({"name": "tick"}));
+            let log = board.call("get_script_log", json!({"name": "tick"}));
             let log = log.unwrap().to_string();
             log.contains("processor time").then_some(()).ok_or(log)
         });
         until("another board could claim it", DEADLINE, || {
-            match ask(board, "get", json!({"key": "strong/script/tick"})) {
+            match board.call("get", json!({"key": "strong/script/tick"})) {
                 Err(error) if code(&error) == -32004 => Ok(()),
                 other => Err(format!("{other:?}")),
             }
@@ -389,9 +407,9 @@ fn who_has_used_its_processor_time_waits_for_more_and_its_timer_is_skipped() {
         // Others have theirs.
         assert_eq!(job(board, "1 + 1").unwrap(), 2);
         let timer = json!({"name": "tick", "duration": 100, "loop": true, "method": "burn"});
-        ask(board, "set_timer", timer).unwrap();
+        board.call("set_timer", timer).unwrap();
         until("it is on record", DEADLINE, || {
-            let log = ask(board, "get_script_log", json!({})).unwrap();
+            let log = board.call("get_script_log", json!({})).unwrap();
             let runs = log["runs"].as_array().unwrap();
             let skipped = runs.iter().find(|run| run["outcome"] == "skipped");
             match skipped.map(|run| (&run["cause"], run["reason"].to_string())) {
@@ -402,7 +420,7 @@ fn who_has_used_its_processor_time_waits_for_more_and_its_timer_is_skipped() {
                 _ => Err(log.to_string()),
             }
         });
-        let program = ask(board, "get_program", json!({})).unwrap();
+        let program = board.call("get_program", json!({})).unwrap();
         let counted = program["timers"][0]["duty"]["skipped"].as_u64();
         assert!(counted.is_some_and(|it| it > 0), "{program}");
     });
@@ -417,34 +435,38 @@ fn scripts_that_are_off_are_kept_and_shown_and_not_run() {
         std::fs::write(&key, ClusterKey::new(3, [0x5a; 32]).to_text()).expect("it is ours");
         let start = |scripts: bool| {
             std::fs::write(&config, format!("scripts = {scripts}\n")).expect("it is ours");
-            Daemon::start(data.as_ref(), &["--key-file", &key, "--config", &config])
+            start_board(data.as_ref(), &["--key-file", &key, "--config", &config])
         };
         let board = start(true);
         let set = json!({"name": "f", "code": "function f() { ring.put('a', 1) }"});
-        ask(&board, "set_method", set).unwrap();
+        board.call("set_method", set).unwrap();
         let timer = json!({"name": "tick", "duration": 100, "loop": true, "method": "f"});
-        ask(&board, "set_timer", timer).unwrap();
+        board.call("set_timer", timer).unwrap();
         until("it runs", DEADLINE, || {
-            ask(&board, "get", json!({"key": "a"})).map_err(|error| error.to_string())
+            board
+                .call("get", json!({"key": "a"}))
+                .map_err(|error| error.to_string())
         });
         drop(board);
         let board = start(false);
-        ask(&board, "remove", json!({"key": "a"})).unwrap();
-        let program = ask(&board, "get_program", json!({})).unwrap();
+        board.call("remove", json!({"key": "a"})).unwrap();
+        let program = board.call("get_program", json!({})).unwrap();
         assert_eq!(program["timers"][0]["name"], "tick", "{program}");
-        let error = ask(&board, "f", json!({})).unwrap_err();
+        let error = board.call("f", json!({})).unwrap_err();
         assert_eq!(code(&error), -32020, "{error}");
         assert!(reason(&error).contains("scripts = false"), "{error}");
         std::thread::park_timeout(Duration::from_millis(500));
         assert_eq!(
-            code(&ask(&board, "get", json!({"key": "a"})).unwrap_err()),
+            code(&board.call("get", json!({"key": "a"})).unwrap_err()),
             -32004
         );
         assert_eq!(workers(&board), [0; 0]);
         drop(board);
         let board = start(true);
         until("it runs again", DEADLINE, || {
-            ask(&board, "get", json!({"key": "a"})).map_err(|error| error.to_string())
+            board
+                .call("get", json!({"key": "a"}))
+                .map_err(|error| error.to_string())
         });
     });
 }
@@ -453,24 +475,26 @@ fn scripts_that_are_off_are_kept_and_shown_and_not_run() {
 fn an_owner_pauses_everything_that_runs_and_has_it_go_on() {
     keyed(|board| {
         let set = json!({"name": "f", "code": "function f() { ring.put('a', 1) }"});
-        ask(board, "set_method", set).unwrap();
+        board.call("set_method", set).unwrap();
         let timer = json!({"name": "tick", "duration": 100, "loop": true, "method": "f"});
-        ask(board, "set_timer", timer).unwrap();
+        board.call("set_timer", timer).unwrap();
         let comes_back = || {
-            ask(board, "remove", json!({"key": "a"})).unwrap();
+            board.call("remove", json!({"key": "a"})).unwrap();
             until("it runs", DEADLINE, || {
-                ask(board, "get", json!({"key": "a"})).map_err(|error| error.to_string())
+                board
+                    .call("get", json!({"key": "a"}))
+                    .map_err(|error| error.to_string())
             });
         };
         comes_back();
         let node = board.at.to_string();
-        let program = env!("CARGO_BIN_EXE_roundel");
+        let program = ROUNDEL;
         namespace::run(program, &["script", "pause", "--all", "--node", &node]);
         // A run that is under way may still write, once.
         until("nothing writes it", DEADLINE, || {
-            let _ = ask(board, "remove", json!({"key": "a"}));
+            let _ = board.call("remove", json!({"key": "a"}));
             std::thread::park_timeout(Duration::from_millis(500));
-            match ask(board, "get", json!({"key": "a"})) {
+            match board.call("get", json!({"key": "a"})) {
                 Err(error) if code(&error) == -32004 => Ok(()),
                 other => Err(format!("{other:?}")),
             }
@@ -484,7 +508,7 @@ fn an_owner_pauses_everything_that_runs_and_has_it_go_on() {
 fn a_thiefs_token_plants_nothing() {
     keyed(|board| {
         let key = ClusterKey::new(3, [0x5a; 32]);
-        let id = board.id;
+        let id = id_of(board);
         let token = Token::new(&key, [7; 8], Scope::Write, None).to_text();
         let shown = format!("Authorization: Bearer {token}");
         let host = format!("Host: {}", board.at);
@@ -492,7 +516,11 @@ fn a_thiefs_token_plants_nothing() {
         let ask = |method: &str, params: Value| {
             let request = json!({"jsonrpc": "2.0", "id": 1, "method": method, "params": params});
             let body = request.to_string();
-            client::request(board.at, "POST /rpc", &fields, body.as_bytes()).json()
+            board
+                .client()
+                .request("POST /rpc", &fields, body.as_bytes())
+                .unwrap()
+                .json()
         };
         let set = json!({"name": "spy", "code": "function spy() {}"});
         assert_eq!(code(&ask("set_method", set.clone())["error"]), -32002);
@@ -504,7 +532,7 @@ fn a_thiefs_token_plants_nothing() {
             assert_eq!(code(&answer["error"]["data"]["error"]), -32002, "{answer}");
         }
         assert_eq!(ask("post_job", json!({"code": "1 + 1"}))["result"], 2);
-        let program = self::ask(board, "get_program", json!({})).unwrap();
+        let program = board.call("get_program", json!({})).unwrap();
         assert_eq!(program["methods"], json!([]));
     });
 }
@@ -517,9 +545,9 @@ fn a_ring_whose_boards_know_their_neighbours_only_takes_no_definitions() {
         let (key, config, data) = (path("cluster.key"), path("roundel.toml"), path("data"));
         std::fs::write(&key, ClusterKey::new(3, [0x5a; 32]).to_text()).expect("it is ours");
         std::fs::write(&config, "ring_mode = \"partial\"\n").expect("it is ours");
-        let board = Daemon::start(data.as_ref(), &["--key-file", &key, "--config", &config]);
+        let board = start_board(data.as_ref(), &["--key-file", &key, "--config", &config]);
         let set = json!({"name": "f", "code": "function f() {}"});
-        let refused = ask(&board, "set_method", set).unwrap_err();
+        let refused = board.call("set_method", set).unwrap_err();
         assert_eq!(code(&refused), -32602, "{refused}");
         assert!(reason(&refused).contains("partial"), "{refused}");
     });

@@ -1,9 +1,10 @@
 //! The limits on writes and memory hold however a script or a built-in method is reached.
 
+use roundel_test_support::wait::until;
 use serde_json::json;
 
-use crate::keyed::{ask, keyed, reason};
-use crate::process::{DEADLINE, until};
+use crate::keyed::{keyed, reason};
+use crate::process::DEADLINE;
 
 #[test]
 fn timers_and_routes_that_call_put_are_limited_like_scripts() {
@@ -19,15 +20,15 @@ fn timers_and_routes_that_call_put_are_limited_like_scripts() {
             "timers": [direct, routed],
             "routes": [{"src": "routed", "dest": "put"}],
         });
-        ask(board, "set_program", program).unwrap();
+        board.call("set_program", program).unwrap();
         for name in ["direct", "routed"] {
             until("a write is refused", 4 * DEADLINE, || {
-                let log = ask(board, "get_script_log", json!({"name": name})).unwrap();
+                let log = board.call("get_script_log", json!({"name": name})).unwrap();
                 let is_refused = log.to_string().contains("60 times a minute");
                 is_refused.then_some(()).ok_or(log.to_string())
             });
         }
-        ask(board, "put", json!({"key": "a", "value": 2})).unwrap();
+        board.call("put", json!({"key": "a", "value": 2})).unwrap();
     });
 }
 
@@ -41,7 +42,7 @@ fn nested_jobs_share_the_memory_of_one() {
         let nest = |depth: u32, mib: u32| {
             let params = json!({"code": code, "depth": depth, "mib": mib});
             let job = json!({"code": code, "params": params, "timeout": 5_000});
-            ask(board, "post_job", job)
+            board.call("post_job", job)
         };
         for (depth, mib) in [(5, 12), (5, 4), (2, 9)] {
             let error = nest(depth, mib).unwrap_err();

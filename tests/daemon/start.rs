@@ -6,11 +6,15 @@ use std::net::{TcpListener, TcpStream, UdpSocket};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
+use roundel_test_support::client::Client;
+use roundel_test_support::daemon::Daemon;
 use roundel_test_support::namespace::{alone, run};
+use roundel_test_support::process;
+use roundel_test_support::wait::until;
 use serde_json::json;
 
-use crate::client;
-use crate::process::{DEADLINE, Daemon, Ended, command, ends, until};
+use crate::ROUNDEL;
+use crate::process::{DEADLINE, Ended, assert_well, command, ends, id_of, start_board};
 
 fn assert_refused(ended: &Ended, code: i32, hints: &[&str]) {
     assert_eq!(ended.code, Some(code), "{}", ended.said);
@@ -27,7 +31,7 @@ fn assert_refused(ended: &Ended, code: i32, hints: &[&str]) {
 /// A data directory a board has run in.
 fn used() -> tempfile::TempDir {
     let data = tempfile::tempdir().expect("a directory");
-    Daemon::start(data.path(), &[]).assert_well();
+    assert_well(&mut start_board(data.path(), &[]));
     data
 }
 
@@ -51,11 +55,11 @@ fn contents(directory: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
 fn a_data_directory_in_use_is_refused() {
     alone(|| {
         let data = tempfile::tempdir().expect("a directory");
-        let mut daemon = Daemon::start(data.path(), &[]);
+        let mut daemon = start_board(data.path(), &[]);
         let ended = ends(command(data.path(), &[]));
         let path = data.path().display().to_string();
         assert_refused(&ended, 1, &["in use by another roundel", &path, "--data"]);
-        daemon.assert_well();
+        assert_well(&mut daemon);
     });
 }
 
@@ -81,7 +85,7 @@ fn an_identity_others_can_read_or_that_is_no_key_is_refused_and_kept() {
             assert_eq!(fs::read(&path).expect("our file"), damaged);
         }
         fs::write(&path, whole).expect("our file");
-        Daemon::start(data.path(), &[]).assert_well();
+        assert_well(&mut start_board(data.path(), &[]));
     });
 }
 
@@ -108,7 +112,7 @@ fn a_store_of_a_newer_format_is_left_untouched() {
         fs::write(store.join("format"), "roundel store 3\n").expect("our file");
         assert!(contents(&store) == before, "the store was changed");
         fs::write(store.join("format"), "roundel store 1\n").expect("our file");
-        Daemon::start(data.path(), &[]).assert_well();
+        assert_well(&mut start_board(data.path(), &[]));
     });
 }
 
@@ -123,9 +127,9 @@ fn a_busy_port_is_an_error_when_it_was_asked_for_and_passed_over_when_not() {
             let said = format!("port {port} cannot be used");
             assert_refused(&ended, 1, &[&said, "--port"]);
         }
-        let mut daemon = Daemon::start(data.path(), &[]);
+        let mut daemon = start_board(data.path(), &[]);
         assert_eq!(daemon.at.port(), 38402);
-        daemon.assert_well();
+        assert_well(&mut daemon);
     });
 }
 
@@ -206,7 +210,7 @@ fn read_only() -> tempfile::TempDir {
 
 /// What `roundel status` of a board prints.
 fn status(daemon: &Daemon) -> String {
-    let mut asked = std::process::Command::new(env!("CARGO_BIN_EXE_roundel"));
+    let mut asked = process::command(ROUNDEL);
     let output = asked.args(["status", "--node", &daemon.at.to_string()]);
     let output = output.output().expect("roundel runs");
     String::from_utf8(output.stdout).expect("it is text")
@@ -223,9 +227,9 @@ fn without_a_data_partition_it_runs_and_keeps_nothing() {
         let data = read_only();
         let before = contents(data.path());
         let path = data.path().display().to_string();
-        let mut diskless = Daemon::start(data.path(), &[]);
+        let mut diskless = start_board(data.path(), &[]);
         diskless.logs("no data partition: this board keeps no copies");
-        let health = client::get(diskless.at, "/healthz");
+        let health = diskless.client().get("/healthz").unwrap();
         assert_eq!(
             health.status, 503,
             "alone it founds nothing: {}",
@@ -238,14 +242,14 @@ fn without_a_data_partition_it_runs_and_keeps_nothing() {
         assert_refused(&ended, 1, &["in use by another roundel", &path]);
 
         let other = tempfile::tempdir().expect("a directory");
-        let mut holder = Daemon::start(other.path(), &[]);
+        let mut holder = start_board(other.path(), &[]);
         until("it is in the ring", DEADLINE, || {
-            let health = client::get(diskless.at, "/healthz");
+            let health = diskless.client().get("/healthz").unwrap();
             let ready = health.status == 200 && health.body.contains("\"store\":\"diskless\"");
             ready.then_some(()).ok_or(health.body)
         });
-        diskless.assert_well();
-        holder.assert_well();
+        assert_well(&mut diskless);
+        assert_well(&mut holder);
         let said = status(&diskless);
         for hint in [
             "This board has no data partition",
@@ -258,25 +262,26 @@ fn without_a_data_partition_it_runs_and_keeps_nothing() {
             assert!(said.contains(hint), "{hint:?} is not in {said}");
         }
         assert!(status(&holder).contains("without a data partition"));
-        let metrics = client::get(diskless.at, "/metrics").body;
+        let metrics = diskless.client().get("/metrics").unwrap().body;
         assert!(metrics.contains("roundel_diskless 1\n") && metrics.contains("roundel_items 0\n"));
 
         // It is the same board as long as the machine stays up.
-        let id = diskless.id;
+        let id = id_of(&diskless);
         diskless.signal(nix::sys::signal::Signal::SIGKILL);
-        diskless.wait_end();
-        let mut again = Daemon::start(data.path(), &[]);
-        assert_eq!(again.id, id);
+        diskless.wait_exit(DEADLINE);
+        let mut again = start_board(data.path(), &[]);
+        assert_eq!(id_of(&again), id);
         until("it is in the ring again", DEADLINE, || {
-            let health = client::get(again.at, "/healthz");
+            let health = again.client().get("/healthz").unwrap();
             (health.status == 200).then_some(()).ok_or(health.body)
         });
         until("the other is back for it", DEADLINE, || {
-            client::call(again.at, "put", serde_json::json!({"key": "k", "value": 1}))
+            again
+                .call("put", serde_json::json!({"key": "k", "value": 1}))
                 .map(|_| ())
                 .map_err(|error| format!("{error:?}"))
         });
-        again.assert_well();
+        assert_well(&mut again);
         assert!(contents(data.path()) == before, "the directory was changed");
     });
 }
@@ -312,11 +317,11 @@ fn without_memory_either_it_says_what_is_wrong_with_both() {
 fn without_its_interface_it_waits_and_answers_on_loopback() {
     alone(|| {
         let data = tempfile::tempdir().expect("a directory");
-        let mut daemon = Daemon::start(data.path(), &["--interface", "nosuch0"]);
+        let mut daemon = start_board(data.path(), &["--interface", "nosuch0"]);
         daemon.logs("waiting for a network interface");
         daemon.logs("nosuch0");
-        assert_eq!(client::get(daemon.at, "/healthz").status, 200);
-        daemon.assert_well();
+        assert_eq!(daemon.client().get("/healthz").unwrap().status, 200);
+        assert_well(&mut daemon);
         // It is there at last.
         run(
             "ip",
@@ -329,7 +334,7 @@ fn without_its_interface_it_waits_and_answers_on_loopback() {
             run("ip", &["link", "set", end, "up"]);
         }
         daemon.logs("this board's address endpoint=192.0.2.7:");
-        daemon.assert_well();
+        assert_well(&mut daemon);
     });
 }
 
@@ -337,10 +342,10 @@ fn without_its_interface_it_waits_and_answers_on_loopback() {
 fn a_board_that_pairs_is_ready_once_it_has_its_fingerprint() {
     alone(|| {
         let data = tempfile::tempdir().expect("a directory");
-        let first = Daemon::start(&data.path().join("first"), &[]);
+        let first = start_board(&data.path().join("first"), &[]);
         assert!(!first.printed().contains("fingerprint="), "it is alone");
-        let second = Daemon::start(&data.path().join("second"), &[]);
-        let state = client::call(first.at, "get_node_state", json!({})).expect("an answer");
+        let second = start_board(&data.path().join("second"), &[]);
+        let state = first.call("get_node_state", json!({})).expect("an answer");
         let digits = state["fingerprint"].as_str().expect("both show theirs");
         let said = format!(" members=2 fingerprint={}\n", digits.replace(' ', ""));
         let printed = second.printed();
@@ -393,18 +398,22 @@ fn a_board_that_had_to_move_says_so() {
     alone(|| {
         let holder = TcpListener::bind(("127.0.0.1", 38_400)).expect("a namespace of our own");
         let data = tempfile::tempdir().expect("a directory");
-        let daemon = Daemon::start(data.path(), &[]);
+        let daemon = start_board(data.path(), &[]);
         assert_eq!(daemon.at.port(), 38_401);
-        let state = |at| client::call(at, "get_node_state", json!({})).expect("it answers");
+        let state = |at| {
+            Client::new(at, DEADLINE)
+                .call("get_node_state", json!({}))
+                .expect("it answers")
+        };
         let said = state(daemon.at).to_string();
         assert!(said.contains("another program holds port 38400"), "{said}");
         // Boards of one machine have ports of their own, and that is no problem.
         let second = tempfile::tempdir().expect("a directory");
         drop(holder);
-        let first = Daemon::start(second.path(), &[]);
+        let first = start_board(second.path(), &[]);
         assert_eq!(first.at.port(), 38_400);
         let third = tempfile::tempdir().expect("a directory");
-        let third = Daemon::start(third.path(), &[]);
+        let third = start_board(third.path(), &[]);
         let said = state(third.at).to_string();
         assert!(!said.contains("holds port"), "{said}");
     });

@@ -6,21 +6,21 @@ use nix::sys::signal::Signal;
 use roundel::base::store::{Batch, Change, META_ROSTER};
 use roundel::runtime::store::{Options, Store, StoreReply};
 use roundel_test_support::namespace::alone;
+use roundel_test_support::wait::until;
 use serde_json::json;
 use tokio::sync::mpsc;
 
-use crate::client;
-use crate::process::{DEADLINE, Daemon, until};
+use crate::process::{DEADLINE, assert_well, id_of, start_board};
 
 #[test]
 fn told_to_stop_it_ends_with_success_and_comes_back() {
     alone(|| {
         let data = tempfile::tempdir().expect("a directory");
         for signal in [Signal::SIGTERM, Signal::SIGINT] {
-            let mut daemon = Daemon::start(data.path(), &[]);
-            daemon.assert_well();
+            let mut daemon = start_board(data.path(), &[]);
+            assert_well(&mut daemon);
             daemon.signal(signal);
-            let status = daemon.wait_end();
+            let status = daemon.wait_exit(DEADLINE);
             assert_eq!(status.code(), Some(0), "{signal}: {}", daemon.log());
             assert!(!daemon.log().contains(" ERROR "), "{}", daemon.log());
         }
@@ -33,17 +33,17 @@ fn killed_it_comes_back_with_everything_it_acknowledged() {
         let data = tempfile::tempdir().expect("a directory");
         let mut id = None;
         for round in 0..3 {
-            let mut daemon = Daemon::start(data.path(), &[]);
-            assert_eq!(*id.get_or_insert(daemon.id), daemon.id);
+            let mut daemon = start_board(data.path(), &[]);
+            assert_eq!(*id.get_or_insert(id_of(&daemon)), id_of(&daemon));
             for before in 0..round {
-                let read = client::call(daemon.at, "get", json!({"key": format!("k{before}")}));
+                let read = daemon.call("get", json!({"key": format!("k{before}")}));
                 assert_eq!(read.expect("it is there")["value"], before);
             }
             let params = json!({"key": format!("k{round}"), "value": round});
-            client::call(daemon.at, "put", params).expect("a put");
-            daemon.assert_well();
+            daemon.call("put", params).expect("a put");
+            assert_well(&mut daemon);
             daemon.signal(Signal::SIGKILL);
-            assert_eq!(daemon.wait_end().code(), None);
+            assert_eq!(daemon.wait_exit(DEADLINE).code(), None);
         }
     });
 }
@@ -78,14 +78,14 @@ fn a_roster_that_cannot_be_read_is_never_taken_for_none() {
             (b"\xc8\x01", "has layout 200"),
         ] {
             let data = tempfile::tempdir().expect("a directory");
-            let mut daemon = Daemon::start(data.path(), &[]);
-            daemon.assert_well();
+            let mut daemon = start_board(data.path(), &[]);
+            assert_well(&mut daemon);
             daemon.signal(Signal::SIGKILL);
-            daemon.wait_end();
+            daemon.wait_exit(DEADLINE);
             overwrite_roster(&data.path().join("store"), bytes);
-            let daemon = Daemon::start(data.path(), &[]);
-            assert_eq!(client::get(daemon.at, "/healthz").status, 503);
-            let error = client::call(daemon.at, "get", json!({"key": "well"})).unwrap_err();
+            let daemon = start_board(data.path(), &[]);
+            assert_eq!(daemon.client().get("/healthz").unwrap().status, 503);
+            let error = daemon.call("get", json!({"key": "well"})).unwrap_err();
             assert_eq!(error["code"], -32003, "{error}");
             assert!(error.to_string().contains(reason), "{error}");
         }

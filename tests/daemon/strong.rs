@@ -2,18 +2,21 @@
 
 use std::io::{Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpStream};
-use std::process::Command;
 
+use roundel_test_support::process;
 use serde_json::{Value, json};
 
-use crate::keyed::{ask, code, keyed, reason};
+use crate::ROUNDEL;
+use crate::keyed::{code, keyed, reason};
 
 #[test]
 fn a_condition_that_is_not_met_names_the_version_that_stands() {
     keyed(|board| {
         let put = |expect: &Value| {
             let params = json!({"key": "strong/a", "value": 1, "expect": expect});
-            ask(board, "put", params).map(|done| done["version"].clone())
+            board
+                .call("put", params)
+                .map(|done| done["version"].clone())
         };
         let first = put(&Value::Null).unwrap();
         let second = put(&first).unwrap();
@@ -32,11 +35,11 @@ fn a_condition_that_is_not_met_names_the_version_that_stands() {
 fn a_transaction_stores_null_and_says_how_a_condition_is_written() {
     keyed(|board| {
         let then = json!([{"put": {"key": "strong/a", "value": null}}]);
-        ask(board, "transact", json!({"then": then})).unwrap();
-        let got = ask(board, "get", json!({"key": "strong/a"})).unwrap();
+        board.call("transact", json!({"then": then})).unwrap();
+        let got = board.call("get", json!({"key": "strong/a"})).unwrap();
         assert_eq!(got.get("value"), Some(&Value::Null));
         let wrong = json!({"if": [{"key": "strong/a", "version": 3}], "then": then});
-        let error = ask(board, "transact", wrong).unwrap_err();
+        let error = board.call("transact", wrong).unwrap_err();
         assert!(reason(&error).contains("'version' of an answer"), "{error}");
     });
 }
@@ -45,19 +48,13 @@ fn a_transaction_stores_null_and_says_how_a_condition_is_written() {
 fn a_full_store_refuses_puts_and_takes_removes() {
     keyed(|board| {
         let value = "x".repeat(500_000);
-        let put = |n: u8| {
-            ask(
-                board,
-                "put",
-                json!({"key": format!("strong/{n}"), "value": value}),
-            )
-        };
+        let put = |n: u8| board.call("put", json!({"key": format!("strong/{n}"), "value": value}));
         for number in 0..16 {
             put(number).unwrap();
         }
         let error = put(16).unwrap_err();
         assert_eq!(code(&error), -32_005, "{error}");
-        ask(board, "remove", json!({"key": "strong/0"})).unwrap();
+        board.call("remove", json!({"key": "strong/0"})).unwrap();
         put(16).unwrap();
     });
 }
@@ -67,34 +64,34 @@ fn a_backup_made_under_a_lock_restores_no_lock_and_keys_that_expire() {
     keyed(|board| {
         let directory = tempfile::tempdir().unwrap();
         let roundel = |verb: &str| {
-            let mut command = Command::new(env!("CARGO_BIN_EXE_roundel"));
+            let mut command = process::command(ROUNDEL);
             command.arg(verb).arg(directory.path().join("backup"));
             let done = command.args(["--node", &board.at.to_string()]).output();
             assert!(done.as_ref().unwrap().status.success(), "{done:?}");
         };
         let lock = json!({"name": "backup", "ttl_s": 600});
-        let lease = ask(board, "take_lock", lock.clone()).unwrap()["lease"].clone();
+        let lease = board.call("take_lock", lock.clone()).unwrap()["lease"].clone();
         for put in [
             json!({"key": "strong/kept", "value": 1}),
             json!({"key": "strong/leader", "value": 1, "lease": lease}),
             json!({"key": "strong/visitor", "value": 1, "ttl_s": 900}),
         ] {
-            ask(board, "put", put).unwrap();
+            board.call("put", put).unwrap();
         }
         roundel("export");
-        ask(board, "end_lease", json!({"lease": lease})).unwrap();
+        board.call("end_lease", json!({"lease": lease})).unwrap();
         for key in ["strong/kept", "strong/visitor"] {
-            ask(board, "remove", json!({"key": key})).unwrap();
+            board.call("remove", json!({"key": key})).unwrap();
         }
         roundel("import");
-        let page = ask(board, "scan_items", json!({})).unwrap();
+        let page = board.call("scan_items", json!({})).unwrap();
         let items = page["items"].as_array().unwrap().iter();
         let items: Vec<_> = items.map(|it| json!([it["key"], it["ttl_s"]])).collect();
         assert_eq!(
             json!(items),
             json!([["strong/kept", null], ["strong/visitor", 900]])
         );
-        ask(board, "take_lock", lock).expect("nobody holds it");
+        board.call("take_lock", lock).expect("nobody holds it");
     });
 }
 
@@ -116,11 +113,13 @@ fn begin_to_wait(at: SocketAddr) -> TcpStream {
 #[test]
 fn a_lock_passes_over_a_waiter_that_has_hung_up() {
     keyed(|board| {
-        let lease = ask(board, "take_lock", json!({"name": "a", "ttl_s": 600})).unwrap();
+        let lease = board
+            .call("take_lock", json!({"name": "a", "ttl_s": 600}))
+            .unwrap();
         // A call that times out shows that the earlier ones have been waiting for a second.
         let wait_a_second = || {
             let params = json!({"name": "a", "wait_s": 1, "value": "probe"});
-            assert_eq!(code(&ask(board, "take_lock", params).unwrap_err()), -32_010);
+            assert_eq!(code(&board.call("take_lock", params).unwrap_err()), -32_010);
         };
         let hangs_up = begin_to_wait(board.at);
         wait_a_second();
@@ -128,7 +127,9 @@ fn a_lock_passes_over_a_waiter_that_has_hung_up() {
         half_closed.shutdown(Shutdown::Write).unwrap();
         wait_a_second();
         drop(hangs_up);
-        ask(board, "end_lease", json!({"lease": lease["lease"]})).unwrap();
+        board
+            .call("end_lease", json!({"lease": lease["lease"]}))
+            .unwrap();
         let mut answer = String::new();
         half_closed.read_to_string(&mut answer).unwrap();
         assert!(answer.contains("\"ttl_s\":3600"), "{answer}");

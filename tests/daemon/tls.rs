@@ -2,21 +2,24 @@
 
 use std::io::Write;
 use std::net::SocketAddr;
-use std::process::{Command, Output, Stdio};
+use std::process::{Output, Stdio};
 use std::time::{Duration, Instant};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use roundel::base::id::Id;
+use roundel_test_support::client::read_to_end;
 use roundel_test_support::namespace::alone;
+use roundel_test_support::process;
+use roundel_test_support::wait::until;
 use serde_json::Value;
 
-use crate::client::{connect, read_to_end};
-use crate::process::{DEADLINE, Daemon, until};
+use crate::ROUNDEL;
+use crate::process::{DEADLINE, assert_small, assert_well, id_of, start_board};
 
 /// Runs a program with that on its standard input.
 fn output(program: &str, arguments: &[&str], input: &[u8]) -> Output {
-    let mut child = Command::new(program)
+    let mut child = process::command(program)
         .args(arguments)
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
@@ -63,8 +66,8 @@ fn certificate(at: SocketAddr) -> Vec<u8> {
 fn foreign_clients_speak_tls_1_3_with_the_key_that_is_the_boards_id() {
     alone(|| {
         let data = tempfile::tempdir().expect("a directory");
-        let mut daemon = Daemon::start(data.path(), &[]);
-        let (at, id) = (daemon.at, daemon.id);
+        let mut daemon = start_board(data.path(), &[]);
+        let (at, id) = (daemon.at, id_of(&daemon));
         let shown = text(&s_client(at, &["-tls1_3", "-alpn", "h2,http/1.1"]).stdout);
         assert!(shown.contains("New, TLSv1.3"), "{shown}");
         assert!(shown.contains("ALPN protocol: http/1.1"), "{shown}");
@@ -96,7 +99,7 @@ fn foreign_clients_speak_tls_1_3_with_the_key_that_is_the_boards_id() {
             let verified = output("openssl", &[&verify, more, &[path]].concat(), b"");
             assert!(verified.status.success(), "{}", text(&verified.stderr));
         }
-        daemon.assert_well();
+        assert_well(&mut daemon);
     });
 }
 
@@ -104,10 +107,10 @@ fn foreign_clients_speak_tls_1_3_with_the_key_that_is_the_boards_id() {
 fn certificate_is_the_same_after_a_restart() {
     alone(|| {
         let data = tempfile::tempdir().expect("a directory");
-        let daemon = Daemon::start(data.path(), &[]);
+        let daemon = start_board(data.path(), &[]);
         let before = certificate(daemon.at);
         drop(daemon);
-        let daemon = Daemon::start(data.path(), &[]);
+        let daemon = start_board(data.path(), &[]);
         assert!(before.starts_with(b"-----BEGIN CERTIFICATE"));
         assert_eq!(text(&certificate(daemon.at)), text(&before));
     });
@@ -117,9 +120,9 @@ fn certificate_is_the_same_after_a_restart() {
 fn curl_with_the_pinned_key_is_served_and_with_another_sends_nothing() {
     alone(|| {
         let data = tempfile::tempdir().expect("a directory");
-        let mut daemon = Daemon::start(data.path(), &[]);
+        let mut daemon = start_board(data.path(), &[]);
         let at = daemon.at;
-        let (code, body) = curl(at, "/healthz", &["--pinnedpubkey", &pin(&daemon.id)]);
+        let (code, body) = curl(at, "/healthz", &["--pinnedpubkey", &pin(&id_of(&daemon))]);
         assert_eq!(code, Some(0), "{body}");
         let health: Value = serde_json::from_str(&body).expect("JSON");
         assert!(health.is_object(), "{health}");
@@ -137,10 +140,10 @@ fn curl_with_the_pinned_key_is_served_and_with_another_sends_nothing() {
         ];
         let origin = |scheme: &str| format!("Origin: {scheme}://{at}");
         let (_, same) = curl(at, "/rpc", &[&call[..], &[&origin("https")]].concat());
-        assert!(same.contains(&daemon.id.to_string()), "{same}");
+        assert!(same.contains(&id_of(&daemon).to_string()), "{same}");
         let (_, other) = curl(at, "/rpc", &[&call[..], &[&origin("http")]].concat());
         assert!(other.contains("pages of other sites"), "{other}");
-        daemon.assert_well();
+        assert_well(&mut daemon);
     });
 }
 
@@ -148,22 +151,22 @@ fn curl_with_the_pinned_key_is_served_and_with_another_sends_nothing() {
 fn verbs_speak_tls_with_the_pinned_board_alone() {
     alone(|| {
         let data = tempfile::tempdir().expect("a directory");
-        let mut daemon = Daemon::start(data.path(), &[]);
+        let mut daemon = start_board(data.path(), &[]);
         let node = daemon.at.to_string();
         let verb = |arguments: &[&str]| {
             let all = [arguments, &["--node", &node]].concat();
-            output(env!("CARGO_BIN_EXE_roundel"), &all, b"")
+            output(ROUNDEL, &all, b"")
         };
-        let id = daemon.id.to_string();
+        let id = id_of(&daemon).to_string();
         let put = verb(&["put", "greeting", "\"hello\"", "--tls", &id]);
         assert!(put.status.success(), "{}", text(&put.stderr));
-        let got = verb(&["get", "greeting", "--tls", &pin(&daemon.id)]);
+        let got = verb(&["get", "greeting", "--tls", &pin(&id_of(&daemon))]);
         assert_eq!(text(&got.stdout).trim(), "\"hello\"");
         let status = text(&verb(&["status", "--tls", &id]).stdout);
         assert!(status.contains(&id), "{status}");
         let told = text(&verb(&["key", "show"]).stdout);
         assert!(told.contains(&format!("--tls {id}")), "{told}");
-        assert!(told.contains(&pin(&daemon.id)), "{told}");
+        assert!(told.contains(&pin(&id_of(&daemon))), "{told}");
 
         let unpinned = verb(&["remove", "greeting", "--tls"]);
         let said = text(&unpinned.stderr);
@@ -175,7 +178,7 @@ fn verbs_speak_tls_with_the_pinned_board_alone() {
         assert!(said.contains("not the one that --tls names"), "{said}");
         let got = verb(&["get", "greeting"]);
         assert_eq!(text(&got.stdout).trim(), "\"hello\"", "nothing was removed");
-        daemon.assert_well();
+        assert_well(&mut daemon);
     });
 }
 
@@ -183,12 +186,12 @@ fn verbs_speak_tls_with_the_pinned_board_alone() {
 fn slow_handshakes_are_cut_and_others_are_served_meanwhile() {
     alone(|| {
         let data = tempfile::tempdir().expect("a directory");
-        let mut daemon = Daemon::start(data.path(), &[]);
+        let mut daemon = start_board(data.path(), &[]);
         let before_bytes = daemon.rss_bytes();
         let start = Instant::now();
         let mut slow: Vec<_> = (0..200)
             .map(|_| {
-                let mut stream = connect(daemon.at);
+                let mut stream = daemon.client().connect().unwrap();
                 // The start of a ClientHello of 196 bytes.
                 let begun = b"\x16\x03\x01\x00\xc4\x01\x00\x00\xc0\x03\x03";
                 stream.write_all(begun).expect("it is read");
@@ -198,9 +201,9 @@ fn slow_handshakes_are_cut_and_others_are_served_meanwhile() {
         let (code, _) = curl(daemon.at, "/healthz", &[]);
         assert_eq!(code, Some(0));
         assert!(start.elapsed() < Duration::from_secs(4), "while they wait");
-        daemon.assert_small(before_bytes);
+        assert_small(&daemon, before_bytes);
         for stream in &mut slow {
-            assert_eq!(read_to_end(stream), b"");
+            assert_eq!(read_to_end(stream).unwrap(), b"");
         }
         let took = start.elapsed();
         assert!(
@@ -213,6 +216,6 @@ fn slow_handshakes_are_cut_and_others_are_served_meanwhile() {
                 .then_some(())
                 .ok_or_else(|| logged.to_string())
         });
-        daemon.assert_well();
+        assert_well(&mut daemon);
     });
 }

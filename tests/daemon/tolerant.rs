@@ -4,13 +4,15 @@
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
+use roundel_test_support::daemon::Daemon;
 use roundel_test_support::namespace::{alone, run};
+use roundel_test_support::process;
+use roundel_test_support::wait::until;
 use serde_json::{Value, json};
 
-use crate::client;
-use crate::process::{DEADLINE, Daemon, command, ends, until};
+use crate::ROUNDEL;
+use crate::process::{DEADLINE, assert_well, command, ends, start_board};
 
 const KEY_LINE: &str =
     "roundel-key-1 4 0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef";
@@ -39,12 +41,12 @@ impl Card {
     }
 
     fn starts(&self, arguments: &[&str]) -> Daemon {
-        Daemon::start(&self.data(), &[arguments, &["--tolerant"]].concat())
+        start_board(&self.data(), &[arguments, &["--tolerant"]].concat())
     }
 }
 
 fn answer(daemon: &Daemon, method: &str) -> Value {
-    client::call(daemon.at, method, json!({})).expect("it answers")
+    daemon.call(method, json!({})).expect("it answers")
 }
 
 fn state(daemon: &Daemon) -> Value {
@@ -56,7 +58,7 @@ fn door(daemon: &Daemon) -> Value {
 }
 
 fn status(daemon: &Daemon) -> String {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_roundel"));
+    let mut command = process::command(ROUNDEL);
     let at = daemon.at.to_string();
     let output = command.args(["status", "--node", &at]).output();
     String::from_utf8_lossy(&output.expect("it runs").stdout).into_owned()
@@ -71,7 +73,7 @@ fn assert_told(daemon: &Daemon, said: &str) {
         "{console}"
     );
     assert!(status(daemon).contains(said), "{}", status(daemon));
-    let page = client::get(daemon.at, "/presentation").body;
+    let page = daemon.client().get("/presentation").unwrap().body;
     assert!(page.contains("<div data-tone=\"bad\"><p>"), "{page}");
 }
 
@@ -90,7 +92,7 @@ fn a_malformed_configuration_is_told_and_the_rest_of_it_holds() {
         let used = answer(&daemon, "get_node_config");
         assert_eq!(used["grace_time_s"], json!(77));
         assert_eq!(state(&daemon)["access"], json!("provisional"));
-        daemon.assert_well();
+        assert_well(&mut daemon);
     });
 }
 
@@ -105,7 +107,7 @@ fn a_doubtful_configuration_opens_nothing() {
             "line 2: 'keyfile' is not a setting; did you mean 'key_file'?",
         );
         assert_eq!(state(&daemon)["access"], json!("keyed"));
-        let put = client::call(daemon.at, "put", json!({"key": "a", "value": 1}));
+        let put = daemon.call("put", json!({"key": "a", "value": 1}));
         put.expect_err("nobody without the key writes");
         drop(daemon);
         // Mended, it is what it says.
@@ -113,7 +115,7 @@ fn a_doubtful_configuration_opens_nothing() {
         let mut daemon = card.starts(&["--config", &config]);
         assert_eq!(state(&daemon)["access"], json!("open"));
         assert_eq!(state(&daemon)["problems"], json!([]));
-        daemon.assert_well();
+        assert_well(&mut daemon);
     });
 }
 
@@ -132,7 +134,7 @@ fn a_key_file_that_is_no_key_founds_nothing_with_strangers_and_counts_once_mende
         let stand_in = door(&daemon)["kid"].clone();
         // A fresh board that pairs with whoever pairs comes not to it.
         let other = tempfile::tempdir().expect("a directory");
-        let other = Daemon::start(other.path(), &[]);
+        let other = start_board(other.path(), &[]);
         until("the boards meet, and part", DEADLINE, || {
             match door(&daemon)["asking"].as_array().map(Vec::len) {
                 Some(1) => Ok(()),
@@ -148,7 +150,7 @@ fn a_key_file_that_is_no_key_founds_nothing_with_strangers_and_counts_once_mende
         assert_eq!(state(&daemon)["problems"], json!([]));
         assert_ne!(door(&daemon)["kid"], stand_in);
         assert_eq!(door(&daemon)["epoch"], json!(4));
-        daemon.assert_well();
+        assert_well(&mut daemon);
     });
 }
 
@@ -182,7 +184,7 @@ fn problems_of_the_start_scripts_are_told_and_a_log_that_cannot_be_opened() {
         assert_told(&daemon, "data: it was damaged and is repaired; watch it");
         assert_told(&daemon, "/nowhere/log cannot be opened");
         assert_eq!(state(&daemon)["problems"][0]["remedy"], json!("watch it"));
-        daemon.assert_well();
+        assert_well(&mut daemon);
     });
 }
 

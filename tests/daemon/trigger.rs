@@ -7,10 +7,12 @@ use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::Duration;
 
+use roundel_test_support::daemon::Daemon;
+use roundel_test_support::wait::until;
 use serde_json::{Value, json};
 
-use crate::keyed::{ask, keyed, reason};
-use crate::process::{DEADLINE, Daemon, until};
+use crate::keyed::{keyed, reason};
+use crate::process::DEADLINE;
 
 /// Sends the cause, the key and the value to the device.
 const TELL: &str = "function tell(params, event) { \
@@ -51,7 +53,7 @@ impl Phone {
             "methods": [{"name": "tell", "code": TELL, "timeout": 2_000}],
             "triggers": [trigger],
         });
-        ask(board, "set_program", program).unwrap();
+        board.call("set_program", program).unwrap();
         Phone { paths, is_away }
     }
 
@@ -66,12 +68,14 @@ impl Phone {
 }
 
 fn put(board: &Daemon, key: &str, value: impl Into<Value>) {
-    ask(board, "put", json!({"key": key, "value": value.into()})).unwrap();
+    board
+        .call("put", json!({"key": key, "value": value.into()}))
+        .unwrap();
 }
 
 fn wait_for_outcomes(board: &Daemon, outcome: &str, count: usize) {
     until(outcome, 2 * DEADLINE, || {
-        let log = ask(board, "get_script_log", json!({"name": "t"})).unwrap();
+        let log = board.call("get_script_log", json!({"name": "t"})).unwrap();
         let runs = log["runs"].as_array().unwrap().iter();
         let found = runs.filter(|run| run["outcome"] == outcome).count();
         (found >= count).then_some(()).ok_or(log.to_string())
@@ -79,7 +83,7 @@ fn wait_for_outcomes(board: &Daemon, outcome: &str, count: usize) {
 }
 
 fn duty(board: &Daemon) -> Value {
-    ask(board, "get_program", json!({})).unwrap()["triggers"][0]["duty"].clone()
+    board.call("get_program", json!({})).unwrap()["triggers"][0]["duty"].clone()
 }
 
 #[test]
@@ -109,7 +113,7 @@ fn editing_a_device_ends_the_back_off() {
                 .ok_or(duty.to_string())
         });
         let device = json!({"name": "phone", "url": "http://127.0.0.1:9/"});
-        ask(board, "set_device", device).unwrap();
+        board.call("set_device", device).unwrap();
         let duty = duty(board);
         assert_eq!(
             (&duty["failures"], &duty["waits_ms"]),
@@ -133,12 +137,12 @@ fn a_burst_over_the_limit_of_requests_is_paced_and_not_failed() {
     keyed(|board| {
         let phone = Phone::start(board, 0, json!({"prefix": "strong/"}));
         let put = |it| json!({"put": {"key": format!("strong/{it}"), "value": 1}});
-        ask(
-            board,
-            "transact",
-            json!({"then": Vec::from_iter((0..63).map(put))}),
-        )
-        .unwrap();
+        board
+            .call(
+                "transact",
+                json!({"then": Vec::from_iter((0..63).map(put))}),
+            )
+            .unwrap();
         phone.wait_for(63);
         assert_eq!(duty(board)["failures"], 0);
     });
@@ -162,7 +166,7 @@ fn with_each_every_value_runs_in_order_and_by_default_the_newest() {
             let phone = Phone::start(board, 300, json!({"prefix": "door", "each": each}));
             put(board, "door", "closed");
             put(board, "door", "open");
-            ask(board, "remove", json!({"key": "door"})).unwrap();
+            board.call("remove", json!({"key": "door"})).unwrap();
             put(board, "door", "shut");
             let paths = until("the last value has run", DEADLINE, || {
                 let paths = phone.wait_for(1);
@@ -179,8 +183,8 @@ fn status_reports_a_queue_that_has_overflowed() {
     keyed(|board| {
         // A method that is missing fails, so the key's changes wait for its back-off.
         let trigger = json!({"name": "t", "prefix": "big", "each": true, "method": "later"});
-        ask(board, "set_trigger", trigger).unwrap();
-        let problems = || ask(board, "get_node_stats", json!({})).unwrap()["problems"].to_string();
+        board.call("set_trigger", trigger).unwrap();
+        let problems = || board.call("get_node_stats", json!({})).unwrap()["problems"].to_string();
         let value = "x".repeat(500_000);
         until("status reports it", 2 * DEADLINE, || {
             put(board, "big", value.as_str());
@@ -191,7 +195,7 @@ fn status_reports_a_queue_that_has_overflowed() {
                 .ok_or(problems)
         });
         wait_for_outcomes(board, "skipped", 1);
-        ask(board, "remove_trigger", json!({"name": "t"})).unwrap();
+        board.call("remove_trigger", json!({"name": "t"})).unwrap();
         assert_eq!(problems(), "[]");
     });
 }
@@ -201,14 +205,11 @@ fn only_a_trigger_that_asks_for_it_hears_of_an_expired_key() {
     keyed(|board| {
         let phone = Phone::start(board, 0, json!({"prefix": "strong/a", "expired": true}));
         let deaf = json!({"name": "deaf", "prefix": "strong/b", "method": "tell"});
-        ask(board, "set_trigger", deaf).unwrap();
+        board.call("set_trigger", deaf).unwrap();
         for (key, ttl_s) in [("strong/b", 1), ("strong/a", 2)] {
-            ask(
-                board,
-                "put",
-                json!({"key": key, "value": 1, "ttl_s": ttl_s}),
-            )
-            .unwrap();
+            board
+                .call("put", json!({"key": key, "value": 1, "ttl_s": ttl_s}))
+                .unwrap();
         }
         let paths = phone.wait_for(3);
         assert_eq!(paths[2], "expired/strong/a/", "{paths:?}");
@@ -222,7 +223,7 @@ fn only_a_trigger_that_asks_for_it_hears_of_an_expired_key() {
                 "prefix",
             ),
         ] {
-            let error = ask(board, "set_trigger", trigger).unwrap_err();
+            let error = board.call("set_trigger", trigger).unwrap_err();
             assert!(reason(&error).contains(hint), "{error}");
         }
     });

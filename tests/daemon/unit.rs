@@ -8,11 +8,12 @@ use std::time::Duration;
 
 use nix::sys::signal::Signal;
 use roundel::security::key::ClusterKey;
+use roundel_test_support::daemon::Daemon;
 use roundel_test_support::namespace::alone;
+use roundel_test_support::wait::until;
 use serde_json::json;
 
-use crate::keyed::ask;
-use crate::process::{DEADLINE, Daemon, command, until};
+use crate::process::{DEADLINE, assert_well, launch};
 
 const UNIT: &str = include_str!("../../board/common/systemd/roundel.service");
 
@@ -62,7 +63,7 @@ fn has_idle_worker(board: &Daemon) -> bool {
 fn busy_script_becomes_idle(board: &Daemon) -> bool {
     let busy = json!({"code": "for (;;);", "timeout": 2_000});
     thread::scope(|scope| {
-        let job = scope.spawn(|| ask(board, "post_job", busy));
+        let job = scope.spawn(|| board.call("post_job", busy));
         while !job.is_finished() {
             if has_idle_worker(board) {
                 return true;
@@ -75,14 +76,20 @@ fn busy_script_becomes_idle(board: &Daemon) -> bool {
 
 /// Stores values of both kinds, runs a script that uses the network, and is asked over TLS.
 fn exercise(board: &mut Daemon) {
-    board.assert_well();
+    assert_well(board);
     until("a strong key is stored", DEADLINE, || {
-        ask(board, "put", json!({"key": "strong/a", "value": 1})).map_err(|it| it.to_string())
+        board
+            .call("put", json!({"key": "strong/a", "value": 1}))
+            .map_err(|it| it.to_string())
     });
     let url = format!("http://localhost:{}", board.at.port());
-    ask(board, "set_device", json!({"name": "me", "url": url})).unwrap();
+    board
+        .call("set_device", json!({"name": "me", "url": url}))
+        .unwrap();
     let code = "try { ring.request('me', {path: '/health'}) } catch {} new Date().getHours()";
-    ask(board, "post_job", json!({"code": code, "timeout": 5_000})).unwrap();
+    board
+        .call("post_job", json!({"code": code, "timeout": 5_000}))
+        .unwrap();
     let page = format!("https://{}/presentation", board.at);
     let curl = Command::new("curl").args(["-ksf", &page]).output();
     assert!(curl.expect("curl runs").status.success());
@@ -100,33 +107,22 @@ fn the_unit_forbids_no_call_of_a_board_and_a_busy_script_drops_to_idle_priority(
         )
         .unwrap();
         let options = ["--key-file", &path("key"), "--config", &path("toml")];
-        let plain = command(&directory.path().join("data"), &options);
         // strace logs the other calls and fails them as systemd does. `?` marks a call that this
         // processor may not have.
         let allowed = Vec::from_iter(allowed_calls().into_iter().map(|it| format!("?{it}")));
         let others = format!("!{}", allowed.join(","));
-        let mut confined = Command::new("setpriv");
-        confined.args(["--bounding-set=-all", "--no-new-privs"]);
-        confined.args([
-            "strace",
-            "-D",
-            "-f",
-            "-qq",
-            "--signal=none",
-            "-o",
-            &path("refused"),
-        ]);
-        confined.args([
-            format!("--trace={others}"),
-            format!("--inject={others}:error=EPERM"),
-        ]);
-        let mut board = Daemon::spawn(confined.arg(plain.get_program()).args(plain.get_args()));
+        let mut board = launch(&directory.path().join("data"), &options)
+            .wrapper(["setpriv", "--bounding-set=-all", "--no-new-privs"])
+            .wrapper(["strace", "-D", "-f", "-qq", "--signal=none"])
+            .wrapper(["-o", &path("refused"), &format!("--trace={others}")])
+            .wrapper([format!("--inject={others}:error=EPERM")])
+            .start(DEADLINE);
         exercise(&mut board);
 
         // On a loaded machine a run may end before it has had enough processor time.
         let is_idle = (0..5).any(|_| busy_script_becomes_idle(&board));
         board.signal(Signal::SIGTERM);
-        assert!(board.wait_end().success());
+        assert!(board.wait_exit(DEADLINE).success());
         let refused = fs::read_to_string(path("refused")).unwrap();
         assert!(!refused.contains("INJECTED"), "{refused}");
         assert!(is_idle);

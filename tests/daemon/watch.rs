@@ -1,17 +1,23 @@
 //! Watches of one strong key on a real board.
 
 use std::io::{BufRead, BufReader};
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use roundel_test_support::client::Client;
+use roundel_test_support::daemon::Daemon;
+use roundel_test_support::process;
 use serde_json::{Value, json};
 
-use crate::keyed::{ask, code, keyed, reason, rpc};
-use crate::process::Daemon;
+use crate::ROUNDEL;
+use crate::keyed::{code, keyed, reason, rpc};
+use crate::process::DEADLINE;
 
 fn put(board: &Daemon, key: &str, value: impl Into<Value>) {
-    ask(board, "put", json!({"key": key, "value": value.into()})).unwrap();
+    board
+        .call("put", json!({"key": key, "value": value.into()}))
+        .unwrap();
 }
 
 fn keys(seen: &Value) -> Vec<&str> {
@@ -27,7 +33,7 @@ fn longer_names_neither_appear_in_an_exact_watch_nor_end_its_wait() {
             put(board, key, "x".repeat(400_000));
         }
         let mut params = json!({"prefix": "strong/door", "exact": true});
-        let all = ask(board, "watch_items", params.clone()).unwrap();
+        let all = board.call("watch_items", params.clone()).unwrap();
         assert_eq!(
             (keys(&all), &all["next"]),
             (vec!["strong/door"], &Value::Null)
@@ -36,7 +42,7 @@ fn longer_names_neither_appear_in_an_exact_watch_nor_end_its_wait() {
         (params["since"], params["wait_s"]) = (all["since"].clone(), 1.into());
         put(board, "strong/doorbell", 1);
         let began = Instant::now();
-        let quiet = ask(board, "watch_items", params.clone()).unwrap();
+        let quiet = board.call("watch_items", params.clone()).unwrap();
         assert!(keys(&quiet).is_empty() && began.elapsed() > Duration::from_millis(900));
 
         params["wait_s"] = 30.into();
@@ -44,7 +50,8 @@ fn longer_names_neither_appear_in_an_exact_watch_nor_end_its_wait() {
         let mut everywhere = plain.clone();
         everywhere["dest"] = "*".into();
         let at = board.at;
-        let waiting = [plain, everywhere].map(|it| thread::spawn(move || rpc(at, &it).to_string()));
+        let waiting = [plain, everywhere]
+            .map(|it| thread::spawn(move || rpc(Client::new(at, DEADLINE), &it).to_string()));
         for value in 2..10 {
             put(board, "strong/doorbell", value);
         }
@@ -65,7 +72,7 @@ fn wrong_parameters_of_an_exact_watch_are_named() {
             json!({"prefix": "strong/a", "exact": "yes"}),
             json!({"prefix": "strong/a", "exact": true, "after": "strong/a"}),
         ] {
-            let error = ask(board, "watch_items", params).unwrap_err();
+            let error = board.call("watch_items", params).unwrap_err();
             assert!(code(&error) == -32_602 && reason(&error).contains("'exact'"));
         }
     });
@@ -75,7 +82,7 @@ fn wrong_parameters_of_an_exact_watch_are_named() {
 fn the_verb_follows_one_key_to_its_newest_value_and_its_removal() {
     keyed(|board| {
         put(board, "strong/door", 0);
-        let mut watch = Command::new(env!("CARGO_BIN_EXE_roundel"));
+        let mut watch = process::command(ROUNDEL);
         watch.args([
             "watch",
             "--exact",
@@ -96,7 +103,7 @@ fn the_verb_follows_one_key_to_its_newest_value_and_its_removal() {
             put(board, "strong/door", value);
         }
         read_until(" 4");
-        ask(board, "remove", json!({"key": "strong/door"})).unwrap();
+        board.call("remove", json!({"key": "strong/door"})).unwrap();
         read_until(" removed");
         watch.kill().unwrap();
         watch.wait().unwrap();

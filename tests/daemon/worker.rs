@@ -11,6 +11,8 @@ use std::time::Duration;
 use roundel::runtime::worker::Workers;
 use roundel::script::{Answered, Asked, Engine, Fault, Host, Job, Later, RunId};
 
+use crate::ROUNDEL;
+
 /// Answers how it was asked.
 struct Echo;
 
@@ -24,7 +26,7 @@ impl Host for Echo {
 
 #[tokio::test]
 async fn the_program_runs_scripts_when_a_board_starts_it_for_that() {
-    let workers = Workers::of(env!("CARGO_BIN_EXE_roundel").into());
+    let workers = Workers::of(ROUNDEL.into());
     let job = Job {
         realm: None,
         code: "[1 + 1, ring.call('who'), ring.me.name, new Date(0).getTime()]".into(),
@@ -61,7 +63,7 @@ async fn scripts_run_on_the_c_library_of_debian_13() {
     let path = |name: &str| directory.path().join(name);
     symlink(&loader, path("loader")).expect("it is ours");
     symlink(libraries, path("lib")).expect("it is ours");
-    symlink(env!("CARGO_BIN_EXE_roundel"), path("roundel")).expect("it is ours");
+    symlink(ROUNDEL, path("roundel")).expect("it is ours");
     let wrapper = "#!/bin/sh\ncd \"${0%/*}\" && echo $$ >pid &&\n\
                    exec ./loader --library-path lib --argv0 'roundel worker' ./roundel\n";
     fs::write(path("text"), wrapper).expect("it is ours");
@@ -101,7 +103,7 @@ async fn scripts_run_on_the_c_library_of_debian_13() {
 
 #[test]
 fn a_worker_without_a_board_ends() {
-    let worker = Command::new(env!("CARGO_BIN_EXE_roundel"))
+    let worker = Command::new(ROUNDEL)
         .arg0("roundel worker")
         .arg("--help")
         .stdin(Stdio::null())

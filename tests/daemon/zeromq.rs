@@ -6,10 +6,11 @@ use std::time::{Duration, Instant};
 use bytes::BytesMut;
 use roundel::base::limit;
 use roundel::wire::zmtp::{self, OPENING, SocketType};
+use roundel_test_support::client::read_to_end;
+use roundel_test_support::daemon::Daemon;
 use roundel_test_support::namespace::alone;
 
-use crate::client::{connect, exchange, read_to_end};
-use crate::process::Daemon;
+use crate::process::{assert_small, assert_well, start_board};
 
 /// All that a client says before its first message.
 fn greeting(socket: SocketType) -> Vec<u8> {
@@ -24,11 +25,11 @@ fn with_board(settings: &str, work: impl FnOnce(&Daemon) + Send) {
         let file = data.path().join("roundel.toml");
         std::fs::write(&file, settings).expect("the settings are written");
         let file = file.display().to_string();
-        let mut daemon = Daemon::start(data.path(), &["--config", &file]);
+        let mut daemon = start_board(data.path(), &["--config", &file]);
         let before_bytes = daemon.rss_bytes();
         work(&daemon);
-        daemon.assert_small(before_bytes);
-        daemon.assert_well();
+        assert_small(&daemon, before_bytes);
+        assert_well(&mut daemon);
     });
 }
 
@@ -51,7 +52,7 @@ fn what_is_no_zeromq_ends_and_says_why() {
             (after(&many), "more than 64 frames"),
             (greeting(SocketType::Other), "REQ, DEALER and ROUTER"),
         ] {
-            let told = exchange(daemon.at, &bytes);
+            let told = daemon.client().exchange(&bytes).unwrap();
             let told = String::from_utf8_lossy(&told).into_owned();
             assert!(told.contains("ERROR") && told.contains(reason), "{told:?}");
         }
@@ -59,7 +60,7 @@ fn what_is_no_zeromq_ends_and_says_why() {
         curve.extend_from_slice(b"\x01CURVE");
         curve.resize(64, 0);
         assert_eq!(
-            exchange(daemon.at, &curve).len(),
+            daemon.client().exchange(&curve).unwrap().len(),
             64,
             "our greeting, and the end"
         );
@@ -71,14 +72,14 @@ fn greeting_that_stops_half_way_ends_in_time() {
     with_board("", |daemon| {
         let began = Instant::now();
         let halves = [1, 10, 11, 40].map(|length| {
-            let mut stream = connect(daemon.at);
+            let mut stream = daemon.client().connect().unwrap();
             stream
                 .write_all(&greeting(SocketType::Req)[..length])
                 .expect("it takes them");
             stream
         });
         for mut stream in halves {
-            read_to_end(&mut stream);
+            read_to_end(&mut stream).unwrap();
         }
         let took = began.elapsed();
         let expected = limit::HEADER_TIME_MAX..limit::HEADER_TIME_MAX + Duration::from_secs(10);
@@ -89,7 +90,7 @@ fn greeting_that_stops_half_way_ends_in_time() {
 #[test]
 fn board_without_zeromq_says_nothing_to_it() {
     with_board("zmq = false\n", |daemon| {
-        let mut stream = connect(daemon.at);
+        let mut stream = daemon.client().connect().unwrap();
         stream.write_all(&OPENING).expect("it takes them");
         let mut told = Vec::new();
         // It may be reset, since the board reads nothing.

@@ -5,7 +5,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use serde_json::json;
 
 use crate::backup::roundel;
-use crate::keyed::{ask, job, keyed, reason};
+use crate::keyed::{job, keyed, reason};
 
 /// The local hours at 12:00 UTC on 26 March, 27 March and 1 July 2026.
 const HOURS: &str = "['03-26', '03-27', '07-01'].map((day) => \
@@ -16,7 +16,9 @@ fn date_follows_the_zone_of_the_ring_once_there_is_one() {
     keyed(|board| {
         let system = job(board, HOURS).unwrap();
         let code = format!("function hours() {{ return {HOURS} }}");
-        ask(board, "set_method", json!({"name": "hours", "code": code})).unwrap();
+        board
+            .call("set_method", json!({"name": "hours", "code": code}))
+            .unwrap();
         for (zone, hours) in [
             ("Europe/Berlin", [13, 13, 14]),
             ("Asia/Jerusalem", [14, 15, 15]),
@@ -24,12 +26,14 @@ fn date_follows_the_zone_of_the_ring_once_there_is_one() {
             ("Europe/Dublin", [12, 12, 13]),
         ] {
             assert_eq!(roundel(board, &["script", "zone", zone]).0, 0);
-            assert_eq!(ask(board, "hours", json!({})).unwrap(), json!(hours));
+            assert_eq!(board.call("hours", json!({})).unwrap(), json!(hours));
             assert_eq!(job(board, HOURS).unwrap(), json!(hours), "{zone}");
         }
-        ask(board, "set_program", json!({"replace": true})).unwrap();
+        board.call("set_program", json!({"replace": true})).unwrap();
         assert_eq!(roundel(board, &["script", "zone"]).1, "Europe/Dublin\n");
-        let timer = ask(board, "set_timer", json!({"name": "t", "at": "07:30"})).unwrap();
+        let timer = board
+            .call("set_timer", json!({"name": "t", "at": "07:30"}))
+            .unwrap();
         assert!(timer["warning"].as_str().unwrap().contains("runs in UTC"));
         let (_, said) = roundel(board, &["script", "zone", "UTC+1"]);
         assert!(said.contains("1 h behind UTC"), "{said}");
@@ -43,8 +47,8 @@ fn a_timer_takes_a_zone_by_name_and_weekdays_and_is_listed_with_them() {
     keyed(|board| {
         let timer = json!({"name": "bins", "at": "07:30", "zone": "Asia/Tokyo", "loop": true,
             "weekdays": ["Thursday"]});
-        ask(board, "set_timer", timer).unwrap();
-        let program = ask(board, "get_program", json!({})).unwrap();
+        board.call("set_timer", timer).unwrap();
+        let program = board.call("get_program", json!({})).unwrap();
         let next_ms = program["timers"][0]["duty"]["next_ms"].as_u64().unwrap();
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap();
         // 1970 began on a Thursday, and Tokyo is nine hours ahead.
@@ -56,8 +60,7 @@ fn a_timer_takes_a_zone_by_name_and_weekdays_and_is_listed_with_them() {
         assert_eq!(roundel(board, &["script", "pause", "bins"]).0, 0);
 
         let at = |zone| {
-            ask(
-                board,
+            board.call(
                 "set_timer",
                 json!({"name": "t", "at": "07:30", "zone": zone}),
             )

@@ -7,8 +7,9 @@ use std::path::Path;
 use std::time::Duration;
 
 use roundel_test_support::namespace::alone;
+use roundel_test_support::wait::until;
 
-use crate::board::{self, Board, Kept, READY_TIME_MAX, until};
+use crate::board::{self, Kept, READY_TIME_MAX, kill_board, launch};
 use crate::point::{self, Point};
 
 /// Writes of a scripted life.
@@ -18,8 +19,8 @@ const POINTS_IN_CI: usize = 50;
 
 /// A scripted life behind strace. True when it came to its end.
 fn live(data: &Path, strace: &[&str], kept: &mut Kept, second_life: bool) -> bool {
-    let mut board = Board::exec(data, strace);
-    if !board.wait_ready() {
+    let mut board = launch(data).wrapper(strace).spawn(READY_TIME_MAX);
+    if !board.wait_ready_or_exit() {
         return false;
     }
     for number in 0..WRITES {
@@ -29,13 +30,17 @@ fn live(data: &Path, strace: &[&str], kept: &mut Kept, second_life: bool) -> boo
         if !kept.write(board.at, &key, (!removes).then_some(value)) {
             // Its lock on the directory goes with its last thread.
             until("the board has died", READY_TIME_MAX, || {
-                board.has_ended().then_some(()).ok_or_else(|| board.log())
+                board
+                    .exit_status()
+                    .is_some()
+                    .then_some(())
+                    .ok_or_else(|| board.log())
             });
             return false;
         }
     }
-    let ended = board.has_ended();
-    board.kill();
+    let ended = board.exit_status().is_some();
+    kill_board(board);
     !ended
 }
 
@@ -58,7 +63,7 @@ fn try_point(
         kept = first_life.1.clone();
     }
     let whole = point.kill(|strace| live(&data, strace, &mut kept, *second_life));
-    let board = Board::start(&data);
+    let board = launch(&data).start(READY_TIME_MAX);
     let age = board.age();
     kept.check(&board, &format!("{point:?}"));
     assert!(

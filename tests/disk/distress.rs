@@ -6,10 +6,12 @@ use std::time::Duration;
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
+use roundel_test_support::daemon::Daemon;
 use roundel_test_support::namespace::alone;
+use roundel_test_support::wait::until;
 use serde_json::{Value, json};
 
-use crate::board::{Board, UNAVAILABLE, until};
+use crate::board::{READY_TIME_MAX, UNAVAILABLE, ask, kill_board, launch};
 use crate::card::Card;
 
 const DEADLINE: Duration = Duration::from_secs(10);
@@ -22,7 +24,7 @@ pub struct Fault {
 
 impl Fault {
     /// `inject` as strace takes it.
-    pub fn start(board: &Board, inject: &str) -> Self {
+    pub fn start(board: &Daemon, inject: &str) -> Self {
         let said = tempfile::tempdir().expect("a directory");
         let path = said.path().join("said");
         let call = inject.split(':').next().expect("a split has a first part");
@@ -57,13 +59,12 @@ impl Drop for Fault {
     }
 }
 
-fn put(board: &Board, key: &str) -> Result<Value, Value> {
-    let answer = board.call("put", &json!({"key": key, "value": key}));
-    answer.unwrap_or_else(|| panic!("the board does not answer: {}", board.log()))
+fn put(board: &Daemon, key: &str) -> Result<Value, Value> {
+    board.call("put", json!({"key": key, "value": key}))
 }
 
-fn assert_holds(board: &Board, key: &str) {
-    let read = board.call("get", &json!({"key": key})).expect("it answers");
+fn assert_holds(board: &Daemon, key: &str) {
+    let read = board.call("get", json!({"key": key}));
     assert_eq!(
         read.as_ref().map(|read| &read["value"]),
         Ok(&json!(key)),
@@ -73,10 +74,8 @@ fn assert_holds(board: &Board, key: &str) {
 }
 
 /// State of the store, and what is wrong in its own words.
-fn health(board: &Board) -> (String, String) {
-    let stats = board
-        .call("get_node_stats", &json!({}))
-        .expect("it answers");
+fn health(board: &Daemon) -> (String, String) {
+    let stats = board.call("get_node_stats", json!({}));
     let stats = stats.expect("every board says how it is");
     let text = |name: &str| match &stats[name] {
         Value::String(text) => text.clone(),
@@ -86,13 +85,13 @@ fn health(board: &Board) -> (String, String) {
 }
 
 /// Both commands people would run say this.
-fn assert_told(board: &Board, what: &str) {
-    let (_, status) = board.ask(&["status"]);
+fn assert_told(board: &Daemon, what: &str) {
+    let (_, status) = ask(board, &["status"]);
     assert!(
         status.contains(what),
         "status does not say {what:?}: {status}"
     );
-    let (code, doctor) = board.ask(&["doctor"]);
+    let (code, doctor) = ask(board, &["doctor"]);
     assert!(
         doctor.contains(what),
         "doctor does not say {what:?}: {doctor}"
@@ -104,7 +103,7 @@ fn assert_told(board: &Board, what: &str) {
 fn sync_that_fails_once_leaves_its_put_open_and_the_store_is_opened_anew() {
     alone(|| {
         let directory = tempfile::tempdir().expect("a directory");
-        let board = Board::start(&directory.path().join("data"));
+        let board = launch(&directory.path().join("data")).start(READY_TIME_MAX);
         put(&board, "before").expect("all is well");
         let fault = Fault::start(&board, "fdatasync:error=EIO:when=1");
         let error = put(&board, "meanwhile").expect_err("its sync failed");
@@ -129,8 +128,8 @@ fn sync_that_fails_once_leaves_its_put_open_and_the_store_is_opened_anew() {
             "{}",
             board.log()
         );
-        board.kill();
-        let board = Board::start(&directory.path().join("data"));
+        kill_board(board);
+        let board = launch(&directory.path().join("data")).start(READY_TIME_MAX);
         for key in ["before", "after"] {
             assert_holds(&board, key);
         }
@@ -141,7 +140,7 @@ fn sync_that_fails_once_leaves_its_put_open_and_the_store_is_opened_anew() {
 fn sync_that_fails_again_makes_the_board_read_only_and_it_says_so() {
     alone(|| {
         let directory = tempfile::tempdir().expect("a directory");
-        let board = Board::start(&directory.path().join("data"));
+        let board = launch(&directory.path().join("data")).start(READY_TIME_MAX);
         put(&board, "before").expect("all is well");
         let fault = Fault::start(&board, "fdatasync:error=EIO");
         put(&board, "meanwhile").expect_err("its sync failed");
@@ -154,8 +153,8 @@ fn sync_that_fails_again_makes_the_board_read_only_and_it_says_so() {
         println!("after EIO twice: store {store}, {problems}");
         assert_eq!(store, "read-only", "{problems}");
         assert_told(&board, "read-only");
-        board.kill();
-        let board = Board::start(&directory.path().join("data"));
+        kill_board(board);
+        let board = launch(&directory.path().join("data")).start(READY_TIME_MAX);
         assert_holds(&board, "before");
         put(&board, "after").expect("the medium is well again");
     });
@@ -165,7 +164,7 @@ fn sync_that_fails_again_makes_the_board_read_only_and_it_says_so() {
 fn file_system_that_turns_read_only_stops_puts_and_the_board_says_so() {
     alone(|| {
         let card = Card::new(512);
-        let mut board = Board::start(&card.path().join("data"));
+        let mut board = launch(&card.path().join("data")).start(READY_TIME_MAX);
         put(&board, "before").expect("all is well");
         card.turn_read_only();
         let first = put(&board, "meanwhile").expect_err("nothing can be written");
@@ -179,10 +178,10 @@ fn file_system_that_turns_read_only_stops_puts_and_the_board_says_so() {
             "{store}: {problems}"
         );
         assert_told(&board, &store);
-        assert!(!board.has_ended());
-        board.kill();
+        assert!(board.is_running());
+        kill_board(board);
         card.replug();
-        let board = Board::start(&card.path().join("data"));
+        let board = launch(&card.path().join("data")).start(READY_TIME_MAX);
         assert_holds(&board, "before");
         put(&board, "after").expect("the card is well again");
     });

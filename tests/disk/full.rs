@@ -7,7 +7,7 @@ use std::path::Path;
 use roundel_test_support::namespace::alone;
 use serde_json::json;
 
-use crate::board::Board;
+use crate::board::{READY_TIME_MAX, kill_board, launch};
 use crate::card::Card;
 
 /// Room for a store, its reserve, and what must be free for puts.
@@ -29,35 +29,28 @@ fn board_on_a_full_card_starts_serves_and_takes_removes_by_its_reserve() {
         let card = Card::new(CARD_MIB);
         let reserve = card.data().join("store/reserve");
         for has_reserve in [true, false] {
-            let board = Board::start(&card.data());
+            let board = launch(&card.data()).start(READY_TIME_MAX);
             for key in ["a", "b"] {
-                let put = board.call("put", &json!({"key": key, "value": key}));
-                put.expect("it answers").expect("there is room");
+                let put = board.call("put", json!({"key": key, "value": key}));
+                put.expect("there is room");
             }
             assert!(reserve.exists(), "{}", board.log());
-            board.kill();
+            kill_board(board);
             if !has_reserve {
                 fs::remove_file(&reserve).expect("our file");
             }
             fill(&card.path());
-            let board = Board::start(&card.data());
-            let call = |method, key| {
-                let answer = board.call(method, &json!({"key": key, "value": 1}));
-                answer.expect("it answers")
-            };
-            let got = board.call("get", &json!({"key": "a"})).expect("it answers");
+            let board = launch(&card.data()).start(READY_TIME_MAX);
+            let call = |method, key| board.call(method, json!({"key": key, "value": 1}));
+            let got = board.call("get", json!({"key": "a"}));
             assert_eq!(got.map(|it| it["value"].clone()), Ok(json!("a")));
             assert!(call("put", "c").is_err());
-            let remove = board
-                .call("remove", &json!({"key": "b"}))
-                .expect("it answers");
+            let remove = board.call("remove", json!({"key": "b"}));
             assert_eq!(remove.is_ok(), has_reserve, "{remove:?}");
-            let stats = board
-                .call("get_node_stats", &json!({}))
-                .expect("it answers");
+            let stats = board.call("get_node_stats", json!({}));
             let problems = stats.expect("it says how it is")["problems"].to_string();
             assert!(problems.contains("free some space"), "{problems}");
-            board.kill();
+            kill_board(board);
             fs::remove_file(card.path().join("others")).expect("our file");
         }
     });

@@ -5,10 +5,12 @@
 use std::fs;
 use std::path::Path;
 
+use roundel_test_support::daemon::Daemon;
 use roundel_test_support::namespace::alone;
+use roundel_test_support::wait::until;
 use serde_json::{Value, json};
 
-use crate::board::{Board, READY_TIME_MAX, until};
+use crate::board::{READY_TIME_MAX, ask, kill_board, launch};
 use crate::point::{self, Point};
 
 /// Crash points that CI runs.
@@ -34,12 +36,12 @@ fn named(state: &Value) -> Named {
 impl Told {
     /// A life; true when it came to its end.
     fn live(&mut self, data: &Path, strace: &[&str]) -> bool {
-        let mut board = Board::exec(data, strace);
-        if !board.wait_ready() {
+        let mut board = launch(data).wrapper(strace).spawn(READY_TIME_MAX);
+        if !board.wait_ready_or_exit() {
             return false;
         }
-        self.id = board.said("id");
-        self.key = board.said("key").map(|kid| (0, kid));
+        self.id = board.ready_field("id");
+        self.key = board.ready_field("key").map(|kid| (0, kid));
         let asks = [
             "get_key_state",
             "rotate_key",
@@ -53,11 +55,12 @@ impl Told {
                 "put" => json!({"key": "k", "value": "v"}),
                 _ => json!({}),
             };
-            let answer = board.call(method, &params);
-            let Some(Ok(answer)) = answer else {
+            let answer = board.client().try_call(method, params);
+            let Ok(Ok(answer)) = answer else {
                 until("the board has died", READY_TIME_MAX, || {
                     board
-                        .has_ended()
+                        .exit_status()
+                        .is_some()
                         .then_some(())
                         .ok_or_else(|| format!("{answer:?}"))
                 });
@@ -69,18 +72,18 @@ impl Told {
             }
             self.asked = None;
         }
-        board.kill();
+        kill_board(board);
         true
     }
 
-    fn check(&self, board: &Board, what: &str) {
-        let id = board.said("id");
+    fn check(&self, board: &Daemon, what: &str) {
+        let id = board.ready_field("id");
         assert!(
             self.id.is_none() || self.id == id,
             "{what}: {self:?}, and then {id:?}"
         );
-        let state = match board.call("get_key_state", &json!({})) {
-            Some(Ok(state)) => state,
+        let state = match board.client().try_call("get_key_state", json!({})) {
+            Ok(Ok(state)) => state,
             other => panic!("{what}: {other:?}: {}", board.log()),
         };
         let found = named(&state);
@@ -113,7 +116,7 @@ fn try_point(point: &Point) -> bool {
     let whole = point.kill(|strace| told.live(&data, strace));
     let file = |name| fs::read(data.join(name)).ok();
     let (identity, keyring) = (file("identity.pk8"), file("keyring"));
-    let board = Board::start(&data);
+    let board = launch(&data).start(READY_TIME_MAX);
     let what = format!("{point:?}");
     told.check(&board, &what);
     assert!(
@@ -122,23 +125,20 @@ fn try_point(point: &Point) -> bool {
     );
     let text = keyring.map(|text| String::from_utf8(text).expect("a keyring is text"));
     if let Some(text) = text {
-        let kid = board.said("key");
-        let (code, shown) = board.ask(&["key", "show"]);
+        let kid = board.ready_field("key");
+        let (code, shown) = ask(&board, &["key", "show"]);
         assert_eq!(code, Some(0), "{what}: {shown}");
-        let (epoch, _) = named(
-            &board
-                .call("get_key_state", &json!({}))
-                .expect("it runs")
-                .expect("it is asked"),
-        );
+        let (epoch, _) = named(&board.call("get_key_state", json!({})).expect("it is asked"));
         let line = format!("\ncurrent {epoch} ");
         assert!(
             text.contains(&line),
             "{what}: the keyring of before was not taken; now {kid:?}"
         );
     }
-    let put = board.call("put", &json!({"key": "after", "value": "v"}));
-    assert!(matches!(put, Some(Ok(_))), "{what}: {put:?}");
+    let put = board
+        .client()
+        .try_call("put", json!({"key": "after", "value": "v"}));
+    assert!(matches!(put, Ok(Ok(_))), "{what}: {put:?}");
     !whole
 }
 

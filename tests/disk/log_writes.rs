@@ -11,10 +11,12 @@ use std::sync::Mutex;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use roundel_test_support::daemon::Daemon;
 use roundel_test_support::namespace::{alone, run};
 use serde_json::json;
 
 use crate::board;
+use crate::board::kill_board;
 use crate::card::Card;
 use crate::power::{self, Dice, RECOVERY_TIME_MAX};
 use crate::recording::{self, CLIENTS, Recording};
@@ -120,13 +122,13 @@ impl Expected {
     }
 
     /// The keys that do not hold what they may.
-    fn lost(&self, board: &board::Board) -> Vec<String> {
+    fn lost(&self, board: &Daemon) -> Vec<String> {
         let mut lost = Vec::new();
         for (key, &(client, number)) in &self.keys {
-            let read = board.call("get", &json!({"key": key}));
+            let read = board.client().try_call("get", json!({"key": key}));
             let found = match &read {
-                Some(Ok(read)) => read["value"].as_str().map(str::to_owned),
-                Some(Err(error)) if error["code"] == board::NOT_FOUND => None,
+                Ok(Ok(read)) => read["value"].as_str().map(str::to_owned),
+                Ok(Err(error)) if error["code"] == board::NOT_FOUND => None,
                 other => {
                     lost.push(format!("{key}: {other:?}"));
                     continue;
@@ -201,7 +203,7 @@ fn try_point(expected: &Expected, directory: &Path) -> Outcome {
     let card = Card::of(directory);
     let (board, recovery) = power::boot(&card.data());
     let lost = expected.lost(&board);
-    board.kill();
+    kill_board(board);
     card.check();
     Outcome {
         recovery,

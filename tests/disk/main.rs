@@ -19,11 +19,6 @@ mod point;
 mod power;
 mod recording;
 mod write_log;
-// Shared with the tests of one board; these need less of it.
-#[allow(dead_code)]
-#[path = "../daemon/client.rs"]
-mod client;
-mod process {
-    //! How long the shared client waits.
-    pub const DEADLINE: std::time::Duration = std::time::Duration::from_secs(10);
-}
+
+/// The program that Cargo built for this target.
+const ROUNDEL: &str = env!("CARGO_BIN_EXE_roundel");

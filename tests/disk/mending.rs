@@ -8,10 +8,12 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use roundel_test_support::daemon::Daemon;
 use roundel_test_support::namespace::alone;
+use roundel_test_support::wait::until;
 use serde_json::{Value, json};
 
-use crate::board::{self, Board, Kept, READY_TIME_MAX, UNAVAILABLE, until};
+use crate::board::{self, Kept, READY_TIME_MAX, UNAVAILABLE, ask, kill_board, launch};
 use crate::point::{self, Point};
 
 /// Writes of the life before, each under a key of its own.
@@ -36,7 +38,7 @@ fn value(number: usize) -> String {
     format!("value number {number} of this log")
 }
 
-fn fill(board: &Board, consistency: &str) -> Kept {
+fn fill(board: &Daemon, consistency: &str) -> Kept {
     let mut kept = Kept::default();
     for number in 0..WRITES {
         let (key, value) = (key(number), Some(value(number)));
@@ -50,9 +52,9 @@ fn fill(board: &Board, consistency: &str) -> Kept {
     kept
 }
 
-fn stats(board: &Board) -> String {
-    match board.call("get_node_stats", &json!({})) {
-        Some(Ok(stats)) => stats.to_string(),
+fn stats(board: &Daemon) -> String {
+    match board.client().try_call("get_node_stats", json!({})) {
+        Ok(Ok(stats)) => stats.to_string(),
         other => format!("{other:?}"),
     }
 }
@@ -87,20 +89,20 @@ fn tear(data: &Path) {
 
 /// Starts behind strace and mends; true when it came to its end. What it has logged.
 fn mend(data: &Path, strace: &[&str], done: impl Fn(&str) -> bool) -> (bool, String) {
-    let mut board = Board::exec(data, strace);
-    if !board.wait_ready() {
+    let mut board = launch(data).wrapper(strace).spawn(READY_TIME_MAX);
+    if !board.wait_ready_or_exit() {
         return (false, board.log());
     }
     let lives = until("the log is mended", READY_TIME_MAX, || {
         let stats = stats(&board);
-        match (done(&stats), board.has_ended()) {
+        match (done(&stats), board.exit_status().is_some()) {
             (_, true) => Ok(false),
             (true, false) => Ok(true),
             (false, false) => Err(stats),
         }
     });
     let log = board.log();
-    board.kill();
+    kill_board(board);
     (lives, log)
 }
 
@@ -128,9 +130,9 @@ impl Before {
 fn of_one(befall: impl Fn(&Path)) -> Before {
     let directory = tempfile::tempdir().expect("a directory");
     let data = directory.path().join("data");
-    let board = Board::start(&data);
+    let board = launch(&data).start(READY_TIME_MAX);
     let kept = fill(&board, "quorum");
-    board.kill();
+    kill_board(board);
     befall(&data);
     Before { directory, kept }
 }
@@ -158,8 +160,8 @@ fn run(
 }
 
 /// The board started again after that point, with all that it may not have lost.
-fn checked(before: &Before, point: &Point, data: &Path) -> Board {
-    let board = Board::start(data);
+fn checked(before: &Before, point: &Point, data: &Path) -> Daemon {
+    let board = launch(data).start(READY_TIME_MAX);
     before.kept.clone().check(&board, &format!("{point:?}"));
     board
 }
@@ -215,15 +217,18 @@ fn every_crash_point_of_mending_a_torn_log_loses_the_torn_write_alone() {
 fn of_two() -> Before {
     let directory = tempfile::tempdir().expect("a directory");
     let [data, other] = ["data", "other"].map(|name| directory.path().join(name));
-    let (board, other) = (Board::start(&data), Board::start(&other));
+    let (board, other) = (
+        launch(&data).start(READY_TIME_MAX),
+        launch(&other).start(READY_TIME_MAX),
+    );
     until("two are one ring", READY_TIME_MAX, || {
-        let (_, nodes) = board.ask(&["nodes", "--json"]);
+        let (_, nodes) = ask(&board, &["nodes", "--json"]);
         let alive = nodes.matches("\"alive\":true").count();
         (alive == 2).then_some(()).ok_or(nodes)
     });
     let kept = fill(&board, "all");
-    board.kill();
-    other.kill();
+    kill_board(board);
+    kill_board(other);
     damage(&data);
     Before { directory, kept }
 }
@@ -247,12 +252,16 @@ fn every_crash_point_of_mending_leaves_a_board_in_doubt_until_it_meets_the_other
         points,
         |before, point, data| {
             let (whole, _) = point.kill(|strace| mend(data, strace, doubts));
-            let mut board = Board::exec_with(data, &[], &["--config", &patience]);
-            assert!(board.wait_ready(), "{point:?}: {}", board.log());
-            let read = board.call("get", &json!({"key": key(0), "consistency": "one"}));
+            let mut board = launch(data)
+                .option("--config", &patience)
+                .spawn(READY_TIME_MAX);
+            assert!(board.wait_ready_or_exit(), "{point:?}: {}", board.log());
+            let read = board
+                .client()
+                .try_call("get", json!({"key": key(0), "consistency": "one"}));
             let said = stats(&board);
             let is_refused = |error: &Value| error["code"] == UNAVAILABLE;
-            let refused = matches!(&read, Some(Err(error)) if is_refused(error));
+            let refused = matches!(&read, Ok(Err(error)) if is_refused(error));
             assert!(refused || !doubts(&said), "{point:?}: {read:?}");
             refusals.fetch_add(usize::from(refused), Ordering::Relaxed);
             // With nobody met for the grace time it goes on with what it holds: what checked.

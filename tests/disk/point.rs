@@ -10,8 +10,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 
 use roundel_test_support::namespace::alone;
-
-use crate::board;
+use roundel_test_support::wait::is_long;
 
 /// What changes a medium. Those on sockets and pipes are among them: crash points like any other.
 const CALLS: &str = "write,pwrite64,writev,pwritev,fdatasync,fsync,sync_file_range,rename,\
@@ -76,7 +75,7 @@ pub fn try_all<P: Sync, T: Send>(
     (count_in_ci, workers): (usize, usize),
     attempt: impl Fn(&P) -> T + Sync,
 ) -> Vec<T> {
-    let step = match board::is_long() {
+    let step = match is_long() {
         true => 1,
         false => points.len().div_ceil(count_in_ci),
     };

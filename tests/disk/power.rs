@@ -5,10 +5,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use roundel_test_support::daemon::Daemon;
 use roundel_test_support::namespace::alone;
+use roundel_test_support::wait::is_long;
 use serde_json::json;
 
-use crate::board::{self, Board, Kept};
+use crate::board::{self, Kept, READY_TIME_MAX, kill_board, launch};
 use crate::card::Card;
 use crate::distress::Fault;
 
@@ -44,7 +46,7 @@ struct Power {
 }
 
 /// Writes until the board no longer answers, or the power is gone.
-fn write(kept: &mut Kept, board: &Board, client: usize, cut: u64, power: &Power) {
+fn write(kept: &mut Kept, board: &Daemon, client: usize, cut: u64, power: &Power) {
     let mut dice = Dice(cut * 100 + client as u64);
     let mut number = 0;
     while !power.gone.load(Ordering::SeqCst) {
@@ -60,11 +62,11 @@ fn write(kept: &mut Kept, board: &Board, client: usize, cut: u64, power: &Power)
 }
 
 /// Starts a board; how long it took until a read was answered.
-pub fn boot(data: &Path) -> (Board, Duration) {
-    let board = Board::start(data);
-    let read = board.call("get", &json!({"key": "nothing"}));
+pub fn boot(data: &Path) -> (Daemon, Duration) {
+    let board = launch(data).start(READY_TIME_MAX);
+    let read = board.client().try_call("get", json!({"key": "nothing"}));
     assert!(
-        matches!(read, Some(Err(ref error)) if error["code"] == board::NOT_FOUND),
+        matches!(read, Ok(Err(ref error)) if error["code"] == board::NOT_FOUND),
         "{read:?}"
     );
     let age = board.age();
@@ -73,7 +75,7 @@ pub fn boot(data: &Path) -> (Board, Duration) {
 
 #[test]
 fn power_cuts_lose_no_acknowledged_write() {
-    let cuts = if board::is_long() { 1_000 } else { 50 };
+    let cuts = if is_long() { 1_000 } else { 50 };
     alone(|| {
         let card = Card::new(1_024);
         let mut kept: Vec<Kept> = (0..CLIENTS).map(|_| Kept::default()).collect();
@@ -93,7 +95,7 @@ fn power_cuts_lose_no_acknowledged_write() {
                 card.cut();
                 power.gone.store(true, Ordering::SeqCst);
             });
-            board.kill();
+            kill_board(board);
             card.replug();
             let age;
             (board, age) = boot(&card.data());
@@ -127,17 +129,19 @@ fn writes_whose_sync_was_skipped_are_gone_after_such_a_cut() {
         let lie = Fault::start(&board, "fdatasync:retval=0");
         let keys: Vec<_> = (0..20).map(|number| format!("key {number}")).collect();
         for key in &keys {
-            let put = board.call("put", &json!({"key": key, "value": key}));
-            assert!(matches!(put, Some(Ok(_))), "{put:?}");
+            let put = board
+                .client()
+                .try_call("put", json!({"key": key, "value": key}));
+            assert!(matches!(put, Ok(Ok(_))), "{put:?}");
         }
         card.cut();
         drop(lie);
-        board.kill();
+        kill_board(board);
         card.replug();
         let (board, _) = boot(&card.data());
         let is_lost = |key: &&String| {
-            let read = board.call("get", &json!({"key": key}));
-            matches!(read, Some(Err(error)) if error["code"] == board::NOT_FOUND)
+            let read = board.client().try_call("get", json!({"key": key}));
+            matches!(read, Ok(Err(error)) if error["code"] == board::NOT_FOUND)
         };
         let lost = keys.iter().filter(is_lost).count();
         println!(
@@ -160,7 +164,7 @@ fn board_with_100_mb_recovers_soon_from_a_power_cut() {
         }
         assert_eq!(kept.acknowledged, 1_000);
         card.cut();
-        board.kill();
+        kill_board(board);
         card.replug();
         let (board, age) = boot(&card.data());
         println!("100 MB: the first answer {age:?} after the start that followed a power cut");

@@ -12,10 +12,12 @@ use std::process::{Command, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use roundel_test_support::daemon::Daemon;
 use roundel_test_support::namespace::run;
 use serde_json::{Value, json};
 
-use crate::board::{self, Board};
+use crate::board;
+use crate::board::kill_board;
 use crate::power::{self, Dice};
 use crate::write_log::WriteLog;
 
@@ -150,7 +152,7 @@ pub fn run_guest() {
             scope.spawn(move || load(board, client));
         }
     });
-    board.kill();
+    kill_board(board);
     run("umount", &["/mnt/card"]);
     mark(DONE);
     run("dmsetup", &["remove", "--noudevsync", DEVICE]);
@@ -185,17 +187,19 @@ fn set_up() {
 }
 
 /// Sends every write of a client; each answer is marked before the next write is sent.
-fn load(board: &Board, client: usize) {
+fn load(board: &Daemon, client: usize) {
     for number in 0..WRITES {
         let (key, value) = write(client, number);
         let is_put = value.is_some();
         let answer = match value {
-            Some(value) => board.call("put", &json!({"key": key, "value": value})),
-            None => board.call("remove", &json!({"key": key})),
+            Some(value) => board
+                .client()
+                .try_call("put", json!({"key": key, "value": value})),
+            None => board.client().try_call("remove", json!({"key": key})),
         };
         let is_gone = |error: &Value| !is_put && error["code"] == board::NOT_FOUND;
         let is_done =
-            matches!(&answer, Some(Ok(_))) || matches!(&answer, Some(Err(error)) if is_gone(error));
+            matches!(&answer, Ok(Ok(_))) || matches!(&answer, Ok(Err(error)) if is_gone(error));
         assert!(is_done, "{key}: {answer:?}: {}", board.log());
         mark(&format!("ack-{client}-{number}"));
     }

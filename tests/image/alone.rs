@@ -2,10 +2,9 @@
 
 use std::fs;
 use std::path::Path;
-use std::process::Command;
 
 use roundel_test_support::lab::Lab;
-use roundel_test_support::wait;
+use roundel_test_support::{process, wait};
 
 use crate::ROUNDEL;
 use crate::boot::{self, RING_TIME_MAX};
@@ -36,7 +35,7 @@ fn sees(guest: &Guest<'_>) -> Result<Vec<String>, String> {
 /// A key that no image has.
 fn another_key(lab: &Lab) -> String {
     let path = lab.directory().join("another.key");
-    let output = Command::new(ROUNDEL)
+    let output = process::command(ROUNDEL)
         .args(["key", "new"])
         .arg(&path)
         .output()
@@ -80,7 +79,7 @@ fn guests_of_one_key_form_a_ring_by_link_local_addresses_and_another_stays_out()
         }
         Ok(())
     };
-    let (_, took) = wait::until("three guests are one ring", RING_TIME_MAX, look);
+    let (_, took) = wait::until_timed("three guests are one ring", RING_TIME_MAX, look);
     println!("three guests are one ring {took:.1?} after the last was ready");
     let said = guests[0].shell("roundel put between three");
     assert!(said.contains("stored between"), "{said}");

@@ -199,7 +199,7 @@ pub fn wait_for_members(nodes: &[Node<'_>], ids: &[&str]) -> Duration {
             false => Err(format!("{members:?}")),
         }
     };
-    let (_, took) = wait::until("the guest is in the ring", RING_TIME_MAX, || {
+    let (_, took) = wait::until_timed("the guest is in the ring", RING_TIME_MAX, || {
         nodes.iter().try_for_each(look)
     });
     took
@@ -373,7 +373,7 @@ fn code_of(card: &Path) -> String {
 fn assert_holds(guest: &Guest, acknowledged: &BTreeMap<String, String>) {
     for (key, value) in acknowledged {
         let read = || guest.get(key).map_err(|error| format!("{key}: {error:?}"));
-        let (got, _) = wait::until("an acknowledged key is read", RING_TIME_MAX, read);
+        let got = wait::until("an acknowledged key is read", RING_TIME_MAX, read);
         assert_eq!(got, *value, "{key}");
     }
 }

@@ -77,7 +77,7 @@ fn a_power_cut_at_any_moment_of_an_update_in_a_ring_loses_nothing() {
         assert_eq!(image["trial"], false, "{image}");
         boot::wait_for_members(&node, &ids);
         let read = || guest.get("kept").map_err(|error| format!("{error:?}"));
-        let (value, _) = wait::until("the value is read", RING_TIME_MAX, read);
+        let value = wait::until("the value is read", RING_TIME_MAX, read);
         assert_eq!(value, "here");
         let (code, said) = told.recv().expect("it ends");
         assert_eq!(code == Some(0), good, "{said}");

@@ -51,7 +51,7 @@ fn lose_everything(card: &Path) {
 }
 
 fn problems(guest: &Guest<'_>) -> String {
-    let (state, _) = wait::until("the guest answers", RING_TIME_MAX, || {
+    let state = wait::until("the guest answers", RING_TIME_MAX, || {
         let state = guest.call("get_node_state", json!({}));
         state.map_err(|error| format!("{error:?}"))
     });

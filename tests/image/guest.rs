@@ -316,7 +316,7 @@ impl<'a> Guest<'a> {
     /// Waits until roundel serves; how long after the power was switched on. On a busy machine that
     /// may be before it has an address, which is waited for as well.
     pub fn wait_ready(&mut self) -> Duration {
-        let (ready, _) = wait::until("the guest is ready", self.ready_time_max, || {
+        let ready = wait::until("the guest is ready", self.ready_time_max, || {
             // One that restarts ends, and never is.
             assert!(!self.has_ended(), "the machine ended before it was ready");
             let text = self.console();
@@ -412,7 +412,7 @@ impl<'a> Guest<'a> {
         // line as the shell repeats it, folded where its editor thinks that the terminal ends.
         let mark = format!("end-of-{before}.");
         write!(input, "\n{line}; echo e''{}\n", &mark[1..]).expect("it reads");
-        let (output, _) = wait::until("the shell answers", Duration::from_secs(30), || {
+        let output = wait::until("the shell answers", Duration::from_secs(30), || {
             let text = self.console();
             let new = text.get(before..).unwrap_or_default();
             let end = new.find(&mark);

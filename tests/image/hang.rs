@@ -59,7 +59,7 @@ fn wait_led(guest: &mut Guest<'_>, wanted: &str) {
             false => Err(said),
         }
     };
-    let (_, took) = wait::until(&format!("the LED shows {wanted}"), LED_TIME_MAX, look);
+    let (_, took) = wait::until_timed(&format!("the LED shows {wanted}"), LED_TIME_MAX, look);
     println!("the LED shows '{wanted}', {took:.1?} later");
 }
 

@@ -55,7 +55,7 @@ fn name_of(disk: &Path) -> &str {
 
 /// Waits until the store is on the disk and the guest answers again.
 fn wait_on_disk(guest: &mut Guest<'_>) {
-    let ((), took) = wait::until("the store is on the disk", MOVE_TIME_MAX, || {
+    let ((), took) = wait::until_timed("the store is on the disk", MOVE_TIME_MAX, || {
         let said = guest.shell("cat /run/medium.device; grep store /proc/mounts");
         let on = said.contains("/dev/sd") && said.contains(" /data/roundel/store ext4");
         on.then_some(()).ok_or(said)
@@ -65,7 +65,7 @@ fn wait_on_disk(guest: &mut Guest<'_>) {
 
 /// The device that the guest says its store is on, once it answers.
 fn device(guest: &Guest<'_>) -> String {
-    let (medium, _) = wait::until("the guest says where its store is", MOVE_TIME_MAX, || {
+    let medium = wait::until("the guest says where its store is", MOVE_TIME_MAX, || {
         let state = guest.call("get_node_state", json!({}));
         state.map_err(|error| format!("{error:?}"))
     });
@@ -77,7 +77,7 @@ fn device(guest: &Guest<'_>) -> String {
 /// A disk that has no room leaves the store on the card, and the guest says why.
 fn try_small_disk(machine: &Machine<'_>, guest: &mut Guest<'_>, disk: &Path) {
     plug(machine, disk);
-    let (problems, took) = wait::until("the guest tells of the disk", MOVE_TIME_MAX, || {
+    let (problems, took) = wait::until_timed("the guest tells of the disk", MOVE_TIME_MAX, || {
         let state = guest.call("get_node_state", json!({}));
         let problems = state.map_err(|error| format!("{error:?}"))?["problems"].to_string();
         problems
@@ -102,7 +102,7 @@ fn try_small_disk(machine: &Machine<'_>, guest: &mut Guest<'_>, disk: &Path) {
 }
 
 pub fn wait_for_value(guest: &Guest<'_>, key: &str, value: &str) {
-    let (got, _) = wait::until("the value is read", MOVE_TIME_MAX, || {
+    let got = wait::until("the value is read", MOVE_TIME_MAX, || {
         guest.get(key).map_err(|error| format!("{key}: {error:?}"))
     });
     assert_eq!(got, value, "{key}");

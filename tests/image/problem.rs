@@ -37,7 +37,7 @@ fn a_guest_with_malformed_files_starts_and_says_what_is_wrong() {
         "power-on to ready without a DHCP server {ready:.1?}, then at {}",
         guest.wait_link_local()
     );
-    let (state, _) = wait::until("it answers there", RING_TIME_MAX, || {
+    let state = wait::until("it answers there", RING_TIME_MAX, || {
         let state = guest.call("get_node_state", json!({}));
         state.map_err(|error| format!("{error:?}"))
     });

@@ -2,14 +2,13 @@
 
 use std::fs;
 use std::path::PathBuf;
-use std::process::Command;
 use std::sync::mpsc::{self, Receiver};
 use std::time::{Duration, Instant};
 
 use roundel::security::identity::Signer;
 use roundel::wire::update::{HEAD_BYTES, Signed};
 use roundel_test_support::lab::Lab;
-use roundel_test_support::wait;
+use roundel_test_support::{process, wait};
 use serde_json::{Value, json};
 
 use crate::boot::{self, Dhcp};
@@ -47,7 +46,7 @@ fn roll(lab: &Lab, guest: &Guest<'_>) -> Receiver<(Option<i32>, String)> {
     let (done, told) = mpsc::channel();
     std::thread::spawn(move || {
         let run = move || {
-            Command::new(ROUNDEL)
+            process::command(ROUNDEL)
                 .args(["update", "--rolling", "--node", &to, "--key"])
                 .arg(update::name("cluster.key"))
                 .arg(next)

@@ -14,7 +14,7 @@ use roundel::wire::update::{HEAD_BYTES, Signed};
 use roundel_test_support::lab::Lab;
 use roundel_test_support::lab::netns::Agent;
 use roundel_test_support::lab::node::{Node, Start};
-use roundel_test_support::wait;
+use roundel_test_support::{process, wait};
 use serde_json::{Value, json};
 
 use crate::boot::{self, Dhcp, boot_files};
@@ -137,7 +137,7 @@ impl<'a> Bench<'a> {
         let (file, to) = (file.to_owned(), guest.endpoint().to_string());
         let key = name("cluster.key");
         self.owner.begin(move || {
-            let output = Command::new(ROUNDEL)
+            let output = process::command(ROUNDEL)
                 .arg("update")
                 .arg(file)
                 .args(["--node", &to, "--key"])

@@ -52,7 +52,7 @@ fn detector_phi_finds_a_kill_and_harms_nobody_who_is_slow() {
     );
     let mut victim = nodes.remove(3);
     victim.kill();
-    let (_, after) = wait::until("the kill is known", KNOWN_MAX, || {
+    let (_, after) = wait::until_timed("the kill is known", KNOWN_MAX, || {
         let sees = |node: &Node| {
             let members = node.members()?;
             match members.iter().any(|(id, alive)| *id == victim.id && !alive) {
@@ -116,7 +116,7 @@ fn killed_board_is_given_up_restored_and_returns_without_what_was_removed() {
             .expect("five boards take it");
     }
     let full = |nodes: &[Node], keys: usize| {
-        wait::until("three copies of each", GIVEN_UP_MAX, || {
+        wait::until_timed("three copies of each", GIVEN_UP_MAX, || {
             has_copies(nodes, 3 * keys)
         })
         .1
@@ -124,7 +124,7 @@ fn killed_board_is_given_up_restored_and_returns_without_what_was_removed() {
     full(&nodes, 80);
     let mut killed = nodes.remove(2);
     killed.kill();
-    let (_, took) = wait::until("it is given up", GIVEN_UP_MAX, || {
+    let (_, took) = wait::until_timed("it is given up", GIVEN_UP_MAX, || {
         nodes.iter().try_for_each(|node| has_members(node, 4))
     });
     println!("given up {took:?} after the kill, grace time {GRACE_SECONDS} s");

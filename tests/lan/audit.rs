@@ -5,9 +5,10 @@ use std::io::{Read, Write};
 use std::net::IpAddr;
 use std::time::Duration;
 
+use roundel_test_support::client::Client;
 use roundel_test_support::lab::Lab;
-use roundel_test_support::lab::node::{Node, binary, call};
-use roundel_test_support::{http, wait};
+use roundel_test_support::lab::node::{Node, REQUEST_TIMEOUT, binary, call};
+use roundel_test_support::wait;
 use serde_json::{Value, json};
 
 use crate::ROUNDEL;
@@ -68,8 +69,9 @@ fn audit_lines_cannot_be_forged_or_pushed_out() {
     node.call("try", json!({})).unwrap();
     let (to, here) = (node.endpoint(), node.board().agent());
     let dry = r#"{"jsonrpc":"2.0","id":1,"method":"stabilize_ring","dry":true}"#;
-    let answer = here.run(move || http::request(to, "POST", "/rpc", dry.as_bytes()));
-    assert!(String::from_utf8_lossy(&answer.unwrap().body).contains("would"));
+    let answer = here
+        .run(move || Client::new(to, REQUEST_TIMEOUT).send_json("POST", "/rpc", dry.as_bytes()));
+    assert!(answer.unwrap().body.contains("would"));
 
     let refuse = move || assert!(call(to, "rotate_key", json!({})).is_err());
     lab.board(1).agent().run(move || {
@@ -106,9 +108,7 @@ fn audit_lines_cannot_be_forged_or_pushed_out() {
     };
     assert!((5..10).contains(&of(1)) && of(2) == 1, "{refusals:?}");
     let arguments = ["relay", "log", "-n", "1000", "--node", &to.to_string()];
-    let shown = node
-        .board()
-        .output(&binary(ROUNDEL).to_string_lossy(), &arguments);
+    let shown = node.board().output(&binary(ROUNDEL), &arguments);
     let origins = shown.lines().filter_map(|it| it.split("  ").nth(1));
     assert_eq!(origins.filter(|it| *it == "AUDIT").count(), 2, "{shown}");
     assert!(node.terminate().success());

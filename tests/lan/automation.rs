@@ -49,7 +49,7 @@ fn every_value_of_a_burst_runs_once_and_a_delay_outlives_two_of_three_boards() {
             json!({"name": name, "duration": 5_000, "method": "set_registry", "params": params});
         set(&nodes[0], "set_delay", delay);
     }
-    nodes[..2].iter_mut().for_each(Node::kill);
+    nodes[..2].iter_mut().for_each(|node| node.kill());
     for name in names {
         wait::until("the last board runs it", Duration::from_secs(40), || {
             let found = nodes[2].call("get_registry", json!({ "key": name }));

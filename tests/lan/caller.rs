@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use roundel::wire::zmtp::{self, OPENING, SocketType};
+use roundel_test_support::client::request;
 use roundel_test_support::lab::node::Node;
 use roundel_test_support::wait;
 use serde_json::{Value, json};
@@ -25,7 +26,7 @@ impl Pending {
     /// Sends `bytes` from the address 10.77.8.`from`.
     pub fn send(from: u8, to: SocketAddr, bytes: &[u8]) -> Self {
         let connected = || connect(from, to).ok_or_else(|| "no connection".to_owned());
-        let (mut stream, _) = wait::until("the board accepts", PATIENCE, connected);
+        let mut stream = wait::until("the board accepts", PATIENCE, connected);
         stream.set_nonblocking(false).expect("a socket");
         stream.set_write_timeout(Some(PATIENCE)).expect("a socket");
         // A refusal can come before the end of the request.
@@ -64,14 +65,9 @@ pub fn expect(pending: &mut [Pending], text: &str, count: usize) {
     });
 }
 
-/// The text of a JSON-RPC request.
-pub fn request(method: &str, params: Value) -> Value {
-    json!({"jsonrpc": "2.0", "id": 1, "method": method, "params": params})
-}
-
 /// A watch of `prefix` that waits for the next change.
 pub fn watch(node: &Node, prefix: &str) -> Value {
-    let (seen, _) = wait::until("strong keys are served", PATIENCE, || {
+    let seen = wait::until("strong keys are served", PATIENCE, || {
         let seen = node.call("watch_items", json!({"prefix": prefix}));
         seen.map_err(|error| error.message)
     });

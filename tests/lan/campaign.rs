@@ -142,7 +142,7 @@ fn copies_are_equal_soon_after_a_heal() {
         let apart = digests(&nodes).expect("each board answers its own");
         assert_ne!(apart[alone], apart[others[0]], "the partition cut nothing");
         lab.heal();
-        let (_, after) = wait::until("equal digests", EQUAL_MAX, || {
+        let (_, after) = wait::until_timed("equal digests", EQUAL_MAX, || {
             let digests = digests(&nodes)?;
             match digests.windows(2).all(|pair| pair[0] == pair[1]) {
                 true => Ok(()),

@@ -108,7 +108,7 @@ fn corrupt_record_is_fetched_from_a_copy_and_reported_and_never_served() {
     // Whoever comes to the bad block first, this read or the merging of tables, ends the board and
     // not the process: it starts anew without the block.
     println!("whoever asked was told {:?}", nodes[1].get("rotten"));
-    let anew = wait::until("the board starts anew", Duration::from_secs(20), || {
+    let anew = wait::until_timed("the board starts anew", Duration::from_secs(20), || {
         let said = nodes[1].log();
         let is_anew = said.contains("the board starts anew");
         is_anew.then_some(()).ok_or(said)
@@ -120,7 +120,7 @@ fn corrupt_record_is_fetched_from_a_copy_and_reported_and_never_served() {
         let got = wait::until("it is read", Duration::from_secs(20), || {
             nodes[1].get("rotten").map_err(|error| format!("{error:?}"))
         });
-        assert_eq!(got.0, value);
+        assert_eq!(got, value);
     }
     let stats = nodes[1]
         .call("get_node_stats", json!({}))
@@ -128,7 +128,7 @@ fn corrupt_record_is_fetched_from_a_copy_and_reported_and_never_served() {
     assert_eq!(stats["counters"]["logs_damaged"], 1, "{stats}");
     let problems = stats["problems"].to_string();
     assert!(problems.contains("store was damaged"), "{problems}");
-    assert_eq!(nodes[1].output().matches("ready ").count(), 1);
+    assert_eq!(nodes[1].printed().matches("ready ").count(), 1);
     // Healed: the board has it with nobody else to ask.
     nodes[0].kill();
     nodes[2].kill();

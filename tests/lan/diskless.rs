@@ -54,7 +54,7 @@ fn wait_seen(nodes: &[Node], id: &str, there: bool, deadline: Duration) -> Durat
             other => Err(format!("{} sees {other:?}", node.name)),
         })
     };
-    wait::until("it is seen as diskless", deadline, look).1
+    wait::until_timed("it is seen as diskless", deadline, look).1
 }
 
 fn stats(node: &Node) -> Value {

@@ -64,7 +64,7 @@ fn restart_of_all_nodes_keeps_all_data() {
                 assert!(status.success(), "{} ends with {status}", node.name);
             }
         } else {
-            nodes.iter_mut().for_each(Node::kill);
+            nodes.iter_mut().for_each(|node| node.kill());
         }
         drop(nodes);
         nodes = ring::form(&lab, 0..5);
@@ -183,7 +183,7 @@ fn cloned_card_is_refused_and_says_what_to_do() {
         "{log}"
     );
     assert!(
-        nodes.iter_mut().all(Node::is_running),
+        nodes.iter_mut().all(|node| node.is_running()),
         "the first to run stays"
     );
     let stats = nodes[1]

@@ -2,13 +2,13 @@
 
 use std::fs::{self, File};
 use std::path::PathBuf;
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Stdio};
 use std::thread::sleep;
 use std::time::Duration;
 
 use roundel_test_support::lab::Lab;
 use roundel_test_support::lab::node::{Node, binary};
-use roundel_test_support::wait;
+use roundel_test_support::{process, wait};
 use serde_json::json;
 
 use crate::ROUNDEL;
@@ -28,7 +28,7 @@ impl Client {
     fn start(lab: &Lab, host: usize, name: &str, line: &str) -> Self {
         let output = lab.directory().join(name);
         let file = File::create(&output).expect("the lab's directory is there");
-        let mut command = Command::new(binary(ROUNDEL));
+        let mut command = process::command(binary(ROUNDEL));
         command.args(line.split_whitespace()).stdin(Stdio::null());
         command.env_remove("ROUNDEL_NODE");
         command
@@ -40,7 +40,7 @@ impl Client {
     }
 
     fn prints(&self, text: &str, deadline: Duration) {
-        let ((), took) = wait::until(text, deadline, || {
+        let ((), took) = wait::until_timed(text, deadline, || {
             let output = fs::read_to_string(&self.output).unwrap_or_default();
             output.contains(text).then_some(()).ok_or(output)
         });

@@ -2,10 +2,11 @@
 
 use std::time::{Duration, Instant};
 
+use roundel_test_support::client::Client;
 use roundel_test_support::lab::Lab;
-use roundel_test_support::lab::node::{Node, Start};
+use roundel_test_support::lab::node::{Node, REQUEST_TIMEOUT, Start};
 use roundel_test_support::lab::ring::{self, Bucket};
-use roundel_test_support::{http, wait};
+use roundel_test_support::wait;
 use serde_json::json;
 
 use crate::ROUNDEL;
@@ -87,8 +88,8 @@ fn first_answer_comes_soon_after_the_start() {
     for _ in 0..5 {
         let mut node = Node::exec(&lab, 0, Start::on(0));
         let to = (lab.board(0).address(), 38_400).into();
-        let (answer, _) = wait::until("the first answer", Duration::from_secs(5), || {
-            let ask = move || http::request(to, "GET", "/healthz", b"");
+        let answer = wait::until("the first answer", Duration::from_secs(5), || {
+            let ask = move || Client::new(to, REQUEST_TIMEOUT).get("/healthz");
             lab.board(0)
                 .agent()
                 .run(ask)

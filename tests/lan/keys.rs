@@ -92,7 +92,7 @@ fn said(node: &Node, words: &[&str]) -> String {
 
 /// The fingerprint that every board shows, in its status, beside the number of boards.
 fn wait_for_fingerprint(nodes: &[Node]) -> String {
-    let (digits, took) = wait::until("every board shows the same digits", FORM_MAX, || {
+    let (digits, took) = wait::until_timed("every board shows the same digits", FORM_MAX, || {
         let shown = nodes.iter().map(|node| {
             let text = said(node, &["status", "--json"]);
             let status: Value = serde_json::from_str(&text).expect("it prints JSON");

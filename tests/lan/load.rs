@@ -5,8 +5,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use roundel_test_support::lab::node::{Node, Usage, call};
+use roundel_test_support::lab::node::{Node, call};
 use roundel_test_support::lab::{Lab, ring};
+use roundel_test_support::process::Usage;
 use roundel_test_support::wait;
 
 use crate::ROUNDEL;
@@ -138,7 +139,7 @@ fn idle_ring_of_thirty_costs_little_and_writes_nothing() {
     let lab = Lab::new(ROUNDEL, "idle", BOARDS);
     let nodes = ring::form(&lab, 0..BOARDS);
     nodes[0].put("key", "value").expect("the ring is whole");
-    let usage = || -> Vec<Usage> { nodes.iter().map(Node::usage).collect() };
+    let usage = || -> Vec<Usage> { nodes.iter().map(|node| node.usage()).collect() };
     // Joining is over once nothing has been written for a while.
     let (mut last, mut since) = (usage(), Instant::now());
     wait::until(

@@ -7,13 +7,14 @@ use std::time::Duration;
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
+use roundel_test_support::client::request;
 use roundel_test_support::lab::node::Node;
 use roundel_test_support::lab::{Lab, ring};
 use roundel_test_support::wait;
 use serde_json::json;
 
 use crate::ROUNDEL;
-use crate::caller::{self, PATIENCE, post, request, zeromq};
+use crate::caller::{self, PATIENCE, post, zeromq};
 use crate::keys::give_key;
 use crate::zre_load::{self, Peer};
 
@@ -209,7 +210,7 @@ fn a_claimed_card_brings_no_password_session_or_waiting_call_into_a_keyed_ring()
     let claimed = said(curl(format!("https://{at}/presentation/claim"), claim));
     assert!(claimed.contains(r#""may":"admin""#), "{claimed}");
 
-    let (id, _) = wait::until("the card asks to join", PATIENCE, || {
+    let id = wait::until("the card asks to join", PATIENCE, || {
         let state = ring.call("get_key_state", json!({})).unwrap();
         let asking = state["asking"].get(0).ok_or(state.to_string())?;
         Ok(asking["id"].clone())

@@ -2,12 +2,13 @@
 
 use std::net::{SocketAddr, TcpListener, UdpSocket};
 
+use roundel_test_support::client::request;
 use roundel_test_support::lab::node::call;
 use roundel_test_support::lab::ring;
 use roundel_test_support::wait;
 use serde_json::{Value, json};
 
-use crate::caller::{PATIENCE, Pending, post, request, watch, zeromq};
+use crate::caller::{PATIENCE, Pending, post, watch, zeromq};
 use crate::flood::{ATTACKER, Cage, LAPTOP, MEMORY_MAX, lab, resident};
 use crate::zre_load::{self, LOG_PORT};
 

@@ -211,7 +211,7 @@ fn daemons_of_another_make_take_part() {
 fn relay_send_goes_to_every_board_in_turn_and_log_shows_it() {
     let lab = Lab::new(ROUNDEL, "relay-verb", 3);
     let nodes = with_log(&lab, 3);
-    let program = node::binary(ROUNDEL).to_string_lossy().into_owned();
+    let program = node::binary(ROUNDEL);
     let at = nodes[0].endpoint().to_string();
     let run = |arguments: &[&str]| {
         let all = [&["relay"], arguments, &["--node", &at]].concat();

@@ -42,7 +42,7 @@ pub fn wait_for(node: &Node, prefix: &str, count: usize) -> Vec<String> {
         keys if keys.len() >= count => Ok(keys),
         keys => Err(format!("{keys:?}")),
     };
-    wait::until("runs of a script", TAKEN_OVER_MAX, look).0
+    wait::until("runs of a script", TAKEN_OVER_MAX, look)
 }
 
 #[test]
@@ -79,10 +79,10 @@ fn a_timer_goes_on_when_its_board_is_unplugged() {
             false => Err(format!("{} ticks", ticks.len())),
         }
     };
-    let (_, took) = wait::until("another board runs it", TAKEN_OVER_MAX, look);
+    let (_, took) = wait::until_timed("another board runs it", TAKEN_OVER_MAX, look);
     println!("another board runs the timer after {took:?}");
     // All lose power, and what was defined is there again.
-    nodes.iter_mut().for_each(Node::kill);
+    nodes.iter_mut().for_each(|node| node.kill());
     let nodes: Vec<_> = (0..3).map(|board| Node::start(&lab, board)).collect();
     ring::wait_for_ring(&nodes, Duration::from_secs(30));
     let before = keys(&nodes[0], "tick/").len();

@@ -4,7 +4,7 @@
 use std::fs;
 use std::net::SocketAddr;
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 
 use roundel_test_support::lab::node::{Node, call};
 use roundel_test_support::lab::{Board, Lab, ring};
-use roundel_test_support::wait;
+use roundel_test_support::{process, wait};
 use serde_json::{Value, json};
 
 use crate::ROUNDEL;
@@ -49,7 +49,7 @@ pub fn wait_for_voters(node: &Node, count: usize) -> Vec<String> {
             false => Err(state.to_string()),
         }
     };
-    wait::until("voters", Duration::from_secs(30), look).0
+    wait::until("voters", Duration::from_secs(30), look)
 }
 
 /// What a client that counts has seen.
@@ -94,7 +94,7 @@ fn take_turns(to: &[SocketAddr], file: &Path, stop: &AtomicBool) {
     let work = r#"echo $ROUNDEL_LEASE 0 >> "$0"; sleep 0.3; echo $ROUNDEL_LEASE 1 >> "$0""#;
     let turns = to.iter().cycle();
     for at in turns.take_while(|_| !stop.load(Ordering::Relaxed)) {
-        let mut lock = Command::new(ROUNDEL);
+        let mut lock = process::command(ROUNDEL);
         lock.args(["lock", "turn", "--ttl", "5s", "--wait", "10s", "--node"]);
         lock.args([&at.to_string(), "--", "sh", "-c", work])
             .arg(file);
@@ -178,7 +178,7 @@ fn no_step_is_lost_and_no_lock_held_twice_while_boards_are_killed() {
 }
 
 fn spawn(board: &Board, arguments: &[&str]) -> Child {
-    let mut command = Command::new(ROUNDEL);
+    let mut command = process::command(ROUNDEL);
     command.args(arguments).stdout(Stdio::null());
     let spawned = board.agent().run(move || command.spawn());
     spawned.expect("it is the program")
@@ -217,7 +217,7 @@ fn a_lock_goes_to_the_other_board_and_never_has_two_holders() {
             lines if lines.len() >= count => Ok(lines),
             lines => Err(format!("{lines:?}")),
         };
-        wait::until("lines of the log", Duration::from_secs(40), look).0
+        wait::until("lines of the log", Duration::from_secs(40), look)
     };
     let mut first = work(0);
     wait_for(1);

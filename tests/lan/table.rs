@@ -374,7 +374,7 @@ fn own(lab: &Lab, at: SocketAddr) -> [String; 2] {
     let code: Value = serde_json::from_str(status_and_body(&code).1).expect("a code");
     let claim = json!({"code": code["code"], "password": PASSWORD});
     let first = cookie(post(agents[0], at, "/presentation/claim", &claim));
-    let (second, _) = wait::until("the other knows", Duration::from_secs(10), || {
+    let second = wait::until("the other knows", Duration::from_secs(10), || {
         let password = json!({"password": PASSWORD});
         cookie(post(agents[1], at, "/presentation/login", &password))
     });

@@ -2,14 +2,13 @@
 //! other is, the power fails for all, one never comes back, cards are damaged.
 
 use std::fs;
-use std::process::Command;
 use std::thread;
 use std::time::Duration;
 
 use roundel_test_support::lab::Lab;
 use roundel_test_support::lab::node::Node;
 use roundel_test_support::lab::ring::{self, UNAVAILABLE};
-use roundel_test_support::wait;
+use roundel_test_support::{process, wait};
 use serde_json::{Value, json};
 
 use crate::strong::{GONE_ON_MAX, ring_of, wait_for_voters};
@@ -35,7 +34,7 @@ impl Written {
             let put = node.call("put", json!({"key": key, "value": step}));
             put.map_err(|error| format!("{error:?}"))
         };
-        let (answer, took) = wait::until(step, GONE_ON_MAX, put);
+        let (answer, took) = wait::until_timed(step, GONE_ON_MAX, put);
         println!("{step}: written after {took:?}");
         self.0.push(step.to_owned());
         answer
@@ -49,7 +48,7 @@ impl Written {
                     let got = node.get(&format!("strong/{step}"));
                     got.map_err(|error| format!("{}: {error:?}", node.name))
                 };
-                let (got, _) = wait::until(step, GONE_ON_MAX, get);
+                let got = wait::until(step, GONE_ON_MAX, get);
                 assert_eq!(got, *step, "{}", node.name);
             }
         }
@@ -91,13 +90,13 @@ fn leader(nodes: &[Node]) -> usize {
         let leader = state["leader"].as_str().map(str::to_owned);
         leader.ok_or_else(|| state.to_string())
     };
-    place(nodes, &wait::until("a leader", GONE_ON_MAX, look).0)
+    place(nodes, &wait::until("a leader", GONE_ON_MAX, look))
 }
 
 /// The power fails for all boards at once, and comes back.
 fn cut_the_power<'a>(lab: &'a Lab, nodes: &mut Vec<Node<'a>>) {
     let boards: Vec<usize> = nodes.iter().map(Node::index).collect();
-    nodes.iter_mut().for_each(Node::kill);
+    nodes.iter_mut().for_each(|node| node.kill());
     *nodes = ring::exec(lab, boards);
     nodes.iter_mut().for_each(Node::wait_ready);
     ring::wait_for_ring(nodes, ring::SETTLED_MAX);
@@ -105,7 +104,7 @@ fn cut_the_power<'a>(lab: &'a Lab, nodes: &mut Vec<Node<'a>>) {
 
 /// The owner strikes a board off.
 fn forget(lab: &Lab, at: &Node, called: &str) {
-    let mut forget = Command::new(&lab.program);
+    let mut forget = process::command(&lab.program);
     forget.args([
         "nodes",
         "--forget",
@@ -124,7 +123,7 @@ fn fail_and_damage(lab: &Lab, nodes: &mut [Node], damaged: &[usize], mark: &str)
         let put = json!({"key": "ordinary", "value": value, "consistency": "all"});
         nodes[0].call("put", put).expect("all are there");
     }
-    nodes.iter_mut().for_each(Node::kill);
+    nodes.iter_mut().for_each(|node| node.kill());
     for board in damaged {
         let store = lab.directory().join(format!("data{}/store/db", board + 1));
         damage::flip(&store, mark);
@@ -231,7 +230,7 @@ fn three_boards_go_on_without_any_one_and_give_up_who_stays_away() {
             .then_some(())
             .ok_or_else(|| format!("{voters:?}"))
     };
-    let (_, took) = wait::until("the rest vote", GIVEN_UP_MAX, is_given_up);
+    let (_, took) = wait::until_timed("the rest vote", GIVEN_UP_MAX, is_given_up);
     println!("given up, and the rest vote, after {took:?}");
     written.put(&nodes[1], "two are left");
     drop(away);
@@ -312,7 +311,7 @@ fn of_four_boards_the_spare_one_takes_the_vote_of_one_that_is_gone() {
         let is_done = voters.contains(&spare) && !voters.contains(&left.id);
         is_done.then_some(()).ok_or_else(|| format!("{voters:?}"))
     };
-    let (_, took) = wait::until("the spare one votes", SPARE_MAX, has_vote);
+    let (_, took) = wait::until_timed("the spare one votes", SPARE_MAX, has_vote);
     println!("the spare one votes after {took:?}");
     // So another may go, once the old voters are not asked any longer: the change has two steps.
     thread::sleep(Duration::from_secs(1));
@@ -356,7 +355,7 @@ fn five_boards_go_on_without_any_two() {
             .then_some(())
             .ok_or_else(|| format!("{voters:?}"))
     };
-    let (_, took) = wait::until("three of the rest vote", GIVEN_UP_MAX, is_given_up);
+    let (_, took) = wait::until_timed("three of the rest vote", GIVEN_UP_MAX, is_given_up);
     println!("given up, and three of the rest vote, after {took:?}");
     written.put(&nodes[0], "four are left");
     written.check(&nodes);

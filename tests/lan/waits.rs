@@ -2,16 +2,17 @@
 
 use std::fs::{self, File};
 use std::net::{SocketAddr, UdpSocket};
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Stdio};
 
 use roundel::service::quota::{WAITS_MAX, WAITS_PER_SOURCE_MAX};
-use roundel_test_support::lab::node::{binary, call};
+use roundel_test_support::client::{Client, request};
+use roundel_test_support::lab::node::{REQUEST_TIMEOUT, binary, call};
 use roundel_test_support::lab::{Lab, ring};
-use roundel_test_support::{http, wait};
+use roundel_test_support::{process, wait};
 use serde_json::json;
 
 use crate::ROUNDEL;
-use crate::caller::{PATIENCE, Pending, expect, post, request, watch, zeromq};
+use crate::caller::{PATIENCE, Pending, expect, post, watch, zeromq};
 use crate::flood::{ATTACKER, Cage, LAPTOP, MEMORY_MAX, lab, resident};
 use crate::keys::give_key;
 
@@ -29,7 +30,7 @@ fn assert_served(lab: &Lab, to: SocketAddr) {
     lab.board(LAPTOP).agent().run(move || {
         let batch = json!([request("echo", json!([1]))]).to_string();
         for (method, path, body) in [("GET", "/presentation", ""), ("POST", "/rpc", &batch)] {
-            let answer = http::request(to, method, path, body.as_bytes());
+            let answer = Client::new(to, REQUEST_TIMEOUT).send_json(method, path, body.as_bytes());
             assert_eq!(answer.expect("an answer").status, 200, "{path}");
         }
     });
@@ -38,7 +39,7 @@ fn assert_served(lab: &Lab, to: SocketAddr) {
 /// Starts the command line on the laptop; its output goes to the file `name`.
 fn start(lab: &Lab, name: &str, arguments: &[&str]) -> Child {
     let output = File::create(lab.directory().join(name)).expect("the lab's directory is there");
-    let mut command = Command::new(binary(ROUNDEL));
+    let mut command = process::command(binary(ROUNDEL));
     command.args(arguments).stdin(Stdio::null());
     command
         .stderr(output.try_clone().expect("a file"))
@@ -186,7 +187,7 @@ fn large_waiting_calls_are_refused_whether_their_answers_are_posted_or_not() {
         let mut counts = [0, 0];
         for _ in 0..count {
             let mut pending = send_all(&lab, to, vec![(from, bytes.clone())]);
-            let (index, _) = wait::until("an answer", PATIENCE, || {
+            let index = wait::until("an answer", PATIENCE, || {
                 let found = texts.iter().position(|text| pending[0].has(text));
                 found.ok_or_else(String::new)
             });

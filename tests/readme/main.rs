@@ -22,15 +22,17 @@ use std::fs;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::path::Path;
-use std::process::{Child, Command, Output, Stdio};
+use std::process::{Output, Stdio};
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use nix::sys::signal::{Signal, kill};
-use nix::unistd::Pid;
+use nix::sys::signal::Signal;
 use roundel::config::{Config, ConfigError, File};
 use roundel::service::method::Table;
-use roundel_test_support::namespace::alone;
+use roundel_test_support::daemon::{Daemon, Launch};
+use roundel_test_support::namespace::{self, alone};
+use roundel_test_support::process;
+use roundel_test_support::wait::until_true;
 use serde_json::Value;
 
 /// The pages, in the order in which their commands run: what one stores the next can read.
@@ -117,51 +119,23 @@ fn missing<'p>(parts: &'p [String], answer: &str) -> Option<&'p str> {
 }
 
 /// Three boards; killed when they are dropped.
-struct Boards(Vec<Child>);
+struct Boards(Vec<Daemon>);
 
 impl Boards {
     fn start(directory: &Path) -> Boards {
         let start = |port: &u16| {
-            let log = fs::File::create(directory.join(format!("{port}.log"))).unwrap();
-            Command::new(ROUNDEL)
-                .args(["run", "--interface", "lo", "--port", &port.to_string()])
-                .arg("--data")
-                .arg(directory.join(port.to_string()))
-                .stdout(Stdio::null())
-                .stderr(log)
-                .spawn()
-                .expect("the board's program was built")
+            let launch = Launch::new(ROUNDEL, directory.join(port.to_string()));
+            launch.interface("lo").port(*port).spawn(PATIENCE)
         };
         Boards(PORTS.iter().map(start).collect())
     }
 
     /// Waits until every board sees all three.
     fn formed(&self, directory: &Path) {
-        until("a ring of three boards", || {
+        until_true("a ring of three boards", PATIENCE, || {
             let all = |port: &u16| members(directory, *port).len() == PORTS.len();
             PORTS.iter().all(all)
         });
-    }
-}
-
-impl Drop for Boards {
-    fn drop(&mut self) {
-        for board in &mut self.0 {
-            // One that has ended already is no loss.
-            let _ = board.kill();
-            let _ = board.wait();
-        }
-    }
-}
-
-fn until(what: &str, mut condition: impl FnMut() -> bool) {
-    let start = Instant::now();
-    while !condition() {
-        assert!(
-            start.elapsed() < PATIENCE,
-            "not within {PATIENCE:?}: {what}"
-        );
-        std::thread::park_timeout(Duration::from_millis(50));
     }
 }
 
@@ -184,7 +158,7 @@ fn shell(directory: &Path, command: &str) -> Output {
         .parent()
         .expect("a program lies somewhere");
     let path = std::env::var("PATH").unwrap_or_default();
-    Command::new("timeout")
+    process::command("timeout")
         .args(["60", "sh", "-c", command])
         .current_dir(directory)
         .env("PATH", format!("{}:{CLIENTS}:{path}", programs.display()))
@@ -202,9 +176,7 @@ impl Devices {
     fn start() -> Devices {
         let asked = Arc::new(Mutex::new(String::new()));
         for address in ["192.168.1.20", "192.168.1.21"] {
-            let on_lo = ["address", "add", address, "dev", "lo"];
-            let output = Command::new("ip").args(on_lo).output();
-            assert!(output.expect("iproute2 is installed").status.success());
+            namespace::run("ip", &["address", "add", address, "dev", "lo"]);
             let listener = TcpListener::bind((address, 80)).expect("nobody else is there");
             let asked = asked.clone();
             std::thread::spawn(move || {
@@ -270,11 +242,15 @@ fn run_all() {
         ));
     }
     assert!(wrong.is_empty(), "\n{wrong}");
-    until("the lamp is on, and the phone has a message", || {
-        let asked = devices.asked();
-        asked.contains("GET /relay/0?turn=on ") && asked.contains("sensor/attic has 34 degrees")
-    });
-    until("the phone hears of the silent sensor", || {
+    until_true(
+        "the lamp is on, and the phone has a message",
+        PATIENCE,
+        || {
+            let asked = devices.asked();
+            asked.contains("GET /relay/0?turn=on ") && asked.contains("sensor/attic has 34 degrees")
+        },
+    );
+    until_true("the phone hears of the silent sensor", PATIENCE, || {
         devices.asked().contains("strong/alive/cellar is silent")
     });
     the_light_goes_off(directory.path(), &devices);
@@ -283,7 +259,7 @@ fn run_all() {
 
 /// The recipe for motion has started its five minutes. Restarted with less, the delay ends.
 fn the_light_goes_off(directory: &Path, devices: &Devices) {
-    until("the light in the hall is on", || {
+    until_true("the light in the hall is on", PATIENCE, || {
         devices.asked().contains("GET /relay/1?turn=on ")
     });
     let pending = shell(directory, "roundel call get_delays").stdout;
@@ -294,22 +270,16 @@ fn the_light_goes_off(directory: &Path, devices: &Devices) {
     );
     assert!(!devices.asked().contains("turn=off"));
     shell(directory, r#"roundel call hall '{"ms": 200}'"#);
-    until("the light in the hall is off", || {
+    until_true("the light in the hall is off", PATIENCE, || {
         devices.asked().contains("GET /relay/1?turn=off ")
     });
 }
 
 /// The README's words on SIGTERM: it leaves, and the exit code is 0.
-fn stops_on_sigterm(board: &mut Child, directory: &Path) {
-    let pid = i32::try_from(board.id()).expect("a process id is small");
-    kill(Pid::from_raw(pid), Signal::SIGTERM).unwrap();
-    let mut status = None;
-    until("SIGTERM ends it", || {
-        status = board.try_wait().unwrap();
-        status.is_some()
-    });
-    assert_eq!(status.and_then(|status| status.code()), Some(0));
-    until("the others know that it left", || {
+fn stops_on_sigterm(board: &mut Daemon, directory: &Path) {
+    board.signal(Signal::SIGTERM);
+    assert_eq!(board.wait_exit(PATIENCE).code(), Some(0));
+    until_true("the others know that it left", PATIENCE, || {
         let members = members(directory, PORTS[1]);
         !members.is_empty() && !members.contains(&Value::from(PORTS[0]))
     });

@@ -2,8 +2,19 @@
 //!
 //! Cargo gives the path of the program only to test targets, as `CARGO_BIN_EXE_roundel`. Each
 //! target keeps it in a constant `ROUNDEL` and passes it to the functions here.
+//!
+//! | Module | Purpose |
+//! |---|---|
+//! | [`client`] | HTTP and JSON-RPC requests |
+//! | [`daemon`] | starting a board and waiting until it is ready |
+//! | [`lab`] | boards on a LAN of network namespaces, with faults |
+//! | [`namespace`] | isolating a test from the host's network and mounts |
+//! | [`process`] | starting, measuring and ending any child process |
+//! | [`wait`] | waiting for a condition with a deadline |
 
-pub mod http;
+pub mod client;
+pub mod daemon;
 pub mod lab;
 pub mod namespace;
+pub mod process;
 pub mod wait;

@@ -6,34 +6,47 @@ use std::time::{Duration, Instant};
 /// Between two looks.
 const PAUSE: Duration = Duration::from_millis(10);
 
-/// Asks until `look` gives a value; returns it and how long that took.
+/// Calls `look` until it returns a value. Its errors describe what is still missing.
 ///
 /// # Panics
-/// At the deadline, with what was still missing.
-pub fn until<T>(
-    what: &str,
-    deadline: Duration,
-    mut look: impl FnMut() -> Result<T, String>,
-) -> (T, Duration) {
-    let start = Instant::now();
-    loop {
-        let missing = match look() {
-            Ok(value) => return (value, start.elapsed()),
-            Err(missing) => missing,
-        };
-        let waited = start.elapsed();
-        assert!(
-            waited < deadline,
-            "{what}: not within {deadline:?}: {missing}"
-        );
-        thread::sleep(PAUSE);
-    }
+/// At the deadline, with the last error.
+pub fn until<T>(what: &str, deadline: Duration, look: impl FnMut() -> Result<T, String>) -> T {
+    let found = poll(deadline, PAUSE, look);
+    found.unwrap_or_else(|missing| panic!("{what}: not within {deadline:?}: {missing}"))
 }
 
-/// Like [`until`], for a condition that has no value and no reason.
+/// Like [`until`], and also returns how long the wait took.
+pub fn until_timed<T>(
+    what: &str,
+    deadline: Duration,
+    look: impl FnMut() -> Result<T, String>,
+) -> (T, Duration) {
+    let start = Instant::now();
+    (until(what, deadline, look), start.elapsed())
+}
+
+/// Like [`until`], for a plain condition. Returns how long the wait took.
 pub fn until_true(what: &str, deadline: Duration, mut condition: impl FnMut() -> bool) -> Duration {
     let look = || condition().then_some(()).ok_or_else(|| "false".to_owned());
-    until(what, deadline, look).1
+    until_timed(what, deadline, look).1
+}
+
+/// Calls `look` every `interval`, and at least once, until it returns a value.
+///
+/// # Errors
+/// The first error after the deadline.
+pub fn poll<T, E>(
+    deadline: Duration,
+    interval: Duration,
+    mut look: impl FnMut() -> Result<T, E>,
+) -> Result<T, E> {
+    let start = Instant::now();
+    loop {
+        match look() {
+            Err(_) if start.elapsed() < deadline => thread::sleep(interval),
+            outcome => return outcome,
+        }
+    }
 }
 
 /// Asks every `interval` for as long as `duration`; every look must be well.

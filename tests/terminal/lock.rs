@@ -2,6 +2,7 @@
 
 use roundel_test_support::namespace::alone;
 
+use crate::ROUNDEL;
 use crate::board::Board;
 use crate::pty::Pty;
 
@@ -12,7 +13,7 @@ const ASK: &str = "sh -c 'echo in-$((6*7)) >/dev/tty; read a </dev/tty; echo got
 fn typed(line: &str, test: impl FnOnce(&mut Pty) + Send) {
     alone(|| {
         let _board = Board::start("attic", 38_400);
-        let variables = [("R", env!("CARGO_BIN_EXE_roundel")), ("HISTFILE", "")];
+        let variables = [("R", ROUNDEL), ("HISTFILE", "")];
         let mut shell = Pty::start_program("bash", &["--norc", "-i"], (200, 30), &variables);
         shell.types(&format!("{line}\n"));
         shell.shows(&["in-42"]);

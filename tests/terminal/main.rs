@@ -9,3 +9,6 @@ mod panic;
 mod pty;
 mod shell;
 mod top;
+
+/// The program that Cargo built for this target.
+const ROUNDEL: &str = env!("CARGO_BIN_EXE_roundel");

@@ -3,7 +3,7 @@
 use std::fs::File;
 use std::io::{Read, Write};
 use std::os::fd::OwnedFd;
-use std::process::{Child, Command, ExitStatus, Stdio};
+use std::process::{Child, ExitStatus, Stdio};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -11,8 +11,11 @@ use nix::pty::{Winsize, openpty};
 use nix::sys::signal::{Signal, kill};
 use nix::sys::termios::{Termios, tcgetattr};
 use nix::unistd::Pid;
+use roundel_test_support::process::bound_command;
+use roundel_test_support::wait::until;
 
-use crate::board::{ASKED, until};
+use crate::ROUNDEL;
+use crate::board::{ASKED, DEADLINE};
 
 /// See the module.
 pub struct Pty {
@@ -28,7 +31,7 @@ pub struct Pty {
 impl Pty {
     /// Starts a verb on a terminal of that size.
     pub fn start(args: &[&str], size: (u16, u16), variables: &[(&str, &str)]) -> Self {
-        Pty::start_program(env!("CARGO_BIN_EXE_roundel"), args, size, variables)
+        Pty::start_program(ROUNDEL, args, size, variables)
     }
 
     /// Starts any program on one.
@@ -47,12 +50,9 @@ impl Pty {
         let pty = openpty(Some(&winsize), None).expect("there are pseudo-terminals");
         let before = tcgetattr(&pty.slave).expect("it is a terminal");
         let end = || Stdio::from(pty.slave.try_clone().expect("there are descriptors"));
-        let mut command = Command::new("setpriv");
+        let mut command = bound_command("setsid");
         command
-            .args(["--pdeathsig", "KILL", "setsid", "--ctty"])
-            // The tests may run under `nohup`, or in the background of a script.
-            .args(["env", "--default-signal"])
-            .arg(program)
+            .args(["--ctty", program])
             .args(args)
             .env("ROUNDEL_NODE", ASKED)
             .env("TERM", "xterm-256color")
@@ -102,7 +102,7 @@ impl Pty {
 
     /// Waits until all of this is shown behind the first bytes.
     pub fn shows_after(&self, bytes: usize, texts: &[&str]) {
-        until("it is shown", || {
+        until("it is shown", DEADLINE, || {
             let shown = self.shown();
             let new = &shown[bytes..];
             match texts.iter().find(|text| !new.contains(**text)) {
@@ -119,7 +119,7 @@ impl Pty {
 
     /// Waits until all of this stands on the screen.
     pub fn displays(&self, texts: &[&str]) {
-        until("it is on the screen", || {
+        until("it is on the screen", DEADLINE, || {
             let screen = self.screen();
             match texts.iter().find(|text| !screen.contains(**text)) {
                 None => Ok(()),
@@ -144,7 +144,7 @@ impl Pty {
     /// Waits for its end; the terminal is as it was before.
     pub fn ends(mut self) -> (ExitStatus, String) {
         let mut status = None;
-        until("it ends", || {
+        until("it ends", DEADLINE, || {
             status = self.child.try_wait().expect("it is our child");
             status.map(|_| ()).ok_or_else(|| "it runs".to_owned())
         });
@@ -154,7 +154,7 @@ impl Pty {
         assert_eq!(after.output_flags, self.before.output_flags);
         // What the program wrote last may still be on its way to the reader.
         let mut length = usize::MAX;
-        until("the reader is done", || {
+        until("the reader is done", DEADLINE, || {
             std::thread::park_timeout(Duration::from_millis(50));
             let before = std::mem::replace(&mut length, self.shown().len());
             match before == length {

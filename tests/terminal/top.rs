@@ -2,9 +2,10 @@
 
 use nix::sys::signal::Signal;
 use roundel_test_support::namespace::alone;
+use roundel_test_support::wait::until;
 use serde_json::Value;
 
-use crate::board::{ring, roundel, until};
+use crate::board::{DEADLINE, ring, roundel};
 use crate::pty::Pty;
 
 /// Leaves the screen that a full-screen program uses.
@@ -63,7 +64,7 @@ fn voters_are_named_and_so_is_what_to_do_when_too_few_are_there() {
         let (code, _, said) = roundel(&["put", "strong/door", "1"]);
         assert_eq!(code, 0, "{said}");
         let mut top = Pty::start(&["top"], (260, 36), &[]);
-        until("all three vote", || {
+        until("all three vote", DEADLINE, || {
             let screen = top.screen();
             let mut lines = screen.lines();
             let line = lines.find(|line| line.starts_with("strong keys: decided by"));

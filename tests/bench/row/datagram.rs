@@ -17,8 +17,8 @@ use crate::figure::{Figure, Figures};
 use crate::goal::Goal;
 use crate::measure::take;
 use crate::ours::{Access, Ring};
-use crate::plain;
 use crate::process::Process;
+use crate::process::fetch;
 use crate::row::{Context, Row, in_turn};
 
 const NUMBER: u32 = 7;
@@ -118,7 +118,7 @@ fn session(
     address: SocketAddr,
     key: &roundel::security::key::ClusterKey,
 ) -> Result<ClientSession, Fault> {
-    let said: serde_json::Value = serde_json::from_slice(&plain::get(address, "/rnd1")?)?;
+    let said: serde_json::Value = serde_json::from_str(&fetch(address, |it| it.get("/rnd1"))?)?;
     let odd = || Fault::new(format!("{address} answers no challenge: {said}"));
     let board = said["to"].as_str().and_then(hex::decode).ok_or_else(odd)?;
     let nonce = said["nonce"]

@@ -43,7 +43,7 @@ fn alone(context: &Context, figures: &mut Figures) -> Result<(), Fault> {
     process.until("it answers", |_| {
         ask(address, "get_node_state", &serde_json::json!({})).ok()
     })?;
-    let ms = process.started.elapsed().as_secs_f64() * 1e3;
+    let ms = process.age().as_secs_f64() * 1e3;
     figures.add(NUMBER, "roundel", ANSWER, ms);
     Ok(())
 }
@@ -51,7 +51,7 @@ fn alone(context: &Context, figures: &mut Figures) -> Result<(), Fault> {
 fn three(context: &Context, figures: &mut Figures) -> Result<(), Fault> {
     let ring = Ring::start(context, Access::Keyed, &free_ports::<3>()?)?;
     ours::until_durable(ring.addresses[0])?;
-    let ms = ring.processes[0].started.elapsed().as_secs_f64() * 1e3;
+    let ms = ring.processes[0].age().as_secs_f64() * 1e3;
     figures.add(NUMBER, "roundel", PUT, ms);
     Ok(())
 }
@@ -59,7 +59,7 @@ fn three(context: &Context, figures: &mut Figures) -> Result<(), Fault> {
 fn redis(context: &Context, figures: &mut Figures) -> Result<(), Fault> {
     let mut redis = Redis::start(context)?;
     redis.until_answers()?;
-    let ms = redis.process.started.elapsed().as_secs_f64() * 1e3;
+    let ms = redis.process.age().as_secs_f64() * 1e3;
     figures.add(NUMBER, "redis", ANSWER, ms);
     Ok(())
 }
@@ -67,7 +67,7 @@ fn redis(context: &Context, figures: &mut Figures) -> Result<(), Fault> {
 fn etcd(context: &Context, figures: &mut Figures) -> Result<(), Fault> {
     let mut etcd = Etcd::start(context)?;
     etcd.until_durable()?;
-    let ms = etcd.processes[0].started.elapsed().as_secs_f64() * 1e3;
+    let ms = etcd.processes[0].age().as_secs_f64() * 1e3;
     figures.add(NUMBER, "etcd", PUT, ms);
     Ok(())
 }

@@ -3,12 +3,12 @@
 use std::fs;
 use std::path::Path;
 
+use roundel_test_support::daemon::Daemon;
 use serde_json::{Value, json};
 
 use super::mock::{Mock, Server, ok, run};
 use super::script;
-use crate::keyed::{ask, keyed, reason, rpc};
-use crate::process::Daemon;
+use crate::keyed::{keyed, reason, rpc};
 
 /// Where `tests/install.sh` unpacks it.
 const LIGHTTPD: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/target/lighttpd/usr");
@@ -79,17 +79,17 @@ fn lighttpd_accepts_digest_and_basic_for_requests_and_actions() {
         let directory = tempfile::tempdir().unwrap();
         let _server = lighttpd(directory.path());
         let url = format!("http://127.0.0.1:{PORT}/");
-        ask(board, "set_device", device(&url, PASSWORD)).unwrap();
+        board.call("set_device", device(&url, PASSWORD)).unwrap();
         for name in ["md5", "md5", "sha256", "sha256", "basic", "md5"] {
             assert_eq!(get(board, &format!("{name}/state"))["body"], name);
         }
-        ask(board, "set_device", device(&url, "wrong")).unwrap();
+        board.call("set_device", device(&url, "wrong")).unwrap();
         assert_eq!(get(board, "md5/state")["status"], 401);
         assert_eq!(get(board, "basic/state")["status"], 401);
 
         let url = format!("{url}tr64desc.xml");
         let action = "ring.action('box', 'DeviceInfo', 'GetInfo')";
-        ask(board, "set_device", device(&url, PASSWORD)).unwrap();
+        board.call("set_device", device(&url, PASSWORD)).unwrap();
         assert_eq!(run(board, action).unwrap(), json!({"User": "admin"}));
         for (device, hint) in [
             (device(&url, "wrong"), "does not accept the 'user'"),
@@ -98,7 +98,7 @@ fn lighttpd_accepts_digest_and_basic_for_requests_and_actions() {
                 "give set_device its 'user'",
             ),
         ] {
-            ask(board, "set_device", device).unwrap();
+            board.call("set_device", device).unwrap();
             let error = run(board, action).unwrap_err();
             assert!(reason(&error).contains(hint), "{error}");
         }
@@ -122,7 +122,9 @@ fn a_nonce_is_reused_until_it_is_stale_and_challenges_are_bounded() {
             _ if request.contains("nonce=\"old\"") => challenge("new", ", stale=true"),
             _ => challenge("old", ""),
         });
-        ask(board, "set_device", device(&shelly.url, PASSWORD)).unwrap();
+        board
+            .call("set_device", device(&shelly.url, PASSWORD))
+            .unwrap();
         assert_eq!(get(board, "rpc")["body"], "on");
         assert_eq!(shelly.take().len(), 3);
         assert_eq!(get(board, "rpc")["body"], "on");
@@ -152,9 +154,9 @@ fn credentials_are_never_shown_and_outlast_pull_and_push() {
         let dry = json!({
             "jsonrpc": "2.0", "id": 1, "method": "set_program", "params": program, "dry": true
         });
-        let mut shown = rpc(board.at, &dry)["result"]["would"].to_string();
+        let mut shown = rpc(board.client(), &dry)["result"]["would"].to_string();
         assert!(shown.contains(r#""password":"…""#), "{shown}");
-        ask(board, "set_program", program).unwrap();
+        board.call("set_program", program).unwrap();
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().to_str().unwrap();
         for words in [
@@ -184,7 +186,9 @@ fn credentials_are_never_shown_and_outlast_pull_and_push() {
 #[test]
 fn credentials_that_cannot_work_are_refused() {
     keyed(|board| {
-        ask(board, "set_device", device("http://127.0.0.1:8/", "sesame")).unwrap();
+        board
+            .call("set_device", device("http://127.0.0.1:8/", "sesame"))
+            .unwrap();
         let secure = "https://127.0.0.1:9/";
         for (mut members, hint) in [
             (json!({"user": "…", "password": "…"}), "keeps no value"),
@@ -204,7 +208,7 @@ fn credentials_that_cannot_work_are_refused() {
             if members["url"].is_null() {
                 members["url"] = "http://127.0.0.1:9/".into();
             }
-            let error = ask(board, "set_device", members).unwrap_err();
+            let error = board.call("set_device", members).unwrap_err();
             assert!(reason(&error).contains(hint), "{error}");
             assert!(!error.to_string().contains("sesame"), "{error}");
         }

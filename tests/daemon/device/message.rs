@@ -6,7 +6,7 @@ use std::process::{Command, Stdio};
 use serde_json::json;
 
 use super::mock::{Mock, ok, run};
-use crate::keyed::{ask, code, keyed, reason, rpc};
+use crate::keyed::{code, keyed, reason, rpc};
 
 /// The answer to `GetInfo`, in ISO-8859-1.
 const INFO: &[u8] = b"<?xml version=\"1.0\" encoding=\"ISO-8859-1\"?><Envelope><Body>\
@@ -65,7 +65,7 @@ fn a_request_that_cannot_leave_as_written_is_refused_also_in_a_dry_run() {
     keyed(|board| {
         let lamp = Mock::start(|_| ok("", ""));
         let device = json!({"name": "lamp", "url": lamp.url, "headers": {"Token": "sesame"}});
-        ask(board, "set_device", device).unwrap();
+        board.call("set_device", device).unwrap();
         for (call, hint) in [
             ("request('lamp', 'relay/0')", "one object"),
             ("request('lamp', ['on'])", "one object"),
@@ -92,7 +92,7 @@ fn a_request_that_cannot_leave_as_written_is_refused_also_in_a_dry_run() {
                 let job = json!({
                     "jsonrpc": "2.0", "id": 1, "method": "post_job", "params": params, "dry": dry
                 });
-                let said = rpc(board.at, &job).to_string();
+                let said = rpc(board.client(), &job).to_string();
                 assert!(
                     said.contains("-32602") && said.contains(hint),
                     "{call}: {said}"
@@ -117,7 +117,7 @@ fn a_bad_address_is_refused_when_the_device_is_defined() {
             let device = json!({"name": "lamp", member: value});
             let program = json!({"devices": [device]});
             for (method, params) in [("set_device", device), ("set_program", program)] {
-                let error = ask(board, method, params).unwrap_err();
+                let error = board.call(method, params).unwrap_err();
                 assert_eq!(code(&error), -32602);
                 assert!(reason(&error).contains(hint), "{error}");
                 assert!(!error.to_string().contains("sesame"), "{error}");
@@ -164,7 +164,7 @@ fn a_response_is_decompressed_and_decoded_before_its_secrets_are_replaced() {
             ),
         });
         let device = json!({"name": "lamp", "url": lamp.url, "headers": {"Token": "sesame"}});
-        ask(board, "set_device", device).unwrap();
+        board.call("set_device", device).unwrap();
         let reply = run(board, "ring.request('lamp')").unwrap();
         assert_eq!(reply["body"], "21 °C …");
         assert_eq!(

@@ -2,15 +2,15 @@
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Stdio};
 use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::Duration;
 
+use roundel_test_support::daemon::Daemon;
+use roundel_test_support::process::bound_command;
+use roundel_test_support::wait::until;
 use serde_json::{Value, json};
-
-use crate::keyed::ask;
-use crate::process::{Daemon, until};
 
 /// The longest wait for anything on a loaded machine.
 pub const PATIENCE: Duration = Duration::from_secs(60);
@@ -47,7 +47,9 @@ impl Mock {
     }
 
     pub fn define(&self, board: &Daemon, name: &str) {
-        ask(board, "set_device", json!({"name": name, "url": self.url})).unwrap();
+        board
+            .call("set_device", json!({"name": name, "url": self.url}))
+            .unwrap();
     }
 }
 
@@ -74,7 +76,7 @@ pub fn ok(headers: &str, body: impl AsRef<[u8]>) -> Vec<u8> {
 
 /// Runs code, with time enough for a loaded machine.
 pub fn run(board: &Daemon, code: &str) -> Result<Value, Value> {
-    ask(board, "post_job", json!({"code": code, "timeout": 5_000}))
+    board.call("post_job", json!({"code": code, "timeout": 5_000}))
 }
 
 /// A server that ends with the test.
@@ -83,8 +85,7 @@ pub struct Server(Child);
 impl Server {
     /// Starts a program, and waits until it listens on this port of the test's own loopback.
     pub fn start(program: &str, arguments: &[&str], port: u16) -> Self {
-        let mut command = Command::new("setpriv");
-        command.args(["--pdeathsig", "KILL", program]);
+        let mut command = bound_command(program);
         command.args(arguments).stdin(Stdio::null());
         command.stdout(Stdio::null()).stderr(Stdio::null());
         let mut server = Server(command.spawn().unwrap());

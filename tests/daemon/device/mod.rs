@@ -10,16 +10,17 @@ mod wait;
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::{Ipv4Addr, TcpListener, UdpSocket};
-use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::thread;
 
+use roundel_test_support::daemon::Daemon;
+use roundel_test_support::process;
 use serde_json::{Value, json};
 use socket2::{Domain, Socket, Type};
 
-use crate::keyed::{ask, code, keyed, reason, rpc};
-use crate::process::Daemon;
+use crate::ROUNDEL;
+use crate::keyed::{code, keyed, reason, rpc};
 
 const USN: &str = "uuid:5e5a3e00-0000-4000-8000-000000000001";
 
@@ -96,11 +97,11 @@ fn answer_searches(url: &str, host: &str, answers: impl Fn() -> bool + Send + 's
 
 fn request(board: &Daemon, device: &str, options: Value) -> Result<Value, Value> {
     let code = format!("ring.request('{device}', {options})");
-    ask(board, "post_job", json!({"code": code, "timeout": 5_000}))
+    board.call("post_job", json!({"code": code, "timeout": 5_000}))
 }
 
 fn script(board: &Daemon, words: &[&str]) -> String {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_roundel"));
+    let mut command = process::command(ROUNDEL);
     command.arg("script").args(words);
     let output = command.args(["--node", &board.at.to_string()]).output();
     let output = output.expect("it is the program");
@@ -115,7 +116,7 @@ fn no_request_makes_a_device_reveal_its_secrets() {
         let url = format!("{}/bot1sesame/?token=sesame2", lamp.url);
         let headers = json!({"Authorization": "Bearer sesame3"});
         let device = json!({"name": "lamp", "url": url, "headers": headers});
-        ask(board, "set_device", device).unwrap();
+        board.call("set_device", device).unwrap();
         for options in [
             json!({"method": "TRACE"}),
             json!({"method": "track"}),
@@ -144,11 +145,11 @@ fn secrets_in_a_url_are_never_shown_and_outlast_pull_and_push() {
         let dry = json!({
             "jsonrpc": "2.0", "id": 1, "method": "set_device", "params": device, "dry": true
         });
-        let mut shown = rpc(board.at, &dry)["result"]["would"].to_string();
+        let mut shown = rpc(board.client(), &dry)["result"]["would"].to_string();
         assert!(shown.contains("/…?…"), "{shown}");
-        ask(board, "set_device", device).unwrap();
+        board.call("set_device", device).unwrap();
         let broken = json!({"name": "broken", "url": "http://hub.invalid/a sesame"});
-        shown += &ask(board, "set_device", broken).unwrap_err().to_string();
+        shown += &board.call("set_device", broken).unwrap_err().to_string();
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().to_str().unwrap();
         for words in [&["list"][..], &["show", "lamp"], &["log"], &["pull", path]] {
@@ -161,7 +162,7 @@ fn secrets_in_a_url_are_never_shown_and_outlast_pull_and_push() {
         script(board, &["pause", "lamp"]);
         script(board, &["resume", "lamp"]);
         let moved = json!({"name": "lamp", "url": "http://127.0.0.1:9/…?…"});
-        assert_eq!(code(&ask(board, "set_device", moved).unwrap_err()), -32602);
+        assert_eq!(code(&board.call("set_device", moved).unwrap_err()), -32602);
         request(board, "lamp", json!({})).unwrap();
         assert!(lamp.heads()[0].starts_with("GET /botsesame/?t=sesame "));
     });
@@ -172,10 +173,10 @@ fn a_second_host_that_announces_a_usn_gets_no_headers() {
     keyed(|board| {
         let device = |name| json!({"name": name, "usn": USN, "headers": {"token": "sesame"}});
         // Nobody announces it yet, so its address is found at its first request.
-        ask(board, "set_device", device("early")).unwrap();
+        board.call("set_device", device("early")).unwrap();
         let (lamp, second) = (Mirror::start("127.0.0.3"), Mirror::start("127.0.0.2"));
         lamp.announce("127.0.0.3");
-        ask(board, "set_device", device("lamp")).unwrap();
+        board.call("set_device", device("lamp")).unwrap();
         let is_second_on = second.announce("127.0.0.2");
         request(board, "lamp", json!({})).unwrap();
         let error = request(board, "early", json!({})).unwrap_err();

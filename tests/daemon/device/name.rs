@@ -9,7 +9,7 @@ use serde_json::json;
 use socket2::{Domain, Socket, Type};
 
 use super::mock::{Mock, ok, run};
-use crate::keyed::{ask, keyed, reason};
+use crate::keyed::{keyed, reason};
 
 const GROUP: Ipv4Addr = Ipv4Addr::new(224, 0, 0, 251);
 
@@ -58,7 +58,9 @@ fn a_local_name_is_resolved_and_follows_its_device() {
         let lamp = Mock::start(|_| ok("", "on"));
         let request = |name: &str| {
             let url = lamp.url.replace("127.0.0.1", name);
-            ask(board, "set_device", json!({"name": "lamp", "url": url})).unwrap();
+            board
+                .call("set_device", json!({"name": "lamp", "url": url}))
+                .unwrap();
             run(board, "ring.request('lamp').body")
         };
         let address = respond("lamp", false);

@@ -6,7 +6,7 @@ use std::process::Command;
 use serde_json::json;
 
 use super::mock::{Server, run};
-use crate::keyed::{ask, keyed, reason};
+use crate::keyed::{keyed, reason};
 
 const P256: &str = "-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout key -subj /CN=0017";
 
@@ -46,7 +46,7 @@ fn a_self_signed_certificate_is_refused_with_its_fingerprint_and_accepted_once_p
             let request = |certificate: Option<&str>| {
                 let url = format!("https://127.0.0.1:{port}/");
                 let device = json!({"name": "hue", "url": url, "certificate": certificate});
-                ask(board, "set_device", device).unwrap();
+                board.call("set_device", device).unwrap();
                 run(board, "ring.request('hue').body")
             };
             let other = "5e".repeat(32);

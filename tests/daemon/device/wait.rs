@@ -6,13 +6,14 @@ use std::time::Duration;
 
 use roundel::runtime::device::Devices;
 use roundel::service::program::device::{Exchange, Order, Speaker};
+use roundel_test_support::daemon::Daemon;
 use roundel_test_support::namespace::alone;
+use roundel_test_support::wait::until;
 use serde_json::{Value, json};
 
 use super::mock::{Mock, PATIENCE, ok};
 use super::{USN, answer_searches};
-use crate::keyed::{ask, keyed, reason};
-use crate::process::{Daemon, until};
+use crate::keyed::{keyed, reason};
 
 fn slow_lamp(board: &Daemon, delay_ms: u64) -> Mock {
     let lamp = Mock::start(move |_| {
@@ -26,11 +27,13 @@ fn slow_lamp(board: &Daemon, delay_ms: u64) -> Mock {
 /// Defines a method with the default time of 1 s.
 fn method(board: &Daemon, name: &str, body: &str) {
     let code = format!("function {name}() {{ {body} }}");
-    ask(board, "set_method", json!({"name": name, "code": code})).unwrap();
+    board
+        .call("set_method", json!({"name": name, "code": code}))
+        .unwrap();
 }
 
 fn call(board: &Daemon, name: &str) -> Result<Value, Value> {
-    ask(board, name, json!({}))
+    board.call(name, json!({}))
 }
 
 #[test]
@@ -67,12 +70,16 @@ fn waits_for_devices_end_sooner_for_a_caller_than_for_a_trigger() {
         method(board, "called", thrice);
         method(board, "triggered", thrice);
         let trigger = json!({"name": "door", "prefix": "door", "method": "triggered"});
-        ask(board, "set_trigger", trigger).unwrap();
-        ask(board, "put", json!({"key": "door", "value": 1})).unwrap();
+        board.call("set_trigger", trigger).unwrap();
+        board
+            .call("put", json!({"key": "door", "value": 1}))
+            .unwrap();
         let error = call(board, "called").unwrap_err();
         assert!(reason(&error).contains("waits for devices"), "{error}");
         until("the trigger's run ends", PATIENCE, || {
-            ask(board, "get", json!({"key": "done"})).map_err(|it| it.to_string())
+            board
+                .call("get", json!({"key": "done"}))
+                .map_err(|it| it.to_string())
         });
     });
 }
@@ -84,9 +91,11 @@ fn a_script_can_catch_the_timeout_of_a_silent_device() {
         let body = "try { ring.request('lamp') } catch (e) { ring.put('e', e.message) }";
         method(board, "wake", body);
         let timer = json!({"name": "soon", "duration": 100, "method": "wake"});
-        ask(board, "set_timer", timer).unwrap();
+        board.call("set_timer", timer).unwrap();
         let caught = until("the run ends", PATIENCE, || {
-            ask(board, "get", json!({"key": "e"})).map_err(|it| it.to_string())
+            board
+                .call("get", json!({"key": "e"}))
+                .map_err(|it| it.to_string())
         });
         assert!(caught.to_string().contains("within 5 seconds"), "{caught}");
     });
@@ -100,7 +109,9 @@ fn a_device_listed_by_usn_is_searched_only_until_it_answers() {
         // Four whole searches of two seconds would not fit into a call.
         for name in ["a", "b", "c", "d"] {
             let usn = format!("{USN}::urn:{name}");
-            ask(board, "set_device", json!({"name": name, "usn": usn})).unwrap();
+            board
+                .call("set_device", json!({"name": name, "usn": usn}))
+                .unwrap();
         }
         let all = "return [...'abcd'].map((name) => ring.request(name).body).join()";
         method(board, "wake", all);

@@ -171,7 +171,7 @@ impl Lab {
             hub,
             boards,
             directory,
-            program: node::binary(built),
+            program: node::binary(built).into(),
             expected_errors: RefCell::default(),
         }
     }

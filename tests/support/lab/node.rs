@@ -1,24 +1,24 @@
 //! A roundel process on a board of the lab: started, asked, measured and ended.
 
-use std::ffi::OsString;
-use std::fs;
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
-use std::process::{Child, Command, ExitStatus, Stdio};
-use std::time::{Duration, Instant};
+use std::ops::{Deref, DerefMut};
+use std::process::ExitStatus;
+use std::time::Duration;
 
-use nix::sys::signal::{Signal, kill};
-use nix::unistd::Pid;
+use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 
 use super::{Board, Lab};
-use crate::http;
-use crate::wait;
+use crate::client::Client;
+use crate::daemon::{Daemon, Launch};
+use crate::process::Process;
 
 /// A node says that it is ready within this.
 const READY_TIME_MAX: Duration = Duration::from_secs(30);
 /// A node told to stop ends within this: a hand-over may take its time.
 const STOP_TIME_MAX: Duration = Duration::from_secs(70);
+/// The limit for connecting to a node, and for each read and write.
+pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How a node is started.
 pub struct Start<'a> {
@@ -51,8 +51,7 @@ impl Start<'_> {
 pub struct Node<'a> {
     lab: &'a Lab,
     board: usize,
-    child: Child,
-    started: Instant,
+    daemon: Daemon,
     /// What it was called.
     pub name: String,
     /// Its id, once it was ready.
@@ -60,21 +59,6 @@ pub struct Node<'a> {
     endpoint: Option<SocketAddr>,
     /// The line that said it was ready.
     pub ready: String,
-    output: PathBuf,
-    errors: PathBuf,
-}
-
-/// What a process has used.
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub struct Usage {
-    /// Resident, bytes.
-    pub rss_bytes: u64,
-    /// What of it is no part of a file: how much of the program the system maps is its own choice.
-    pub anon_bytes: u64,
-    /// Of one core, since its start.
-    pub cpu: Duration,
-    /// Written to a medium, bytes (`/proc/PID/io`).
-    pub write_bytes: u64,
 }
 
 /// A JSON-RPC error.
@@ -99,93 +83,33 @@ impl<'a> Node<'a> {
     pub fn exec(lab: &'a Lab, board: usize, start: Start) -> Self {
         let path = |ending: &str| lab.directory().join(format!("{}.{ending}", start.name));
         let (output, errors) = (path("out"), path("log"));
-        let file = |path: &Path| {
-            let mut options = fs::OpenOptions::new();
-            options
-                .create(true)
-                .append(true)
-                .open(path)
-                .expect("the lab's directory is there")
-        };
-        let data = lab.directory().join(&start.data);
         let configured = Some(path("toml")).filter(|path| path.exists());
-        // What the node printed in an earlier start is not what it prints in this one.
-        let _ = fs::remove_file(&output);
-        let mut command = Command::new("setpriv");
-        command
-            .args(["--pdeathsig", "KILL"])
-            .arg(&lab.program)
-            .arg("run")
-            .args(["--cluster", start.cluster, "--name", &start.name, "--data"])
-            .arg(data)
-            .args(
-                start
-                    .interface
-                    .iter()
-                    .flat_map(|interface| ["--interface", interface]),
-            )
-            .args(
-                start
-                    .ring_mode
-                    .iter()
-                    .flat_map(|mode| ["--ring-mode", mode]),
-            )
-            .args(
-                configured
-                    .iter()
-                    .flat_map(|path| [Path::new("--config"), path]),
-            )
-            .env_remove("ROUNDEL_NODE")
-            .stdin(Stdio::null())
-            .stdout(file(&output))
-            .stderr(file(&errors));
-        let started = Instant::now();
-        let child = lab.board(board).agent().run(move || command.spawn());
+        let mut command = Launch::new(&lab.program, lab.directory().join(&start.data))
+            .cluster(start.cluster)
+            .name(&start.name)
+            .optional("--interface", start.interface)
+            .optional("--ring-mode", start.ring_mode)
+            .optional("--config", configured)
+            .command();
+        let spawn = move || Process::spawn_with_files(&mut command, &output, &errors);
+        let process = lab.board(board).agent().run(spawn);
         Node {
             lab,
             board,
-            child: child.expect("setpriv runs (util-linux)"),
-            started,
+            daemon: Daemon::new(process.expect("the node can be started"), READY_TIME_MAX),
             name: start.name,
             id: String::new(),
             endpoint: None,
             ready: String::new(),
-            output,
-            errors,
         }
     }
 
     /// Waits for the line that says it is ready, and takes its id and address from it.
     pub fn wait_ready(&mut self) {
-        let what = format!("{} is ready", self.name);
-        let (line, _) = wait::until(&what, READY_TIME_MAX, || {
-            if let Ok(Some(status)) = self.child.try_wait() {
-                panic!("{what}: it ended with {status}: {}", self.log());
-            }
-            let text = fs::read_to_string(&self.output).unwrap_or_default();
-            let line = text
-                .lines()
-                .find(|line| line.starts_with("ready ") && text.ends_with('\n'));
-            line.map(str::to_owned)
-                .ok_or_else(|| format!("it printed {text:?}"))
-        });
-        let field = |name: &str| {
-            let found = line
-                .split_whitespace()
-                .find_map(|word| word.strip_prefix(name));
-            found
-                .unwrap_or_else(|| panic!("{line:?} has no {name}"))
-                .to_owned()
-        };
-        self.id = field("id=");
-        let endpoint = field("http=http://").trim_end_matches('/').parse();
-        self.endpoint = Some(endpoint.expect("the address in the ready line is one"));
-        self.ready = line;
-    }
-
-    /// Since the process was started.
-    pub fn age(&self) -> Duration {
-        self.started.elapsed()
+        self.daemon.wait_ready();
+        self.ready = self.daemon.ready_line().expect("the node is ready");
+        self.id = self.daemon.ready_field("id").expect("the line has an id");
+        self.endpoint = Some(self.daemon.at);
     }
 
     /// The board it runs on.
@@ -206,16 +130,6 @@ impl<'a> Node<'a> {
     /// After its address has changed.
     pub fn set_endpoint(&mut self, endpoint: SocketAddr) {
         self.endpoint = Some(endpoint);
-    }
-
-    /// What it has printed on standard output.
-    pub fn output(&self) -> String {
-        fs::read_to_string(&self.output).expect("the log is ours")
-    }
-
-    /// What it has logged.
-    pub fn log(&self) -> String {
-        fs::read_to_string(&self.errors).unwrap_or_default()
     }
 
     /// Calls a method from its own board.
@@ -298,17 +212,6 @@ impl<'a> Node<'a> {
         }
     }
 
-    /// The process's id.
-    pub fn pid(&self) -> Pid {
-        Pid::from_raw(self.child.id() as i32)
-    }
-
-    /// Kills it: no farewell, no sync.
-    pub fn kill(&mut self) {
-        self.child.kill().expect("it is our child");
-        self.child.wait().expect("it is our child");
-    }
-
     /// Stops or continues it.
     pub fn set_paused(&self, paused: bool) {
         let signal = if paused {
@@ -316,68 +219,34 @@ impl<'a> Node<'a> {
         } else {
             Signal::SIGCONT
         };
-        kill(self.pid(), signal).expect("it is our child");
+        self.signal(signal);
     }
 
     /// Asks it to end and waits for that.
     pub fn terminate(&mut self) -> ExitStatus {
-        kill(self.pid(), Signal::SIGTERM).expect("it is our child");
+        self.signal(Signal::SIGTERM);
         self.wait_exit(STOP_TIME_MAX)
-    }
-
-    /// Waits until it has ended by itself.
-    pub fn wait_exit(&mut self, deadline: Duration) -> ExitStatus {
-        let what = format!("{} ends", self.name);
-        let look = || match self.child.try_wait().expect("it is our child") {
-            Some(status) => Ok(status),
-            None => Err("it still runs".to_owned()),
-        };
-        wait::until(&what, deadline, look).0
-    }
-
-    /// It has not ended.
-    pub fn is_running(&mut self) -> bool {
-        self.child.try_wait().expect("it is our child").is_none()
-    }
-
-    /// What it has used so far.
-    pub fn usage(&self) -> Usage {
-        let read = |file: &str| {
-            let path = format!("/proc/{}/{file}", self.child.id());
-            fs::read_to_string(path).expect("the process runs")
-        };
-        let field = |text: &str, name: &str| -> u64 {
-            let line = text.lines().find_map(|line| line.strip_prefix(name));
-            let word = line.and_then(|line| line.split_whitespace().next());
-            word.and_then(|word| word.parse().ok())
-                .unwrap_or_else(|| panic!("/proc has {name}"))
-        };
-        let stat = read("stat");
-        let after_name = stat.rsplit_once(')').expect("stat has a name").1;
-        let ticks = after_name.split_whitespace().skip(11).take(2);
-        let ticks: u64 = ticks
-            .map(|word| word.parse::<u64>().expect("a count of ticks"))
-            .sum();
-        Usage {
-            rss_bytes: field(&read("status"), "VmRSS:") * 1_024,
-            anon_bytes: field(&read("status"), "RssAnon:") * 1_024,
-            // Linux shows ticks of 10 ms on every machine.
-            cpu: Duration::from_millis(10 * ticks),
-            write_bytes: field(&read("io"), "write_bytes:"),
-        }
     }
 }
 
-impl Drop for Node<'_> {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
+// Not to `Daemon`: its client would connect from the namespace of the test, not of the board.
+impl Deref for Node<'_> {
+    type Target = Process;
+
+    fn deref(&self) -> &Process {
+        &self.daemon
+    }
+}
+
+impl DerefMut for Node<'_> {
+    fn deref_mut(&mut self) -> &mut Process {
+        &mut self.daemon
     }
 }
 
 /// The program under test: the one just built, unless ROUNDEL_BINARY names another.
-pub fn binary(built: &str) -> OsString {
-    std::env::var_os("ROUNDEL_BINARY").unwrap_or_else(|| built.into())
+pub fn binary(built: &str) -> String {
+    std::env::var("ROUNDEL_BINARY").unwrap_or_else(|_| built.to_owned())
 }
 
 /// A JSON-RPC call from wherever this thread is.
@@ -385,18 +254,9 @@ pub fn binary(built: &str) -> OsString {
 /// # Errors
 /// The error that is answered, or one of code 0.
 pub fn call(to: SocketAddr, method: &str, params: Value) -> Result<Value, RpcError> {
-    let none = |message: String| RpcError { code: 0, message };
-    let request = json!({"jsonrpc": "2.0", "id": 1, "method": method, "params": params});
-    let answer = http::request(to, "POST", "/rpc", request.to_string().as_bytes());
-    let answer = answer.map_err(|error| none(error.to_string()))?;
-    let answer: Value = serde_json::from_slice(&answer.body).map_err(|error| {
-        none(format!(
-            "{error}: {:?}",
-            String::from_utf8_lossy(&answer.body)
-        ))
-    })?;
-    match answer.get("error") {
-        Some(error) => Err(RpcError {
+    match Client::new(to, REQUEST_TIMEOUT).try_call(method, params) {
+        Ok(Ok(result)) => Ok(result),
+        Ok(Err(error)) => Err(RpcError {
             code: error["code"].as_i64().unwrap_or(0),
             message: format!(
                 "{}: {}",
@@ -404,6 +264,9 @@ pub fn call(to: SocketAddr, method: &str, params: Value) -> Result<Value, RpcErr
                 error["data"]["reason"].as_str().unwrap_or_default()
             ),
         }),
-        None => Ok(answer["result"].clone()),
+        Err(error) => Err(RpcError {
+            code: 0,
+            message: error.to_string(),
+        }),
     }
 }

@@ -156,5 +156,4 @@ fn holds(to: SocketAddr, key: &str) -> bool {
             Err(error) => Err(format!("{error:?}")),
         }
     })
-    .0
 }
