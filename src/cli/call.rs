@@ -4,11 +4,11 @@ use std::io::Write;
 
 use serde_json::value::RawValue;
 
-use super::args::ClientArgs;
+use super::client::args::ClientArgs;
+use super::client::rpc::Route;
+use super::client::target;
 use super::failure::Failure;
-use super::out::Out;
-use super::rpc::Route;
-use super::target;
+use super::output::out::Out;
 
 /// Arguments of `roundel call`.
 #[derive(Debug, clap::Args)]

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::io::Write;
 
 use super::failure::Failure;
-use super::out::Out;
+use super::output::out::Out;
 
 /// Arguments of `roundel completions`.
 #[derive(Debug, clap::Args)]

@@ -7,7 +7,7 @@ use std::io;
 
 use serde_json::{Value, json};
 
-use super::out::write_remark;
+use super::output::out::write_remark;
 
 /// Which exit code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

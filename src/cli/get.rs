@@ -6,12 +6,12 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use serde::Serialize;
 
-use super::args::{ClientArgs, Consistency};
+use super::client::args::{ClientArgs, Consistency};
+use super::client::rpc::RpcError;
+use super::client::shape::Got;
+use super::client::target;
 use super::failure::{Failure, Kind};
-use super::out::Out;
-use super::rpc::RpcError;
-use super::shape::Got;
-use super::target;
+use super::output::out::Out;
 
 /// Arguments of `roundel get`.
 #[derive(Debug, clap::Args)]
@@ -57,7 +57,7 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
     }
     let got: Got = client.call_as("get", &params).await?;
     if got.degraded {
-        super::out::note("a copy was absent: this value may not be the newest");
+        super::output::out::note("a copy was absent: this value may not be the newest");
     }
     let bytes = match (&got.value, &got.value_base64) {
         (Some(json), None) => {

@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use serde_json::json;
 
-use super::args::ClientArgs;
+use super::client::args::ClientArgs;
+use super::client::shape::Joined;
+use super::client::target;
 use super::failure::Failure;
-use super::out::{Out, shown};
-use super::progress::Progress;
-use super::shape::Joined;
-use super::target;
+use super::output::out::{Out, shown};
+use super::output::progress::Progress;
 
 /// A join fetches its ranges before it answers.
 const JOIN_TIME_MAX: Duration = Duration::from_secs(120);

@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use serde_json::json;
 
-use super::args::ClientArgs;
+use super::client::args::ClientArgs;
+use super::client::shape::Left;
+use super::client::target;
 use super::failure::Failure;
-use super::out::Out;
-use super::progress::Progress;
-use super::shape::Left;
-use super::target;
+use super::output::out::Out;
+use super::output::progress::Progress;
 
 /// A hand-over may take a board's leave timeout and then some.
 const LEAVE_TIME_MAX: Duration = Duration::from_secs(3_700);

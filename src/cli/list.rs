@@ -2,13 +2,13 @@
 
 use std::io::Write;
 
-use super::args::ClientArgs;
+use super::client::args::ClientArgs;
+use super::client::pages::{Method, Pages};
+use super::client::shape::Item;
+use super::client::target;
 use super::failure::Failure;
-use super::out::{Out, note, shortened, shown};
-use super::pages::{Method, Pages};
-use super::progress::Progress;
-use super::shape::Item;
-use super::target;
+use super::output::out::{Out, note, shortened, shown};
+use super::output::progress::Progress;
 
 /// Columns of a key before the value begins, at least.
 const KEY_WIDTH: usize = 24;

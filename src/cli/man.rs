@@ -4,7 +4,7 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 
 use super::failure::{Failure, Kind};
-use super::out::{Out, note};
+use super::output::out::{Out, note};
 
 /// Arguments of `roundel man`.
 #[derive(Debug, clap::Args)]

@@ -1,7 +1,7 @@
 //! L6: the command line, a file per verb.
 //!
-//! A verb parses its arguments (clap), asks a board over JSON-RPC ([`rpc`]) and says the answer
-//! in words, or with `--json` as the board gave it. Results go to standard output ([`out`]),
+//! A verb parses its arguments (clap), asks a board over JSON-RPC ([`client`]) and says the answer
+//! in words, or with `--json` as the board gave it. Results go to standard output ([`output`]),
 //! everything else to standard error; a failure says what was wrong and what to do
 //! ([`failure`]). No verb holds state of the ring: what it shows is what a board answered.
 //!
@@ -15,17 +15,15 @@ use std::process::ExitCode;
 
 use clap::{CommandFactory, Parser, Subcommand};
 
-pub mod args;
 mod backup;
 pub mod bench;
 pub mod call;
+pub mod client;
 pub mod completions;
-pub mod credential;
 pub mod demo;
 pub mod doctor;
 pub mod export;
 pub mod failure;
-pub mod fleet;
 pub mod get;
 pub mod import;
 pub mod join;
@@ -36,27 +34,19 @@ pub mod lock;
 pub mod log;
 pub mod man;
 pub mod nodes;
-pub mod out;
-pub mod pages;
+pub mod output;
 mod path;
-pub mod picture;
-pub mod progress;
 pub mod put;
 pub mod relay;
 pub mod remove;
 pub mod ring;
-pub mod rpc;
 pub mod run;
 pub mod script;
 pub mod search;
-pub mod shape;
 pub mod shell;
 pub mod span;
 pub mod status;
 mod supervisor;
-pub mod target;
-pub mod terminal;
-pub mod tls;
 mod tolerant;
 pub mod top;
 pub mod update;
@@ -65,7 +55,7 @@ pub mod watch;
 pub mod zre;
 
 use failure::Failure;
-use out::Out;
+use output::out::Out;
 
 const AFTER_HELP: &str = "\
 Client verbs ask the board named by --node, else by ROUNDEL_NODE, else the one on this machine \
@@ -286,6 +276,11 @@ impl Verb {
         runtime.block_on(work)
     }
 }
+
+#[doc(hidden)]
+pub use client::{args, credential, fleet, pages, rpc, shape, target, tls};
+#[doc(hidden)]
+pub use output::{out, picture, progress, terminal};
 
 #[cfg(test)]
 mod tests {

@@ -4,13 +4,13 @@ use std::io::Write;
 
 use serde_json::{Value, json};
 
-use super::args::ClientArgs;
+use super::client::args::ClientArgs;
+use super::client::rpc::Client;
+use super::client::shape::{ClusterState, Node, NodeState, short};
+use super::client::target;
 use super::failure::{Failure, Kind};
-use super::out::{Out, Paint, shown, spoken_time, table};
-use super::picture::Mark;
-use super::rpc::Client;
-use super::shape::{ClusterState, Node, NodeState, short};
-use super::target;
+use super::output::out::{Out, Paint, shown, spoken_time, table};
+use super::output::picture::Mark;
 use roundel_base::id::Id;
 
 /// Arguments of `roundel nodes`.

@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-use super::args::{ClientArgs, Consistency};
+use super::client::args::{ClientArgs, Consistency};
+use super::client::shape::{Written, short};
+use super::client::target;
 use super::failure::Failure;
-use super::out::{Out, shown};
-use super::shape::{Written, short};
+use super::output::out::{Out, shown};
 use super::span;
-use super::target;
 use super::value::{self, Reading, Sent};
 
 /// Arguments of `roundel put`.

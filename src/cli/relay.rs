@@ -11,12 +11,12 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 
-use super::args::ClientArgs;
+use super::client::args::ClientArgs;
+use super::client::rpc::Client;
+use super::client::shape::{ClusterState, short};
+use super::client::target;
 use super::failure::{Failure, Kind};
-use super::out::{Out, shown};
-use super::rpc::Client;
-use super::shape::{ClusterState, short};
-use super::target;
+use super::output::out::{Out, shown};
 use roundel_base::rng::{Rng, RngExt, seeded};
 use roundel_runtime::relay::PORT_CLIENTS;
 

@@ -4,11 +4,11 @@ use std::io::Write;
 
 use serde::Serialize;
 
-use super::args::{ClientArgs, Consistency};
+use super::client::args::{ClientArgs, Consistency};
+use super::client::shape::Removed;
+use super::client::target;
 use super::failure::{Failure, Kind};
-use super::out::{Out, shown};
-use super::shape::Removed;
-use super::target;
+use super::output::out::{Out, shown};
 
 /// Arguments of `roundel remove`.
 #[derive(Debug, clap::Args)]

@@ -4,13 +4,13 @@ use std::io::Write;
 
 use serde_json::json;
 
-use super::args::ClientArgs;
+use super::client::args::ClientArgs;
+use super::client::shape::{Cluster, ClusterState, Node, NodeState};
+use super::client::target;
 use super::failure::Failure;
 use super::nodes;
-use super::out::{Out, shown};
-use super::picture::{self, Board};
-use super::shape::{Cluster, ClusterState, Node, NodeState};
-use super::target;
+use super::output::out::{Out, shown};
+use super::output::picture::{self, Board};
 
 /// More boards than these are labelled by their number in the table.
 const NAMES_MAX: usize = 20;
@@ -71,7 +71,7 @@ pub(super) fn places(cluster: &Cluster, this: &str) -> (Vec<Board>, [String; 2])
 
 fn label(node: &Node, index: usize, boards: usize) -> String {
     if boards <= NAMES_MAX {
-        super::out::shortened(&shown(&node.called()), 20)
+        super::output::out::shortened(&shown(&node.called()), 20)
     } else {
         (index + 1).to_string()
     }

@@ -9,9 +9,9 @@ use std::time::Duration;
 use serde::Serialize;
 use tokio::task::JoinSet;
 
+use super::client::target;
 use super::failure::{Failure, Kind};
-use super::out::{Out, note, shown, table};
-use super::target;
+use super::output::out::{Out, note, shown, table};
 use roundel_base::endpoint::Name;
 use roundel_base::limit;
 use roundel_runtime::client::Connection;

@@ -5,12 +5,12 @@ use std::io::Write;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
-use super::args::ClientArgs;
+use super::client::args::ClientArgs;
+use super::client::shape::{ClusterState, NodeState, NodeStats, short};
+use super::client::target;
 use super::failure::Failure;
 use super::key::ring::Code;
-use super::out::{Out, Paint, shown, spoken_time};
-use super::shape::{ClusterState, NodeState, NodeStats, short};
-use super::target;
+use super::output::out::{Out, Paint, shown, spoken_time};
 
 /// Arguments of `roundel status`.
 #[derive(Debug, clap::Args)]
@@ -40,7 +40,7 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
         );
         return Ok(writeln!(out, "{all}")?);
     }
-    let odd = |_| super::rpc::RpcError::Foreign {
+    let odd = |_| super::client::rpc::RpcError::Foreign {
         address: client.address(),
         status: 200,
         excerpt: "a state of another shape".to_owned(),
@@ -68,7 +68,7 @@ struct Keys {
 
 fn words(node: &NodeState, state: &ClusterState, stats: &NodeStats, paint: Paint) -> Vec<String> {
     let name = node.name.clone().unwrap_or_else(|| short(&node.hash));
-    let at = super::shape::address(node.addr.as_deref(), node.port);
+    let at = super::client::shape::address(node.addr.as_deref(), node.port);
     let mut lines = vec![format!(
         "{} ({}) is {}, up {}{}",
         paint.strong(&shown(&name)),

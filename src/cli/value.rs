@@ -12,7 +12,7 @@ use serde::Serialize;
 use serde_json::value::RawValue;
 
 use super::failure::{Failure, Kind};
-use super::out::note;
+use super::output::out::note;
 use roundel_base::{limit, text};
 
 /// How to read the VALUE.

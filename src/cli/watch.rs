@@ -12,11 +12,11 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 use tokio::io::AsyncWriteExt;
 
-use super::args::ClientArgs;
+use super::client::args::ClientArgs;
+use super::client::fleet::Fleet;
+use super::client::shape::Item;
 use super::failure::Failure;
-use super::fleet::Fleet;
-use super::out::{Out, note, shown};
-use super::shape::Item;
+use super::output::out::{Out, note, shown};
 use super::supervisor::{Event, GRACE, Launch, Signals, Supervisor};
 use roundel_base::strong::request::Revision;
 use roundel_base::version::Version;

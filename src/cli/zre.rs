@@ -6,10 +6,10 @@ use clap::Subcommand;
 use serde::Deserialize;
 use serde_json::json;
 
-use super::args::ClientArgs;
+use super::client::args::ClientArgs;
+use super::client::target;
 use super::failure::Failure;
-use super::out::{Out, shown, table};
-use super::target;
+use super::output::out::{Out, shown, table};
 
 /// Arguments of `roundel zre`.
 #[derive(Debug, clap::Args)]

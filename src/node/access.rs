@@ -29,7 +29,7 @@ use roundel_proto::ssdp::link::Prefix;
 use roundel_runtime::datadir::DataDir;
 use roundel_runtime::driver::Clock;
 use roundel_runtime::keyring;
-use roundel_service::caller::{Entrance, Keys};
+use roundel_service::http::caller::{Entrance, Keys};
 
 /// The key's file in the data directory.
 const KEY_FILE: &str = "cluster.key";

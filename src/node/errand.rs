@@ -15,7 +15,7 @@ use roundel_runtime::driver::Handle;
 use roundel_runtime::http;
 use roundel_runtime::udp::Udp;
 use roundel_service as service;
-use roundel_service::caller::Keys;
+use roundel_service::http::caller::Keys;
 
 /// Tells the board which credential of the owner is kept, at the start and at each change.
 pub(super) async fn tell_owner(mut changes: watch::Receiver<Option<Credential>>, handle: Handle) {

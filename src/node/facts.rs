@@ -16,7 +16,7 @@ use roundel_runtime::owner::Keeper;
 use roundel_runtime::update::Images;
 use roundel_runtime::worker::Workers;
 use roundel_script::Off;
-use roundel_service::caller::Entrance;
+use roundel_service::http::caller::Entrance;
 use roundel_service::{Facts, Publisher, relay, zre};
 
 /// Gathers the facts of a board that starts.

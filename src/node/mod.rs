@@ -65,9 +65,10 @@ use roundel_runtime::udp::Udp;
 use roundel_runtime::update::Images;
 use roundel_security::cipher::has_aes_instructions;
 use roundel_security::identity::{Identity, Signer};
+use roundel_service::Service;
 use roundel_service::update::Installer;
+use roundel_service::upnp::device;
 use roundel_service::web::PRESENTATION_PATH;
-use roundel_service::{Service, device};
 use roundel_wire::description::Description;
 
 pub use failure::RunError;

@@ -22,7 +22,8 @@ use roundel_base::limit;
 use roundel_base::rng::Rng;
 use roundel_base::time::Time;
 use roundel_proto::gena::{Ask, Granted, Notify, Outcome, Publisher, Refused};
-use roundel_service::{self as service, Backend, device};
+use roundel_service::upnp::device;
+use roundel_service::{self as service, Backend};
 use roundel_wire::gena::Sid;
 
 /// A subscriber's answer to an event says nothing: more than this ends the connection.

@@ -4,70 +4,51 @@
 //! `/jsonrpc`, ring messages at `/chord`, health, metrics, the page, and UPnP (descriptions, SOAP,
 //! GENA). It owns no socket, file or clock. A request is a value ([`exchange::Request`]). So is the
 //! answer, with the work that it leaves to the runtime: a wait, or a reply to another address. The
-//! state of the ring comes from a [`Backend`]. [`caller`] identifies the sender once, before the
-//! request is routed.
+//! state of the ring comes from a [`Backend`]. [`http::caller`] identifies the sender once, before
+//! the request is routed.
 //!
-//! A JSON-RPC request passes `caller` → `route` → `rpc` → `destination` (which board runs it) →
-//! `method/` (the table).
+//! A JSON-RPC request passes `http/caller` → `http/route` → `rpc/` → `rpc/destination` (which board
+//! runs it) → `method/` (the table) → `call/`.
 //!
 //! | Module | |
 //! |---|---|
-//! | `caller`, `guard`, `visitor` | who asks; checks before the body is read; their results |
-//! | `privacy` | the rules of a private ring |
-//! | `route`, `path` | each path to its handler; the JSON-RPC paths |
-//! | `rpc`, `notation`, `retry` | one document; JSON or BSON; answers kept for repeated requests |
-//! | `destination`, `method/`, `failure` | other boards; the table of methods; errors as codes |
-//! | `program/`, `registry`, `asker`, `dry` | scripts, their memory; who asks; what would be done |
-//! | `chord`, `address` | ring messages; addresses in them |
-//! | `device/`, `control`, `subscribe` | UPnP: its table of actions, SOAP, GENA |
-//! | `quota/`, `charge` | limits for each source; a request that runs within them |
-//! | `wait`, `watches` | calls that wait; many watches through a few calls |
-//! | `later` | answers that are posted to their client |
-//! | `health`, `metrics`, `journal` | for monitoring; recent events |
-//! | `web/`, `owner`, `update` | the page and its feed; its owner; updates of the image |
+//! | [`http`] | authentication, checks and routing of requests; health and metrics |
+//! | `rpc/`, [`method`] | JSON-RPC documents and their destinations; the table of methods |
+//! | [`upnp`] | UPnP: its table of actions, SOAP, GENA |
+//! | [`web`], [`owner`], [`update`] | the page and its feed; its owner; updates of the image |
+//! | `call/`, [`quota`] | the steps around each call on the board; limits for each source |
+//! | [`program`], `registry`, `dry` | scripts; their memory; dry runs |
+//! | [`exchange`], [`address`] | requests and answers as values; addresses in them |
+//! | `visitor`, `asker` | the authenticated sender; the context of its calls |
+//! | `failure`, `words` | errors as JSON-RPC codes; messages for people |
+//! | [`journal`], [`relay`], [`zre`] | recent events; the message log; ZRE peers |
 
 pub mod address;
 mod asker;
-mod audit;
-pub mod caller;
-pub mod charge;
-mod chord;
-pub mod control;
-mod destination;
-pub mod device;
+mod call;
 mod dry;
 pub mod exchange;
 mod failure;
-mod guard;
-mod health;
+pub mod http;
 pub mod journal;
-mod later;
-mod message;
 pub mod method;
-mod metrics;
-mod notation;
 pub mod owner;
-mod path;
-mod privacy;
 pub mod program;
 pub mod quota;
 mod registry;
 pub mod relay;
-mod retry;
-mod route;
 mod rpc;
-mod subscribe;
 pub mod update;
+pub mod upnp;
 mod visitor;
-mod wait;
-mod watches;
 pub mod web;
 mod words;
 pub mod zre;
 
-use std::future::Future;
-use std::pin::Pin;
+use std::future::{Future, poll_fn};
+use std::pin::{Pin, pin};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::task::Poll;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -90,7 +71,7 @@ use roundel_script::Engine;
 use roundel_wire::jsonrpc::{BOARDS_MAX, Stamps};
 use roundel_wire::ssdp::ConfigId;
 
-use caller::Entrance;
+use http::caller::Entrance;
 use journal::Journal;
 use method::Table;
 use program::device::Speaker;
@@ -201,9 +182,9 @@ struct Shared {
     rng: Mutex<Rng>,
     feed: Feed,
     quota: Arc<quota::Quota>,
-    watches: watches::Watches,
+    watches: call::watches::Watches,
     admission: Mutex<Admission>,
-    retries: Mutex<retry::Retries>,
+    retries: Mutex<rpc::retry::Retries>,
     desk: program::Desk,
     /// JSON: this board, as scripts see it.
     me: Arc<str>,
@@ -223,7 +204,7 @@ impl<B: Backend> Service<B> {
             board,
             shared: Arc::new(Shared {
                 rng: Mutex::new(seeded(facts.seed, 0)),
-                admission: Mutex::new(caller::admission(&facts)),
+                admission: Mutex::new(http::caller::admission(&facts)),
                 retries: Mutex::default(),
                 desk: program::Desk::default(),
                 me: serde_json::json!({"id": facts.id, "name": facts.name})
@@ -305,3 +286,16 @@ impl<B: Backend> Service<B> {
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
+
+/// The first future's output, or none when the second ends before it.
+async fn race<T>(work: impl Future<Output = T>, bound: impl Future<Output = ()>) -> Option<T> {
+    let (mut work, mut bound) = (pin!(work), pin!(bound));
+    poll_fn(|context| match work.as_mut().poll(context) {
+        Poll::Ready(output) => Poll::Ready(Some(output)),
+        Poll::Pending => bound.as_mut().poll(context).map(|()| None),
+    })
+    .await
+}
+
+#[doc(hidden)]
+pub use {http::caller, upnp::control, upnp::device};

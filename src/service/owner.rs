@@ -25,7 +25,7 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde::{Deserialize, Serialize};
 
 use super::exchange::{Answer, Fields, Request, Transport};
-use super::guard::admit_json;
+use super::http::guard::admit_json;
 use super::visitor::{Refusal, is_here, is_private, refuse};
 use super::web::PRESENTATION_PATH;
 use super::{Backend, Service};

@@ -4,12 +4,12 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use roundel::cli::args::Consistency;
 use roundel::cli::bench::connection::Way;
 use roundel::cli::bench::load::{self, Load, Measured, Operation, Pace, Stop};
 use roundel::cli::bench::workload::{Client, Plan, Task};
-use roundel::cli::credential::Credential;
-use roundel::cli::tls::Tls;
+use roundel::cli::client::args::Consistency;
+use roundel::cli::client::credential::Credential;
+use roundel::cli::client::tls::Tls;
 
 use crate::fault::Fault;
 use crate::process::{Process, Usage, usage_of_all};

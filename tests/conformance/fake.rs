@@ -31,7 +31,7 @@ use roundel::runtime::http::{handle_datagram, post_datagram};
 use roundel::runtime::owner::Keeper;
 use roundel::runtime::reception::Options;
 use roundel::runtime::update::Images;
-use roundel::service::caller::{Entrance, Keys};
+use roundel::service::http::caller::{Entrance, Keys};
 use roundel::service::method::Table;
 use roundel::service::{Backend, Facts, Service};
 use serde_json::value::RawValue;

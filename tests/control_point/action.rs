@@ -1,6 +1,6 @@
 //! Every action called by a strict foreign client, with good arguments and with bad ones.
 
-use roundel::service::device::SERVICES;
+use roundel::service::upnp::device::SERVICES;
 use roundel_test_support::lab::node::Node;
 use roundel_test_support::lab::{Board, Lab};
 use roundel_test_support::wait;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use roundel::service::device::SERVICES;
+use roundel::service::upnp::device::SERVICES;
 use roundel_test_support::lab::node::Node;
 use roundel_test_support::lab::{Board, Lab};
 use rupnp::Device;

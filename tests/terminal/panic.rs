@@ -2,7 +2,7 @@
 //! settings as `top` and `shell` do, changes them, and panics.
 
 use nix::sys::termios::{SetArg, cfmakeraw, tcgetattr, tcsetattr};
-use roundel::cli::terminal::Settings;
+use roundel::cli::output::terminal::Settings;
 
 use crate::pty::Pty;
 

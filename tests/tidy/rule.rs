@@ -217,7 +217,7 @@ fn product_matches<'a>(source: &'a Source, what: &'a str) -> impl Iterator<Item 
 
 /// Counters of a board that `/metrics` neither explains nor shows.
 pub fn unexplained_counters(sources: &[Source]) -> Vec<String> {
-    const TABLE: &str = "src/service/metrics.rs";
+    const TABLE: &str = "src/service/http/metrics.rs";
     let Some(table) = sources.iter().find(|source| source.path == TABLE) else {
         return Vec::new();
     };

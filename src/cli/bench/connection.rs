@@ -1,5 +1,5 @@
 //! A kept connection to a board over which calls go that were written beforehand: what
-//! [`crate::rpc::Client`] does, without what costs a loader time.
+//! [`crate::client::rpc::Client`] does, without what costs a loader time.
 //!
 //! Whoever has the key signs each call and checks each answer, as that client does.
 
@@ -10,9 +10,9 @@ use serde::Deserialize;
 use serde_json::value::RawValue;
 
 use super::exchange::{self, Ask, Exchange};
-use crate::credential::{Credential, Session};
-use crate::rpc::{self, RpcError};
-use crate::tls::Tls;
+use crate::client::credential::{Credential, Session};
+use crate::client::rpc::{self, RpcError};
+use crate::client::tls::Tls;
 use roundel_runtime::tls::Channel;
 use roundel_security::rnd1::client::Received;
 use roundel_service::exchange::Seal;

@@ -13,13 +13,13 @@ use std::time::Duration;
 use nix::sys::resource::{UsageWho, getrusage};
 use nix::sys::time::TimeValLike;
 
-use super::args::{ClientArgs, Consistency};
-use super::credential::Credential;
+use super::client::args::{ClientArgs, Consistency};
+use super::client::credential::Credential;
+use super::client::rpc::RpcError;
+use super::client::target;
 use super::failure::{Failure, Kind};
-use super::out::Out;
-use super::progress::Progress;
-use super::rpc::RpcError;
-use super::target;
+use super::output::out::Out;
+use super::output::progress::Progress;
 
 pub mod connection;
 pub mod exchange;

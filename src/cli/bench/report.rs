@@ -8,8 +8,8 @@ use serde_json::{Value, json};
 
 use super::load::{Measured, Tally};
 use super::{Args, Mix};
-use crate::out::{Out, shown, table};
-use crate::rpc::RpcError;
+use crate::client::rpc::RpcError;
+use crate::output::out::{Out, shown, table};
 
 /// Percentiles that are told, with the names of their members.
 const PERCENTILES: [(f64, &str); 4] = [

@@ -9,8 +9,8 @@ use rand::{RngExt, SeedableRng};
 
 use super::connection::{Connection, Way};
 use super::load::{Kind, Operation};
-use crate::args::Consistency;
-use crate::rpc::RpcError;
+use crate::client::args::Consistency;
+use crate::client::rpc::RpcError;
 
 /// Characters of values: every value differs from the last under its key.
 const LETTERS: &[u8; 16] = b"abcdefghijklmnop";

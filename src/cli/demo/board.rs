@@ -12,8 +12,8 @@ use nix::unistd::Pid;
 use tokio::io::{AsyncBufReadExt, BufReader, Lines};
 use tokio::process::{Child, ChildStdout, Command};
 
+use crate::client::rpc::Client;
 use crate::failure::{Failure, Kind};
-use crate::rpc::Client;
 use roundel_security::key::ClusterKey;
 
 /// A board serves within this of its start.

@@ -8,7 +8,7 @@
 use std::time::Duration;
 
 use super::failure::{Failure, Kind};
-use super::out::Out;
+use super::output::out::Out;
 
 mod board;
 mod story;

@@ -6,8 +6,8 @@ use serde_json::{Value, json};
 
 use super::board::{Board, Site};
 use super::tale::Tale;
+use crate::client::shape::{ClusterState, NodeStats};
 use crate::failure::{Failure, Kind};
-use crate::shape::{ClusterState, NodeStats};
 
 /// Keys put at first.
 const KEYS: usize = 12;

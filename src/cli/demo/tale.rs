@@ -6,7 +6,7 @@ use std::time::Instant;
 use serde_json::{Value, json};
 
 use crate::failure::Failure;
-use crate::out::Out;
+use crate::output::out::Out;
 
 /// Says what happens, in words or as JSON lines.
 pub struct Tale<'a> {

@@ -11,13 +11,13 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::args::ClientArgs;
+use super::client::args::ClientArgs;
+use super::client::rpc::{Client, RpcError};
+use super::client::shape::{ClusterState, MediumState, NodeState, NodeStats};
+use super::client::target;
 use super::failure::{Failure, Kind};
-use super::out::{Out, Paint, shown};
-use super::progress::Progress;
-use super::rpc::{Client, RpcError};
-use super::shape::{ClusterState, MediumState, NodeState, NodeStats};
-use super::target;
+use super::output::out::{Out, Paint, shown};
+use super::output::progress::Progress;
 use roundel_config::valid::PORT_DEFAULT;
 use roundel_runtime::probe::probe;
 

@@ -7,10 +7,10 @@ use serde_json::value::{RawValue, to_raw_value};
 use serde_json::{Value, json};
 
 use crate::backup::{self, Header, Program};
+use crate::client::rpc::{Client, RpcError};
+use crate::client::tls::Tls;
 use crate::failure::{Failure, Kind};
-use crate::rpc::{Client, RpcError};
 use crate::script::{ABOUT, MASK};
-use crate::tls::Tls;
 use roundel_base::time::WallTime;
 use roundel_runtime::tls::Pin;
 

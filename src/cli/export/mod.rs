@@ -7,14 +7,14 @@ use std::fs::File;
 use std::io::{BufWriter, Write};
 use std::path::{Path, PathBuf};
 
-use super::args::ClientArgs;
 use super::backup::{self, Header, Trailer};
+use super::client::args::ClientArgs;
+use super::client::pages::{Method, Pages};
+use super::client::rpc::Client;
+use super::client::target;
 use super::failure::{Failure, Kind};
-use super::out::{Out, note, shown};
-use super::pages::{Method, Pages};
-use super::progress::Progress;
-use super::rpc::Client;
-use super::target;
+use super::output::out::{Out, note, shown};
+use super::output::progress::Progress;
 use file::{Pending, Placed};
 
 /// Arguments of `roundel export`.

@@ -8,8 +8,8 @@ use base64::prelude::BASE64_STANDARD;
 use tokio::sync::mpsc;
 
 use crate::backup::{self, Header, Trailer};
+use crate::client::shape::Item;
 use crate::failure::Failure;
-use crate::shape::Item;
 use roundel_base::{limit, text};
 
 /// Bytes of a line: a request and a version.

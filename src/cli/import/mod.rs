@@ -13,15 +13,15 @@ use serde::Serialize;
 use serde_json::json;
 use tokio::task::JoinSet;
 
-use crate::args::{ClientArgs, Consistency};
 use crate::backup::{Header, Trailer};
+use crate::client::args::{ClientArgs, Consistency};
+use crate::client::rpc::{Client, RpcError};
+use crate::client::shape::Item;
+use crate::client::target;
 use crate::failure::{Failure, Kind};
-use crate::out::{Out, note, shown};
-use crate::progress::Progress;
+use crate::output::out::{Out, note, shown};
+use crate::output::progress::Progress;
 use crate::put::{Params, PutValue};
-use crate::rpc::{Client, RpcError};
-use crate::shape::Item;
-use crate::target;
 
 mod lines;
 mod program;

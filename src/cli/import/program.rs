@@ -3,9 +3,9 @@
 use serde_json::Value;
 
 use crate::backup::{self, Program};
+use crate::client::rpc::Client;
 use crate::failure::{Failure, Kind};
-use crate::out::{note, shown};
-use crate::rpc::Client;
+use crate::output::out::{note, shown};
 
 /// Defined last, so that they react to nothing that is restored and find all that they call.
 const AUTOMATIC: [&str; 3] = ["timers", "triggers", "routes"];

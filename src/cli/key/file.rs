@@ -5,9 +5,9 @@ use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
-use crate::credential::key;
+use crate::client::credential::key;
 use crate::failure::Failure;
-use crate::out::Out;
+use crate::output::out::Out;
 use crate::path::data_default;
 use roundel_proto::keyring::Kept;
 use roundel_runtime::datadir::{make, write_atomically};

@@ -10,12 +10,12 @@ use serde::Deserialize;
 use serde_json::json;
 
 use super::ring;
-use crate::args::ClientArgs;
+use crate::client::args::ClientArgs;
+use crate::client::rpc::Client;
+use crate::client::target;
+use crate::client::tls::Tls;
 use crate::failure::{Failure, Kind};
-use crate::out::{Out, note, shown, spoken_time};
-use crate::rpc::Client;
-use crate::target;
-use crate::tls::Tls;
+use crate::output::out::{Out, note, shown, spoken_time};
 use roundel_base::code::JoinCode;
 use roundel_base::limit;
 

@@ -3,7 +3,7 @@
 use clap::Subcommand;
 
 use super::failure::Failure;
-use super::out::Out;
+use super::output::out::Out;
 
 pub mod file;
 pub mod join_code;

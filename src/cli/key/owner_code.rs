@@ -11,10 +11,10 @@ use hyper::Method;
 use serde::Deserialize;
 use serde_json::json;
 
-use crate::credential::{self, Session};
+use crate::client::credential::{self, Session};
+use crate::client::rpc::{Answer, CHALLENGE};
 use crate::failure::{Failure, Kind};
-use crate::out::Out;
-use crate::rpc::{Answer, CHALLENGE};
+use crate::output::out::Out;
 use roundel_config::valid::PORT_DEFAULT;
 use roundel_runtime::client::Connection;
 use roundel_security::key::ClusterKey;

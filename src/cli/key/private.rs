@@ -5,10 +5,10 @@ use std::io::Write;
 use serde::Deserialize;
 use serde_json::json;
 
-use crate::args::ClientArgs;
+use crate::client::args::ClientArgs;
+use crate::client::target;
 use crate::failure::Failure;
-use crate::out::{Out, shown};
-use crate::target;
+use crate::output::out::{Out, shown};
 
 /// The state of a private ring, for people.
 pub(crate) const PRIVATE: &str =

@@ -8,13 +8,13 @@ use serde::Deserialize;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
-use crate::args::ClientArgs;
+use crate::client::args::ClientArgs;
+use crate::client::rpc;
+use crate::client::shape::ClusterState;
+use crate::client::target;
 use crate::failure::Failure;
 use crate::nodes;
-use crate::out::{Out, shown, spoken_time};
-use crate::rpc;
-use crate::shape::ClusterState;
-use crate::target;
+use crate::output::out::{Out, shown, spoken_time};
 use roundel_runtime::tls::Pin;
 
 const KEY_STATE: &str = "get_key_state";

@@ -6,9 +6,9 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use serde_json::json;
 
-use crate::credential::key;
+use crate::client::credential::key;
 use crate::failure::Failure;
-use crate::out::Out;
+use crate::output::out::Out;
 use crate::path::data_default;
 use crate::span;
 use roundel_base::access::Scope;

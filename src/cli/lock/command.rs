@@ -9,7 +9,7 @@ use nix::unistd::Pid;
 use super::lease::Lease;
 use super::terminal::{Terminal, Unshared};
 use crate::failure::{Failure, Kind};
-use crate::out::note;
+use crate::output::out::note;
 use crate::supervisor::{Caught, Event, GRACE, Launch, Signals, Supervisor};
 
 /// A command that has started.

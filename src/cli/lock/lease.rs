@@ -8,9 +8,9 @@ use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 
 use super::Args;
 use super::period::Period;
+use crate::client::fleet::Fleet;
 use crate::failure::{Failure, Kind};
-use crate::fleet::Fleet;
-use crate::out::shown;
+use crate::output::out::shown;
 use crate::supervisor::{Deadline, GRACE};
 
 /// A board waits so long for a lock.

@@ -11,9 +11,9 @@ use std::time::Duration;
 
 use self::command::Running;
 use self::lease::{Lease, Taken};
-use super::args::ClientArgs;
+use super::client::args::ClientArgs;
 use super::failure::{Failure, Kind};
-use super::out::note;
+use super::output::out::note;
 use super::span;
 
 /// Arguments of `roundel lock`.

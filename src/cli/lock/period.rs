@@ -13,9 +13,9 @@ use std::time::{Duration, Instant, SystemTime};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
+use crate::client::fleet::Fleet;
 use crate::failure::{Failure, Kind};
-use crate::fleet::Fleet;
-use crate::out::shown;
+use crate::output::out::shown;
 use crate::span;
 use roundel_base::id::Id;
 use roundel_base::strong::LOCKS;

@@ -12,7 +12,7 @@ use nix::sys::signal::{SigSet, Signal, killpg};
 use nix::unistd::{Pid, getpgrp, tcgetpgrp, tcsetpgrp};
 use tokio::signal::unix::{self, SignalKind};
 
-use crate::out::note;
+use crate::output::out::note;
 
 /// A shell says nothing when it brings a job that runs to the foreground, so that is looked for.
 const LOOK_PERIOD: Duration = Duration::from_millis(100);

@@ -15,7 +15,7 @@ use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 
 use super::failure::{Failure, Kind};
-use super::out::colours_wanted;
+use super::output::out::colours_wanted;
 use roundel_config::{LogConfig, LogFormat};
 use target::Spoken;
 use warning::Warnings;

@@ -10,10 +10,10 @@ use serde_json::{Map, Value, json};
 
 use super::program::{Program, lists};
 use super::{json_of, read, warn};
-use crate::args::ClientArgs;
+use crate::client::args::ClientArgs;
+use crate::client::target;
 use crate::failure::{Failure, Kind};
-use crate::out::{Out, note, shown};
-use crate::target;
+use crate::output::out::{Out, note, shown};
 
 const PROGRAM: &str = "program.json";
 

@@ -8,12 +8,12 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
-use crate::args::ClientArgs;
+use crate::client::args::ClientArgs;
+use crate::client::rpc::{Client, Route};
+use crate::client::shape::{ClusterState, Node, short};
+use crate::client::target;
 use crate::failure::Failure;
-use crate::out::{Out, note, shown};
-use crate::rpc::{Client, Route};
-use crate::shape::{ClusterState, Node, short};
-use crate::target;
+use crate::output::out::{Out, note, shown};
 use roundel_base::time::WallTime;
 
 /// `--follow` asks this often.

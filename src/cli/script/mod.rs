@@ -13,11 +13,11 @@ use clap::Subcommand;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
-use super::args::ClientArgs;
+use super::client::args::ClientArgs;
+use super::client::rpc::{Client, Route};
+use super::client::target;
 use super::failure::{Failure, Kind};
-use super::out::{Out, note, shown, table};
-use super::rpc::{Client, Route};
-use super::target;
+use super::output::out::{Out, note, shown, table};
 pub(crate) use program::{ABOUT, MASK};
 use program::{Program, Row};
 use roundel_base::{limit, text};
@@ -311,7 +311,7 @@ async fn show(name: &str, args: &ClientArgs, out: &mut Out) -> Result<(), Failur
     }
     match row.all["code"].as_str() {
         // Code is text of people, which a terminal must not take for commands.
-        Some(code) => write!(out, "{}", super::out::tame(code))?,
+        Some(code) => write!(out, "{}", super::output::out::tame(code))?,
         None => writeln!(
             out,
             "{}",

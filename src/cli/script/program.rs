@@ -3,9 +3,9 @@
 use serde_json::{Map, Value, json};
 
 use super::log::Records;
+use crate::client::rpc::Client;
 use crate::failure::Failure;
-use crate::out::{shown, spoken_time};
-use crate::rpc::Client;
+use crate::output::out::{shown, spoken_time};
 
 /// What a definition defines: its list in the program, its word, and what removes it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

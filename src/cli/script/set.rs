@@ -6,10 +6,10 @@ use serde_json::Value;
 
 use super::program::Program;
 use super::{read, say};
-use crate::args::ClientArgs;
+use crate::client::args::ClientArgs;
+use crate::client::target;
 use crate::failure::Failure;
-use crate::out::{Out, shown};
-use crate::target;
+use crate::output::out::{Out, shown};
 
 /// Arguments of `roundel script set`.
 #[derive(Debug, clap::Args)]

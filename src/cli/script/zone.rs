@@ -6,10 +6,10 @@ use serde_json::json;
 
 use super::program::Program;
 use super::warn;
-use crate::args::ClientArgs;
+use crate::client::args::ClientArgs;
+use crate::client::target;
 use crate::failure::Failure;
-use crate::out::{Out, shown};
-use crate::target;
+use crate::output::out::{Out, shown};
 
 /// Arguments of `roundel script zone`.
 #[derive(Debug, clap::Args)]

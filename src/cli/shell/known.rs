@@ -2,10 +2,10 @@
 
 use serde::Deserialize;
 
+use crate::client::shape::{NodeState, address, short};
+use crate::client::target::Found;
 use crate::failure::{Failure, Kind};
-use crate::out::shown;
-use crate::shape::{NodeState, address, short};
-use crate::target::Found;
+use crate::output::out::shown;
 use roundel_config::valid::PORT_DEFAULT;
 
 /// Start of an id that names a board.

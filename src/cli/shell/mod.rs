@@ -8,10 +8,10 @@
 
 use std::io::{BufRead, IsTerminal, Read, Write};
 
-use super::args::ClientArgs;
+use super::client::args::ClientArgs;
 use super::failure::{Failure, Kind};
-use super::out::Out;
-use super::terminal::{Ending, Settings};
+use super::output::out::Out;
+use super::output::terminal::{Ending, Settings};
 use roundel_base::limit;
 use roundel_base::text::{self, TextError};
 

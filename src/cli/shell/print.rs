@@ -2,7 +2,7 @@
 //!
 //! Works on the text, since reading it into values would round long numbers.
 
-use crate::out::{Paint, shown};
+use crate::output::out::{Paint, shown};
 
 /// Blanks of a level.
 const INDENT: usize = 2;

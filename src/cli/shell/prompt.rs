@@ -19,7 +19,7 @@ use tokio::sync::mpsc;
 
 use super::scan::Splitter;
 use super::session::COMMANDS;
-use crate::out::{note, shown};
+use crate::output::out::{note, shown};
 
 /// Lines kept.
 const HISTORY_MAX: usize = 1_000;

@@ -37,7 +37,7 @@ pub(crate) use self::signals::{Caught, Signals};
 use self::message::{Expiry, Order, Report, Start};
 use self::tree::Tree;
 use crate::failure::{Failure, Kind};
-use crate::out::note;
+use crate::output::out::note;
 
 /// A process that is asked to end is killed after this, unless a lease ends sooner.
 pub(crate) const GRACE: Duration = Duration::from_secs(2);

@@ -12,7 +12,7 @@ use nix::sys::signal::{Signal, kill, killpg};
 use nix::sys::wait::{Id, WaitPidFlag, waitid};
 use nix::unistd::{Pid, getpid};
 
-use crate::out::note;
+use crate::output::out::note;
 
 /// Processes that are ending are checked this often.
 const CHECK_PERIOD: Duration = Duration::from_millis(10);

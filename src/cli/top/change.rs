@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use super::poll::Poll;
 use super::view::{Said, Tone};
-use crate::out::shown;
-use crate::shape::Node;
+use crate::client::shape::Node;
+use crate::output::out::shown;
 
 /// What a person would want to be told, boards first, in the order of their ids.
 pub fn between(before: &Poll, after: &Poll) -> Vec<Said> {

@@ -5,8 +5,8 @@
 
 use super::canvas::{Area, Canvas, Line};
 use super::view::{Said, Tone, View};
-use crate::out::shortened;
-use crate::picture::{Ink, Mark, cells};
+use crate::output::out::shortened;
+use crate::output::picture::{Ink, Mark, cells};
 
 /// The picture is drawn when the part below the head has at least this.
 const PICTURE_ROOM: (usize, usize) = (64, 19);

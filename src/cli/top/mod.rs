@@ -11,12 +11,12 @@ use std::time::{Duration, Instant};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
 
-use super::args::ClientArgs;
+use super::client::args::ClientArgs;
+use super::client::rpc::Client;
+use super::client::target;
 use super::failure::Failure;
-use super::out::{Out, colours_wanted};
-use super::rpc::Client;
-use super::target;
-use super::terminal::{Ending, Settings};
+use super::output::out::{Out, colours_wanted};
+use super::output::terminal::{Ending, Settings};
 
 mod canvas;
 mod change;

@@ -10,10 +10,10 @@ use super::change;
 use super::poll::Poll;
 use super::rate::Rates;
 use super::view::{Column, Row, Said, Tone, View};
+use crate::client::shape::{Node, NodeStats};
 use crate::nodes::{mark, standing};
-use crate::out::{shown, spoken_time};
+use crate::output::out::{shown, spoken_time};
 use crate::ring::places;
-use crate::shape::{Node, NodeStats};
 
 /// Changes kept.
 const LOG_MAX: usize = 200;

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use serde_json::value::RawValue;
 
-use crate::rpc::{Client, Route, RpcError};
-use crate::shape::{BoardStats, Cluster, ClusterState, NodeState, NodeStats};
+use crate::client::rpc::{Client, Route, RpcError};
+use crate::client::shape::{BoardStats, Cluster, ClusterState, NodeState, NodeStats};
 
 /// In larger rings only the board that is asked shows its figures: every poll would make it ask
 /// all the others.

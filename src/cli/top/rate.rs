@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use crate::shape::{NodeStats, Operations};
+use crate::client::shape::{NodeStats, Operations};
 
 /// Latencies are those of this long.
 pub const WINDOW: Duration = Duration::from_secs(60);

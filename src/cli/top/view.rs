@@ -1,6 +1,6 @@
 //! What a screen of `roundel top` says: words and tones, without places and colours.
 
-use crate::picture::{Board, Mark};
+use crate::output::picture::{Board, Mark};
 
 /// What a text means; a drawing gives it a colour or a weight, never the only sign of it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -8,7 +8,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use super::poll::{self, Poll};
-use crate::rpc::{Client, RpcError};
+use crate::client::rpc::{Client, RpcError};
 
 /// Failures in a row after which other boards are asked.
 const FAILURES_MAX: u32 = 2;

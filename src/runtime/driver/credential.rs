@@ -6,7 +6,7 @@ use super::{Driver, Report};
 use roundel_base::access::Access;
 use roundel_base::call::Event;
 use roundel_proto::board::Board;
-use roundel_service::caller::Keys;
+use roundel_service::http::caller::Keys;
 
 /// The cluster's keys as this board holds them.
 pub(super) fn keys_of(board: &Board) -> Arc<Keys> {

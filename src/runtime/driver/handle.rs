@@ -12,7 +12,7 @@ use roundel_base::endpoint::SocketAddr;
 use roundel_base::hint::Hint;
 use roundel_base::owner::Credential;
 use roundel_base::program::Program;
-use roundel_service::caller::Keys;
+use roundel_service::http::caller::Keys;
 
 /// Puts calls to the board; cheap to clone.
 #[derive(Clone)]

@@ -45,7 +45,7 @@ use roundel_base::program::occasion::{Incident, Occasion};
 use roundel_base::store::StoreId;
 use roundel_base::time::{Now, Time, WallTime};
 use roundel_proto::board::{Board, LinkCommand, LinkEvent, LinkId, Route, Transmit};
-use roundel_service::caller::Keys;
+use roundel_service::http::caller::Keys;
 use roundel_telemetry::operation::{self, Operation};
 
 /// Inputs taken in one go before the queues are drained.

@@ -20,8 +20,8 @@ pub use census::{MemberSource, Slot, Strangers};
 use census::Census;
 use roundel_base::endpoint::{IpAddr, SocketAddr};
 use roundel_base::limit;
-use roundel_service::charge::Arrival;
 use roundel_service::exchange::{Answer, Post, Request};
+use roundel_service::http::charge::Arrival;
 use roundel_service::quota::{Class, RequestMemory, Source};
 use roundel_service::{Backend, Service};
 

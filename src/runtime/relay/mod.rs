@@ -24,7 +24,7 @@ use roundel_base::call::{Call, Reply};
 use roundel_base::endpoint::SocketAddr;
 use roundel_base::id::Id;
 use roundel_proto::relay::{Message, Output, Relay};
-use roundel_service::caller::Entrance;
+use roundel_service::http::caller::Entrance;
 use roundel_service::relay::{Answering, Ask, Audit, Entry, EntryKind, Log, request};
 use roundel_service::{Backend, Failure};
 use roundel_wire::jsonrpc::Code;

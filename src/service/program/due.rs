@@ -23,8 +23,8 @@ use super::log::End;
 use super::route::params_of;
 use super::{Target, lock};
 use crate::asker::{Asker, Attempt};
-use crate::destination::race;
 use crate::method::Outcome;
+use crate::race;
 use crate::{Backend, Failure, Service};
 
 /// What runs before a board leaves has so long.

@@ -22,8 +22,8 @@ use super::log::End;
 use super::running::Running;
 use super::turn::{Need, Turn};
 use crate::asker::Asker;
-use crate::destination::race;
 use crate::method::Outcome;
+use crate::race;
 use crate::{Backend, Failure, Service};
 
 /// The name that all posted code shares.

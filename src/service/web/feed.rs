@@ -20,8 +20,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::sync::{Notify, mpsc};
 
-use crate::destination::race;
 use crate::method::{Outcome, shown};
+use crate::race;
 use crate::{Backend, Service};
 use roundel_base::call::{Event, MemberView, Overview, VotersView};
 use roundel_base::endpoint::IpAddr;

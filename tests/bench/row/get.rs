@@ -2,8 +2,8 @@
 
 use std::net::SocketAddr;
 
-use roundel::cli::args::Consistency;
 use roundel::cli::bench::workload::{Mix, Task};
+use roundel::cli::client::args::Consistency;
 
 use crate::bare::{Bare, event_loop};
 use crate::etcd::{Call, Etcd};

@@ -22,8 +22,8 @@ use roundel::security::hex;
 use roundel::security::key::{ClusterKey, Keyring};
 use roundel::security::rnd1::Carriage;
 use roundel::security::rnd1::client::{ClientSession, Received, Sent};
-use roundel::service::caller::Keys;
 use roundel::service::exchange::{Answer, Request, Seal, Transport};
+use roundel::service::http::caller::Keys;
 use serde_json::{Value, json};
 use tokio::sync::watch;
 

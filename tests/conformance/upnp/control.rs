@@ -2,8 +2,8 @@
 
 use roundel::base::call::{Call, CallError};
 use roundel::base::item::Value;
-use roundel::service::device::{Kind, SERVICES, Service};
 use roundel::service::exchange::{Answer, Transport};
+use roundel::service::upnp::device::{Kind, SERVICES, Service};
 
 use super::{board, header, request, service, service_type, soap_body};
 use crate::fake::Alone;

@@ -11,8 +11,8 @@ mod lint;
 
 use bytes::Bytes;
 use roundel::base::endpoint::SocketAddr;
-use roundel::service::device::Service;
 use roundel::service::exchange::{Answer, Fields, Request, Transport};
+use roundel::service::upnp::device::Service;
 use roundel::wire::xml::Element;
 
 use crate::fake::{Alone, Setup, alone};

@@ -1,9 +1,10 @@
 //! Our own documents, as the running code serves them, under the linter; and the manual's tables.
 
 use roundel::base::id::Id;
-use roundel::service::device::{self, SERVICES};
+use roundel::service::Facts;
 use roundel::service::method::Table;
-use roundel::service::{Facts, control};
+use roundel::service::upnp::control;
+use roundel::service::upnp::device::{self, SERVICES};
 use roundel::wire::description::Description;
 use roundel::wire::ssdp::ConfigId;
 

@@ -1,0 +1,17 @@
+//! The client that the verbs use to talk to a board.
+//!
+//! | Module | |
+//! |---|---|
+//! | [`args`], [`target`] | the shared arguments; the board that they select |
+//! | [`rpc`], [`tls`], [`credential`] | JSON-RPC over HTTP; TLS; authentication |
+//! | [`fleet`] | failover to another board of the ring |
+//! | [`shape`], [`pages`] | the types of results; pagination |
+
+pub mod args;
+pub mod credential;
+pub mod fleet;
+pub mod pages;
+pub mod rpc;
+pub mod shape;
+pub mod target;
+pub mod tls;

@@ -1,0 +1,207 @@
+//! Lets many clients watch strong keys through a few calls to the leader.
+//!
+//! One change can wake every watch, and each answer can have 512 KiB. So only the first few watches
+//! wait at the leader. All others wait here, and share one watch of all strong keys. When that
+//! reports a key below their prefix, they fetch their changes, a few at a time.
+//!
+//! A watch registers before it fetches. So a change is either in what it fetches, or is reported by
+//! the shared watch afterwards. The service starts no tasks: one of the waiting watches polls the
+//! shared watch, and the next one continues when it leaves.
+
+use std::collections::BTreeMap;
+use std::pin::pin;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use tokio::sync::{Notify, SemaphorePermit};
+
+use roundel_base::call::{Call, CallError, Reply, StrongCall, StrongReply};
+use roundel_base::limit;
+use roundel_base::strong::PREFIX;
+use roundel_base::strong::request::Revision;
+use roundel_script::Later;
+
+use crate::quota::Overload;
+use crate::race;
+use crate::{Backend, Failure, Service, lock};
+
+/// The shared watch waits this long at a time. It outlives its last client by no more.
+const SHARED_WAIT: Duration = Duration::from_secs(10);
+/// After the shared watch has failed, the watches fetch again after this.
+const RETRY_DELAY: Duration = Duration::from_millis(250);
+
+/// A call that waits for a change.
+#[derive(Clone)]
+pub(crate) struct Watch {
+    pub(crate) prefix: String,
+    pub(crate) since: Revision,
+    wait: Duration,
+}
+
+/// The watches that wait in the service.
+#[derive(Default)]
+pub(crate) struct Watches {
+    registry: Mutex<Registry>,
+    /// The call of the shared watch. It is kept here so that no client's timeout abandons it.
+    shared: tokio::sync::Mutex<Option<Later<'static, Result<Reply, CallError>>>>,
+}
+
+#[derive(Default)]
+struct Registry {
+    last_number: u64,
+    /// The prefix of each watch, and the signal for it to fetch.
+    watches: BTreeMap<u64, (String, Arc<Notify>)>,
+}
+
+/// A watch is in the registry until this is dropped.
+struct Registration<'a> {
+    watches: &'a Watches,
+    number: u64,
+    changed: Arc<Notify>,
+}
+
+impl Watch {
+    /// None: the call is no watch for changes.
+    pub(crate) fn of(call: &Call) -> Option<Self> {
+        match call {
+            Call::Strong(StrongCall::Watch {
+                prefix,
+                since: Some(since),
+                after: None,
+                wait,
+            }) => Some(Watch {
+                prefix: prefix.clone(),
+                since: *since,
+                wait: *wait,
+            }),
+            _ => None,
+        }
+    }
+}
+
+impl Watches {
+    fn register(&self, prefix: &str) -> Registration<'_> {
+        let mut registry = lock(&self.registry);
+        registry.last_number += 1;
+        let (number, changed) = (registry.last_number, Arc::new(Notify::new()));
+        let entry = (prefix.to_owned(), changed.clone());
+        registry.watches.insert(number, entry);
+        Registration {
+            watches: self,
+            number,
+            changed,
+        }
+    }
+
+    /// Makes the watches fetch whose prefixes are affected.
+    fn wake(&self, is_affected: impl Fn(&str) -> bool) {
+        for (prefix, changed) in lock(&self.registry).watches.values() {
+            if is_affected(prefix) {
+                changed.notify_one();
+            }
+        }
+    }
+}
+
+impl Drop for Registration<'_> {
+    fn drop(&mut self) {
+        lock(&self.watches.registry).watches.remove(&self.number);
+    }
+}
+
+impl<B: Backend> Service<B> {
+    /// Waits for a change. Returns the board's reply, and the slot that its call has used.
+    pub(super) async fn watch(
+        &self,
+        watch: Watch,
+    ) -> Result<(Reply, Option<SemaphorePermit<'_>>), Failure> {
+        let ask = |wait| self.board.call(call(&watch.prefix, watch.since, wait));
+        let Some(ticket) = &self.ticket else {
+            return Ok((ask(watch.wait).await?, None));
+        };
+        let slots = self.quota().watch_slots(ticket.source());
+        if let Ok(slot) = slots.waiting.try_acquire() {
+            return Ok((ask(watch.wait).await?, Some(slot)));
+        }
+        let registration = self.shared.watches.register(&watch.prefix);
+        let mut deadline = pin!(self.sleep(watch.wait));
+        let mut is_late = false;
+        loop {
+            let slot = race(
+                slots.fetching.acquire(),
+                self.sleep(limit::OPERATION_TIME_MAX),
+            );
+            let slot = slot.await.ok_or(Overload::Work)?.ok();
+            let reply = ask(Duration::ZERO).await?;
+            let revision = match &reply {
+                Reply::Strong(StrongReply::Seen(seen))
+                    if !is_late && !seen.whole && seen.items.is_empty() =>
+                {
+                    seen.since
+                }
+                _ => return Ok((reply, slot)),
+            };
+            drop(slot);
+            let changed = race(registration.changed.notified(), self.share_watch(revision));
+            is_late = race(changed, deadline.as_mut()).await.is_none();
+        }
+    }
+
+    /// As [`Service::watch`], for the key whose name is the prefix. The leader knows only prefixes,
+    /// so the wait continues after changes of keys with longer names.
+    pub(super) async fn watch_key(
+        &self,
+        mut watch: Watch,
+    ) -> Result<(Reply, Option<SemaphorePermit<'_>>), Failure> {
+        let now = || (self.facts().entrance.now)().time;
+        let until = now() + watch.wait;
+        loop {
+            let (reply, slot) = self.watch(watch.clone()).await?;
+            let Reply::Strong(StrongReply::Seen(seen)) = &reply else {
+                return Ok((reply, slot));
+            };
+            let has_key = seen.items.iter().any(|it| it.0.as_str() == watch.prefix);
+            if seen.whole || seen.items.is_empty() || has_key || now() >= until {
+                return Ok((reply, slot));
+            }
+            (watch.since, watch.wait) = (seen.since, until.since(now()));
+        }
+    }
+
+    /// Polls the shared watch when no other client does, and never returns. If there is no shared
+    /// watch, it starts at `revision`.
+    async fn share_watch(&self, revision: Revision) {
+        let watches = &self.shared.watches;
+        let begin = |since| -> Later<'static, _> {
+            let board = self.board.clone();
+            Box::pin(async move { board.call(call(PREFIX, since, SHARED_WAIT)).await })
+        };
+        let mut shared = watches.shared.lock().await;
+        loop {
+            let reply = shared.get_or_insert_with(|| {
+                // Other watches may have fetched before `revision`.
+                watches.wake(|_| true);
+                begin(revision)
+            });
+            if let Ok(Reply::Strong(StrongReply::Seen(seen))) = reply.await {
+                *shared = Some(begin(seen.since));
+                watches.wake(|prefix| {
+                    let mut keys = seen.items.iter().map(|(key, ..)| key.as_str());
+                    seen.whole || keys.any(|key| key.starts_with(prefix))
+                });
+            } else {
+                *shared = None;
+                self.sleep(RETRY_DELAY).await;
+            }
+        }
+    }
+}
+
+fn call(prefix: &str, since: Revision, wait: Duration) -> Call {
+    Call::Strong(StrongCall::Watch {
+        prefix: prefix.to_owned(),
+        since: Some(since),
+        after: None,
+        wait,
+    })
+}

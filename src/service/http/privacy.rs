@@ -1,0 +1,91 @@
+//! The rules of a private ring for clients.
+//!
+//! Discovery documents, `/healthz`, the RND1 challenge and the login page stay public. Every other
+//! request needs credentials and TLS, unless it comes from the board itself. The check is made for
+//! all transports when the caller is identified, so a new route is closed unless it is listed here.
+
+use roundel_base::access::Caller;
+use roundel_wire::jsonrpc::{Code, Message};
+
+use super::path::{CHALLENGE, is_page, path};
+use crate::exchange::{Request, Transport};
+use crate::upnp::device;
+use crate::visitor::{Refusal, is_here, is_private, refuse};
+use crate::{Backend, Failure, Service};
+
+const FEED: &str = "/presentation/events";
+const NEEDS_CREDENTIALS: &str =
+    "this ring is private; use --key FILE, or send a token or log in over https://";
+const NEEDS_TLS: &str = "this ring is private and answers only over TLS; use https://";
+const BECAME_PRIVATE: &str = "the ring became private while this request ran, so its result is \
+                              withheld; ask again with credentials over https://";
+
+impl<B: Backend> Service<B> {
+    /// Checks a request against the rules of a private ring.
+    ///
+    /// # Errors
+    /// 401 with the next step.
+    pub(super) fn admit_private(&self, request: &Request, caller: Caller) -> Result<(), Refusal> {
+        match self.is_locked_for(request, caller) && !is_public(request) {
+            false => Ok(()),
+            true if matches!(caller, Caller::Stranger { .. }) => refuse(401, NEEDS_CREDENTIALS),
+            true => refuse(401, NEEDS_TLS),
+        }
+    }
+
+    /// Checks a request again before its result leaves. A watch may have waited since a time when
+    /// the ring was public.
+    ///
+    /// # Errors
+    /// 503, because the request may have been carried out.
+    pub(super) fn admit_result(&self, request: &Request, caller: Caller) -> Result<(), Refusal> {
+        match self.admit_private(request, caller).is_ok() || sets_privacy(request, caller) {
+            true => Ok(()),
+            false => refuse(503, BECAME_PRIVATE),
+        }
+    }
+
+    /// Returns whether the ring is private and this caller may see only what is public.
+    pub(crate) fn is_locked_for(&self, request: &Request, caller: Caller) -> bool {
+        self.is_private() && (matches!(caller, Caller::Stranger { .. }) || !is_private(request))
+    }
+
+    /// Checks that a result may be posted to the caller's host, which happens without TLS.
+    ///
+    /// # Errors
+    /// -32002 in a private ring, unless the caller runs on this board.
+    pub(super) fn admit_post(&self, request: &Request) -> Result<(), Failure> {
+        match self.is_private() && !is_here(request) {
+            false => Ok(()),
+            true => Err(not_posted()),
+        }
+    }
+}
+
+/// The refusal of a private ring to send a result to another address.
+pub(super) fn not_posted() -> Failure {
+    let reason = "this ring is private and posts no results in clear text; leave out reply-to and \
+                  X-Async-Location, and read the result from the connection";
+    Failure::new(Code::Unauthorized, reason)
+}
+
+/// Returns whether a private ring answers this request for anybody.
+fn is_public(request: &Request) -> bool {
+    let path = path(&request.target);
+    let service = path.strip_prefix("/service/");
+    let part = service.and_then(|rest| Some(rest.split_once('/')?.1));
+    request.transport != Transport::Zmq
+        && (matches!(path, "/description.xml" | "/healthz" | CHALLENGE)
+            || part == Some("description.xml")
+            || device::icon(path).is_some()
+            || is_page(path) && path != FEED)
+}
+
+/// Returns whether this is the very call that made the ring private. Its result holds no value.
+fn sets_privacy(request: &Request, caller: Caller) -> bool {
+    let Ok(Message::Single(Ok(call))) = Message::parse(&request.body) else {
+        return false;
+    };
+    let name = call.method.trim_start_matches('_');
+    caller == Caller::Member && matches!(name, "set_private" | "set-private")
+}
