@@ -9,6 +9,7 @@ use roundel_base::time::Now;
 impl Board {
     /// A client's call.
     pub fn handle_call(&mut self, now: Now, id: CallId, call: Call) {
+        self.cx.now = now;
         self.cx.counters.count("calls");
         match self.dispatch(now, id, call) {
             Ok(Some(reply)) => self.cx.out.answer(id, Ok(reply)),

@@ -23,6 +23,7 @@ use roundel_wire::peer::{Door, Hello, Message};
 impl Board {
     /// Something happened to a stream.
     pub fn handle_link(&mut self, now: Now, id: LinkId, event: LinkEvent) {
+        self.cx.now = now;
         match event {
             LinkEvent::Opened => self.greet_on(now, id),
             LinkEvent::Accepted { remote } => {

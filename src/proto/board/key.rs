@@ -72,6 +72,7 @@ impl Board {
 
     /// The keyring is in its file, or why it is not.
     pub fn handle_keyring(&mut self, now: Now, result: Result<(), String>) {
+        self.cx.now = now;
         if result.is_err() {
             self.cx
                 .rearm(now.time + limit::KEYRING_AGAIN_TIME, Timer::Keep);

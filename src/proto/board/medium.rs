@@ -8,6 +8,7 @@ use roundel_base::time::Now;
 impl Board {
     /// The answer to a [`Load`].
     pub fn handle_loaded(&mut self, now: Now, id: LoadId, result: Result<Loaded, StoreError>) {
+        self.cx.now = now;
         let Some(purpose) = self.cx.loads.remove(&id) else {
             return;
         };
@@ -75,6 +76,7 @@ impl Board {
         id: StoreId,
         result: Result<Vec<Outcome>, StoreError>,
     ) {
+        self.cx.now = now;
         let Some(purpose) = self.cx.stores.remove(&id) else {
             return;
         };

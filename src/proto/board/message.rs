@@ -480,6 +480,7 @@ impl Board {
 
     /// This board's service answered a request another board relayed.
     pub fn handle_relayed(&mut self, now: Now, token: u64, answer: Option<bytes::Bytes>) {
+        self.cx.now = now;
         self.calls.relayed(&mut self.cx, now, token, answer);
         self.settle(now);
     }

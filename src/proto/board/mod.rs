@@ -187,6 +187,7 @@ impl Board {
         metas: impl IntoIterator<Item = (String, Bytes)>,
         high_water: Option<Stamp>,
     ) {
+        self.cx.now = now;
         if let Some(stamp) = high_water {
             self.cx.clock = Hybrid::restored(stamp);
         }
@@ -226,6 +227,7 @@ impl Board {
 
     /// Discovery heard something.
     pub fn handle_hint(&mut self, now: Now, hint: &Hint) {
+        self.cx.now = now;
         let is_ours = hint.cluster == self.cx.settings.cluster_name;
         if !is_ours || hint.kind == HintKind::ByeBye || self.cx.phase == Phase::Departed {
             return;
@@ -256,6 +258,7 @@ impl Board {
 
     /// An orderly leave; without a call the event [`Event::Departed`] says when it is done.
     pub fn handle_stop(&mut self, now: Now, time_max: Duration) {
+        self.cx.now = now;
         self.member.stop(&mut self.cx, now, time_max);
         self.settle(now);
     }
@@ -263,6 +266,7 @@ impl Board {
     /// A datagram that is a frame. Anything but a SWIM packet or a part of the fingerprint, of a
     /// known member and with a tag that verifies, is dropped.
     pub fn handle_datagram(&mut self, now: Now, bytes: &[u8]) {
+        self.cx.now = now;
         match self.open_datagram(bytes) {
             Some((
                 peer,
@@ -298,6 +302,7 @@ impl Board {
 
     /// Runs what is due.
     pub fn handle_timeout(&mut self, now: Now) {
+        self.cx.now = now;
         if self.cx.phase != Phase::Departed {
             self.cx.detector.handle_timeout(now.time);
         }
@@ -358,11 +363,13 @@ impl Board {
 
     /// The driver's loop ran this late: suspicions are given more time.
     pub fn handle_lag(&mut self, now: Now, lag: Duration) {
+        self.cx.now = now;
         self.cx.detector.note_lag(now.time, lag);
     }
 
     /// The board is now reached at another address.
     pub fn handle_endpoint(&mut self, now: Now, endpoint: SocketAddr) {
+        self.cx.now = now;
         if self.cx.settings.endpoint != endpoint {
             self.cx.settings.endpoint = endpoint;
             // Streams from the old address lead nowhere and would not say so for minutes.

@@ -23,6 +23,7 @@ use roundel_wire::peer::Message;
 impl Board {
     /// This board keeps that credential: at the start, and when its password was changed here.
     pub fn handle_owner(&mut self, now: Now, credential: Credential) {
+        self.cx.now = now;
         if self.owner.as_ref().is_none_or(|ours| credential > *ours) {
             self.owner = Some(credential);
             self.tell_owner_to_all(now);

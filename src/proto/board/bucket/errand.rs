@@ -99,12 +99,12 @@ impl Bucket {
             _ => false,
         };
         if goes {
-            let store = cx.out.store(Batch {
+            let batch = Batch {
                 changes: vec![Change::Drop { key, version }],
                 high_water: None,
                 patient: true,
-            });
-            cx.stores.insert(store, StorePurpose::Collected);
+            };
+            cx.store(batch, StorePurpose::Collected);
         }
         if kind == Kind::Stray && goes {
             cx.counters.count("strays_dropped");

@@ -50,8 +50,7 @@ impl Bucket {
         call: u64,
         page: &PageRequest,
     ) {
-        let load = cx.out.load(scan::page_of(page));
-        cx.loads.insert(load, LoadPurpose::PeerList { from, call });
+        cx.load(scan::page_of(page), LoadPurpose::PeerList { from, call });
     }
 
     pub(in crate::board) fn answer_list(
@@ -81,15 +80,15 @@ impl Bucket {
         page: PageRequest,
         held: Held,
     ) {
-        let load = cx.out.load(Load::Heads {
+        let load = Load::Heads {
             after: page.after,
             prefix: page.prefix,
             which: Which::All,
             items_max: page.limit.clamp(1, limit::PAGE_ITEMS_MAX),
             whole_max: WHOLE_MAX,
-        });
+        };
         let purpose = LoadPurpose::PeerDiffering { from, call, held };
-        cx.loads.insert(load, purpose);
+        cx.load(load, purpose);
     }
 
     /// What this board holds is known: what the other lacks of it is gathered.
@@ -126,13 +125,13 @@ impl Bucket {
             }
             last = Some(key.clone());
             if head.value.is_none() && head.size.is_some() {
-                let load = cx.out.load(Load::Item(key.clone()));
+                let load = Load::Item(key.clone());
                 let purpose = LoadPurpose::PeerDiffers {
                     task,
                     position,
                     key,
                 };
-                cx.loads.insert(load, purpose);
+                cx.load(load, purpose);
                 waiting += 1;
             } else {
                 let record = Record {

@@ -343,11 +343,11 @@ impl Bucket {
         let whole = !operation.is_some_and(|it| matches!(it.goal, Goal::Remove));
         for to in asks {
             if to == cx.me {
-                let load = cx.out.load(match whole {
+                let load = match whole {
                     true => Load::Item(key.clone()),
                     false => Load::Head(key.clone()),
-                });
-                cx.loads.insert(load, LoadPurpose::LocalRead(id));
+                };
+                cx.load(load, LoadPurpose::LocalRead(id));
             } else {
                 let read = Message::Read {
                     operation: id,
@@ -519,7 +519,6 @@ impl Bucket {
             let key = key.clone();
             batch.changes.insert(0, Change::Drop { key, version });
         }
-        let store = cx.out.store(batch);
         let purpose = StorePurpose::LocalWrite {
             operation,
             attempt,
@@ -529,7 +528,7 @@ impl Bucket {
                 agreement,
             },
         };
-        cx.stores.insert(store, purpose);
+        cx.store(batch, purpose);
     }
 
     /// Another board has taken the stamp of an operation: the own copy takes it as well.

@@ -83,13 +83,12 @@ impl Bucket {
             agreement: write.agreement,
         };
         let batch = cx.item_batch(write.item, write.patient);
-        let store = cx.out.store(batch);
         let purpose = StorePurpose::PeerWrite {
             from,
             operation,
             accepted,
         };
-        cx.stores.insert(store, purpose);
+        cx.store(batch, purpose);
     }
 
     pub(in crate::board) fn answer_write(
@@ -127,12 +126,11 @@ impl Bucket {
             return;
         }
         cx.pace.note_client(now.time);
-        let load = cx.out.load(match whole {
+        let load = match whole {
             true => Load::Item(key),
             false => Load::Head(key),
-        });
-        cx.loads
-            .insert(load, LoadPurpose::PeerRead { from, operation });
+        };
+        cx.load(load, LoadPurpose::PeerRead { from, operation });
     }
 
     pub(in crate::board) fn answer_read(
@@ -187,10 +185,9 @@ impl Bucket {
         }
         let task = cx.out.draw();
         for (position, (key, _)) in items.iter().enumerate() {
-            let load = cx.out.load(Load::Head(key.clone()));
             let position = position as u32;
-            cx.loads
-                .insert(load, LoadPurpose::Compare { task, position });
+            let purpose = LoadPurpose::Compare { task, position };
+            cx.load(Load::Head(key.clone()), purpose);
         }
         let left = items.len();
         let compare = Compare {

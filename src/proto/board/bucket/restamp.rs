@@ -70,8 +70,7 @@ impl Bucket {
             return;
         }
         self.operations.errands.loading.insert(key.clone());
-        let load = cx.out.load(Load::Item(key.clone()));
-        cx.loads.insert(load, LoadPurpose::Renewal(key.clone()));
+        cx.load(Load::Item(key.clone()), LoadPurpose::Renewal(key.clone()));
     }
 
     /// The item to be stamped anew is read.

@@ -65,8 +65,7 @@ impl Bucket {
         page: PageRequest,
     ) -> Result<Option<Reply>, CallError> {
         cx.check_store()?;
-        let load = cx.out.load(page_of(&page));
-        cx.loads.insert(load, LoadPurpose::List(call));
+        cx.load(page_of(&page), LoadPurpose::List(call));
         Ok(None)
     }
 
@@ -125,8 +124,7 @@ impl Bucket {
             leased: BTreeMap::new(),
         };
         self.scans.running.insert(id, scan);
-        let load = cx.out.load(page_of(page));
-        cx.loads.insert(load, LoadPurpose::ScanLocal(id));
+        cx.load(page_of(page), LoadPurpose::ScanLocal(id));
     }
 
     pub(in crate::board) fn scanned_here(

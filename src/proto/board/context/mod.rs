@@ -38,7 +38,7 @@ use roundel_base::item::Key;
 use roundel_base::member::{Contact, Life, RingMode};
 use roundel_base::pointer::AskId;
 use roundel_base::rng::{Rng, RngExt};
-use roundel_base::store::{LoadId, StoreId};
+use roundel_base::store::{Batch, Load, LoadId, StoreId};
 use roundel_base::table::Table;
 use roundel_base::time::{Now, Time};
 use roundel_wire::peer::{Agreement, SyncRequest};
@@ -289,6 +289,9 @@ pub(in crate::board) struct Linked {
 
 /// What all parts share.
 pub(in crate::board) struct Context {
+    /// The time of the input that is being handled. Every `Board::handle_*` that is given a time
+    /// sets it first.
+    pub(in crate::board) now: Now,
     pub(in crate::board) settings: Settings,
     /// The numbers that this board lists in its hello.
     pub(in crate::board) protocols: Vec<u8>,
@@ -359,6 +362,7 @@ impl Context {
         let detector_rng = roundel_base::rng::seeded(detector_seed, 1);
         Context {
             detector: Detector::new(peer, detector_rng, settings.suspicion.fresh()),
+            now,
             settings,
             protocols: crate::session::protocols(false),
             me,
@@ -392,6 +396,20 @@ impl Context {
             counters: Counters::default(),
             notices: VecDeque::new(),
         }
+    }
+
+    /// Queues a read from the store. `purpose` selects the handler of the result.
+    pub(in crate::board) fn load(&mut self, load: Load, purpose: LoadPurpose) {
+        let id = self.out.load(load);
+        self.loads.insert(id, purpose);
+    }
+
+    /// Queues a write to the store. `purpose` selects the handler of the result. A message can be
+    /// held back until the write is durable by naming the returned id.
+    pub(in crate::board) fn store(&mut self, batch: Batch, purpose: StorePurpose) -> StoreId {
+        let id = self.out.store(batch);
+        self.stores.insert(id, purpose);
+        id
     }
 
     pub(in crate::board) fn arm(&mut self, at: Time, timer: Timer) {

@@ -220,12 +220,12 @@ impl Duty {
                         name: META_DUTY,
                         value: Some(value),
                     };
-                    let id = cx.out.store(Batch {
+                    let batch = Batch {
                         changes: vec![change],
                         high_water: Some(cx.clock.high_water()),
                         patient: true,
-                    });
-                    cx.stores.insert(id, StorePurpose::DutyNote);
+                    };
+                    cx.store(batch, StorePurpose::DutyNote);
                 }
             }
         }

@@ -152,8 +152,7 @@ impl Sweep {
             whole_max: 0,
         };
         self.is_loading = true;
-        let id = cx.out.load(page);
-        cx.loads.insert(id, LoadPurpose::Sweep);
+        cx.load(page, LoadPurpose::Sweep);
     }
 
     /// The keys of a page that the first task's trigger is to be shown.

@@ -230,11 +230,11 @@ impl Member {
             name,
             value: value.clone(),
         };
-        let store = cx.out.store(Batch {
+        let batch = Batch {
             changes: metas.iter().map(change).collect(),
             high_water: None,
             patient: false,
-        });
-        cx.stores.insert(store, StorePurpose::Mark);
+        };
+        cx.store(batch, StorePurpose::Mark);
     }
 }

@@ -402,8 +402,7 @@ impl Member {
             high_water: Some(cx.clock.high_water()),
             patient: false,
         };
-        let id = cx.out.store(batch);
-        cx.stores.insert(id, StorePurpose::Roster);
+        let id = cx.store(batch, StorePurpose::Roster);
         cx.roster_storing = Some(id);
     }
 

@@ -226,8 +226,7 @@ impl Keeper {
             high_water: Some(cx.clock.high_water()),
             patient: false,
         };
-        let id = cx.out.store(batch);
-        cx.stores.insert(id, StorePurpose::Program);
+        let id = cx.store(batch, StorePurpose::Program);
         self.storing = Some(Storing { id, entries, calls });
     }
 

@@ -126,8 +126,7 @@ impl Repair {
         };
         self.sync.running.insert(operation, comparison);
         cx.counters.count("syncs");
-        let load = cx.out.load(Load::Tree);
-        cx.loads.insert(load, LoadPurpose::SyncBegin(operation));
+        cx.load(Load::Tree, LoadPurpose::SyncBegin(operation));
         cx.arm(now.time + STEP_TIME, Timer::Comparison(operation));
     }
 
@@ -179,13 +178,12 @@ impl Repair {
         operation: u64,
         body: SyncRequest,
     ) {
-        let load = cx.out.load(Load::Tree);
         let purpose = LoadPurpose::SyncAnswer {
             from,
             operation,
             body: Box::new(body),
         };
-        cx.loads.insert(load, purpose);
+        cx.load(Load::Tree, purpose);
     }
 
     pub(in crate::board) fn answer_sync(

@@ -27,14 +27,14 @@ impl Repair {
         let Some(discard) = &self.handover.discard else {
             return;
         };
-        let load = cx.out.load(Load::Heads {
+        let load = Load::Heads {
             after: discard.after.clone(),
             prefix: String::new(),
             which: Which::All,
             items_max: PAGE_ITEMS,
             whole_max: 0,
-        });
-        cx.loads.insert(load, LoadPurpose::Discard);
+        };
+        cx.load(load, LoadPurpose::Discard);
     }
 
     pub(in crate::board) fn discard_page(
@@ -60,12 +60,12 @@ impl Repair {
             key,
             version: head.version,
         });
-        let store = cx.out.store(Batch {
+        let batch = Batch {
             changes: changes.collect(),
             high_water: None,
             patient: true,
-        });
-        cx.stores.insert(store, StorePurpose::Discarded);
+        };
+        cx.store(batch, StorePurpose::Discarded);
     }
 
     /// A page is gone from flash; or not, then all is looked at again.

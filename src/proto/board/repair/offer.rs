@@ -224,8 +224,8 @@ impl Repair {
             pass.pushes.insert(operation, (peer, position));
             let Offered { key, head, .. } = &pass.page[position];
             if head.value.is_none() && head.size.is_some() {
-                let load = cx.out.load(Load::Item(key.clone()));
-                cx.loads.insert(load, LoadPurpose::HandoverItem(operation));
+                let purpose = LoadPurpose::HandoverItem(operation);
+                cx.load(Load::Item(key.clone()), purpose);
                 continue;
             }
             let record = Record {

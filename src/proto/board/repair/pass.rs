@@ -103,14 +103,14 @@ impl Repair {
 
     pub(super) fn load_handover_page(&mut self, cx: &mut Context, after: Option<Key>) {
         let which = self.pass_cells().map_or(Which::All, Which::Cells);
-        let load = cx.out.load(Load::Heads {
+        let load = Load::Heads {
             after,
             prefix: String::new(),
             which,
             items_max: PAGE_ITEMS,
             whole_max: WHOLE_MAX,
-        });
-        cx.loads.insert(load, LoadPurpose::HandoverPage);
+        };
+        cx.load(load, LoadPurpose::HandoverPage);
     }
 
     pub(in crate::board) fn handover_page(
@@ -256,12 +256,12 @@ impl Repair {
             self.next_page(cx, now);
         } else {
             let count = changes.len();
-            let store = cx.out.store(Batch {
+            let batch = Batch {
                 changes,
                 high_water: None,
                 patient: true,
-            });
-            cx.stores.insert(store, StorePurpose::Dropped(count));
+            };
+            cx.store(batch, StorePurpose::Dropped(count));
             self.next_page(cx, now);
         }
     }

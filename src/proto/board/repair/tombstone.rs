@@ -84,8 +84,7 @@ impl Repair {
             return;
         }
         self.collect.looked = Some(now.time);
-        let load = cx.out.load(Load::Tree);
-        cx.loads.insert(load, LoadPurpose::TombstoneCount);
+        cx.load(Load::Tree, LoadPurpose::TombstoneCount);
         self.collect.loading = true;
     }
 
@@ -103,14 +102,14 @@ impl Repair {
         if let Ok(Loaded::Tree { tombstones, .. }) = result
             && tombstones > 0
         {
-            let load = cx.out.load(Load::Heads {
+            let load = Load::Heads {
                 after: self.collect.after.take(),
                 prefix: String::new(),
                 which: Which::Tombstones,
                 items_max: PAGE_ITEMS,
                 whole_max: 0,
-            });
-            cx.loads.insert(load, LoadPurpose::TombstonePage);
+            };
+            cx.load(load, LoadPurpose::TombstonePage);
             self.collect.loading = true;
         }
     }
@@ -276,11 +275,11 @@ impl Repair {
             .into_iter()
             .map(|(key, version)| Change::Drop { key, version })
             .collect();
-        let store = cx.out.store(Batch {
+        let batch = Batch {
             changes,
             high_water: None,
             patient: true,
-        });
-        cx.stores.insert(store, StorePurpose::Collected);
+        };
+        cx.store(batch, StorePurpose::Collected);
     }
 }

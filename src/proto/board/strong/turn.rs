@@ -155,6 +155,8 @@ impl Strong {
     /// What the inputs of a turn have come to is written and sent at once. False: there is nothing.
     pub(in crate::board) fn flush(&mut self, cx: &mut Context) -> Option<Now> {
         let now = self.is_dirty.take()?;
+        // A poll has no time of its own: the output belongs to the input that produced it.
+        cx.now = now;
         let voter = self.voter.as_mut()?;
         if let Some((ticket, writes)) = voter.poll_store() {
             let changes = self.card.write(writes, &mut voter.state);
