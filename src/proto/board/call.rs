@@ -8,7 +8,6 @@ use super::context::{CallPurpose, Context, Timer};
 use super::outbox::RelayedRequest;
 use roundel_base::id::Id;
 use roundel_base::limit;
-use roundel_base::time::Now;
 use roundel_wire::peer::{Message, RingCall, RingReply};
 
 /// A call is answered within this.
@@ -37,16 +36,15 @@ impl Calls {
     pub(super) fn begin(
         &mut self,
         cx: &mut Context,
-        now: Now,
         to: &Id,
         body: RingCall,
         purpose: CallPurpose,
     ) {
         let call = cx.out.draw();
         self.waiting.insert(call, Pending { to: *to, purpose });
-        cx.arm(now.time + ANSWER_TIME_MAX, Timer::RingCall(call));
+        cx.arm(cx.now.time + ANSWER_TIME_MAX, Timer::RingCall(call));
         let after = cx.roster_storing;
-        cx.send_after(now, to, &Message::RingCall { call, body }, after);
+        cx.send_after(to, &Message::RingCall { call, body }, after);
     }
 
     /// Nobody waits for an answer any longer.
@@ -92,18 +90,12 @@ impl Calls {
     }
 
     /// The service has answered such a request.
-    pub(super) fn relayed(
-        &mut self,
-        cx: &mut Context,
-        now: Now,
-        token: u64,
-        answer: Option<bytes::Bytes>,
-    ) {
+    pub(super) fn relayed(&mut self, cx: &mut Context, token: u64, answer: Option<bytes::Bytes>) {
         let Some((from, call)) = self.relayed.remove(&token) else {
             return;
         };
         let body = RingReply::Relayed(answer);
-        cx.send(now, &from, &Message::RingReply { call, body });
+        cx.send(&from, &Message::RingReply { call, body });
     }
 }
 

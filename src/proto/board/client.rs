@@ -11,19 +11,20 @@ impl Board {
     pub fn handle_call(&mut self, now: Now, id: CallId, call: Call) {
         self.cx.now = now;
         self.cx.counters.count("calls");
-        match self.dispatch(now, id, call) {
+        match self.dispatch(id, call) {
             Ok(Some(reply)) => self.cx.out.answer(id, Ok(reply)),
             Ok(None) => {}
             Err(error) => self.cx.out.answer(id, Err(error)),
         }
-        self.settle(now);
+        self.settle();
     }
 
     // Long function: one arm for each call.
-    fn dispatch(&mut self, now: Now, id: CallId, call: Call) -> Result<Option<Reply>, CallError> {
+    fn dispatch(&mut self, id: CallId, call: Call) -> Result<Option<Reply>, CallError> {
+        let now = self.cx.now;
         match call {
-            Call::Overview => Ok(Some(self.overview(now))),
-            Call::Join { sponsor } => self.member.join(&mut self.cx, now, id, sponsor),
+            Call::Overview => Ok(Some(self.overview())),
+            Call::Join { sponsor } => self.member.join(&mut self.cx, id, sponsor),
             Call::Put { ref key, .. }
             | Call::Remove { ref key, .. }
             | Call::Get { ref key, .. }
@@ -32,15 +33,13 @@ impl Board {
                 let called = self.strong.call(&mut self.cx, now, id, &call);
                 called.map(|()| None)
             }
-            Call::Put { .. } | Call::Remove { .. } | Call::Get { .. } => {
-                self.ordinary(now, id, call)
-            }
+            Call::Put { .. } | Call::Remove { .. } | Call::Get { .. } => self.ordinary(id, call),
             Call::Strong(call) => {
                 let called = self.strong.strong_call(&mut self.cx, now, id, call);
                 called.map(|()| None)
             }
             Call::ListItems(page) => self.bucket.list(&mut self.cx, id, page),
-            Call::ScanItems(page) => self.scan(now, id, page),
+            Call::ScanItems(page) => self.scan(id, page),
             Call::FindSuccessor(Some(target)) if self.cx.is_partial() => {
                 self.look_up(id, target, true)
             }
@@ -56,7 +55,7 @@ impl Board {
             Call::InitFingers => self.init_fingers().map(Some),
             Call::FixFingers => self.fix_fingers().map(Some),
             Call::Notify { node } => self.notified_by(node).map(Some),
-            Call::Leave(LeaveMode::Orderly) => self.member.leave(&mut self.cx, now, Some(id)),
+            Call::Leave(LeaveMode::Orderly) => self.member.leave(&mut self.cx, Some(id)),
             Call::Leave(LeaveMode::Immediate) => {
                 self.member.leave_immediately(&mut self.cx).map(Some)
             }
@@ -64,21 +63,21 @@ impl Board {
                 self.strong.pause(&mut self.cx, now, id);
                 Ok(None)
             }
-            Call::Forget { id } => self.forget(now, &id).map(Some),
-            Call::KeyState => Ok(Some(self.key_state(now))),
-            Call::Accept { id } => self.accept(now, id).map(Some),
-            Call::AskIn => self.ask_in(now, id),
+            Call::Forget { id } => self.forget(&id).map(Some),
+            Call::KeyState => Ok(Some(self.key_state())),
+            Call::Accept { id } => self.accept(id).map(Some),
+            Call::AskIn => self.ask_in(id),
             Call::Refuse { id } => {
                 self.keys.refuse(id);
-                Ok(Some(self.key_state(now)))
+                Ok(Some(self.key_state()))
             }
-            Call::MakeCode => self.make_code(now).map(Some),
-            Call::EnterCode { code } => self.enter_code(now, id, code),
-            Call::Confirm { seen } => self.confirm(now, id, seen),
-            Call::Rotate { without } => self.rotate(now, id, without),
-            Call::SetPrivate(is_on) => self.set_private(now, id, is_on),
+            Call::MakeCode => self.make_code().map(Some),
+            Call::EnterCode { code } => self.enter_code(id, code),
+            Call::Confirm { seen } => self.confirm(id, seen),
+            Call::Rotate { without } => self.rotate(id, without),
+            Call::SetPrivate(is_on) => self.set_private(id, is_on),
             Call::Define(changes) => {
-                let defined = self.program.define(&mut self.cx, now, id, changes);
+                let defined = self.program.define(&mut self.cx, id, changes);
                 defined.map(|()| None)
             }
             Call::Touched { .. }
@@ -89,15 +88,16 @@ impl Board {
             | Call::Raised { .. }
             | Call::Ran { .. }
             | Call::Duties => {
-                self.duty.call(&mut self.cx, now, id, call);
+                self.duty.call(&mut self.cx, id, call);
                 Ok(None)
             }
-            Call::Relay { dest, request } => self.relay(now, id, dest, request),
+            Call::Relay { dest, request } => self.relay(id, dest, request),
         }
     }
 
-    fn forget(&mut self, now: Now, id: &Id) -> Result<Reply, CallError> {
-        let reply = match self.member.forget(&mut self.cx, now, id) {
+    fn forget(&mut self, id: &Id) -> Result<Reply, CallError> {
+        let now = self.cx.now;
+        let reply = match self.member.forget(&mut self.cx, id) {
             // The roster has given it up before.
             Err(CallError::UnknownNode(_)) if self.strong.counts_on(id) => Reply::Done,
             forgotten => forgotten?,
@@ -107,21 +107,16 @@ impl Board {
     }
 
     /// A call on an ordinary key.
-    pub(super) fn ordinary(
-        &mut self,
-        now: Now,
-        id: CallId,
-        call: Call,
-    ) -> Result<Option<Reply>, CallError> {
+    pub(super) fn ordinary(&mut self, id: CallId, call: Call) -> Result<Option<Reply>, CallError> {
         let (cx, bucket) = (&mut self.cx, &mut self.bucket);
         match call {
             Call::Put {
                 key,
                 value,
                 consistency,
-            } => bucket.put(cx, now, id, key, Some(value), consistency),
-            Call::Remove { key, consistency } => bucket.remove(cx, now, id, key, consistency),
-            Call::Get { key, consistency } => bucket.get(cx, now, id, key, consistency),
+            } => bucket.put(cx, id, key, Some(value), consistency),
+            Call::Remove { key, consistency } => bucket.remove(cx, id, key, consistency),
+            Call::Get { key, consistency } => bucket.get(cx, id, key, consistency),
             _ => Err(CallError::Internal("no call on a key".into())),
         }
     }

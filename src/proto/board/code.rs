@@ -21,7 +21,7 @@ use roundel_base::endpoint::SocketAddr;
 use roundel_base::id::Id;
 use roundel_base::limit;
 use roundel_base::table::Table;
-use roundel_base::time::{Now, Time};
+use roundel_base::time::Time;
 use roundel_security::spake2::Parties;
 use roundel_wire::peer::{CodeStep, Door, Message};
 
@@ -60,7 +60,7 @@ fn invalid<T>(text: impl Into<String>) -> Result<T, CallError> {
 
 impl Board {
     /// The owner has this member make a code.
-    pub(super) fn make_code(&mut self, now: Now) -> Result<Reply, CallError> {
+    pub(super) fn make_code(&mut self) -> Result<Reply, CallError> {
         self.cx.check_ring()?;
         if self.keys.is_open() {
             return invalid("this cluster is open: every board may join without a code");
@@ -69,10 +69,10 @@ impl Board {
             return invalid("a code is being tried on this board; wait until that has ended");
         }
         let code = JoinCode::draw(&mut self.cx.rng);
-        self.keys.codes.make(now.time, code.clone());
-        self.arm_code(now);
+        self.keys.codes.make(self.cx.now.time, code.clone());
+        self.arm_code();
         self.cx.counters.count("codes_made");
-        match self.keys.codes.view(now.time) {
+        match self.keys.codes.view(self.cx.now.time) {
             Some(view) => Ok(Reply::Code { code, view }),
             None => Err(CallError::Internal("a new code is void".into())),
         }
@@ -81,7 +81,6 @@ impl Board {
     /// A person entered a code here.
     pub(super) fn enter_code(
         &mut self,
-        now: Now,
         call: CallId,
         code: JoinCode,
     ) -> Result<Option<Reply>, CallError> {
@@ -115,11 +114,11 @@ impl Board {
         self.keys.codes.enter(code);
         self.join_code.entering = Some(Entering {
             call,
-            until: now.time + limit::JOIN_CODE_TRIED_MAX,
+            until: self.cx.now.time + limit::JOIN_CODE_TRIED_MAX,
             greeted: Table::new(),
             judged: None,
         });
-        self.code_due(now);
+        self.code_due();
         Ok(None)
     }
 
@@ -164,14 +163,14 @@ impl Board {
     }
 
     /// The other side's step.
-    pub(super) fn code_step(&mut self, now: Now, id: LinkId, step: &CodeStep) {
+    pub(super) fn code_step(&mut self, id: LinkId, step: &CodeStep) {
         let proof = self.join_code.links.remove(&id).flatten();
         let mine = matches!(proof, Some(Proof::Offered { .. } | Proof::Shown { .. }));
         let Some((parties, _)) = self.parties(id, mine) else {
             return;
         };
         let codes = &mut self.keys.codes;
-        match codes.handle(now.time, parties, proof, step, &mut self.cx.rng) {
+        match codes.handle(self.cx.now.time, parties, proof, step, &mut self.cx.rng) {
             Step::Send(proof, step) => self.send_code(id, Some(proof), step),
             Step::LetIn(_) if self.keys.is_revoked(&parties.newcomer) => {
                 self.links.drop_link(&mut self.cx, id, true);
@@ -194,7 +193,7 @@ impl Board {
             }
             Step::End => self.links.drop_link(&mut self.cx, id, true),
         }
-        self.note_verdict(now);
+        self.note_verdict();
     }
 
     /// A newcomer has proved the code: it is given the key as if its id had been accepted.
@@ -209,46 +208,47 @@ impl Board {
     }
 
     /// A link is gone, perhaps without a last word.
-    pub(super) fn code_link_gone(&mut self, now: Now, id: LinkId) {
+    pub(super) fn code_link_gone(&mut self, id: LinkId) {
         if let Some(Some(proof)) = self.join_code.links.remove(&id) {
             self.keys.codes.closed(&proof);
-            self.note_verdict(now);
+            self.note_verdict();
         }
     }
 
-    fn note_verdict(&mut self, now: Now) {
+    fn note_verdict(&mut self) {
         let judged = matches!(self.keys.codes.verdict(), Some(Verdict::Wrong { .. }));
         if let Some(entering) = self.join_code.entering.as_mut().filter(|_| judged) {
-            entering.judged.get_or_insert(now.time);
+            entering.judged.get_or_insert(self.cx.now.time);
         }
     }
 
     /// A code is void, or one is being tried.
-    pub(super) fn code_due(&mut self, now: Now) {
-        self.keys.codes.handle_timeout(now.time);
-        self.try_code(now);
-        self.arm_code(now);
+    pub(super) fn code_due(&mut self) {
+        self.keys.codes.handle_timeout(self.cx.now.time);
+        self.try_code();
+        self.arm_code();
     }
 
-    fn arm_code(&mut self, now: Now) {
+    fn arm_code(&mut self) {
         let trying = self.join_code.entering.as_ref();
-        let trying = trying.map(|_| now.time + TRY_PERIOD);
+        let trying = trying.map(|_| self.cx.now.time + TRY_PERIOD);
         let due = self.keys.codes.poll_timeout().into_iter().chain(trying);
         if let Some(due) = due.min() {
             self.cx.rearm(due, Timer::Code);
         }
     }
 
-    fn try_code(&mut self, now: Now) {
+    fn try_code(&mut self) {
         let Some(entering) = &self.join_code.entering else {
             return;
         };
-        let waited = |since: Time| now.time.since(since) >= VERDICT_PATIENCE;
+        let waited = |since: Time| self.cx.now.time.since(since) >= VERDICT_PATIENCE;
         let proved = self.keys.codes.proved().is_some();
-        let over = now.time >= entering.until || (!proved && entering.judged.is_some_and(waited));
+        let over =
+            self.cx.now.time >= entering.until || (!proved && entering.judged.is_some_and(waited));
         if !self.cx.is_alone() {
             let reply = match proved {
-                true => Ok(self.key_state(now)),
+                true => Ok(self.key_state()),
                 false => invalid(
                     "this board came into a ring by itself before the code was proved; `roundel \
                      nodes` shows which",
@@ -258,19 +258,19 @@ impl Board {
         } else if over {
             self.stop_trying(Err(self.why_not_in(proved)));
         } else if !proved {
-            self.greet_for_code(now);
+            self.greet_for_code();
         }
     }
 
     /// Opens links to boards of the cluster's name that may have the code.
-    fn greet_for_code(&mut self, now: Now) {
+    fn greet_for_code(&mut self) {
         let Some(entering) = &self.join_code.entering else {
             return;
         };
         let codes = &self.keys.codes;
         let due = |id: &Id| {
             let last = entering.greeted.get(id);
-            codes.may_try(id) && last.is_none_or(|at| now.time.since(*at) >= AGAIN_PERIOD)
+            codes.may_try(id) && last.is_none_or(|at| self.cx.now.time.since(*at) >= AGAIN_PERIOD)
         };
         let to_greet = self.join_code.heard.iter().filter(|(id, _)| due(id));
         let to_greet: Vec<(Id, SocketAddr)> = to_greet.map(|(id, at)| (*id, *at)).collect();
@@ -280,9 +280,9 @@ impl Board {
                 continue;
             }
             if let Some(entering) = &mut self.join_code.entering {
-                entering.greeted.insert(id, now.time);
+                entering.greeted.insert(id, self.cx.now.time);
             }
-            self.links.open_link(&mut self.cx, now, endpoint, Some(id));
+            self.links.open_link(&mut self.cx, endpoint, Some(id));
         }
     }
 

@@ -9,7 +9,6 @@ use crate::fingerprint::{Group, Progress};
 use roundel_base::call::Event;
 use roundel_base::keys::Fingerprint;
 use roundel_base::limit;
-use roundel_base::time::Now;
 use roundel_security::key::Kid;
 use roundel_wire::peer::{Knowledge, Message};
 
@@ -22,7 +21,7 @@ pub(super) struct Basis {
 
 impl Board {
     /// Carries changes of the ring into the machine, and what it wants sent out of it.
-    pub(super) fn settle_fingerprint(&mut self, now: Now) {
+    pub(super) fn settle_fingerprint(&mut self) {
         let basis = self.needs_fingerprint().then(|| Basis {
             // Diskless boards get the key as well.
             roster: self.cx.knowledge(),
@@ -35,7 +34,7 @@ impl Board {
                 kid: basis.kid,
             });
             let group = group.filter(|it| it.members.len() <= limit::FINGERPRINT_MEMBERS_MAX);
-            self.fingerprint.handle_group(now.time, group);
+            self.fingerprint.handle_group(self.cx.now.time, group);
         }
         while let Some((to, note)) = self.fingerprint.poll_transmit() {
             let contact = self.cx.roster.as_ref().and_then(|it| it.contact(&to));

@@ -25,16 +25,16 @@ impl Board {
     pub fn handle_link(&mut self, now: Now, id: LinkId, event: LinkEvent) {
         self.cx.now = now;
         match event {
-            LinkEvent::Opened => self.greet_on(now, id),
+            LinkEvent::Opened => self.greet_on(id),
             LinkEvent::Accepted { remote } => {
-                if self.links.accept(&mut self.cx, now, id, remote) {
-                    self.greet_on(now, id);
+                if self.links.accept(&mut self.cx, id, remote) {
+                    self.greet_on(id);
                 }
             }
-            LinkEvent::Frame(frame) => self.link_frame(now, id, frame),
+            LinkEvent::Frame(frame) => self.link_frame(id, frame),
             LinkEvent::Closed => self.links.drop_link(&mut self.cx, id, false),
         }
-        self.settle(now);
+        self.settle();
     }
 
     /// The board at the other end of a stream has proved who it is.
@@ -43,7 +43,7 @@ impl Board {
         link.is_some_and(|link| matches!(link.state, State::Up(_)))
     }
 
-    fn hello(&mut self, now: Now, wanted: Option<&Id>) -> Handshake {
+    fn hello(&mut self, wanted: Option<&Id>) -> Handshake {
         Handshake::new(Hello {
             versions: self.cx.protocols.clone(),
             nonce: self.cx.rng.random(),
@@ -57,54 +57,54 @@ impl Board {
                     .map(|roster| roster.cluster().clone()),
                 _ => None,
             },
-            established_ms: self.member.membership.established_ms(now.time),
+            established_ms: self.member.membership.established_ms(self.cx.now.time),
             high_water: self.cx.clock.high_water(),
-            wall_ms: now.wall.0,
+            wall_ms: self.cx.now.wall.0,
             knowledge: self.cx.knowledge(),
             doubtful: self.member.is_doubtful(),
             kids: self.kids(),
             share: self.keys.secret().share(),
-            door: self.door_to(now, wanted),
+            door: self.door_to(wanted),
             contact: self.cx.my_contact(),
         })
         .with_secret(self.keys.secret().clone())
     }
 
-    fn greet_on(&mut self, now: Now, id: LinkId) {
+    fn greet_on(&mut self, id: LinkId) {
         let link = self.links.links.get(&id);
         let wanted = link.and_then(|link| link.wanted);
-        let handshake = self.hello(now, wanted.as_ref());
+        let handshake = self.hello(wanted.as_ref());
         self.links.greet(&mut self.cx, id, handshake);
     }
 
-    fn link_frame(&mut self, now: Now, id: LinkId, frame: Frame) {
-        match self.links.receive(&mut self.cx, now, id, frame) {
+    fn link_frame(&mut self, id: LinkId, frame: Frame) {
+        match self.links.receive(&mut self.cx, id, frame) {
             None => {}
-            Some(Heard::Hello(message)) => self.link_hello(now, id, message),
+            Some(Heard::Hello(message)) => self.link_hello(id, message),
             Some(Heard::Stranger(message)) => match message {
-                Message::Rekey { number, sealed } => self.rekeyed(now, id, number, &sealed),
-                Message::Code(step) => self.code_step(now, id, &step),
+                Message::Rekey { number, sealed } => self.rekeyed(id, number, &sealed),
+                Message::Code(step) => self.code_step(id, &step),
                 _ => self.links.drop_link(&mut self.cx, id, true),
             },
             Some(Heard::Peer(peer, message)) => {
-                self.cx.detector.heard(now.time, &peer);
+                self.cx.detector.heard(self.cx.now.time, &peer);
                 match message {
-                    Message::Rekey { number, sealed } => self.rekeyed(now, id, number, &sealed),
+                    Message::Rekey { number, sealed } => self.rekeyed(id, number, &sealed),
                     Message::Owner { number, sealed } => {
-                        self.owner_heard(now, id, peer, (number, &sealed));
+                        self.owner_heard(id, peer, (number, &sealed));
                     }
                     Message::Privacy { privacy, is_stored } => {
-                        self.privacy_received(now, (id, peer), privacy, is_stored);
+                        self.privacy_received((id, peer), privacy, is_stored);
                     }
-                    Message::Rekeyed { kid } => self.rekey_held(now, peer, kid),
-                    message => self.handle_message(now, peer, message),
+                    Message::Rekeyed { kid } => self.rekey_held(peer, kid),
+                    message => self.handle_message(peer, message),
                 }
             }
         }
     }
 
     /// The next message of a hello.
-    pub(super) fn link_hello(&mut self, now: Now, id: LinkId, message: Message) {
+    pub(super) fn link_hello(&mut self, id: LinkId, message: Message) {
         let Some(link) = self.links.links.get_mut(&id) else {
             return;
         };
@@ -137,7 +137,7 @@ impl Board {
         }
         if let (Err(HandshakeError::Key), Some(hello)) = (&step, &hello) {
             let endpoint = SocketAddr::new(remote.ip(), hello.contact.endpoint.port());
-            self.keys.note_asking(now.time, hello, endpoint);
+            self.keys.note_asking(self.cx.now.time, hello, endpoint);
         }
         if let Some(link) = self.links.links.get_mut(&id) {
             link.state = State::Hello(handshake);
@@ -145,14 +145,14 @@ impl Board {
         // Without our acknowledgement an older board sends no values in the clear. Its own
         // acknowledgement still arrives and proves who it is.
         if step.is_err() || !hello.is_some_and(|hello| self.refuses_as_unencrypted(&hello)) {
-            self.hello_step(now, id, step);
+            self.hello_step(id, step);
         }
     }
 
-    fn hello_step(&mut self, now: Now, id: LinkId, step: Result<Step, HandshakeError>) {
+    fn hello_step(&mut self, id: LinkId, step: Result<Step, HandshakeError>) {
         match step {
             Ok(Step::Send(message)) => self.cx.out.transmit(id, &message),
-            Ok(Step::Up(believed)) => self.link_believed(now, id, *believed),
+            Ok(Step::Up(believed)) => self.link_believed(id, *believed),
             Err(error) => {
                 let Some(link) = self.links.links.get(&id) else {
                     return;
@@ -168,7 +168,7 @@ impl Board {
     }
 
     /// The hello is over: the link is up, or the two may come to hold one key.
-    pub(super) fn link_believed(&mut self, now: Now, id: LinkId, believed: Believed) {
+    pub(super) fn link_believed(&mut self, id: LinkId, believed: Believed) {
         let Believed {
             hello,
             keys,
@@ -192,7 +192,7 @@ impl Board {
             return self.links.drop_link(&mut self.cx, id, true);
         };
         if self.refuses_as_unencrypted(&hello) {
-            self.note_unencrypted(now, &hello);
+            self.note_unencrypted(&hello);
             return self.links.drop_link(&mut self.cx, id, true);
         }
         let up = keys.is_some();
@@ -219,44 +219,44 @@ impl Board {
                 link.state = State::Pairing(peer);
             }
         }
-        self.start_link(now, id, hello, kid);
+        self.start_link(id, hello, kid);
         self.begin_code(id, door);
     }
 
     /// Sends the first messages after the hello. `kid` names the key that both boards have proved.
-    fn start_link(&mut self, now: Now, id: LinkId, hello: Hello, kid: Option<Kid>) {
+    fn start_link(&mut self, id: LinkId, hello: Hello, kid: Option<Kid>) {
         let (peer, unconfirmed) = (hello.contact.id, hello.door != Door::Shut);
         let Some(kid) = kid else {
             return self.tell_key(id, unconfirmed);
         };
         self.keys.came_in(&peer, &kid);
         self.send_privacy(id);
-        self.link_up(now, id, hello);
+        self.link_up(id, hello);
         self.tell_key(id, unconfirmed);
         self.tell_owner(id, &peer);
-        self.program.met(&mut self.cx, now, &peer);
+        self.program.met(&mut self.cx, &peer);
     }
 
-    fn link_up(&mut self, now: Now, id: LinkId, hello: Hello) {
+    fn link_up(&mut self, id: LinkId, hello: Hello) {
         let Some(link) = self.links.links.get(&id) else {
             return;
         };
         let (peer, remote) = (hello.contact.id, link.remote);
         if peer == self.cx.me {
-            self.meet_clone(now, id, &hello);
+            self.meet_clone(id, &hello);
             return self.links.drop_link(&mut self.cx, id, true);
         }
-        self.links.up(&mut self.cx, now, id, &hello);
+        self.links.up(&mut self.cx, id, &hello);
         let clocks = &mut self.cx.peer_clocks;
-        clocks.note(now.time, peer, WallTime(hello.wall_ms));
-        if !self.cx.is_future(now, hello.high_water) {
+        clocks.note(self.cx.now.time, peer, WallTime(hello.wall_ms));
+        if !self.cx.is_future(hello.high_water) {
             self.cx.clock.hear(hello.high_water);
         }
-        self.member.peer_up(&mut self.cx, now, remote, hello);
+        self.member.peer_up(&mut self.cx, remote, hello);
     }
 
     /// The board at the other end has this one's card.
-    fn meet_clone(&mut self, now: Now, id: LinkId, hello: &Hello) {
+    fn meet_clone(&mut self, id: LinkId, hello: &Hello) {
         let Some(link) = self.links.links.get(&id) else {
             return;
         };
@@ -271,9 +271,9 @@ impl Board {
         self.cx.out.events.push_back(event);
         if !yields {
             let at = SocketAddr::new(endpoint.ip(), hello.contact.endpoint.port());
-            self.cx.counters.clone_seen(now.time, at);
+            self.cx.counters.clone_seen(self.cx.now.time, at);
             let member = &mut self.member;
-            member.outlast_clone(&mut self.cx, now, &hello.contact);
+            member.outlast_clone(&mut self.cx, &hello.contact);
         }
     }
 
@@ -282,14 +282,14 @@ impl Board {
         self.keys.keyring().keys().map(|key| key.kid().0).collect()
     }
 
-    pub(super) fn door(&self, now: Now) -> Door {
-        self.keys.door(now.time, self.cx.is_alone())
+    pub(super) fn door(&self) -> Door {
+        self.keys.door(self.cx.now.time, self.cx.is_alone())
     }
 
     /// The door that is shown to a board this one looks for. Who is let in is to take the key, and
     /// not to wait for one that asks as well.
-    pub(super) fn door_to(&self, now: Now, wanted: Option<&Id>) -> Door {
-        match self.door(now) {
+    pub(super) fn door_to(&self, wanted: Option<&Id>) -> Door {
+        match self.door() {
             Door::Window | Door::Asks if wanted.is_some_and(|id| self.keys.is_accepted(id)) => {
                 Door::Closed
             }

@@ -80,13 +80,13 @@ impl Board {
         self.key_store.problem = result.err();
         self.key_store.under_way = self.key_store.under_way.saturating_sub(1);
         if self.key_store.is_idle() {
-            self.meet_all_again(now);
+            self.meet_all_again();
             self.say_held();
-            self.rekey_held(now, self.cx.me, [0; 8]);
-            self.answer_kept(now);
-            self.privacy_written(now);
+            self.rekey_held(self.cx.me, [0; 8]);
+            self.answer_kept();
+            self.privacy_written();
         }
-        self.settle(now);
+        self.settle();
     }
 
     /// A medium that refused the keyring may take it by now.
@@ -98,20 +98,20 @@ impl Board {
 
     /// Answers a call with how the keys stand, once the keyring's file holds them: what the owner
     /// was told is not taken back by a power cut.
-    pub(super) fn answer_once_kept(&mut self, now: Now, call: CallId) {
+    pub(super) fn answer_once_kept(&mut self, call: CallId) {
         if self.key_store.problem.is_some() {
             self.keys.keep_again();
         }
         self.key_store.calls.push(call);
-        self.answer_kept(now);
+        self.answer_kept();
     }
 
-    fn answer_kept(&mut self, now: Now) {
+    fn answer_kept(&mut self) {
         if !self.is_keyring_settled() {
             return;
         }
         for call in std::mem::take(&mut self.key_store.calls) {
-            let result = self.stored_key_state(now);
+            let result = self.stored_key_state();
             self.cx.out.answer(call, result);
         }
     }
@@ -122,9 +122,9 @@ impl Board {
     }
 
     /// The answer to a call that changed the keyring, after the write has returned.
-    pub(super) fn stored_key_state(&self, now: Now) -> Result<Reply, CallError> {
+    pub(super) fn stored_key_state(&self) -> Result<Reply, CallError> {
         match self.key_store.problem() {
-            None => Ok(self.key_state(now)),
+            None => Ok(self.key_state()),
             Some(problem) => Err(CallError::unavailable(format!(
                 "it is in force, but this board could not keep it and forgets it at its next \
                  start: {problem}; put that right and ask again"
@@ -165,8 +165,8 @@ impl Board {
 
     /// An announcement that is not worth a link: its sender shows none of this board's keys, is
     /// not in the roster, and would not be let in.
-    pub(super) fn is_passed_over(&mut self, now: Now, hint: &Hint) -> bool {
-        let closed = matches!(self.door(now), Door::Shut | Door::Closed) && !self.keys.is_open();
+    pub(super) fn is_passed_over(&mut self, hint: &Hint) -> bool {
+        let closed = matches!(self.door(), Door::Shut | Door::Closed) && !self.keys.is_open();
         if !closed || self.cx.is_member(&hint.node) || hint.node == self.cx.me {
             return false;
         }
@@ -273,7 +273,7 @@ impl Board {
     }
 
     /// Another board told its key.
-    pub(super) fn rekeyed(&mut self, now: Now, id: LinkId, number: u64, sealed: &[u8]) {
+    pub(super) fn rekeyed(&mut self, id: LinkId, number: u64, sealed: &[u8]) {
         self.note_member(id);
         let Some(talk) = self.links.links.get_mut(&id).and_then(|l| l.talk.as_mut()) else {
             return;
@@ -297,7 +297,7 @@ impl Board {
             is_member: &|id| roster.is_some_and(|roster| roster.has(id)),
         };
         let generation = self.keys.generation();
-        let Some(taken) = self.keys.take(now.time, &offer, &giver) else {
+        let Some(taken) = self.keys.take(self.cx.now.time, &offer, &giver) else {
             self.cx.counters.count("keys_malformed");
             return self.links.drop_link(&mut self.cx, id, true);
         };
@@ -306,24 +306,24 @@ impl Board {
             talk.note_key(&taken);
         }
         if self.keys.generation() != generation {
-            self.forget_owner(now, id);
+            self.forget_owner(id);
         }
         if taken.revokes && !taken.is_next {
             let by = self.links.links.get(&id).and_then(Link::peer);
-            self.question_unknown(now, by);
+            self.question_unknown(by);
         }
         if taken.is_news {
             self.cx.counters.count("keys_taken");
-            self.key_adopted(now, how);
+            self.key_adopted(how);
             // In a rotation whoever began it tells everybody by itself; nobody else knows that this
             // board went back to the key it had before.
             let rotates = next == Some(kid) || self.keys.keyring().current.kid() != kid;
             match rotates && confirmed == self.keys.is_confirmed() {
-                true => self.keys_moved(now),
-                false => self.keys_changed(now),
+                true => self.keys_moved(),
+                false => self.keys_changed(),
             }
         } else if taken.revokes {
-            self.keys_changed(now);
+            self.keys_changed();
         }
         if self.keys.keyring().find(&kid).is_some() {
             self.key_store.held.push_back((id, kid.0));
@@ -333,19 +333,19 @@ impl Board {
             return;
         }
         if self.meet_again(id) && self.key_store.is_idle() {
-            self.meet_all_again(now);
+            self.meet_all_again();
         }
     }
 
     /// This board comes to the ring of those who gave it their key, or has always been in it.
-    fn key_adopted(&mut self, now: Now, how: Admission) {
+    fn key_adopted(&mut self, how: Admission) {
         if how == Admission::Asked {
             self.member.yield_cluster(&mut self.cx);
         }
         if how != Admission::Member {
             // Whoever lets a board in does not let the code in that it brings along.
-            self.program.drop_all(&mut self.cx, now);
-            self.duty.drop_delays(&mut self.cx, now);
+            self.program.drop_all(&mut self.cx);
+            self.duty.drop_delays(&mut self.cx);
         }
     }
 
@@ -389,10 +389,10 @@ impl Board {
         }
     }
 
-    fn meet_all_again(&mut self, now: Now) {
+    fn meet_all_again(&mut self) {
         while let Some((endpoint, id)) = self.key_store.again.pop_front() {
             if !self.cx.is_linked(&id) {
-                self.links.open_link(&mut self.cx, now, endpoint, Some(id));
+                self.links.open_link(&mut self.cx, endpoint, Some(id));
             }
         }
     }

@@ -14,20 +14,19 @@ impl Board {
         };
         match purpose {
             LoadPurpose::LocalRead(operation) => {
-                self.bucket.local_read(&mut self.cx, now, operation, result)
+                self.bucket.local_read(&mut self.cx, operation, result)
             }
             LoadPurpose::PeerRead { from, operation } => {
                 self.bucket
-                    .answer_read(&mut self.cx, now, from, operation, result);
+                    .answer_read(&mut self.cx, from, operation, result);
             }
             LoadPurpose::List(call) => self.bucket.listed(&mut self.cx, call, result),
             LoadPurpose::PeerList { from, call } => {
-                self.bucket
-                    .answer_list(&mut self.cx, now, from, call, result)
+                self.bucket.answer_list(&mut self.cx, from, call, result)
             }
             LoadPurpose::PeerDiffering { from, call, held } => {
                 self.bucket
-                    .list_differing(&mut self.cx, now, (from, call), held, result)
+                    .list_differing(&mut self.cx, (from, call), held, result)
             }
             LoadPurpose::PeerDiffers {
                 task,
@@ -35,23 +34,19 @@ impl Board {
                 key,
             } => {
                 let place = (task, position);
-                self.bucket
-                    .listed_value(&mut self.cx, now, place, key, result)
+                self.bucket.listed_value(&mut self.cx, place, key, result)
             }
             LoadPurpose::ScanLocal(scan) => self.bucket.scanned_here(&mut self.cx, scan, result),
-            LoadPurpose::HandoverPage => self.repair.handover_page(&mut self.cx, now, result),
+            LoadPurpose::HandoverPage => self.repair.handover_page(&mut self.cx, result),
             LoadPurpose::HandoverItem(operation) => {
-                self.repair
-                    .handover_item(&mut self.cx, now, operation, result)
+                self.repair.handover_item(&mut self.cx, operation, result)
             }
-            LoadPurpose::Discard => self.repair.discard_page(&mut self.cx, now, result),
+            LoadPurpose::Discard => self.repair.discard_page(&mut self.cx, result),
             LoadPurpose::Compare { task, position } => {
-                self.bucket
-                    .compared(&mut self.cx, now, task, position, result)
+                self.bucket.compared(&mut self.cx, task, position, result)
             }
             LoadPurpose::SyncBegin(operation) => {
-                self.repair
-                    .sync_begins(&mut self.cx, now, operation, result)
+                self.repair.sync_begins(&mut self.cx, operation, result)
             }
             LoadPurpose::SyncAnswer {
                 from,
@@ -59,14 +54,14 @@ impl Board {
                 body,
             } => self
                 .repair
-                .answer_sync(&mut self.cx, now, from, operation, &body, result),
+                .answer_sync(&mut self.cx, from, operation, &body, result),
             LoadPurpose::TombstoneCount => self.repair.tombstones_counted(&mut self.cx, result),
-            LoadPurpose::TombstonePage => self.repair.tombstones_loaded(&mut self.cx, now, result),
-            LoadPurpose::Renewal(key) => self.bucket.renewal_loaded(&mut self.cx, now, key, result),
-            LoadPurpose::Sweep => self.duty.swept(&mut self.cx, now, result),
+            LoadPurpose::TombstonePage => self.repair.tombstones_loaded(&mut self.cx, result),
+            LoadPurpose::Renewal(key) => self.bucket.renewal_loaded(&mut self.cx, key, result),
+            LoadPurpose::Sweep => self.duty.swept(&mut self.cx, result),
             LoadPurpose::StrongRows => self.strong.rows_read(&mut self.cx, now, result),
         }
-        self.settle(now);
+        self.settle();
     }
 
     /// The answer to a [`Batch`].
@@ -85,39 +80,34 @@ impl Board {
         }
         // A write is its batch's last change: one that takes another's place drops that first.
         let outcome = result.map(|outcomes| outcomes.last().copied().unwrap_or(Outcome::Stored));
-        self.bucket
-            .look_for_ahead(&mut self.cx, now, &purpose, &outcome);
+        self.bucket.look_for_ahead(&mut self.cx, &purpose, &outcome);
         match purpose {
             StorePurpose::LocalWrite {
                 operation,
                 attempt,
                 accepted,
             } => {
-                self.repair.item_stored(&mut self.cx, now, accepted);
+                self.repair.item_stored(&mut self.cx, accepted);
                 self.bucket
-                    .local_write(&mut self.cx, now, operation, attempt, outcome);
+                    .local_write(&mut self.cx, operation, attempt, outcome);
             }
             StorePurpose::PeerWrite {
                 from,
                 operation,
                 accepted,
             } => {
-                self.repair.item_stored(&mut self.cx, now, accepted);
+                self.repair.item_stored(&mut self.cx, accepted);
                 self.bucket
-                    .answer_write(&mut self.cx, now, from, operation, outcome);
+                    .answer_write(&mut self.cx, from, operation, outcome);
             }
             StorePurpose::Roster => {
                 self.member
-                    .roster_stored(&mut self.cx, now, id, outcome.map(|_| ()))
+                    .roster_stored(&mut self.cx, id, outcome.map(|_| ()))
             }
             StorePurpose::Dropped(count) => {
-                self.repair
-                    .dropped(&mut self.cx, now, outcome.is_ok(), count)
+                self.repair.dropped(&mut self.cx, outcome.is_ok(), count)
             }
-            StorePurpose::Discarded => {
-                self.repair
-                    .page_discarded(&mut self.cx, now, outcome.is_ok())
-            }
+            StorePurpose::Discarded => self.repair.page_discarded(&mut self.cx, outcome.is_ok()),
             StorePurpose::Collected
             | StorePurpose::Mark
             | StorePurpose::StrongNote
@@ -131,8 +121,8 @@ impl Board {
                     .word_stored(&mut self.cx, now, to, outcome.is_ok())
             }
             StorePurpose::StrongFounded => self.strong.founded(&mut self.cx, now, outcome.is_ok()),
-            StorePurpose::Program => self.program.stored(&mut self.cx, now, id, outcome.is_ok()),
+            StorePurpose::Program => self.program.stored(&mut self.cx, id, outcome.is_ok()),
         }
-        self.settle(now);
+        self.settle();
     }
 }

@@ -24,43 +24,44 @@ fn page(prefix: String, after: Option<Key>, limit: u32) -> PageRequest {
 
 impl Board {
     /// Hands on what the parts have to tell each other.
-    pub(super) fn hand_on_notices(&mut self, now: Now) {
+    pub(super) fn hand_on_notices(&mut self) {
         while let Some(notice) = self.cx.notices.pop_front() {
-            self.hand_on(now, notice);
+            self.hand_on(notice);
         }
     }
 
     // Long function: one arm for each thing that parts tell each other.
-    fn hand_on(&mut self, now: Now, notice: Notice) {
+    fn hand_on(&mut self, notice: Notice) {
+        let now = self.cx.now;
         match notice {
             Notice::Frame { to, bytes, after } => {
                 let there = self.endpoint_of(&to);
                 let links = &mut self.links;
-                links.send_when_linked(&mut self.cx, now, &to, bytes, after, there);
+                links.send_when_linked(&mut self.cx, &to, bytes, after, there);
             }
-            Notice::Unsent { to, reply } => self.handle_message(now, to, *reply),
-            Notice::Unreachable(id) => self.peer_failed(now, &id),
-            Notice::NobodyAt(remote) => self.member.probe_failed(&mut self.cx, now, remote),
-            Notice::LinkGone(id) => self.code_link_gone(now, id),
+            Notice::Unsent { to, reply } => self.handle_message(to, *reply),
+            Notice::Unreachable(id) => self.peer_failed(&id),
+            Notice::NobodyAt(remote) => self.member.probe_failed(&mut self.cx, remote),
+            Notice::LinkGone(id) => self.code_link_gone(id),
             Notice::Reached { id, request } => {
-                let reply = self.admit(now, id, request.membership, request.diskless);
+                let reply = self.admit(id, request.membership, request.diskless);
                 let links = &mut self.links;
-                links.answer_request(&mut self.cx, now, &id, request.call, reply);
+                links.answer_request(&mut self.cx, &id, request.call, reply);
             }
-            Notice::Call { to, body, purpose } => self.ring_call(now, &to, body, purpose),
+            Notice::Call { to, body, purpose } => self.ring_call(&to, body, purpose),
             Notice::Open {
                 remote,
                 wanted,
                 opening_max,
             } => {
                 if self.links.opening() < opening_max {
-                    self.links.open_link(&mut self.cx, now, remote, wanted);
+                    self.links.open_link(&mut self.cx, remote, wanted);
                 }
             }
-            Notice::CallBack(id) => self.links.call_back(&mut self.cx, now, &id),
+            Notice::CallBack(id) => self.links.call_back(&mut self.cx, &id),
             Notice::CallBackAgain(id) => {
                 if !self.links.ways.is_calling(&id) {
-                    self.links.call_back(&mut self.cx, now, &id);
+                    self.links.call_back(&mut self.cx, &id);
                 }
             }
             Notice::DropLinks => self.links.drop_links(&mut self.cx),
@@ -70,10 +71,10 @@ impl Board {
                 self.member.note_versions(&mut self.cx, &key, one, other)
             }
             Notice::CopyLags { copy, key } => {
-                self.repair.copy_lags(&mut self.cx, now, copy, &key);
+                self.repair.copy_lags(&mut self.cx, copy, &key);
             }
-            Notice::HandoverWanted => self.repair.want_handover(&mut self.cx, now),
-            Notice::HandoverHurried => self.repair.hurry_handover(&mut self.cx, now),
+            Notice::HandoverWanted => self.repair.want_handover(&mut self.cx),
+            Notice::HandoverHurried => self.repair.hurry_handover(&mut self.cx),
             Notice::HandoverAbandoned => self.repair.abandon_pass(),
             Notice::Lagging(id) => self.repair.handover.note_lagging(id),
             Notice::CopiesInDoubt => {
@@ -81,38 +82,38 @@ impl Board {
                 self.repair.collect_anew();
             }
             Notice::CopyGone(id) => {
-                self.bucket.copy_gone(&mut self.cx, now, &id);
-                self.peer_failed(now, &id);
+                self.bucket.copy_gone(&mut self.cx, &id);
+                self.peer_failed(&id);
             }
             Notice::Discard => self.repair.discard_items(&mut self.cx),
             Notice::LookUp { operation, key } => {
                 if !self.look_up_for(operation, &key) {
-                    self.bucket.look_again(&mut self.cx, now, operation);
+                    self.bucket.look_again(&mut self.cx, operation);
                 }
             }
             Notice::StampAhead(key) => self.bucket.renew(&mut self.cx, &key),
-            Notice::Strays(strays) => self.bucket.look_after_strays(&mut self.cx, now, strays),
+            Notice::Strays(strays) => self.bucket.look_after_strays(&mut self.cx, strays),
             Notice::UpToDate(boards) => self.member.pass_confirmed(&mut self.cx, &boards),
             Notice::EntriesChanged => {
                 self.strong.changed(&mut self.cx, now);
-                self.program.members_changed(&mut self.cx, now);
-                self.bucket.operations_again(&mut self.cx, now);
-                self.members_changed(now);
+                self.program.members_changed(&mut self.cx);
+                self.bucket.operations_again(&mut self.cx);
+                self.members_changed();
             }
-            Notice::NeighbourhoodChanged => self.watch_neighbourhood(now),
+            Notice::NeighbourhoodChanged => self.watch_neighbourhood(),
             Notice::OwnerJoined => self.owner_joined(),
             Notice::TellOwner(id) => {
-                self.remind_of_owner(now, &id);
-                self.program.remind(&mut self.cx, now, &id);
+                self.remind_of_owner(&id);
+                self.program.remind(&mut self.cx, &id);
             }
             Notice::Learnt(contact) => self.routing.learn(*contact),
             Notice::HeardOf(id) => {
                 self.strong.changed(&mut self.cx, now);
                 self.routing.heard_of(id)
             }
-            Notice::RingFounded => self.found_ring(now),
-            Notice::RingResumed => self.resume_ring(now),
-            Notice::RingEntered { sponsor, anew } => self.join_ring_at(now, sponsor, anew),
+            Notice::RingFounded => self.found_ring(),
+            Notice::RingResumed => self.resume_ring(),
+            Notice::RingEntered { sponsor, anew } => self.join_ring_at(sponsor, anew),
             Notice::RingLeft { orderly } => {
                 self.strong.left(&mut self.cx, now);
                 self.routing.leave(orderly)
@@ -121,7 +122,7 @@ impl Board {
                 let reply = self.joined_reply();
                 self.cx.out.answer(call, Ok(reply));
             }
-            Notice::LeaveBegins => self.repair.begin_farewell(&mut self.cx, now),
+            Notice::LeaveBegins => self.repair.begin_farewell(&mut self.cx),
             Notice::LeavesWithNothing => self.repair.handover.begin_counting(),
             Notice::LeaveReverts => self.repair.handover.stay(),
             Notice::LeaveEnds(call) => {
@@ -129,14 +130,14 @@ impl Board {
                 let left = Reply::Left { transferred, to };
                 self.cx.out.answer(call, Ok(left));
             }
-            Notice::ReadyToLeave => self.member.begin_to_leave(&mut self.cx, now),
+            Notice::ReadyToLeave => self.member.begin_to_leave(&mut self.cx),
             Notice::HandedOver => {
                 if !self.strong.keeps_vote(&mut self.cx, now) {
-                    self.member.handed_over(&mut self.cx, now);
+                    self.member.handed_over(&mut self.cx);
                 }
             }
             Notice::Scan { call, page } => {
-                if let Err(error) = self.scan(now, call, page) {
+                if let Err(error) = self.scan(call, page) {
                     self.cx.out.answer(call, Err(error));
                 }
             }
@@ -144,12 +145,12 @@ impl Board {
                 self.bucket.scanned_strong(&mut self.cx, scan, page);
             }
             Notice::TimerOver { name, version } => {
-                self.program.expire(&mut self.cx, now, name, version);
+                self.program.expire(&mut self.cx, name, version);
             }
             Notice::KeysExpired { keys, version } => {
-                self.duty.expired(&mut self.cx, now, keys, version);
+                self.duty.expired(&mut self.cx, keys, version);
             }
-            Notice::Ordinary { id, call } => match self.ordinary(now, id, *call) {
+            Notice::Ordinary { id, call } => match self.ordinary(id, *call) {
                 Ok(Some(reply)) => self.cx.out.answer(id, Ok(reply)),
                 Ok(None) => {}
                 Err(error) => self.cx.out.answer(id, Err(error)),
@@ -158,23 +159,23 @@ impl Board {
     }
 
     /// A message of a board whose hello was believed.
-    pub(super) fn handle_message(&mut self, now: Now, from: Id, message: Message) {
+    pub(super) fn handle_message(&mut self, from: Id, message: Message) {
+        let now = self.cx.now;
         match message {
-            Message::RingCall { call, body } => self.answer_call(now, from, call, body),
+            Message::RingCall { call, body } => self.answer_call(from, call, body),
             Message::RingReply { call, body } => {
                 let ended = self.calls.answered(&mut self.cx, from, call, body);
-                self.call_ended(now, ended);
+                self.call_ended(ended);
             }
             Message::ReplicaWrite(write) => {
                 let is_full = self.repair.handover.is_full_of_hints();
-                self.bucket
-                    .write_for(&mut self.cx, now, from, write, is_full);
+                self.bucket.write_for(&mut self.cx, from, write, is_full);
             }
             Message::WriteAck { operation, result } => {
                 let repair = &mut self.repair;
-                if !repair.handover_written(&mut self.cx, now, from, operation, &result) {
+                if !repair.handover_written(&mut self.cx, from, operation, &result) {
                     self.bucket
-                        .write_answered(&mut self.cx, now, from, operation, result);
+                        .write_answered(&mut self.cx, from, operation, result);
                 }
             }
             Message::Read {
@@ -185,19 +186,19 @@ impl Board {
             } => {
                 let wanted = (key, whole);
                 self.bucket
-                    .read_for(&mut self.cx, now, from, operation, agreement, wanted);
+                    .read_for(&mut self.cx, from, operation, agreement, wanted);
             }
             Message::ReadReply { operation, result } => {
                 self.bucket
-                    .read_answered(&mut self.cx, now, from, operation, result);
+                    .read_answered(&mut self.cx, from, operation, result);
             }
-            Message::RangePage(page) => self.handle_range_page(now, from, page),
+            Message::RangePage(page) => self.handle_range_page(from, page),
             Message::SyncRequest { operation, body } => {
                 self.repair.sync_asked(&mut self.cx, from, operation, body)
             }
             Message::SyncResponse { operation, body } => {
                 self.repair
-                    .sync_answered(&mut self.cx, now, from, operation, body);
+                    .sync_answered(&mut self.cx, from, operation, body);
             }
             Message::Error { kind, text } => {
                 tracing::debug!(peer = %from.short(), kind, text, "frame refused by its receiver");
@@ -206,11 +207,11 @@ impl Board {
                     self.strong.refused_by(&mut self.cx, now, from);
                 }
                 if kind == Message::PROGRAM {
-                    self.program.refused_by(&mut self.cx, now, from);
+                    self.program.refused_by(&mut self.cx, from);
                 }
             }
             Message::Strong(message) => self.strong.handle(&mut self.cx, now, from, message),
-            Message::Program(message) => self.program_message(now, from, message),
+            Message::Program(message) => self.program_message(from, message),
             Message::Swim { .. }
             | Message::Suspect(_)
             | Message::Mark(_)
@@ -226,26 +227,26 @@ impl Board {
         }
     }
 
-    fn program_message(&mut self, now: Now, from: Id, message: Program) {
+    fn program_message(&mut self, from: Id, message: Program) {
         let is_ours = self.cx.is_member(&from) && self.cx.is_ring(&message.ring);
         match message.body {
             _ if !is_ours || self.cx.is_partial() => {}
-            Body::Duty(duty) => self.duty.handle(&mut self.cx, now, from, *duty),
-            body => self.program.handle(&mut self.cx, now, from, body),
+            Body::Duty(duty) => self.duty.handle(&mut self.cx, from, *duty),
+            body => self.program.handle(&mut self.cx, from, body),
         }
     }
 
-    fn handle_range_page(&mut self, now: Now, from: Id, page: RangePage) {
+    fn handle_range_page(&mut self, from: Id, page: RangePage) {
         let cx = &mut self.cx;
         match page {
-            RangePage::Ask { operation } => self.repair.asked(cx, now, from, operation),
+            RangePage::Ask { operation } => self.repair.asked(cx, from, operation),
             RangePage::Versions {
                 operation,
                 agreement,
                 items,
             } => {
                 let asked = (agreement, false);
-                self.bucket.compare(cx, now, from, operation, asked, items);
+                self.bucket.compare(cx, from, operation, asked, items);
             }
             RangePage::Tombstones {
                 operation,
@@ -253,7 +254,7 @@ impl Board {
                 items,
             } => {
                 let asked = (agreement, true);
-                self.bucket.compare(cx, now, from, operation, asked, items);
+                self.bucket.compare(cx, from, operation, asked, items);
             }
             RangePage::Collect { agreement, items } => {
                 self.repair.collect_told(cx, &from, agreement, items)
@@ -263,34 +264,34 @@ impl Board {
                 positions,
             } => {
                 let (repair, held) = (&mut self.repair, positions.as_deref());
-                if !repair.tombstones_answered(cx, now, from, operation, held) {
-                    repair.compared_there(cx, now, from, operation, positions);
+                if !repair.tombstones_answered(cx, from, operation, held) {
+                    repair.compared_there(cx, from, operation, positions);
                 }
             }
-            RangePage::Done { operation } => self.member.holder_done(cx, now, from, operation),
+            RangePage::Done { operation } => self.member.holder_done(cx, from, operation),
         }
     }
 
     /// Calls another board; its reply, failure or lateness comes to [`Board::call_ended`].
-    pub(super) fn ring_call(&mut self, now: Now, to: &Id, body: RingCall, purpose: CallPurpose) {
-        self.calls.begin(&mut self.cx, now, to, body, purpose);
+    pub(super) fn ring_call(&mut self, to: &Id, body: RingCall, purpose: CallPurpose) {
+        self.calls.begin(&mut self.cx, to, body, purpose);
     }
 
     /// What a call was made for goes on with its answer, or without.
-    pub(super) fn call_ended(&mut self, now: Now, ended: Option<Ended>) {
+    pub(super) fn call_ended(&mut self, ended: Option<Ended>) {
         let Some((from, purpose, reply)) = ended else {
             return;
         };
         match (purpose, reply) {
-            (CallPurpose::Join, reply) => self.member.join_answered(&mut self.cx, now, from, reply),
+            (CallPurpose::Join, reply) => self.member.join_answered(&mut self.cx, from, reply),
             (CallPurpose::Exchange, Some(RingReply::Roster(state))) => {
-                self.member.roster_answered(&mut self.cx, now, &from, state);
+                self.member.roster_answered(&mut self.cx, &from, state);
             }
             (CallPurpose::ExchangeFor(operation), reply) => {
                 if let Some(RingReply::Roster(state)) = reply {
-                    self.member.roster_answered(&mut self.cx, now, &from, state);
+                    self.member.roster_answered(&mut self.cx, &from, state);
                 }
-                self.bucket.operation_again(&mut self.cx, now, operation);
+                self.bucket.operation_again(&mut self.cx, operation);
             }
             (CallPurpose::List { scan }, reply) => {
                 self.bucket.scanned_there(&mut self.cx, from, scan, reply)
@@ -311,19 +312,19 @@ impl Board {
                     .out
                     .answer(call, Err(CallError::unavailable(reason)));
             }
-            (CallPurpose::Walk { scan }, reply) => self.walked(now, from, scan, reply),
+            (CallPurpose::Walk { scan }, reply) => self.walked(from, scan, reply),
             (CallPurpose::Ask(ask), reply) => self.told(ask, reply),
             (CallPurpose::Operate(operation), reply) => {
-                self.bucket.operated(&mut self.cx, now, operation, reply)
+                self.bucket.operated(&mut self.cx, operation, reply)
             }
-            (CallPurpose::Count, reply) => self.member.counted(&mut self.cx, now, from, reply),
+            (CallPurpose::Count, reply) => self.member.counted(&mut self.cx, from, reply),
             (CallPurpose::Exchange | CallPurpose::GiveUp, _) => {}
         }
     }
 
     /// A call of another board.
     // Long function: one arm for each call.
-    pub(super) fn answer_call(&mut self, now: Now, from: Id, call: u64, body: RingCall) {
+    pub(super) fn answer_call(&mut self, from: Id, call: u64, body: RingCall) {
         let reply = match body {
             RingCall::Join {
                 generation,
@@ -334,24 +335,23 @@ impl Board {
                 if self.cx.is_linked(&from) && !self.cx.has_reached(&from) {
                     return self.links.wait_for_way(
                         &mut self.cx,
-                        now,
                         (from, call),
                         membership,
                         diskless,
                     );
                 }
-                self.admit(now, from, membership, diskless)
+                self.admit(from, membership, diskless)
             }
             RingCall::Roster { state, digest } => {
                 self.member
-                    .roster_heard(&mut self.cx, now, &from, &state, digest, false);
+                    .roster_heard(&mut self.cx, &from, &state, digest, false);
                 self.member
                     .state_unless(&self.cx, digest, Some(&state.cluster))
             }
             RingCall::Digest(digest) => self.member.state_unless(&self.cx, digest, None),
             RingCall::GiveUp { board, generation } => {
                 self.member
-                    .give_up_voted(&mut self.cx, now, from, board, generation)
+                    .give_up_voted(&mut self.cx, from, board, generation)
             }
             RingCall::List {
                 prefix,
@@ -381,10 +381,7 @@ impl Board {
             RingCall::Ask { cluster, request } => self.answer_ask(&from, cluster, request),
             RingCall::Count { cluster } => self.member.answer_count(&self.cx, cluster),
             RingCall::Operate(operate) => {
-                match self
-                    .bucket
-                    .operate_for(&mut self.cx, now, from, call, operate)
-                {
+                match self.bucket.operate_for(&mut self.cx, from, call, operate) {
                     Some(refused) => RingReply::Operated(refused),
                     None => return,
                 }
@@ -392,20 +389,19 @@ impl Board {
         };
         let after = self.cx.roster_storing;
         self.cx
-            .send_after(now, &from, &Message::RingReply { call, body: reply }, after);
+            .send_after(&from, &Message::RingReply { call, body: reply }, after);
     }
 
     /// A board asks to be admitted; in mode `partial` it may be sent on to a nearer one.
     pub(super) fn admit(
         &mut self,
-        now: Now,
         from: Id,
         membership: (u32, Option<ClusterId>),
         diskless: bool,
     ) -> RingReply {
         let nearer = self.nearer_to(&from);
         let member = &mut self.member;
-        member.admit(&mut self.cx, now, from, membership, diskless, nearer)
+        member.admit(&mut self.cx, from, membership, diskless, nearer)
     }
 
     /// Where a board is reached, as far as anybody has said.
@@ -424,30 +420,30 @@ impl Board {
     }
 
     /// Connects to a member that has nothing to be sent yet.
-    pub(super) fn connect(&mut self, now: Now, id: &Id) {
+    pub(super) fn connect(&mut self, id: &Id) {
         if let Some(endpoint) = self.endpoint_of(id) {
-            self.links.open_link(&mut self.cx, now, endpoint, Some(*id));
+            self.links.open_link(&mut self.cx, endpoint, Some(*id));
         }
     }
 
     /// The board cannot be reached: whatever waits for it goes on without.
-    pub(super) fn peer_failed(&mut self, now: Now, peer: &Id) {
-        self.member.hint_failed(&mut self.cx, now, Some(peer));
+    pub(super) fn peer_failed(&mut self, peer: &Id) {
+        let now = self.cx.now;
+        self.member.hint_failed(&mut self.cx, Some(peer));
         for call in self.calls.to(peer) {
             let ended = self.calls.late(call);
-            self.call_ended(now, ended);
+            self.call_ended(ended);
         }
-        self.repair.fail_comparisons(&mut self.cx, now, peer);
-        self.repair.handover_failed(&mut self.cx, now, peer);
-        self.bucket.peer_failed(&mut self.cx, now, peer);
+        self.repair.fail_comparisons(&mut self.cx, peer);
+        self.repair.handover_failed(&mut self.cx, peer);
+        self.bucket.peer_failed(&mut self.cx, peer);
         self.strong.gone(&mut self.cx, now, peer);
-        self.program.gone(&mut self.cx, now, peer);
+        self.program.gone(&mut self.cx, peer);
     }
 
     /// A request for another board's service.
     pub(super) fn relay(
         &mut self,
-        now: Now,
         call: CallId,
         dest: Id,
         request: bytes::Bytes,
@@ -469,19 +465,14 @@ impl Board {
             let name = self.cx.name_of(&dest);
             return Err(CallError::unavailable(format!("board {name} is absent")));
         }
-        self.ring_call(
-            now,
-            &dest,
-            RingCall::Relay(request),
-            CallPurpose::Relay(call),
-        );
+        self.ring_call(&dest, RingCall::Relay(request), CallPurpose::Relay(call));
         Ok(None)
     }
 
     /// This board's service answered a request another board relayed.
     pub fn handle_relayed(&mut self, now: Now, token: u64, answer: Option<bytes::Bytes>) {
         self.cx.now = now;
-        self.calls.relayed(&mut self.cx, now, token, answer);
-        self.settle(now);
+        self.calls.relayed(&mut self.cx, token, answer);
+        self.settle();
     }
 }

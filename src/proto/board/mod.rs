@@ -212,12 +212,12 @@ impl Board {
             Ok::<Roster, RosterError>(roster)
         });
         match roster.transpose() {
-            Ok(roster) => self.member.begin(&mut self.cx, now, roster, damage),
+            Ok(roster) => self.member.begin(&mut self.cx, roster, damage),
             Err(error) => self.cx.phase = Phase::Failed(error.to_string()),
         }
         self.cx.arm(now.time + link::SWEEP_PERIOD, Timer::LinkIdle);
         self.cx.arm(now.time + SYNC_DELAY, Timer::AntiEntropy);
-        self.settle(now);
+        self.settle();
     }
 
     /// The store cannot be opened; the reason is shown to whoever asks.
@@ -232,7 +232,7 @@ impl Board {
         if !is_ours || hint.kind == HintKind::ByeBye || self.cx.phase == Phase::Departed {
             return;
         }
-        if self.links.is_ourselves(&hint.endpoint) || self.is_passed_over(now, hint) {
+        if self.links.is_ourselves(&hint.endpoint) || self.is_passed_over(hint) {
             return;
         }
         if let SocketAddr::V6(v6) = hint.endpoint
@@ -244,23 +244,23 @@ impl Board {
         }
         if hint.node == self.cx.me {
             if hint.endpoint != self.cx.settings.endpoint {
-                self.links.open_link(&mut self.cx, now, hint.endpoint, None);
+                self.links.open_link(&mut self.cx, hint.endpoint, None);
             }
         } else {
             let member = &mut self.member;
             member.note_hint(now, hint.node, hint.endpoint);
             self.note_for_code(hint.node);
             let member = &mut self.member;
-            member.follow_hint(&mut self.cx, now, hint.node);
+            member.follow_hint(&mut self.cx, hint.node);
         }
-        self.settle(now);
+        self.settle();
     }
 
     /// An orderly leave; without a call the event [`Event::Departed`] says when it is done.
     pub fn handle_stop(&mut self, now: Now, time_max: Duration) {
         self.cx.now = now;
-        self.member.stop(&mut self.cx, now, time_max);
-        self.settle(now);
+        self.member.stop(&mut self.cx, time_max);
+        self.settle();
     }
 
     /// A datagram that is a frame. Anything but a SWIM packet or a part of the fingerprint, of a
@@ -284,8 +284,7 @@ impl Board {
                     }
                     _ => self.cx.detector.handle_packet(now.time, &peer, &packet),
                 }
-                self.member
-                    .knowledge_heard(&mut self.cx, now, &peer, knowledge);
+                self.member.knowledge_heard(&mut self.cx, &peer, knowledge);
             }
             Some((from, Message::Suspect(suspicion))) if self.cx.phase == Phase::Joined => {
                 self.cx
@@ -297,7 +296,7 @@ impl Board {
             }
             _ => self.cx.counters.count("datagrams_dropped"),
         }
-        self.settle(now);
+        self.settle();
     }
 
     /// Runs what is due.
@@ -314,51 +313,49 @@ impl Board {
             self.cx.timers.pop_first();
             match timer {
                 Timer::LinkOpen(link) => self.links.link_open_late(&mut self.cx, link),
-                Timer::LinkIdle => self.links.sweep_links(&mut self.cx, now),
-                Timer::Operation(operation) => {
-                    self.bucket.operation_late(&mut self.cx, now, operation)
-                }
+                Timer::LinkIdle => self.links.sweep_links(&mut self.cx),
+                Timer::Operation(operation) => self.bucket.operation_late(&mut self.cx, operation),
                 Timer::RingCall(call) => {
                     let ended = self.calls.late(call);
-                    self.call_ended(now, ended);
+                    self.call_ended(ended);
                 }
                 Timer::Consider => {
                     let opening = self.links.opening();
-                    self.member.consider(&mut self.cx, now, opening);
+                    self.member.consider(&mut self.cx, opening);
                 }
                 Timer::Greet(id) => self.member.greet(&mut self.cx, id),
-                Timer::Reconnect => self.member.reconnect(&mut self.cx, now),
-                Timer::Gossip => self.member.gossip_round(&mut self.cx, now),
+                Timer::Reconnect => self.member.reconnect(&mut self.cx),
+                Timer::Gossip => self.member.gossip_round(&mut self.cx),
                 Timer::Flush => self.member.flush_changes(&mut self.cx),
-                Timer::Handover => self.repair.start_handover(&mut self.cx, now),
-                Timer::Ask => self.member.ask_holders(&mut self.cx, now),
-                Timer::LeaveDeadline => self.member.leave_late(&mut self.cx, now),
+                Timer::Handover => self.repair.start_handover(&mut self.cx),
+                Timer::Ask => self.member.ask_holders(&mut self.cx),
+                Timer::LeaveDeadline => self.member.leave_late(&mut self.cx),
                 Timer::Persist => self.member.persist_roster(&mut self.cx),
-                Timer::Tick => self.tick_ring(now),
-                Timer::Enter => self.enter_ring(now),
-                Timer::GiveUp => self.member.give_up_due(&mut self.cx, now),
-                Timer::Pace => self.repair.advance_pass(&mut self.cx, now),
-                Timer::HintReview => self.repair.want_handover(&mut self.cx, now),
+                Timer::Tick => self.tick_ring(),
+                Timer::Enter => self.enter_ring(),
+                Timer::GiveUp => self.member.give_up_due(&mut self.cx),
+                Timer::Pace => self.repair.advance_pass(&mut self.cx),
+                Timer::HintReview => self.repair.want_handover(&mut self.cx),
                 Timer::Discard => self.repair.load_to_discard(&mut self.cx),
-                Timer::AntiEntropy => self.repair.sync_round(&mut self.cx, now),
+                Timer::AntiEntropy => self.repair.sync_round(&mut self.cx),
                 Timer::Comparison(operation) => {
-                    self.repair.comparison_late(&mut self.cx, now, operation)
+                    self.repair.comparison_late(&mut self.cx, operation)
                 }
-                Timer::Keys => self.keys_due(now),
+                Timer::Keys => self.keys_due(),
                 Timer::Keep => self.keep_due(),
-                Timer::Rotation => self.rotation_due(now),
-                Timer::Privacy => self.answer_privacy_calls(now),
-                Timer::Unknown => self.unknown_due(now),
-                Timer::CallBack => self.links.call_back_due(&mut self.cx, now),
-                Timer::Code => self.code_due(now),
+                Timer::Rotation => self.rotation_due(),
+                Timer::Privacy => self.answer_privacy_calls(),
+                Timer::Unknown => self.unknown_due(),
+                Timer::CallBack => self.links.call_back_due(&mut self.cx),
+                Timer::Code => self.code_due(),
                 Timer::Strong => self.strong.timeout(&mut self.cx, now),
-                Timer::Program => self.program.timeout(&mut self.cx, now),
-                Timer::Duty => self.duty.timeout(&mut self.cx, now),
+                Timer::Program => self.program.timeout(&mut self.cx),
+                Timer::Duty => self.duty.timeout(&mut self.cx),
                 // What follows from every input reads the next page.
                 Timer::Sweep => {}
             }
         }
-        self.settle(now);
+        self.settle();
     }
 
     /// The driver's loop ran this late: suspicions are given more time.
@@ -375,9 +372,9 @@ impl Board {
             // Streams from the old address lead nowhere and would not say so for minutes.
             self.links.drop_links(&mut self.cx);
             self.cx.detector.set_endpoint(now.time, endpoint);
-            self.member.contact_changed(&mut self.cx, now);
+            self.member.contact_changed(&mut self.cx);
         }
-        self.settle(now);
+        self.settle();
     }
 
     /// What to read.
@@ -390,8 +387,8 @@ impl Board {
     /// # Panics
     /// When the board contradicts itself: such a board writes nothing.
     pub fn poll_store(&mut self) -> Option<(StoreId, Batch)> {
-        if let Some(now) = self.strong.flush(&mut self.cx) {
-            self.settle(now);
+        if self.strong.flush(&mut self.cx).is_some() {
+            self.settle();
         }
         let next = self.cx.out.stores.pop_front()?;
         self.check_invariants();
@@ -494,29 +491,30 @@ impl Board {
     }
 
     /// Hands on what an input has come to, until nobody has anything to tell.
-    fn settle(&mut self, now: Now) {
+    fn settle(&mut self) {
+        let now = self.cx.now;
         loop {
-            self.hand_on_notices(now);
+            self.hand_on_notices();
             while let Some(finding) = self.cx.detector.poll_finding() {
                 let placed = self.cx.roster_digest();
-                self.member.handle_finding(&mut self.cx, now, finding);
+                self.member.handle_finding(&mut self.cx, finding);
                 assert_eq!(
                     self.cx.roster_digest(),
                     placed,
                     "liveness never changes the roster"
                 );
             }
-            self.settle_ring(now);
-            self.settle_fingerprint(now);
-            self.bucket.answer_delegated(&mut self.cx, now);
+            self.settle_ring();
+            self.settle_fingerprint();
+            self.bucket.answer_delegated(&mut self.cx);
             self.bucket.end_errands(&mut self.cx);
             self.strong.end_scan(&mut self.cx, now);
             if let Some(program) = self.program.poll() {
                 let program = Arc::new(program);
-                self.duty.program_changed(&mut self.cx, now, &program);
+                self.duty.program_changed(&mut self.cx, &program);
                 self.program_news = Some(program);
             }
-            self.duty.work(&mut self.cx, now);
+            self.duty.work(&mut self.cx);
             if self.cx.notices.is_empty() {
                 break;
             }

@@ -6,10 +6,9 @@ use roundel_base::call::{
 };
 use roundel_base::id::Id;
 use roundel_base::member::Standing;
-use roundel_base::time::Now;
 
 impl Board {
-    pub(super) fn overview(&mut self, now: Now) -> Reply {
+    pub(super) fn overview(&mut self) -> Reply {
         let (predecessor, successors) = self.own_pointers();
         let roster = self
             .cx
@@ -19,7 +18,7 @@ impl Board {
         let members: Vec<MemberView> = roster
             .iter()
             .flat_map(|roster| roster.members())
-            .map(|entry| self.member_view(now, &entry.id, entry.standing))
+            .map(|entry| self.member_view(&entry.id, entry.standing))
             .collect();
         let settled = roster.is_some_and(|roster| roster.is_settled());
         let cluster = roster.map(|roster| roster.cluster().clone());
@@ -34,7 +33,7 @@ impl Board {
         counters.push(("link_bytes_waiting", self.links.waiting_bytes() as u64));
         counters.push(("marks_refused", self.fingerprint.refused()));
         counters.push(("links_up", self.cx.linked_peers().len() as u64));
-        let health = self.health(now, &members, settled);
+        let health = self.health(&members, settled);
         Reply::Overview(Box::new(Overview {
             id: self.cx.me,
             name: self.cx.settings.name.clone(),
@@ -43,7 +42,7 @@ impl Board {
             cluster,
             state: self.state(),
             boot: self.cx.settings.boot,
-            uptime: now.time.since(self.cx.started),
+            uptime: self.cx.now.time.since(self.cx.started),
             members,
             is_private: self.keys.is_private(),
             outdated: self.outdated(),
@@ -57,7 +56,7 @@ impl Board {
         }))
     }
 
-    fn member_view(&self, now: Now, id: &Id, standing: Standing) -> MemberView {
+    fn member_view(&self, id: &Id, standing: Standing) -> MemberView {
         let contact = self
             .cx
             .roster
@@ -79,13 +78,13 @@ impl Board {
             standing,
             alive: node.alive,
             suspect: self.cx.detector.is_suspect(id),
-            for_time: now.time.since(since),
+            for_time: self.cx.now.time.since(since),
             boot: contact.map_or(0, |contact| contact.boot),
-            giving_up: self.member.giving_up(&self.cx, now, id),
+            giving_up: self.member.giving_up(&self.cx, id),
             clone: self
                 .cx
                 .counters
-                .clone_at(now.time)
+                .clone_at(self.cx.now.time)
                 .filter(|_| *id == self.cx.me),
         }
     }
@@ -121,7 +120,8 @@ impl Board {
     }
 
     /// The store's own figures are filled in by the driver.
-    fn health(&self, now: Now, members: &[MemberView], settled: bool) -> Health {
+    fn health(&self, members: &[MemberView], settled: bool) -> Health {
+        let now = self.cx.now;
         let (handover_pending, under_replicated) = self.repair.handover.pending();
         let absent: Vec<String> = members
             .iter()
@@ -133,7 +133,7 @@ impl Board {
             let gone = members.iter().filter(|m| !m.alive);
             troubles.push(Trouble::Absent {
                 names: absent,
-                alone: self.cx.is_left_alone(now),
+                alone: self.cx.is_left_alone(),
                 giving_up: gone.filter_map(|m| m.giving_up).min_by_key(|it| it.after),
                 holders: members.iter().filter(|m| m.standing.holds()).count(),
             });
@@ -142,8 +142,8 @@ impl Board {
         troubles.extend(self.program.trouble(&self.cx));
         troubles.extend(self.duty.troubles(now));
         troubles.extend(self.member.diskless_troubles(&self.cx, members));
-        troubles.extend(self.links.unreached_troubles(&self.cx, now));
-        troubles.extend(self.unencrypted_trouble(now));
+        troubles.extend(self.links.unreached_troubles(&self.cx));
+        troubles.extend(self.unencrypted_trouble());
         let refused = self.member.membership.refused_lately(now.time);
         let refused = refused.filter(|_| !self.cx.is_diskless());
         troubles.extend(refused.map(|reason| Trouble::NotAdmitted(reason.to_owned())));

@@ -26,14 +26,14 @@ impl Board {
         self.cx.now = now;
         if self.owner.as_ref().is_none_or(|ours| credential > *ours) {
             self.owner = Some(credential);
-            self.tell_owner_to_all(now);
+            self.tell_owner_to_all();
         }
-        self.settle(now);
+        self.settle();
     }
 
     /// Forgets the credential after this board's authority has become void. `giver` is the link
     /// that brought the new key.
-    pub(super) fn forget_owner(&mut self, now: Now, giver: LinkId) {
+    pub(super) fn forget_owner(&mut self, giver: LinkId) {
         self.owner = None;
         let events = &mut self.cx.out.events;
         events.retain(|event| !matches!(event, Event::OwnerChanged(_)));
@@ -46,7 +46,7 @@ impl Board {
         // The ring's credential needs a link under the new key. A pairing link is reopened anyway.
         let state = self.links.links.get(&giver).map(|link| &link.state);
         if let Some(&State::Up(peer)) = state {
-            self.connect(now, &peer);
+            self.connect(&peer);
         }
     }
 
@@ -57,11 +57,11 @@ impl Board {
     }
 
     /// Brings a member up to date in a round of gossip.
-    pub(super) fn remind_of_owner(&mut self, now: Now, peer: &Id) {
+    pub(super) fn remind_of_owner(&mut self, peer: &Id) {
         let has_settings = self.owner.is_some() || self.keys.privacy() != Privacy::default();
         match self.trusted_link_to(peer) {
             Some(id) => self.tell_owner(id, peer),
-            None if has_settings && self.cx.is_linked(peer) => self.connect(now, peer),
+            None if has_settings && self.cx.is_linked(peer) => self.connect(peer),
             None => {}
         }
     }
@@ -94,12 +94,12 @@ impl Board {
         }
     }
 
-    fn tell_owner_to_all(&mut self, now: Now) {
+    fn tell_owner_to_all(&mut self) {
         for member in self.cx.present_others() {
             match self.trusted_link_to(&member) {
                 Some(id) => self.tell_owner(id, &member),
                 // The link tells it when it comes up.
-                None => self.connect(now, &member),
+                None => self.connect(&member),
             }
         }
     }
@@ -133,7 +133,7 @@ impl Board {
     }
 
     /// Another board told the credential it has.
-    pub(super) fn owner_heard(&mut self, now: Now, id: LinkId, peer: Id, told: (u64, &[u8])) {
+    pub(super) fn owner_heard(&mut self, id: LinkId, peer: Id, told: (u64, &[u8])) {
         let (number, sealed) = told;
         let Some(talk) = self.links.talk(id) else {
             return;
@@ -158,7 +158,7 @@ impl Board {
         if self.owner.as_ref().is_none_or(|ours| theirs > *ours) {
             self.owner = Some(theirs.clone());
             self.cx.out.events.push_back(Event::OwnerChanged(theirs));
-            self.tell_owner_to_all(now);
+            self.tell_owner_to_all();
         } else {
             // It has an older one.
             self.tell_owner(id, &peer);

@@ -18,7 +18,7 @@ use roundel_base::call::{CallError, CallId, Reply, Trouble};
 use roundel_base::endpoint::Name;
 use roundel_base::id::Id;
 use roundel_base::keys::Privacy;
-use roundel_base::time::{Now, Time};
+use roundel_base::time::Time;
 use roundel_wire::peer::{Hello, Message};
 
 /// Online members have this long to acknowledge a change before the caller is answered.
@@ -53,7 +53,6 @@ impl Board {
     /// Turns the setting on or off for the whole ring.
     pub(super) fn set_private(
         &mut self,
-        now: Now,
         call: CallId,
         is_on: bool,
     ) -> Result<Option<Reply>, CallError> {
@@ -62,19 +61,19 @@ impl Board {
             return Err(CallError::Invalid(reason));
         }
         if self.keys.is_open() {
-            return Ok(Some(self.key_state(now)));
+            return Ok(Some(self.key_state()));
         }
         self.keys.set_private(is_on);
         self.privacy_changed();
         for member in self.cx.present_others() {
             if self.trusted_link_to(&member).is_none() {
-                self.connect(now, &member);
+                self.connect(&member);
             }
         }
         self.privacy.calls.push(call);
-        self.privacy.deadline = now.time + ACKNOWLEDGE_TIME_MAX;
+        self.privacy.deadline = self.cx.now.time + ACKNOWLEDGE_TIME_MAX;
         self.cx.rearm(self.privacy.deadline, Timer::Privacy);
-        self.answer_privacy_calls(now);
+        self.answer_privacy_calls();
         Ok(None)
     }
 
@@ -117,7 +116,6 @@ impl Board {
     /// Handles the value that another board sent.
     pub(super) fn privacy_received(
         &mut self,
-        now: Now,
         (id, peer): (LinkId, Id),
         privacy: Privacy,
         is_stored: bool,
@@ -130,17 +128,17 @@ impl Board {
         }
         if is_stored && privacy == self.keys.privacy() {
             self.privacy.acknowledged.insert(peer);
-            self.answer_privacy_calls(now);
+            self.answer_privacy_calls();
         }
     }
 
     /// Notes that the keyring's file was written, or that the write failed.
-    pub(super) fn privacy_written(&mut self, now: Now) {
+    pub(super) fn privacy_written(&mut self) {
         if self.is_keyring_settled() && self.key_store.problem().is_none() {
             self.privacy.stored = self.keys.privacy();
             self.send_privacy_to_all();
         }
-        self.answer_privacy_calls(now);
+        self.answer_privacy_calls();
     }
 
     fn privacy_changed(&mut self) {
@@ -178,18 +176,20 @@ impl Board {
     }
 
     /// Answers waiting calls once the change is stored here and on every online member, or late.
-    pub(super) fn answer_privacy_calls(&mut self, now: Now) {
+    pub(super) fn answer_privacy_calls(&mut self) {
         if self.privacy.calls.is_empty() || !self.is_keyring_settled() {
             return;
         }
         let mut waiting = self.cx.member_ids();
         waiting.retain(|id| *id != self.cx.me && !self.privacy.acknowledged.contains(id));
-        if now.time < self.privacy.deadline && waiting.iter().any(|id| self.cx.is_present(id)) {
+        if self.cx.now.time < self.privacy.deadline
+            && waiting.iter().any(|id| self.cx.is_present(id))
+        {
             return;
         }
         self.cx.disarm(Timer::Privacy);
         for call in std::mem::take(&mut self.privacy.calls) {
-            let mut result = self.stored_key_state(now);
+            let mut result = self.stored_key_state();
             if let Ok(Reply::Keys(view)) = &mut result {
                 view.waiting.clone_from(&waiting);
             }
@@ -203,16 +203,16 @@ impl Board {
     }
 
     /// Remembers an older board that was entitled to join, so that `status` can name it.
-    pub(super) fn note_unencrypted(&mut self, now: Now, hello: &Hello) {
+    pub(super) fn note_unencrypted(&mut self, hello: &Hello) {
         self.cx.counters.count("links_unencrypted_refused");
-        self.privacy.refused = Some((hello.contact.name.clone(), now.time));
+        self.privacy.refused = Some((hello.contact.name.clone(), self.cx.now.time));
     }
 
     /// Reports the board that was last refused, until it has joined with newer software.
-    pub(super) fn unencrypted_trouble(&self, now: Now) -> Option<Trouble> {
+    pub(super) fn unencrypted_trouble(&self) -> Option<Trouble> {
         let (name, at) = self.privacy.refused.as_ref()?;
         let is_linked = self.cx.linked.values().any(|it| it.contact.name == *name);
-        let is_recent = now.time.since(*at) < REFUSAL_SHOWN_TIME;
+        let is_recent = self.cx.now.time.since(*at) < REFUSAL_SHOWN_TIME;
         (self.keys.is_private() && is_recent && !is_linked)
             .then(|| Trouble::Unencrypted(name.clone()))
     }

@@ -24,7 +24,6 @@ use roundel_base::id::Id;
 use roundel_base::keys::{AskingView, Digits, KeyName, KeyView};
 use roundel_base::member::{Entry, Standing};
 use roundel_base::rng::RngExt;
-use roundel_base::time::Now;
 use roundel_security::key::{ClusterKey, Kid};
 
 /// Members that nobody knows are met again after this, so often, before they are struck off.
@@ -76,13 +75,13 @@ fn name(key: &ClusterKey) -> KeyName {
 
 impl Board {
     /// The call that shows the keys.
-    pub(super) fn key_state(&self, now: Now) -> Reply {
+    pub(super) fn key_state(&self) -> Reply {
         let keyring = self.keys.keyring();
         let asking = self.keys.asking().map(|(id, asking)| AskingView {
             id: *id,
             name: asking.name.clone(),
             endpoint: asking.endpoint,
-            ago: now.time.since(asking.at),
+            ago: self.cx.now.time.since(asking.at),
         });
         let waiting = self.rotation.iter().flat_map(|it| it.waiting.iter());
         Reply::Keys(Box::new(KeyView {
@@ -95,18 +94,18 @@ impl Board {
             current: name(&keyring.current),
             previous: keyring.previous.as_ref().map(name),
             next: keyring.next.as_ref().map(name),
-            window: self.keys.window_left(now.time),
+            window: self.keys.window_left(self.cx.now.time),
             members: self.cx.member_ids().len(),
             fingerprint: self.fingerprint_view(),
             asking: asking.collect(),
-            code: self.keys.codes.view(now.time),
+            code: self.keys.codes.view(self.cx.now.time),
             revoked: self.keys.revoked().copied().collect(),
             waiting: waiting.copied().collect(),
         }))
     }
 
     /// The owner lets a board in that asks, or will.
-    pub(super) fn accept(&mut self, now: Now, id: Id) -> Result<Reply, CallError> {
+    pub(super) fn accept(&mut self, id: Id) -> Result<Reply, CallError> {
         if self.keys.is_open() {
             return Err(invalid("this cluster is open: every board may join"));
         }
@@ -125,13 +124,13 @@ impl Board {
             return Err(invalid("this board belongs to the ring already"));
         }
         if let Some(endpoint) = self.keys.accept(id) {
-            self.links.open_link(&mut self.cx, now, endpoint, Some(id));
+            self.links.open_link(&mut self.cx, endpoint, Some(id));
         }
-        Ok(self.key_state(now))
+        Ok(self.key_state())
     }
 
     /// The owner wants this board in another ring, whose owner lets it in there.
-    pub(super) fn ask_in(&mut self, now: Now, call: CallId) -> Result<Option<Reply>, CallError> {
+    pub(super) fn ask_in(&mut self, call: CallId) -> Result<Option<Reply>, CallError> {
         if self.cx.member_ids().len() > 1 {
             return Err(invalid(
                 "this board is in a ring with others; one of them that is to go elsewhere leaves \
@@ -145,19 +144,18 @@ impl Board {
             ));
         }
         self.keys.give_up();
-        self.keys_changed(now);
+        self.keys_changed();
         let links = self.cx.linked_peers();
         for peer in links {
             self.links.drop_link_to(&mut self.cx, &peer);
         }
-        self.answer_once_kept(now, call);
+        self.answer_once_kept(call);
         Ok(None)
     }
 
     /// The owner's word: the ring is theirs, and gets a key that nobody else has seen.
     pub(super) fn confirm(
         &mut self,
-        now: Now,
         call: CallId,
         seen: Option<Digits>,
     ) -> Result<Option<Reply>, CallError> {
@@ -165,7 +163,7 @@ impl Board {
             return Err(invalid("this cluster is open: it has no key to confirm"));
         }
         if self.keys.is_confirmed() {
-            self.answer_once_kept(now, call);
+            self.answer_once_kept(call);
             return Ok(None);
         }
         let shown = self.fingerprint_view().digits();
@@ -183,20 +181,19 @@ impl Board {
         if self.cx.phase != Phase::Joined {
             // Nobody else is in its ring.
             self.keys.confirm();
-            self.keys_changed(now);
-            self.answer_once_kept(now, call);
+            self.keys_changed();
+            self.answer_once_kept(call);
             return Ok(None);
         }
         let kid = self.keys.begin_closed(self.cx.rng.random());
         let members = self.cx.member_ids();
-        self.begin_rotation(now, call, kid, Purpose::Confirms(members));
+        self.begin_rotation(call, kid, Purpose::Confirms(members));
         Ok(None)
     }
 
     /// Begins to replace the key, without `revoked` if that is given.
     pub(super) fn rotate(
         &mut self,
-        now: Now,
         call: CallId,
         revoked: Option<Id>,
     ) -> Result<Option<Reply>, CallError> {
@@ -213,7 +210,7 @@ impl Board {
             ));
         }
         if let Some(id) = revoked {
-            self.strike(now, id);
+            self.strike(id);
         }
         let kid = self.keys.begin(self.cx.rng.random(), revoked);
         if revoked.is_some() {
@@ -223,12 +220,12 @@ impl Board {
             Some(_) => Purpose::Revokes,
             None => Purpose::Renews,
         };
-        self.begin_rotation(now, call, kid, purpose);
+        self.begin_rotation(call, kid, purpose);
         Ok(None)
     }
 
     /// The next key, which this board holds, goes to the others.
-    fn begin_rotation(&mut self, now: Now, call: CallId, kid: Kid, purpose: Purpose) {
+    fn begin_rotation(&mut self, call: CallId, kid: Kid, purpose: Purpose) {
         self.keys.sign(self.signer.as_ref());
         self.rotation = Some(Rotation {
             kid,
@@ -237,61 +234,63 @@ impl Board {
             purpose,
         });
         self.cx.counters.count("rotations");
-        self.expel(now);
-        self.cx.arm(now.time + ROTATION_TIME_MAX, Timer::Rotation);
-        self.tell_next(now);
-        self.rotate_if_held(now);
+        self.expel();
+        self.cx
+            .arm(self.cx.now.time + ROTATION_TIME_MAX, Timer::Rotation);
+        self.tell_next();
+        self.rotate_if_held();
     }
 
     /// Strikes a board off, there or not.
-    fn strike(&mut self, now: Now, id: Id) {
+    fn strike(&mut self, id: Id) {
         let entry = self.cx.roster.as_ref().and_then(|roster| roster.entry(&id));
         // One that is no member may hold the key all the same: it was here once, or was let in
         // elsewhere.
         if let Some(entry) = entry.filter(|entry| entry.standing.belongs()).cloned() {
             let standing = entry.standing.struck_off();
             self.member
-                .change_entry(&mut self.cx, now, Entry { standing, ..entry });
+                .change_entry(&mut self.cx, Entry { standing, ..entry });
         }
     }
 
     /// Ends what goes on with boards that are not let in again. They may be members still: another
     /// ring has revoked them, and has come to this one since.
-    pub(super) fn expel(&mut self, now: Now) {
+    pub(super) fn expel(&mut self) {
         let revoked: Vec<Id> = self.keys.revoked().copied().collect();
         for id in revoked {
-            self.cast_out(now, id);
+            self.cast_out(id);
         }
     }
 
-    fn cast_out(&mut self, now: Now, id: Id) {
+    fn cast_out(&mut self, id: Id) {
         if self.cx.phase == Phase::Joined {
-            self.strike(now, id);
+            self.strike(id);
         }
         self.links.drop_link_to(&mut self.cx, &id);
-        self.cx.detector.remove(now.time, &id);
+        self.cx.detector.remove(self.cx.now.time, &id);
     }
 
     /// This board did not know that another was revoked, and whoever came in meanwhile is struck
     /// off; one that holds the key of today comes back by itself. Told `by` a board of another ring
     /// it would mean all of this one, and two of them would strike each other off: those have to
     /// show that key first. Links under older ones end at once.
-    pub(super) fn question_unknown(&mut self, now: Now, by: Option<Id>) {
+    pub(super) fn question_unknown(&mut self, by: Option<Id>) {
         // One that has just come from another ring is joining.
         let is_ours = by.is_some_and(|id| self.cx.standing_of(&id) == Some(Standing::Member));
         for id in self.unknown_members() {
             match is_ours {
-                true => self.cast_out(now, id),
+                true => self.cast_out(id),
                 false => self.links.drop_link_to(&mut self.cx, &id),
             }
         }
         self.member.membership.questions = 0;
-        self.cx.rearm(now.time + QUESTION_TIME, Timer::Unknown);
+        self.cx
+            .rearm(self.cx.now.time + QUESTION_TIME, Timer::Unknown);
     }
 
     /// Meets them again, and strikes off who has not shown it by the last time. Two boards of
     /// another ring are unknown to each other until then, and each has the key from this one.
-    pub(super) fn unknown_due(&mut self, now: Now) {
+    pub(super) fn unknown_due(&mut self) {
         let unknown = self.unknown_members();
         if unknown.is_empty() {
             return;
@@ -300,12 +299,13 @@ impl Board {
         let is_last = self.member.membership.questions > QUESTIONS_MAX;
         for id in unknown {
             match is_last {
-                true => self.cast_out(now, id),
-                false => self.connect(now, &id),
+                true => self.cast_out(id),
+                false => self.connect(&id),
             }
         }
         if !is_last {
-            self.cx.rearm(now.time + QUESTION_TIME, Timer::Unknown);
+            self.cx
+                .rearm(self.cx.now.time + QUESTION_TIME, Timer::Unknown);
         }
     }
 
@@ -322,11 +322,11 @@ impl Board {
     }
 
     /// Strangers may be members now: those that are revoked are none, and the others hear who is.
-    pub(super) fn members_changed(&mut self, now: Now) {
+    pub(super) fn members_changed(&mut self) {
         if self.keys.revoked().next().is_none() {
             return;
         }
-        self.expel(now);
+        self.expel();
         let links: Vec<LinkId> = self.links.links.keys().copied().collect();
         for id in links {
             self.tell_key(id, false);
@@ -334,41 +334,39 @@ impl Board {
     }
 
     /// Gives the next key to every member that has not said that it holds it.
-    fn tell_next(&mut self, now: Now) {
+    fn tell_next(&mut self) {
         let waiting = self.rotation.iter().flat_map(|it| it.waiting.iter());
         let waiting: Vec<Id> = waiting.copied().collect();
         for id in waiting {
             let endpoint = self.cx.roster.as_ref().and_then(|r| r.contact(&id));
             match (self.cx.link_to(&id), endpoint.map(|c| c.endpoint)) {
                 (Some(link), _) => self.tell_key(link, false),
-                (None, Some(endpoint)) => {
-                    self.links.open_link(&mut self.cx, now, endpoint, Some(id))
-                }
+                (None, Some(endpoint)) => self.links.open_link(&mut self.cx, endpoint, Some(id)),
                 (None, None) => {}
             }
         }
     }
 
     /// A member holds this key, in its file.
-    pub(super) fn rekey_held(&mut self, now: Now, from: Id, kid: [u8; 8]) {
+    pub(super) fn rekey_held(&mut self, from: Id, kid: [u8; 8]) {
         if let Some(rotation) = self.rotation.as_mut().filter(|it| it.kid.0 == kid) {
             rotation.waiting.remove(&from);
         }
-        self.rotate_if_held(now);
+        self.rotate_if_held();
     }
 
-    fn rotate_if_held(&mut self, now: Now) {
+    fn rotate_if_held(&mut self) {
         let held = self
             .rotation
             .as_ref()
             .is_some_and(|it| it.waiting.is_empty());
         if held && self.key_store.is_idle() {
-            self.rotation_due(now);
+            self.rotation_due();
         }
     }
 
     /// The next key is the current one from here on.
-    pub(super) fn rotation_due(&mut self, now: Now) {
+    pub(super) fn rotation_due(&mut self) {
         let Some(rotation) = self.rotation.take() else {
             return;
         };
@@ -390,37 +388,39 @@ impl Board {
             }
             self.keys.confirm();
         }
-        if self.keys.advance(now.time) {
-            self.keys_changed(now);
+        if self.keys.advance(self.cx.now.time) {
+            self.keys_changed();
         }
-        self.answer_once_kept(now, rotation.call);
+        self.answer_once_kept(rotation.call);
     }
 
     /// This board's keys are others than before: whoever it is linked with hears of it, and those
     /// it could not speak with are met again once they are kept.
-    pub(super) fn keys_changed(&mut self, now: Now) {
+    pub(super) fn keys_changed(&mut self) {
         self.pass_on_key();
-        self.keys_moved(now);
+        self.keys_moved();
     }
 
     /// As [`Board::keys_changed`], where others hear of it elsewhere.
-    pub(super) fn keys_moved(&mut self, now: Now) {
-        self.expel(now);
-        self.arm_keys(now);
+    pub(super) fn keys_moved(&mut self) {
+        self.expel();
+        self.arm_keys();
     }
 
-    fn arm_keys(&mut self, now: Now) {
+    fn arm_keys(&mut self) {
         if let Some(due) = self.keys.poll_timeout() {
-            self.cx
-                .rearm(due.max(now.time + Duration::from_secs(1)), Timer::Keys);
+            self.cx.rearm(
+                due.max(self.cx.now.time + Duration::from_secs(1)),
+                Timer::Keys,
+            );
         }
     }
 
     /// A replaced key may be due to go, and with it the links that were made under it.
-    pub(super) fn keys_due(&mut self, now: Now) {
-        if self.keys.handle_timeout(now.time) {
+    pub(super) fn keys_due(&mut self) {
+        if self.keys.handle_timeout(self.cx.now.time) {
             self.drop_stale_links();
         }
-        self.arm_keys(now);
+        self.arm_keys();
     }
 }

@@ -26,7 +26,6 @@ use roundel_base::limit;
 use roundel_base::member::{ClusterId, Contact};
 use roundel_base::pointer::{self, AskId, Request};
 use roundel_base::table::Table;
-use roundel_base::time::Now;
 use roundel_wire::peer::{RingCall, RingReply};
 
 /// Between two rounds of stabilising.
@@ -120,15 +119,15 @@ impl Routing {
 }
 
 impl Board {
-    pub(super) fn found_ring(&mut self, now: Now) {
+    pub(super) fn found_ring(&mut self) {
         if self.cx.is_partial() {
             self.routing.ring.found();
-            self.cx.rearm(now.time, Timer::Tick);
+            self.cx.rearm(self.cx.now.time, Timer::Tick);
         }
     }
 
     /// Back from flash: the roster says who was next to this board.
-    pub(super) fn resume_ring(&mut self, now: Now) {
+    pub(super) fn resume_ring(&mut self) {
         if !self.cx.is_partial() {
             return;
         }
@@ -142,11 +141,11 @@ impl Board {
             true => ring.found(),
             false => ring.resume(others.last().copied(), others),
         }
-        self.cx.rearm(now.time, Timer::Tick);
+        self.cx.rearm(self.cx.now.time, Timer::Tick);
     }
 
     /// Admitted by `sponsor`, whom this board's place follows.
-    pub(super) fn join_ring_at(&mut self, now: Now, sponsor: Id, anew: bool) {
+    pub(super) fn join_ring_at(&mut self, sponsor: Id, anew: bool) {
         let mode = self.cx.roster.as_ref().map(|roster| roster.cluster().mode);
         if let Some(mode) = mode.filter(|mode| *mode != self.cx.settings.ring_mode) {
             self.cx
@@ -157,12 +156,12 @@ impl Board {
         // Admitted twice, it keeps its place.
         if self.cx.is_partial() && (anew || !self.routing.ring.is_member()) {
             self.routing.ring.join(sponsor);
-            self.cx.rearm(now.time, Timer::Tick);
+            self.cx.rearm(self.cx.now.time, Timer::Tick);
         }
     }
 
     /// Joining the pointers failed, or all of them are dead: another try.
-    pub(super) fn enter_ring(&mut self, now: Now) {
+    pub(super) fn enter_ring(&mut self) {
         let ring = &self.routing.ring;
         let is_in = ring.is_member() && !ring.successors().is_empty();
         if self.cx.phase != Phase::Joined || !self.cx.is_partial() || is_in {
@@ -174,7 +173,7 @@ impl Board {
         let before = self.cx.pointers().predecessor();
         if before == self.cx.me {
             let wait = self.cx.jitter_ms(TICK_MS.0, TICK_MS.1);
-            self.cx.rearm(now.time + wait, Timer::Enter);
+            self.cx.rearm(self.cx.now.time + wait, Timer::Enter);
         } else if isolated {
             self.routing.ring.heard_of(before);
         } else {
@@ -182,7 +181,7 @@ impl Board {
         }
     }
 
-    pub(super) fn tick_ring(&mut self, now: Now) {
+    pub(super) fn tick_ring(&mut self) {
         if self.cx.phase != Phase::Joined || !self.cx.is_partial() {
             return;
         }
@@ -196,7 +195,7 @@ impl Board {
             self.cx.compare_rosters(&id);
         }
         let wait = self.cx.jitter_ms(TICK_MS.0, TICK_MS.1);
-        self.cx.rearm(now.time + wait, Timer::Tick);
+        self.cx.rearm(self.cx.now.time + wait, Timer::Tick);
     }
 
     /// Where a board is: the roster's word, a hello's, or another board's.
@@ -257,20 +256,20 @@ impl Board {
     }
 
     /// Carries the machine's questions and takes what it says, after every input.
-    pub(super) fn settle_ring(&mut self, now: Now) {
+    pub(super) fn settle_ring(&mut self) {
         loop {
-            self.settle_ring_asks(now);
+            self.settle_ring_asks();
             self.cx.has_place = self.routing.ring.is_member();
             let Some(event) = self.routing.ring.poll_event() else {
                 break;
             };
             match event {
-                Event::Joined => self.member.check_coverage(&mut self.cx, now),
+                Event::Joined => self.member.check_coverage(&mut self.cx),
                 Event::JoinFailed | Event::Isolated => {
                     let wait = self.cx.jitter_ms(ENTER_MS.0, ENTER_MS.1);
-                    self.cx.rearm(now.time + wait, Timer::Enter);
+                    self.cx.rearm(self.cx.now.time + wait, Timer::Enter);
                 }
-                Event::Lookup(number, found) => self.looked_up(now, number, found),
+                Event::Lookup(number, found) => self.looked_up(number, found),
             }
         }
         if !self.routing.rounds.is_empty() && !self.routing.ring.is_stabilising() {
@@ -278,23 +277,17 @@ impl Board {
         }
     }
 
-    pub(super) fn settle_ring_asks(&mut self, now: Now) {
+    pub(super) fn settle_ring_asks(&mut self) {
         while let Some((ask, to, request)) = self.routing.ring.poll_ask() {
-            self.ask_pointers(now, &to, request, CallPurpose::Ask(ask));
+            self.ask_pointers(&to, request, CallPurpose::Ask(ask));
         }
     }
 
     /// Carries a question about pointers to another board.
-    pub(super) fn ask_pointers(
-        &mut self,
-        now: Now,
-        to: &Id,
-        request: Request,
-        purpose: CallPurpose,
-    ) {
+    pub(super) fn ask_pointers(&mut self, to: &Id, request: Request, purpose: CallPurpose) {
         if let Some(roster) = &self.cx.roster {
             let cluster = roster.cluster().id;
-            self.ring_call(now, to, RingCall::Ask { cluster, request }, purpose);
+            self.ring_call(to, RingCall::Ask { cluster, request }, purpose);
         }
     }
 
@@ -322,7 +315,7 @@ impl Board {
     }
 
     /// After every change of the roster: the detector watches the neighbourhood only.
-    pub(super) fn watch_neighbourhood(&mut self, now: Now) {
+    pub(super) fn watch_neighbourhood(&mut self) {
         if !self.cx.is_partial() {
             return;
         }
@@ -332,7 +325,7 @@ impl Board {
         let beyond = |id: &&Id| roster.is_some_and(|roster| roster.entry(id).is_none());
         let beyond: Vec<Id> = watched.iter().filter(beyond).copied().collect();
         for id in beyond {
-            self.cx.detector.forget(now.time, &id);
+            self.cx.detector.forget(self.cx.now.time, &id);
             self.member.heard_enough(&mut self.cx);
         }
         for id in self.cx.present_others() {
@@ -390,18 +383,14 @@ impl Board {
         self.want_lookup(key.point(), wanted).is_ok()
     }
 
-    fn looked_up(&mut self, now: Now, number: u64, found: Option<Found>) {
+    fn looked_up(&mut self, number: u64, found: Option<Found>) {
         let Some(wanted) = self.routing.wanted.remove(&number) else {
             return;
         };
         match (wanted, found) {
             (Wanted::Operation(operation), found) => {
-                self.bucket.owner_found(
-                    &mut self.cx,
-                    now,
-                    operation,
-                    found.map(|found| found.owner),
-                );
+                self.bucket
+                    .owner_found(&mut self.cx, operation, found.map(|found| found.owner));
             }
             (Wanted::Found { call, .. } | Wanted::Finger { call, .. }, None) => {
                 let reason = "too few boards on the way answer; try again in a second";

@@ -7,7 +7,6 @@ use roundel_base::call::{CallError, CallId, PageRequest, Reply};
 use roundel_base::id::Id;
 use roundel_base::limit;
 use roundel_base::pointer;
-use roundel_base::time::Now;
 use roundel_wire::peer::RingReply;
 
 /// A walk round the ring before a scan.
@@ -23,10 +22,10 @@ pub(super) struct Walk {
 impl Board {
     pub(super) fn scan(
         &mut self,
-        now: Now,
         call: CallId,
         page: PageRequest,
     ) -> Result<Option<Reply>, CallError> {
+        let now = self.cx.now;
         self.cx.check_ring()?;
         let id = self.cx.out.draw();
         let degraded = !self.cx.absent_holders().is_empty();
@@ -39,7 +38,7 @@ impl Board {
                 degraded,
             };
             self.routing.walks.insert(id, walk);
-            self.walk_on(now, id);
+            self.walk_on(id);
         } else {
             let others = self.cx.present_holders();
             let has_strong = self.strong.has_page(call, &page);
@@ -53,7 +52,7 @@ impl Board {
     }
 
     /// Asks the last board the walk has come to for its successors.
-    fn walk_on(&mut self, now: Now, id: u64) {
+    fn walk_on(&mut self, id: u64) {
         let Some(walk) = self.routing.walks.get(&id) else {
             return;
         };
@@ -61,7 +60,7 @@ impl Board {
         match walk.boards.last().copied() {
             Some(last) if last != self.cx.me && !too_many => {
                 let purpose = CallPurpose::Walk { scan: id };
-                self.ask_pointers(now, &last, pointer::Request::State, purpose);
+                self.ask_pointers(&last, pointer::Request::State, purpose);
             }
             Some(last) if last == self.cx.me => self.end_walk(id),
             _ => {
@@ -79,7 +78,7 @@ impl Board {
     }
 
     /// The walk heard from the board it had come to, or did not.
-    pub(super) fn walked(&mut self, now: Now, from: Id, id: u64, reply: Option<RingReply>) {
+    pub(super) fn walked(&mut self, from: Id, id: u64, reply: Option<RingReply>) {
         let reply = self.learn_told(reply);
         let me = self.cx.me;
         let Some(walk) = self.routing.walks.get_mut(&id) else {
@@ -89,7 +88,7 @@ impl Board {
             // It failed; the one before knows who follows it, if this board does not.
             walk.degraded = true;
             walk.boards.retain(|board| *board != from);
-            return self.walk_on(now, id);
+            return self.walk_on(id);
         };
         let before = walk.boards.len();
         let ahead = |board: &Id| board.is_in_open(&from, &me);
@@ -98,7 +97,7 @@ impl Board {
         let round = successors.len() > walk.boards.len() - before;
         match round || walk.boards.len() == before {
             true => self.end_walk(id),
-            false => self.walk_on(now, id),
+            false => self.walk_on(id),
         }
     }
 

@@ -35,21 +35,15 @@ impl Bucket {
         cx.notify(Notice::LookUp { operation: id, key });
     }
 
-    pub(in crate::board) fn look_again(&mut self, cx: &mut Context, now: Now, id: u64) {
+    pub(in crate::board) fn look_again(&mut self, cx: &mut Context, id: u64) {
         if let Some(operation) = self.operations.running.get_mut(&id) {
             operation.step = Step::Delegated { busy: false };
-            cx.arm(now.time + LOOK_AGAIN_TIME, Timer::Operation(id));
+            cx.arm(cx.now.time + LOOK_AGAIN_TIME, Timer::Operation(id));
         }
     }
 
     /// The lookup for an operation ended.
-    pub(in crate::board) fn owner_found(
-        &mut self,
-        cx: &mut Context,
-        now: Now,
-        id: u64,
-        owner: Option<Id>,
-    ) {
+    pub(in crate::board) fn owner_found(&mut self, cx: &mut Context, id: u64, owner: Option<Id>) {
         let Some(operation) = self.operations.running.get_mut(&id) else {
             return;
         };
@@ -58,7 +52,7 @@ impl Bucket {
         }
         let Some(owner) = owner.filter(|owner| *owner != cx.me) else {
             // Pointers and roster do not agree yet.
-            return self.look_again(cx, now, id);
+            return self.look_again(cx, id);
         };
         let goal = match &operation.goal {
             Goal::Put(value) => wire::Goal::Put(value.clone()),
@@ -81,7 +75,6 @@ impl Bucket {
     pub(in crate::board) fn operated(
         &mut self,
         cx: &mut Context,
-        now: Now,
         id: u64,
         reply: Option<RingReply>,
     ) {
@@ -89,12 +82,12 @@ impl Bucket {
             return;
         };
         let Some(RingReply::Operated(operated)) = reply else {
-            return self.look_again(cx, now, id);
+            return self.look_again(cx, id);
         };
         let result = match operated {
             Operated::Elsewhere => {
                 operation.exposed -= 1;
-                return self.look_again(cx, now, id);
+                return self.look_again(cx, id);
             }
             Operated::Written {
                 node,
@@ -146,7 +139,6 @@ impl Bucket {
     pub(in crate::board) fn operate_for(
         &mut self,
         cx: &mut Context,
-        now: Now,
         from: Id,
         call: u64,
         operate: Operate,
@@ -158,9 +150,9 @@ impl Bucket {
         self.operations.delegated.insert(guest, (from, call));
         let (key, consistency) = (operate.key, operate.consistency);
         let begun = match operate.goal {
-            wire::Goal::Put(value) => self.put(cx, now, guest, key, Some(value), consistency),
-            wire::Goal::Get => self.get(cx, now, guest, key, consistency),
-            wire::Goal::Remove => self.remove(cx, now, guest, key, consistency),
+            wire::Goal::Put(value) => self.put(cx, guest, key, Some(value), consistency),
+            wire::Goal::Get => self.get(cx, guest, key, consistency),
+            wire::Goal::Remove => self.remove(cx, guest, key, consistency),
         };
         match begun {
             Ok(_) => None,
@@ -172,7 +164,7 @@ impl Bucket {
     }
 
     /// Sends what became of other boards' operations back to them.
-    pub(in crate::board) fn answer_delegated(&mut self, cx: &mut Context, now: Now) {
+    pub(in crate::board) fn answer_delegated(&mut self, cx: &mut Context) {
         if self.operations.delegated.is_empty() {
             return;
         }
@@ -185,7 +177,7 @@ impl Bucket {
         });
         for ((to, call), result) in done {
             let body = RingReply::Operated(told_of(result));
-            cx.send(now, &to, &Message::RingReply { call, body });
+            cx.send(&to, &Message::RingReply { call, body });
         }
     }
 }

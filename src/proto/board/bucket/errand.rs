@@ -48,7 +48,6 @@ impl Bucket {
     pub(super) fn run_errand(
         &mut self,
         cx: &mut Context,
-        now: Now,
         kind: Kind,
         goal: Goal,
         key: Key,
@@ -61,7 +60,7 @@ impl Bucket {
             version,
         };
         self.operations.errands.running.insert(call, errand);
-        self.launch(cx, now, call, goal, key, Consistency::Quorum);
+        self.launch(cx, call, goal, key, Consistency::Quorum);
     }
 
     /// Takes the answers to this board's own operations.

@@ -56,7 +56,6 @@ impl Bucket {
     pub(in crate::board) fn answer_list(
         &mut self,
         cx: &mut Context,
-        now: Now,
         from: Id,
         call: u64,
         result: Result<Loaded, StoreError>,
@@ -69,7 +68,7 @@ impl Bucket {
             Ok(_) => RingReply::Refused("a page was asked for".into()),
             Err(error) => RingReply::Refused(error.to_string()),
         };
-        cx.send(now, &from, &Message::RingReply { call, body });
+        cx.send(&from, &Message::RingReply { call, body });
     }
 
     /// A board wants what it does not hold itself.
@@ -95,15 +94,14 @@ impl Bucket {
     pub(in crate::board) fn list_differing(
         &mut self,
         cx: &mut Context,
-        now: Now,
         (from, call): (Id, u64),
         held: Held,
         result: Result<Loaded, StoreError>,
     ) {
         let (heads, mut next) = match result {
             Ok(Loaded::Heads { heads, next }) => (heads, next),
-            Ok(_) => return refuse(cx, now, &from, call, "heads were asked for"),
-            Err(error) => return refuse(cx, now, &from, call, &error.to_string()),
+            Ok(_) => return refuse(cx, &from, call, "heads were asked for"),
+            Err(error) => return refuse(cx, &from, call, &error.to_string()),
         };
         let marks: BTreeSet<[u8; 8]> = held.marks.into_iter().collect();
         let task = cx.out.draw();
@@ -149,14 +147,13 @@ impl Bucket {
             next,
         };
         self.listings.tasks.insert(task, listing);
-        self.end_listing(cx, now, task);
+        self.end_listing(cx, task);
     }
 
     /// A large value that the other lacks.
     pub(in crate::board) fn listed_value(
         &mut self,
         cx: &mut Context,
-        now: Now,
         (task, position): (u64, usize),
         key: Key,
         result: Result<Loaded, StoreError>,
@@ -174,13 +171,13 @@ impl Bucket {
             Err(error) => {
                 let (from, call) = (listing.from, listing.call);
                 self.listings.tasks.remove(&task);
-                return refuse(cx, now, &from, call, &error.to_string());
+                return refuse(cx, &from, call, &error.to_string());
             }
         }
-        self.end_listing(cx, now, task);
+        self.end_listing(cx, task);
     }
 
-    fn end_listing(&mut self, cx: &mut Context, now: Now, task: u64) {
+    fn end_listing(&mut self, cx: &mut Context, task: u64) {
         let is_whole = |listing: &Listing| listing.waiting == 0;
         if !self.listings.tasks.get(&task).is_some_and(is_whole) {
             return;
@@ -199,12 +196,12 @@ impl Bucket {
             }
             let body = RingReply::Differing { items, next };
             let call = listing.call;
-            cx.send(now, &listing.from, &Message::RingReply { call, body });
+            cx.send(&listing.from, &Message::RingReply { call, body });
         }
     }
 }
 
-fn refuse(cx: &mut Context, now: Now, from: &Id, call: u64, reason: &str) {
+fn refuse(cx: &mut Context, from: &Id, call: u64, reason: &str) {
     let body = RingReply::Refused(reason.to_owned());
-    cx.send(now, from, &Message::RingReply { call, body });
+    cx.send(from, &Message::RingReply { call, body });
 }

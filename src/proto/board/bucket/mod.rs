@@ -37,7 +37,7 @@ use roundel_base::item::{Head, Item, Key, Record, Value};
 use roundel_base::limit;
 use roundel_base::store::{Change, Load, Loaded, Outcome, StoreError};
 use roundel_base::table::Table;
-use roundel_base::time::{Now, Time};
+use roundel_base::time::Time;
 use roundel_base::version::{Stamp, Version};
 use roundel_wire::peer::{self as wire, Message, ReadResult, ReplicaWrite, WriteResult};
 
@@ -176,7 +176,6 @@ impl Bucket {
     pub(super) fn put(
         &mut self,
         cx: &mut Context,
-        now: Now,
         call: CallId,
         key: Key,
         value: Option<Value>,
@@ -193,35 +192,32 @@ impl Bucket {
                 max: limit::VALUE_BYTES_MAX,
             });
         }
-        self.begin_operation(cx, now, call, Goal::Put(value), key, consistency)
+        self.begin_operation(cx, call, Goal::Put(value), key, consistency)
     }
 
     pub(super) fn get(
         &mut self,
         cx: &mut Context,
-        now: Now,
         call: CallId,
         key: Key,
         consistency: Consistency,
     ) -> Result<Option<Reply>, CallError> {
-        self.begin_operation(cx, now, call, Goal::Get, key, consistency)
+        self.begin_operation(cx, call, Goal::Get, key, consistency)
     }
 
     pub(super) fn remove(
         &mut self,
         cx: &mut Context,
-        now: Now,
         call: CallId,
         key: Key,
         consistency: Consistency,
     ) -> Result<Option<Reply>, CallError> {
-        self.begin_operation(cx, now, call, Goal::Remove, key, consistency)
+        self.begin_operation(cx, call, Goal::Remove, key, consistency)
     }
 
     fn begin_operation(
         &mut self,
         cx: &mut Context,
-        now: Now,
         call: CallId,
         goal: Goal,
         key: Key,
@@ -233,15 +229,14 @@ impl Bucket {
                 "the board is busy; try again in a moment",
             ));
         }
-        cx.pace.note_client(now.time);
-        self.launch(cx, now, call, goal, key, consistency);
+        cx.pace.note_client(cx.now.time);
+        self.launch(cx, call, goal, key, consistency);
         Ok(None)
     }
 
     fn launch(
         &mut self,
         cx: &mut Context,
-        now: Now,
         call: CallId,
         goal: Goal,
         key: Key,
@@ -258,24 +253,27 @@ impl Bucket {
             goal,
             key,
             consistency,
-            step: Step::Waiting(now.time),
+            step: Step::Waiting(cx.now.time),
             attempt: 0,
             waits: 0,
             exposed: 0,
             tombstones: Vec::new(),
             refusal: None,
-            deadline: now.time + limit::OPERATION_TIME_MAX + longer,
+            deadline: cx.now.time + limit::OPERATION_TIME_MAX + longer,
             hedged: false,
-            started: now.time,
+            started: cx.now.time,
             bytes,
         };
         self.operations.running.insert(id, operation);
-        cx.arm(now.time + limit::COPY_ANSWER_TIME_MAX, Timer::Operation(id));
-        self.start_operation(cx, now, id);
+        cx.arm(
+            cx.now.time + limit::COPY_ANSWER_TIME_MAX,
+            Timer::Operation(id),
+        );
+        self.start_operation(cx, id);
     }
 
     /// Lays the operation out over the roster as it is and asks the first boards.
-    fn start_operation(&mut self, cx: &mut Context, now: Now, id: u64) {
+    fn start_operation(&mut self, cx: &mut Context, id: u64) {
         let Some(operation) = self.operations.running.get(&id) else {
             return;
         };
@@ -294,9 +292,9 @@ impl Bucket {
         match operation.goal {
             Goal::Put(ref value) => {
                 let value = Some(value.clone());
-                self.start_write(cx, now, id, value, None);
+                self.start_write(cx, id, value, None);
             }
-            Goal::Get | Goal::Remove | Goal::Renew(_) => self.start_read(cx, now, id),
+            Goal::Get | Goal::Remove | Goal::Renew(_) => self.start_read(cx, id),
         }
     }
 
@@ -312,7 +310,7 @@ impl Bucket {
         Some((sets, live.take(limit::COPIES_MAX).collect()))
     }
 
-    fn start_read(&mut self, cx: &mut Context, now: Now, id: u64) {
+    fn start_read(&mut self, cx: &mut Context, id: u64) {
         let Some(operation) = self.operations.running.get(&id) else {
             return;
         };
@@ -323,7 +321,7 @@ impl Bucket {
         };
         let absent = cx.absent_holders();
         let mut read = Read::new(sets.sets, consistency, substitutes, absent);
-        self.operations.slow.retain(|_, until| *until > now.time);
+        self.operations.slow.retain(|_, until| *until > cx.now.time);
         let mut asks = read.start(&cx.me, |id| self.operations.slow.contains_key(id));
         if is_renewal {
             // This copy refused what others wrote, so a quorum with it may not have that.
@@ -332,11 +330,11 @@ impl Bucket {
         if let Some(operation) = self.operations.running.get_mut(&id) {
             operation.step = Step::Reading(read);
         }
-        self.ask_to_read(cx, now, id, &key, asks);
-        self.advance(cx, now, id);
+        self.ask_to_read(cx, id, &key, asks);
+        self.advance(cx, id);
     }
 
-    fn ask_to_read(&mut self, cx: &mut Context, now: Now, id: u64, key: &Key, asks: Vec<Id>) {
+    fn ask_to_read(&mut self, cx: &mut Context, id: u64, key: &Key, asks: Vec<Id>) {
         let agreement = cx.agreement([key]);
         let operation = self.operations.running.get(&id);
         // A remove asks only whether there is a value.
@@ -355,13 +353,13 @@ impl Bucket {
                     key: key.clone(),
                     whole: whole || !cx.knows_heads(&to),
                 };
-                cx.send(now, &to, &read);
+                cx.send(&to, &read);
             }
         }
     }
 
     /// The operation begins anew in a moment.
-    fn operation_waits(&mut self, cx: &mut Context, now: Now, id: u64) {
+    fn operation_waits(&mut self, cx: &mut Context, id: u64) {
         let Some(operation) = self.operations.running.get_mut(&id) else {
             return;
         };
@@ -369,7 +367,7 @@ impl Bucket {
         let doublings = (operation.waits - 1).min(RETRY_DOUBLINGS_MAX);
         let wait_ms = (RETRY_TIME * (1 << doublings)).as_millis() as u64;
         // Boards that refuse each other's operations must not go on doing so in step.
-        let until = now.time + cx.jitter_ms(wait_ms / 2, wait_ms);
+        let until = cx.now.time + cx.jitter_ms(wait_ms / 2, wait_ms);
         if let Some(operation) = self.operations.running.get_mut(&id) {
             operation.step = Step::Waiting(until);
         }
@@ -377,8 +375,8 @@ impl Bucket {
     }
 
     /// How many copies a write is to have; a record that was `found` goes to a majority.
-    fn demanded(&mut self, cx: &mut Context, now: Now, id: u64, found: bool) -> Consistency {
-        let alone = cx.is_left_alone(now);
+    fn demanded(&mut self, cx: &mut Context, id: u64, found: bool) -> Consistency {
+        let alone = cx.is_left_alone();
         match self.operations.running.get_mut(&id) {
             Some(operation) if operation.consistency == Consistency::One && !found => {
                 Consistency::One
@@ -397,7 +395,6 @@ impl Bucket {
     fn start_write(
         &mut self,
         cx: &mut Context,
-        now: Now,
         id: u64,
         value: Option<Value>,
         found: Option<(Record, Coverage)>,
@@ -409,11 +406,11 @@ impl Bucket {
         let exposed = operation.exposed > 0;
         if operation.attempt >= ATTEMPTS_MAX {
             // Another attempt could not be told from the first: it waits for the end of its time.
-            self.operation_waits(cx, now, id);
+            self.operation_waits(cx, id);
             return;
         }
         operation.check_found(found.as_ref().map(|(record, _)| record));
-        let consistency = self.demanded(cx, now, id, found.is_some());
+        let consistency = self.demanded(cx, id, found.is_some());
         let Some((sets, substitutes)) = self.layout(cx, &key) else {
             return;
         };
@@ -425,13 +422,13 @@ impl Bucket {
                     self.refuse_write(cx, id);
                     return;
                 }
-                let unsure = !cx.clock.is_set(now.wall) && cx.is_behind();
+                let unsure = !cx.clock.is_set(cx.now.wall) && cx.is_behind();
                 if unsure && consistency != Consistency::One {
                     // It may have drawn for others what it does not remember: first it hears them.
-                    self.operation_waits(cx, now, id);
+                    self.operation_waits(cx, id);
                     return;
                 }
-                let version = cx.draw_version(now);
+                let version = cx.draw_version();
                 (Record { version, value }, None)
             }
         };
@@ -439,7 +436,10 @@ impl Bucket {
         if found.is_none() {
             write.let_one_rest(&mut asks, record.version.stamp.wall_ms() / TURN_MS);
         }
-        write.count_hints(|id| cx.counters.is_down_for(now.time, id, DOWN_EVERYWHERE_TIME));
+        write.count_hints(|id| {
+            cx.counters
+                .is_down_for(cx.now.time, id, DOWN_EVERYWHERE_TIME)
+        });
         let item = Item { key, record };
         let is_own = found.is_none();
         let writing = Writing {
@@ -457,11 +457,11 @@ impl Bucket {
                 operation.tombstones.push(item.record.version);
             }
         }
-        self.ask_to_write(cx, now, id, &item, asks);
-        self.advance(cx, now, id);
+        self.ask_to_write(cx, id, &item, asks);
+        self.advance(cx, id);
     }
 
-    fn ask_to_write(&mut self, cx: &mut Context, now: Now, id: u64, item: &Item, asks: Vec<Ask>) {
+    fn ask_to_write(&mut self, cx: &mut Context, id: u64, item: &Item, asks: Vec<Ask>) {
         let agreement = cx.agreement([&item.key]);
         let taken = cx.is_taken(&item.record.version);
         let counted = cx.view.as_ref().map_or(1, |view| view.new_boards().len());
@@ -500,7 +500,7 @@ impl Bucket {
             }
         }
         for (to, message) in sent {
-            cx.send(now, &to, &message);
+            cx.send(&to, &message);
         }
         if let Some(ask) = own {
             self.write_own(cx, id, attempt, item.clone(), ask);

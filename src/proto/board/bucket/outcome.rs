@@ -3,13 +3,13 @@
 use super::*;
 
 impl Bucket {
-    pub(in crate::board) fn operation_late(&mut self, cx: &mut Context, now: Now, id: u64) {
+    pub(in crate::board) fn operation_late(&mut self, cx: &mut Context, id: u64) {
         let running = self.operations.running.get(&id);
-        if running.is_none_or(|operation| now.time >= operation.deadline) {
+        if running.is_none_or(|operation| cx.now.time >= operation.deadline) {
             self.end_late(cx, id);
             return;
         }
-        if let Some(at) = self.is_patient(now, id) {
+        if let Some(at) = self.is_patient(cx.now.time, id) {
             cx.arm(at, Timer::Operation(id));
             return;
         }
@@ -20,9 +20,9 @@ impl Bucket {
         let key = operation.key.clone();
         let wait = match &mut operation.step {
             // Timers of earlier attempts run out as well.
-            Step::Waiting(until) if now.time < *until => until.since(now.time),
+            Step::Waiting(until) if cx.now.time < *until => until.since(cx.now.time),
             Step::Waiting(_) | Step::Delegated { busy: false } => {
-                self.start_operation(cx, now, id);
+                self.start_operation(cx, id);
                 limit::COPY_ANSWER_TIME_MAX
             }
             Step::Delegated { busy: true } => limit::COPY_ANSWER_TIME_MAX,
@@ -31,7 +31,7 @@ impl Bucket {
                     read.give_up_waiting();
                 }
                 let more = read.widen();
-                self.ask_to_read(cx, now, id, &key, more);
+                self.ask_to_read(cx, id, &key, more);
                 limit::COPY_ANSWER_TIME_MAX
             }
             Step::Writing(writing) if operation.call.is_some() || operation.hedged => {
@@ -53,7 +53,7 @@ impl Bucket {
                 if let Some(ask) = own {
                     self.write_own(cx, id, attempt, item.clone(), ask);
                 }
-                self.ask_to_write(cx, now, id, &item, more);
+                self.ask_to_write(cx, id, &item, more);
                 if answered {
                     STRAGGLER_TIME
                 } else {
@@ -65,28 +65,28 @@ impl Bucket {
                 STRAGGLER_TIME
             }
         };
-        self.note_slow(cx, now, id);
-        self.count_hints(cx, now, id);
+        self.note_slow(cx, id);
+        self.count_hints(cx, id);
         if let Some(operation) = self.operations.running.get(&id) {
-            let at = (now.time + wait).min(operation.deadline);
+            let at = (cx.now.time + wait).min(operation.deadline);
             cx.arm(at, Timer::Operation(id));
         }
-        self.advance(cx, now, id);
+        self.advance(cx, id);
     }
 
     /// Large values are on their way: copies have until then.
-    fn is_patient(&self, now: Now, id: u64) -> Option<Time> {
+    fn is_patient(&self, now: Time, id: u64) -> Option<Time> {
         let operation = self.operations.running.get(&id)?;
         let is_at_work = matches!(operation.step, Step::Reading(_) | Step::Writing(_));
         if operation.call.is_none() || operation.hedged || !is_at_work {
             return None;
         }
         let until = operation.started + self.operations.patience();
-        Some(until.min(operation.deadline)).filter(|until| now.time < *until)
+        Some(until.min(operation.deadline)).filter(|until| now < *until)
     }
 
     /// Boards that keep an operation waiting are asked last for a while.
-    pub(super) fn note_slow(&mut self, cx: &mut Context, now: Now, id: u64) {
+    pub(super) fn note_slow(&mut self, cx: &mut Context, id: u64) {
         let Some(operation) = self.operations.running.get(&id) else {
             return;
         };
@@ -99,12 +99,12 @@ impl Bucket {
             _ => Vec::new(),
         };
         for id in slow {
-            self.operations.slow.insert(id, now.time + SLOW_TIME);
+            self.operations.slow.insert(id, cx.now.time + SLOW_TIME);
         }
     }
 
     /// Answers the operation if its machine has come to a verdict.
-    pub(super) fn advance(&mut self, cx: &mut Context, now: Now, id: u64) {
+    pub(super) fn advance(&mut self, cx: &mut Context, id: u64) {
         let Some(operation) = self.operations.running.get(&id) else {
             return;
         };
@@ -116,18 +116,18 @@ impl Bucket {
                     if matches!(operation.goal, Goal::Renew(_)) =>
                 {
                     let theirs = read.newest().cloned();
-                    self.renew_over(cx, now, id, theirs);
+                    self.renew_over(cx, id, theirs);
                 }
                 read::Verdict::Found { record, coverage } => {
                     let stale = !read.stale().is_empty();
-                    self.found_value(cx, now, id, record, coverage, stale);
+                    self.found_value(cx, id, record, coverage, stale);
                 }
                 read::Verdict::NotFound => {
                     let coverage = Coverage::default();
                     match read.newest().cloned().filter(|_| !read.stale().is_empty()) {
                         // Half removed: the tombstone is written back before it is confirmed.
                         Some(tombstone) => {
-                            self.start_write(cx, now, id, None, Some((tombstone, coverage)));
+                            self.start_write(cx, id, None, Some((tombstone, coverage)));
                         }
                         None => {
                             let newest = read.newest().map(|tombstone| tombstone.version);
@@ -141,10 +141,10 @@ impl Bucket {
             },
             Step::Writing(writing) => match writing.write.verdict() {
                 write::Verdict::Waiting => {}
-                write::Verdict::Done(coverage) => self.written(cx, now, id, coverage),
+                write::Verdict::Done(coverage) => self.written(cx, id, coverage),
                 // The copy that keeps something stamped too far ahead is about to renew that.
                 write::Verdict::Failed(_) if writing.met_ahead && operation.call.is_some() => {
-                    self.operation_waits(cx, now, id);
+                    self.operation_waits(cx, id);
                 }
                 write::Verdict::Failed(coverage) => self.end_write(cx, id, coverage),
             },
@@ -154,7 +154,6 @@ impl Bucket {
     pub(super) fn found_value(
         &mut self,
         cx: &mut Context,
-        now: Now,
         id: u64,
         record: Record,
         coverage: Coverage,
@@ -165,11 +164,11 @@ impl Bucket {
         };
         match operation.goal {
             Goal::Remove => {
-                self.start_write(cx, now, id, None, None);
+                self.start_write(cx, id, None, None);
             }
             _ if stale && operation.consistency != Consistency::One => {
                 cx.counters.count("read_repairs");
-                self.start_write(cx, now, id, None, Some((record, coverage)));
+                self.start_write(cx, id, None, Some((record, coverage)));
             }
             _ => self.end_found(cx, id, record, coverage),
         }
@@ -226,7 +225,7 @@ impl Bucket {
     }
 
     /// Answers a write; it stays until every copy has answered or has a hint kept for it.
-    pub(super) fn written(&mut self, cx: &mut Context, now: Now, id: u64, coverage: Coverage) {
+    pub(super) fn written(&mut self, cx: &mut Context, id: u64, coverage: Coverage) {
         let Some(operation) = self.operations.running.get_mut(&id) else {
             return;
         };
@@ -243,7 +242,7 @@ impl Bucket {
         let goal = operation.goal.clone();
         let key = operation.key.clone();
         if let Some(call) = operation.call.take() {
-            operation.deadline = now.time + STRAGGLER_TIME * 2;
+            operation.deadline = cx.now.time + STRAGGLER_TIME * 2;
             operation.hedged = false;
             let result = match (found, record.value) {
                 (Some(coverage), Some(value)) => Ok(Reply::Value {
@@ -274,7 +273,7 @@ impl Bucket {
             };
             cx.out.answer(call, result);
             if !complete {
-                cx.arm(now.time + STRAGGLER_TIME, Timer::Operation(id));
+                cx.arm(cx.now.time + STRAGGLER_TIME, Timer::Operation(id));
             }
         }
         if complete {

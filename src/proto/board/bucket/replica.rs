@@ -12,7 +12,6 @@ use super::*;
 use roundel_base::id::Id;
 use roundel_base::item::{Head, Key, Record};
 use roundel_base::store::{Load, Loaded, Outcome, StoreError};
-use roundel_base::time::Now;
 use roundel_base::version::Version;
 use roundel_wire::peer::{Agreement, Message, RangePage, ReadResult, ReplicaWrite, WriteResult};
 
@@ -50,7 +49,6 @@ impl Bucket {
     pub(in crate::board) fn write_for(
         &mut self,
         cx: &mut Context,
-        now: Now,
         from: Id,
         write: ReplicaWrite,
         is_full: bool,
@@ -64,16 +62,16 @@ impl Bucket {
             || !(write.hint || cx.knows_copies(&write.item.key))
         {
             Some(WriteResult::OtherView)
-        } else if !write.taken && cx.is_future(now, write.item.record.version.stamp) {
+        } else if !write.taken && cx.is_future(write.item.record.version.stamp) {
             cx.counters.count("stamps_refused");
-            let told_ms = cx.clock.told_ms(now, &cx.peer_clocks);
-            let wall_ms = told_ms.unwrap_or(now.wall.0);
+            let told_ms = cx.clock.told_ms(cx.now, &cx.peer_clocks);
+            let wall_ms = told_ms.unwrap_or(cx.now.wall.0);
             Some(WriteResult::Future { wall_ms })
         } else {
             None
         };
         if let Some(result) = refused {
-            cx.send(now, &from, &Message::WriteAck { operation, result });
+            cx.send(&from, &Message::WriteAck { operation, result });
             return;
         }
         cx.clock.observe(write.item.record.version.stamp);
@@ -94,13 +92,12 @@ impl Bucket {
     pub(in crate::board) fn answer_write(
         &mut self,
         cx: &mut Context,
-        now: Now,
         from: Id,
         operation: u64,
         result: Result<Outcome, StoreError>,
     ) {
         let result = write_result(result);
-        cx.send(now, &from, &Message::WriteAck { operation, result });
+        cx.send(&from, &Message::WriteAck { operation, result });
     }
 
     /// What this copy says of a key: while it has not caught up it says so.
@@ -114,7 +111,6 @@ impl Bucket {
     pub(in crate::board) fn read_for(
         &mut self,
         cx: &mut Context,
-        now: Now,
         from: Id,
         operation: u64,
         agreement: Agreement,
@@ -122,10 +118,10 @@ impl Bucket {
     ) {
         if cx.phase != Phase::Joined || agreement != cx.agreement([&key]) {
             let result = ReadResult::OtherView;
-            cx.send(now, &from, &Message::ReadReply { operation, result });
+            cx.send(&from, &Message::ReadReply { operation, result });
             return;
         }
-        cx.pace.note_client(now.time);
+        cx.pace.note_client(cx.now.time);
         let load = match whole {
             true => Load::Item(key),
             false => Load::Head(key),
@@ -136,7 +132,6 @@ impl Bucket {
     pub(in crate::board) fn answer_read(
         &mut self,
         cx: &mut Context,
-        now: Now,
         from: Id,
         operation: u64,
         result: Result<Loaded, StoreError>,
@@ -148,7 +143,7 @@ impl Bucket {
             Err(StoreError::Corrupt(_)) => ReadResult::Corrupt,
             Err(error) => ReadResult::Failed(error.to_string()),
         };
-        cx.send(now, &from, &Message::ReadReply { operation, result });
+        cx.send(&from, &Message::ReadReply { operation, result });
     }
 
     /// A holder lists what should be here; the answer names what is not, or with `exact` under
@@ -156,7 +151,6 @@ impl Bucket {
     pub(in crate::board) fn compare(
         &mut self,
         cx: &mut Context,
-        now: Now,
         from: Id,
         operation: u64,
         (agreement, exact): (Agreement, bool),
@@ -177,7 +171,7 @@ impl Bucket {
                 operation,
                 positions,
             });
-            cx.send(now, &from, &message);
+            cx.send(&from, &message);
             if !mine {
                 cx.compare_rosters(&from);
             }
@@ -205,7 +199,6 @@ impl Bucket {
     pub(in crate::board) fn compared(
         &mut self,
         cx: &mut Context,
-        now: Now,
         task: u64,
         position: u32,
         result: Result<Loaded, StoreError>,
@@ -249,6 +242,6 @@ impl Bucket {
             operation,
             positions,
         });
-        cx.send(now, &compare.from, &message);
+        cx.send(&compare.from, &message);
     }
 }

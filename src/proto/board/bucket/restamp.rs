@@ -47,7 +47,6 @@ impl Bucket {
     pub(in crate::board) fn look_for_ahead(
         &mut self,
         cx: &mut Context,
-        now: Now,
         purpose: &StorePurpose,
         outcome: &Result<Outcome, StoreError>,
     ) {
@@ -57,7 +56,7 @@ impl Bucket {
             return;
         };
         if let Ok(Outcome::Newer(version)) = outcome
-            && cx.is_future(now, version.stamp)
+            && cx.is_future(version.stamp)
         {
             self.renew(cx, &accepted.key);
         }
@@ -77,7 +76,6 @@ impl Bucket {
     pub(in crate::board) fn renewal_loaded(
         &mut self,
         cx: &mut Context,
-        now: Now,
         key: Key,
         result: Result<Loaded, StoreError>,
     ) {
@@ -85,16 +83,16 @@ impl Bucket {
         let Ok(Loaded::Item(Some(old))) = result else {
             return;
         };
-        let unsure = !cx.clock.is_set(now.wall) && cx.is_behind();
-        if !cx.is_future(now, old.version.stamp) || unsure {
+        let unsure = !cx.clock.is_set(cx.now.wall) && cx.is_behind();
+        if !cx.is_future(old.version.stamp) || unsure {
             return;
         }
-        let fresh = cx.draw_version(now);
-        if cx.is_future(now, fresh.stamp) {
+        let fresh = cx.draw_version();
+        if cx.is_future(fresh.stamp) {
             // This board's clock is as far ahead, and nobody has set it right yet.
             return;
         }
-        let known = Some(cx.known_until()).filter(|known| !cx.is_future(now, *known));
+        let known = Some(cx.known_until()).filter(|known| !cx.is_future(*known));
         let known = known.unwrap_or_default();
         let version = old.version;
         let renewal = Renewal {
@@ -107,7 +105,6 @@ impl Bucket {
         };
         self.run_errand(
             cx,
-            now,
             Kind::Renewal,
             Goal::Renew(Box::new(renewal)),
             key,
@@ -116,13 +113,7 @@ impl Bucket {
     }
 
     /// The copies have said what they hold under the key of a renewal.
-    pub(super) fn renew_over(
-        &mut self,
-        cx: &mut Context,
-        now: Now,
-        id: u64,
-        theirs: Option<Record>,
-    ) {
+    pub(super) fn renew_over(&mut self, cx: &mut Context, id: u64, theirs: Option<Record>) {
         let Some(operation) = self.operations.running.get(&id) else {
             return;
         };
@@ -147,6 +138,6 @@ impl Bucket {
                 value: old.value,
             },
         };
-        self.start_write(cx, now, id, None, Some((record, Coverage::default())));
+        self.start_write(cx, id, None, Some((record, Coverage::default())));
     }
 }

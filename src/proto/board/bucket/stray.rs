@@ -13,7 +13,6 @@ impl Bucket {
     pub(in crate::board) fn look_after_strays(
         &mut self,
         cx: &mut Context,
-        now: Now,
         strays: Vec<(Key, Version)>,
     ) {
         if cx.is_returning() {
@@ -25,7 +24,7 @@ impl Bucket {
                 return;
             }
             if !errands.is_about(&key) {
-                self.run_errand(cx, now, Kind::Stray, Goal::Get, key, version);
+                self.run_errand(cx, Kind::Stray, Goal::Get, key, version);
             }
         }
     }

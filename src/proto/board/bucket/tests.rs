@@ -35,8 +35,9 @@ fn attempt(world: &World, id: u64) -> u32 {
 fn answer(world: &mut World, copy: usize, tag: u64, result: WriteResult) {
     let from = world.nodes[copy].id;
     world.with_board(0, |board, now| {
+        board.cx.now = now;
         let bucket = &mut board.bucket;
-        bucket.write_answered(&mut board.cx, now, from, tag, result);
+        bucket.write_answered(&mut board.cx, from, tag, result);
     });
 }
 
@@ -45,9 +46,10 @@ fn begin_anew(world: &mut World, id: u64) {
     let last = tag(id, attempt(world, id));
     answer(world, 2, last, WriteResult::OtherView);
     world.with_board(0, |board, now| {
+        board.cx.now = now;
         let operation = board.bucket.operations.running.get_mut(&id);
         operation.expect("the put runs").waits = 0;
-        board.bucket.operation_again(&mut board.cx, now, id);
+        board.bucket.operation_again(&mut board.cx, id);
     });
 }
 
@@ -99,7 +101,8 @@ fn put_that_goes_on_meeting_another_roster_is_written_ever_less_often() {
             answer(&mut world, 2, tag(id, last), WriteResult::OtherView);
             // The rosters are exchanged at once, and still differ.
             world.with_board(0, |board, now| {
-                board.bucket.operation_again(&mut board.cx, now, id)
+                board.cx.now = now;
+                board.bucket.operation_again(&mut board.cx, id)
             });
         }
         world.run_for(Duration::from_millis(1));

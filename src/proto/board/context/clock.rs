@@ -3,13 +3,12 @@
 use super::Context;
 use roundel_base::call::Consistency;
 use roundel_base::limit;
-use roundel_base::time::Now;
 use roundel_base::version::{Stamp, Version};
 
 impl Context {
     /// The stamp is further ahead than a clock that is right can be.
-    pub(in crate::board) fn is_future(&self, now: Now, stamp: Stamp) -> bool {
-        self.clock.is_future(stamp, now, &self.peer_clocks)
+    pub(in crate::board) fn is_future(&self, stamp: Stamp) -> bool {
+        self.clock.is_future(stamp, self.now, &self.peer_clocks)
     }
 
     /// Another board than the one that drew it has taken a version as late as this.
@@ -18,13 +17,13 @@ impl Context {
     }
 
     /// A version for what this board writes, by a clock that the others have set right.
-    pub(in crate::board) fn draw_version(&mut self, now: Now) -> Version {
+    pub(in crate::board) fn draw_version(&mut self) -> Version {
         let enough = self.clocks_that_correct();
-        if self.clock.align(now, &self.peer_clocks, enough) {
+        if self.clock.align(self.now, &self.peer_clocks, enough) {
             self.counters.count("clock_corrections");
         }
         Version {
-            stamp: self.clock.draw(now.wall),
+            stamp: self.clock.draw(self.now.wall),
             node: self.me,
         }
     }

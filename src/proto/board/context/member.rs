@@ -17,7 +17,6 @@ use roundel_base::id::Id;
 use roundel_base::item::{Item, Key};
 use roundel_base::member::{ClusterId, Contact, RingMode, Standing};
 use roundel_base::store::{Batch, Change};
-use roundel_base::time::Now;
 use roundel_base::version::Version;
 use roundel_wire::peer::{Agreement, Knowledge};
 
@@ -287,13 +286,13 @@ impl Context {
     /// The other board of a ring of two is gone, and has been for a while. Both would refuse every
     /// write otherwise, and no third is there that could have more. What each of them is given
     /// until they are together again has one copy; of two writes of a key the later one stands.
-    pub(in crate::board) fn is_left_alone(&self, now: Now) -> bool {
+    pub(in crate::board) fn is_left_alone(&self) -> bool {
         let holders = match self.settings.writes_alone && !self.is_partial() {
             true => self.holder_ids(),
             false => return false,
         };
         let is_gone =
-            |id: &Id| *id != self.me && self.counters.is_down_for(now.time, id, ALONE_TIME);
+            |id: &Id| *id != self.me && self.counters.is_down_for(self.now.time, id, ALONE_TIME);
         holders.len() == 2 && holders.contains(&self.me) && holders.iter().any(is_gone)
     }
 

@@ -15,7 +15,6 @@ use roundel_base::item::{Item, Key};
 use roundel_base::member::{ClusterId, Contact};
 use roundel_base::store::StoreId;
 use roundel_base::strong::request::Tenure;
-use roundel_base::time::Now;
 use roundel_base::version::{Stamp, Version};
 use roundel_wire::peer::{EncodeError, Message, Refusal, RingCall};
 
@@ -163,14 +162,13 @@ impl Context {
     }
 
     /// Sends to a board.
-    pub(in crate::board) fn send(&mut self, now: Now, to: &Id, message: &Message) {
-        self.send_after(now, to, message, None);
+    pub(in crate::board) fn send(&mut self, to: &Id, message: &Message) {
+        self.send_after(to, message, None);
     }
 
     /// Sends once the store has returned.
     pub(in crate::board) fn send_after(
         &mut self,
-        now: Now,
         to: &Id,
         message: &Message,
         after: Option<StoreId>,
@@ -184,7 +182,7 @@ impl Context {
         };
         match self.linked.get_mut(to) {
             Some(linked) => {
-                linked.used = now.time;
+                linked.used = self.now.time;
                 self.out.transmits.push_back(Transmit {
                     to: Route::Link(linked.link),
                     bytes,

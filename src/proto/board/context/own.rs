@@ -12,7 +12,6 @@ use crate::placement::View;
 use roundel_base::call::CallId;
 use roundel_base::id::Id;
 use roundel_base::member::Standing;
-use roundel_base::time::Now;
 use roundel_base::version::{Stamp, Version};
 
 /// A board that has come back is told within this what others know of it.
@@ -90,8 +89,8 @@ impl Context {
 
     /// This board has just come back, and others that are there have not said what they know of it
     /// yet: what it holds may be its past (`past.rs`), so it offers none of it.
-    pub(in crate::board) fn waits_for_a_word(&self, now: Now) -> bool {
-        let is_fresh = now.time.since(self.back) < FIRST_WORD_TIME;
+    pub(in crate::board) fn waits_for_a_word(&self) -> bool {
+        let is_fresh = self.now.time.since(self.back) < FIRST_WORD_TIME;
         is_fresh && self.is_behind() && self.unheard.iter().any(|id| self.is_present(id))
     }
 
@@ -135,9 +134,9 @@ impl Context {
     }
 
     /// Nobody is left to take over: stop waiting for it.
-    pub(in crate::board) fn leave_is_hopeless(&mut self, now: Now) {
+    pub(in crate::board) fn leave_is_hopeless(&mut self) {
         if self.is_leaving() {
-            self.rearm(now.time, Timer::LeaveDeadline);
+            self.rearm(self.now.time, Timer::LeaveDeadline);
         }
     }
 }

@@ -88,23 +88,24 @@ impl Duty {
     }
 
     /// The program has changed.
-    pub(super) fn program_changed(&mut self, cx: &mut Context, now: Now, program: &Arc<Program>) {
+    pub(super) fn program_changed(&mut self, cx: &mut Context, program: &Arc<Program>) {
         let before = std::mem::replace(&mut self.program, program.clone());
         if before.older != program.older {
             self.seen = None;
         }
-        self.look_around(cx, now);
-        self.machine.handle_program(now, program, &mut Copies(cx));
+        self.look_around(cx);
+        self.machine
+            .handle_program(cx.now, program, &mut Copies(cx));
         self.sweep.program_changed(cx, program);
     }
 
     /// Drops the delays of the ring that this board is leaving for another one.
-    pub(super) fn drop_delays(&mut self, cx: &mut Context, now: Now) {
-        self.machine.drop_delays(now, &mut Copies(cx));
+    pub(super) fn drop_delays(&mut self, cx: &mut Context) {
+        self.machine.drop_delays(cx.now, &mut Copies(cx));
     }
 
     /// What clients and the service say.
-    pub(super) fn call(&mut self, cx: &mut Context, now: Now, id: CallId, call: Call) {
+    pub(super) fn call(&mut self, cx: &mut Context, id: CallId, call: Call) {
         match call {
             Call::Touched {
                 key,
@@ -118,8 +119,9 @@ impl Duty {
                     removed,
                     hops,
                 };
-                let ring = &mut Copies(cx);
-                return self.machine.handle_touched(now, id, touch, ring);
+                return self
+                    .machine
+                    .handle_touched(cx.now, id, touch, &mut Copies(cx));
             }
             Call::Wrote {
                 key,
@@ -133,32 +135,37 @@ impl Duty {
                     removed: false,
                     hops,
                 };
-                let ring = &mut Copies(cx);
-                return self.machine.handle_wrote(now, id, (touch, value), ring);
+                return self
+                    .machine
+                    .handle_wrote(cx.now, id, (touch, value), &mut Copies(cx));
             }
-            Call::Parallel { name } => self.machine.handle_parallel(now, &name, &mut Copies(cx)),
+            Call::Parallel { name } => self.machine.handle_parallel(cx.now, &name, &mut Copies(cx)),
             Call::SetDelay { name, delay } => {
-                self.look_around(cx, now);
+                self.look_around(cx);
                 let change = (name, delay.map(|delay| *delay));
-                if let Err(error) = self.machine.handle_delay(now, id, change, &mut Copies(cx)) {
+                if let Err(error) = self
+                    .machine
+                    .handle_delay(cx.now, id, change, &mut Copies(cx))
+                {
                     let error = CallError::unavailable(error.to_string());
                     cx.out.answer(id, Err(error));
                 }
                 return;
             }
             Call::Delays => {
-                let views = self.machine.delay_views(now);
+                let views = self.machine.delay_views(cx.now);
                 return cx.out.answer(id, Ok(Reply::Delays(views)));
             }
             Call::Raised { event, board, hops } => {
-                let ring = &mut Copies(cx);
-                self.machine.handle_raised(now, &event, board, hops, ring);
+                self.machine
+                    .handle_raised(cx.now, &event, board, hops, &mut Copies(cx));
             }
             Call::Ran { number, ended } => {
-                self.machine.handle_ran(now, number, ended, &mut Copies(cx));
+                self.machine
+                    .handle_ran(cx.now, number, ended, &mut Copies(cx));
             }
             _ => {
-                let views = self.machine.views(now);
+                let views = self.machine.views(cx.now);
                 return cx.out.answer(id, Ok(Reply::Duties(views)));
             }
         }
@@ -166,26 +173,26 @@ impl Duty {
     }
 
     /// This board has removed strong keys whose leases ran out.
-    pub(super) fn expired(&mut self, cx: &mut Context, now: Now, keys: Vec<Key>, version: Version) {
+    pub(super) fn expired(&mut self, cx: &mut Context, keys: Vec<Key>, version: Version) {
         for key in keys {
-            let ring = &mut Copies(cx);
-            self.machine.handle_expired(now, key, version, ring);
+            self.machine
+                .handle_expired(cx.now, key, version, &mut Copies(cx));
         }
     }
 
     /// Another board speaks of runs.
-    pub(super) fn handle(&mut self, cx: &mut Context, now: Now, from: Id, message: Wire) {
+    pub(super) fn handle(&mut self, cx: &mut Context, from: Id, message: Wire) {
         // An idle machine is not kept informed, and the first delay may come with this message.
         if self.machine.is_idle() {
-            self.look_around(cx, now);
+            self.look_around(cx);
         }
-        let ring = &mut Copies(cx);
-        self.machine.handle_message(now, from, message, ring);
+        self.machine
+            .handle_message(cx.now, from, message, &mut Copies(cx));
     }
 
-    pub(super) fn timeout(&mut self, cx: &mut Context, now: Now) {
+    pub(super) fn timeout(&mut self, cx: &mut Context) {
         self.armed = None;
-        self.machine.handle_timeout(now, &mut Copies(cx));
+        self.machine.handle_timeout(cx.now, &mut Copies(cx));
     }
 
     /// What is to run here.
@@ -205,14 +212,14 @@ impl Duty {
 /// What follows from each input.
 impl Duty {
     /// Carries out what the machine wants done.
-    pub(super) fn work(&mut self, cx: &mut Context, now: Now) {
+    pub(super) fn work(&mut self, cx: &mut Context) {
         if !self.machine.is_idle() {
-            self.look_around(cx, now);
-            self.sweep.work(cx, now, &self.machine);
+            self.look_around(cx);
+            self.sweep.work(cx, &self.machine);
         }
         while let Some(output) = self.machine.poll() {
             match output {
-                Output::Send(to, message) => say(cx, now, &to, message),
+                Output::Send(to, message) => say(cx, &to, message),
                 Output::Answer(call) => cx.out.answer(call, Ok(Reply::Done)),
                 Output::Expire(name, version) => cx.notify(Notice::TimerOver { name, version }),
                 Output::Keep(value) => {
@@ -239,7 +246,7 @@ impl Duty {
     }
 
     /// Tells the machine who is there, if that has changed.
-    fn look_around(&mut self, cx: &mut Context, now: Now) {
+    fn look_around(&mut self, cx: &mut Context) {
         let pointers = cx.pointers();
         let is_same = |seen: &Seen| {
             let is_same = Arc::ptr_eq(&seen.pointers, &pointers);
@@ -265,8 +272,8 @@ impl Duty {
         let has_majority = boards.len() * 2 > cx.member_ids().len();
         let outdated = boards.keys().filter(|id| is_outdated(cx, id));
         self.machine.handle_outdated(outdated.copied().collect());
-        let ring = &mut Copies(cx);
-        self.machine.handle_boards(now, boards, has_majority, ring);
+        self.machine
+            .handle_boards(cx.now, boards, has_majority, &mut Copies(cx));
         self.sweep.boards_changed(&self.program);
     }
 }
@@ -281,10 +288,10 @@ fn is_outdated(cx: &Context, id: &Id) -> bool {
     *id != cx.me && !contact.is_some_and(|it| it.lists_protocol(VERSION_ENCRYPTED))
 }
 
-fn say(cx: &mut Context, now: Now, to: &Id, message: Wire) {
+fn say(cx: &mut Context, to: &Id, message: Wire) {
     if let Some(ring) = cx.ring() {
         let body = Body::Duty(Box::new(message));
         let message = Message::Program(Envelope { ring, body });
-        cx.send(now, to, &message);
+        cx.send(to, &message);
     }
 }

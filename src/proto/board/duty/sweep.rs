@@ -16,7 +16,7 @@ use roundel_base::id::Id;
 use roundel_base::item::{Head, Key};
 use roundel_base::program::{On, Program, When};
 use roundel_base::store::{Load, Loaded, StoreError, Which};
-use roundel_base::time::{Now, Time};
+use roundel_base::time::Time;
 use roundel_base::version::Version;
 
 /// Items of a page: one second's calls.
@@ -131,7 +131,7 @@ impl Sweep {
     }
 
     /// Reads the next page, if it is time and the trigger has worked off the pages before.
-    pub(super) fn work(&mut self, cx: &mut Context, now: Now, machine: &Duties) {
+    pub(super) fn work(&mut self, cx: &mut Context, machine: &Duties) {
         let is_free = !self.is_loading && cx.phase == Phase::Joined;
         let Some(task) = self.tasks.front().filter(|_| is_free) else {
             return;
@@ -141,7 +141,7 @@ impl Sweep {
             return self.tasks.rotate_left(1);
         }
         let next = self.next.max(cx.started + SETTLE_TIME);
-        if next > now.time {
+        if next > cx.now.time {
             return cx.arm(next, Timer::Sweep);
         }
         let page = Load::Heads {
@@ -194,24 +194,19 @@ impl Sweep {
 
 impl Duty {
     /// A page of what this board holds.
-    pub(in crate::board) fn swept(
-        &mut self,
-        cx: &mut Context,
-        now: Now,
-        loaded: Result<Loaded, StoreError>,
-    ) {
+    pub(in crate::board) fn swept(&mut self, cx: &mut Context, loaded: Result<Loaded, StoreError>) {
         self.sweep.is_loading = false;
         let Ok(Loaded::Heads { heads, next }) = loaded else {
-            self.sweep.next = now.time + AGAIN_TIME;
+            self.sweep.next = cx.now.time + AGAIN_TIME;
             return;
         };
         let program = self.program.clone();
         let taken = self.sweep.take(cx, &program, heads, next);
         let (name, keys) = taken.unwrap_or_default();
-        self.sweep.next = now.time + CALL_TIME * keys.len().max(1) as u32;
+        self.sweep.next = cx.now.time + CALL_TIME * keys.len().max(1) as u32;
         for key in keys {
-            let ring = &mut Copies(cx);
-            self.machine.handle_swept(now, &name, key, ring);
+            self.machine
+                .handle_swept(cx.now, &name, key, &mut Copies(cx));
         }
     }
 }

@@ -24,7 +24,7 @@ use roundel_base::limit;
 use roundel_base::member::Contact;
 use roundel_base::store::StoreId;
 use roundel_base::table::Table;
-use roundel_base::time::{Now, Time};
+use roundel_base::time::Time;
 use roundel_wire::frame::Frame;
 use roundel_wire::peer::{Hello, Message, MessageError, RingCall, RosterState};
 
@@ -144,13 +144,7 @@ impl Links {
 
 impl Links {
     /// Another board opened a link. False: it is closed again.
-    pub(super) fn accept(
-        &mut self,
-        cx: &mut Context,
-        now: Now,
-        id: LinkId,
-        remote: SocketAddr,
-    ) -> bool {
+    pub(super) fn accept(&mut self, cx: &mut Context, id: LinkId, remote: SocketAddr) -> bool {
         if self.links.len() >= limit::LINKS_MAX || cx.phase == Phase::Starting {
             cx.out.links.push_back(LinkCommand::Close(id));
             return false;
@@ -160,10 +154,10 @@ impl Links {
             wanted: None,
             state: State::Opening,
             talk: None,
-            used: now.time,
+            used: cx.now.time,
         };
         self.links.insert(id, link);
-        cx.arm(now.time + limit::LINK_OPEN_TIME_MAX, Timer::LinkOpen(id));
+        cx.arm(cx.now.time + limit::LINK_OPEN_TIME_MAX, Timer::LinkOpen(id));
         true
     }
 
@@ -176,15 +170,9 @@ impl Links {
     }
 
     /// A frame arrived: what it says, unless that ends the link.
-    pub(super) fn receive(
-        &mut self,
-        cx: &mut Context,
-        now: Now,
-        id: LinkId,
-        frame: Frame,
-    ) -> Option<Heard> {
+    pub(super) fn receive(&mut self, cx: &mut Context, id: LinkId, frame: Frame) -> Option<Heard> {
         let link = self.links.get_mut(&id)?;
-        link.used = now.time;
+        link.used = cx.now.time;
         let frame = match (&link.state, &mut link.talk) {
             (State::Up(_), Some(talk)) => match talk.open(frame) {
                 Ok(frame) => frame,
@@ -234,7 +222,7 @@ impl Links {
     }
 
     /// The board at the other end is believed: what waited for it goes.
-    pub(super) fn up(&mut self, cx: &mut Context, now: Now, id: LinkId, hello: &Hello) {
+    pub(super) fn up(&mut self, cx: &mut Context, id: LinkId, hello: &Hello) {
         let peer = hello.contact.id;
         let Some(link) = self.links.get_mut(&id) else {
             return;
@@ -247,7 +235,7 @@ impl Links {
             remote,
             contact: hello.contact.clone(),
             knows_heads: hello.versions.contains(&VERSION_HEADS),
-            used: now.time,
+            used: cx.now.time,
         };
         if let Some(other) = cx.linked.insert(peer, linked) {
             if let Some(older) = self.links.get_mut(&other.link) {
@@ -255,7 +243,7 @@ impl Links {
             }
             tell_of_twin(cx, &other, &hello.contact);
         }
-        self.note_way(cx, now, id, remote, &hello.contact);
+        self.note_way(cx, id, remote, &hello.contact);
         if let Some(waiting) = self.waiting.remove(&peer) {
             for transmit in waiting.messages {
                 cx.out.transmits.push_back(Transmit {
@@ -281,7 +269,6 @@ impl Links {
     pub(super) fn send_when_linked(
         &mut self,
         cx: &mut Context,
-        now: Now,
         to: &Id,
         bytes: Bytes,
         after: Option<StoreId>,
@@ -308,18 +295,12 @@ impl Links {
             after,
         });
         if !self.links.values().any(|link| link.wanted == Some(*to)) {
-            self.open_link(cx, now, endpoint, Some(*to));
+            self.open_link(cx, endpoint, Some(*to));
         }
     }
 
     /// Opens a link to an address, unless one is on its way.
-    pub(super) fn open_link(
-        &mut self,
-        cx: &mut Context,
-        now: Now,
-        remote: SocketAddr,
-        wanted: Option<Id>,
-    ) {
+    pub(super) fn open_link(&mut self, cx: &mut Context, remote: SocketAddr, wanted: Option<Id>) {
         if self.is_opening_to(&remote) || self.links.len() >= limit::LINKS_MAX {
             return;
         }
@@ -329,11 +310,11 @@ impl Links {
             wanted,
             state: State::Opening,
             talk: None,
-            used: now.time,
+            used: cx.now.time,
         };
         self.links.insert(id, link);
         cx.out.links.push_back(LinkCommand::Open(id, remote));
-        cx.arm(now.time + limit::LINK_OPEN_TIME_MAX, Timer::LinkOpen(id));
+        cx.arm(cx.now.time + limit::LINK_OPEN_TIME_MAX, Timer::LinkOpen(id));
     }
 
     pub(super) fn link_open_late(&mut self, cx: &mut Context, id: LinkId) {
@@ -346,7 +327,7 @@ impl Links {
         }
     }
 
-    pub(super) fn sweep_links(&mut self, cx: &mut Context, now: Now) {
+    pub(super) fn sweep_links(&mut self, cx: &mut Context) {
         let linked = &cx.linked;
         let idle: Vec<LinkId> = self
             .links
@@ -354,7 +335,7 @@ impl Links {
             .filter(|(id, link)| {
                 let sent = linked.values().find(|linked| linked.link == **id);
                 let used = sent.map_or(link.used, |linked| linked.used.max(link.used));
-                now.time.since(used) >= limit::LINK_IDLE_MAX
+                cx.now.time.since(used) >= limit::LINK_IDLE_MAX
             })
             .map(|(id, _)| *id)
             .collect();
@@ -366,9 +347,9 @@ impl Links {
         let (linked, roster) = (&cx.linked, cx.roster.as_ref());
         let is_member = |id: &Id| roster.is_some_and(|roster| roster.has(id));
         let is_known = |id: &Id| linked.contains_key(id) || is_member(id);
-        self.ways.retain(now.time, is_known);
+        self.ways.retain(cx.now.time, is_known);
         cx.reached.retain(is_known);
-        cx.arm(now.time + SWEEP_PERIOD, Timer::LinkIdle);
+        cx.arm(cx.now.time + SWEEP_PERIOD, Timer::LinkIdle);
     }
 
     /// Forgets a link; `close` when the driver still has it.

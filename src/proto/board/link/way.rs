@@ -20,7 +20,7 @@ use roundel_base::endpoint::SocketAddr;
 use roundel_base::id::Id;
 use roundel_base::member::{ClusterId, Contact};
 use roundel_base::table::Table;
-use roundel_base::time::{Now, Time};
+use roundel_base::time::Time;
 use roundel_wire::peer::{Message, RingReply};
 
 /// A board that asked to be admitted takes the link back within this: it waits a little longer for
@@ -89,7 +89,6 @@ impl Links {
     pub(in crate::board) fn note_way(
         &mut self,
         cx: &mut Context,
-        now: Now,
         link: LinkId,
         remote: SocketAddr,
         who: &Contact,
@@ -98,7 +97,7 @@ impl Links {
         if link.0 & LinkId::INCOMING != 0 {
             let is_elsewhere = remote.ip() != who.endpoint.ip();
             if is_elsewhere && cx.is_member(&id) && !cx.has_reached(&id) {
-                self.call_back(cx, now, &id);
+                self.call_back(cx, &id);
             }
             return;
         }
@@ -117,11 +116,11 @@ impl Links {
 
     /// Opens a link to a board that is known by one of its own: to where it says that it is, and to
     /// where that link comes from.
-    pub(in crate::board) fn call_back(&mut self, cx: &mut Context, now: Now, id: &Id) {
+    pub(in crate::board) fn call_back(&mut self, cx: &mut Context, id: &Id) {
         let Some(contact) = cx.introduced(id) else {
             return;
         };
-        let until = now.time + CALL_BACK_TIME;
+        let until = cx.now.time + CALL_BACK_TIME;
         self.ways.called.entry(*id).or_insert_with(|| Called {
             contact: contact.clone(),
             until,
@@ -138,7 +137,7 @@ impl Links {
         let says = Some(contact.endpoint).filter(is_of_use);
         let second = seen.filter(|seen| says != Some(*seen));
         for endpoint in says.into_iter().chain(second) {
-            self.open_link(cx, now, endpoint, Some(*id));
+            self.open_link(cx, endpoint, Some(*id));
         }
     }
 
@@ -147,7 +146,6 @@ impl Links {
     pub(in crate::board) fn wait_for_way(
         &mut self,
         cx: &mut Context,
-        now: Now,
         (from, call): (Id, u64),
         membership: (u32, Option<ClusterId>),
         diskless: bool,
@@ -157,7 +155,7 @@ impl Links {
             membership,
             diskless,
         };
-        let until = now.time + CALL_BACK_TIME;
+        let until = cx.now.time + CALL_BACK_TIME;
         if let Some(contact) = cx.introduced(&from) {
             let request = Some(request);
             let called = Called {
@@ -167,14 +165,14 @@ impl Links {
             };
             self.ways.called.insert(from, called);
         }
-        self.call_back(cx, now, &from);
+        self.call_back(cx, &from);
     }
 
     /// Those that were not reached in time are told so, if they asked.
-    pub(in crate::board) fn call_back_due(&mut self, cx: &mut Context, now: Now) {
+    pub(in crate::board) fn call_back_due(&mut self, cx: &mut Context) {
         let called = self.ways.called.iter();
         let late: Vec<Id> = called
-            .filter(|(_, called)| called.until <= now.time)
+            .filter(|(_, called)| called.until <= cx.now.time)
             .map(|(id, _)| *id)
             .collect();
         for id in late {
@@ -185,7 +183,7 @@ impl Links {
                 contact, request, ..
             } = called;
             let at = contact.endpoint;
-            self.ways.unreached.insert(id, (contact, now.time));
+            self.ways.unreached.insert(id, (contact, cx.now.time));
             cx.counters.count("boards_unreached");
             let Some(request) = request else { continue };
             let reason = format!(
@@ -194,27 +192,26 @@ impl Links {
                 cx.settings.name,
                 at.port()
             );
-            self.answer_request(cx, now, &id, request.call, RingReply::Refused(reason));
+            self.answer_request(cx, &id, request.call, RingReply::Refused(reason));
         }
     }
 
     pub(in crate::board) fn answer_request(
         &mut self,
         cx: &mut Context,
-        now: Now,
         to: &Id,
         call: u64,
         body: RingReply,
     ) {
         let after = cx.roster_storing;
-        cx.send_after(now, to, &Message::RingReply { call, body }, after);
+        cx.send_after(to, &Message::RingReply { call, body }, after);
     }
 
     /// Boards that would come in and cannot be reached, in words.
-    pub(in crate::board) fn unreached_troubles(&self, cx: &Context, now: Now) -> Vec<Trouble> {
+    pub(in crate::board) fn unreached_troubles(&self, cx: &Context) -> Vec<Trouble> {
         let unreached = self.ways.unreached.iter();
         let recent = unreached
-            .filter(|(id, (_, tried))| now.time.since(*tried) < TOLD_TIME && !cx.is_member(id));
+            .filter(|(id, (_, tried))| cx.now.time.since(*tried) < TOLD_TIME && !cx.is_member(id));
         recent
             .map(|(id, (contact, _))| Trouble::Unreached {
                 name: contact.name.clone(),

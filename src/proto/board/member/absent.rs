@@ -15,32 +15,32 @@ const ELECTORS_PER_SIDE: usize = limit::NEIGHBOURS_PER_SIDE / 2;
 
 impl Member {
     /// Members came, went, or changed their presence.
-    pub(in crate::board) fn count_absence(&mut self, cx: &mut Context, now: Now) {
+    pub(in crate::board) fn count_absence(&mut self, cx: &mut Context) {
         let absent = match cx.phase {
             Phase::Joined => cx.absent_members(),
             _ => BTreeSet::new(),
         };
-        self.membership.absence.update(now.time, &absent);
-        self.arm_give_up(cx, now);
+        self.membership.absence.update(cx.now.time, &absent);
+        self.arm_give_up(cx);
     }
 
-    fn arm_give_up(&mut self, cx: &mut Context, now: Now) {
+    fn arm_give_up(&mut self, cx: &mut Context) {
         let grace = cx.settings.grace_time;
-        match self.membership.absence.next(now.time, grace) {
+        match self.membership.absence.next(cx.now.time, grace) {
             Some(at) => cx.rearm(at, Timer::GiveUp),
             None => cx.timers.retain(|(_, timer)| *timer != Timer::GiveUp),
         }
     }
 
     /// A grace time is over: this board votes.
-    pub(in crate::board) fn give_up_due(&mut self, cx: &mut Context, now: Now) {
+    pub(in crate::board) fn give_up_due(&mut self, cx: &mut Context) {
         if cx.phase != Phase::Joined {
             return;
         }
         let overdue = self
             .membership
             .absence
-            .overdue(now.time, cx.settings.grace_time);
+            .overdue(cx.now.time, cx.settings.grace_time);
         // Only boards that hold copies vote: the others lose nothing by it.
         let mine = !cx.is_diskless();
         for board in overdue.into_iter().filter(|_| mine) {
@@ -50,56 +50,54 @@ impl Member {
             let me = cx.me;
             self.membership
                 .absence
-                .vote(now.time, &board, generation, me);
+                .vote(cx.now.time, &board, generation, me);
             for other in cx.present_others() {
                 let body = RingCall::GiveUp { board, generation };
                 cx.call(&other, body, CallPurpose::GiveUp);
             }
-            self.count_votes(cx, now, &board);
+            self.count_votes(cx, &board);
         }
-        self.arm_give_up(cx, now);
+        self.arm_give_up(cx);
     }
 
     /// Another member votes to give a board up.
     pub(in crate::board) fn give_up_voted(
         &mut self,
         cx: &mut Context,
-        now: Now,
         from: Id,
         board: Id,
         generation: u32,
     ) -> RingReply {
         let absence = &mut self.membership.absence;
-        absence.vote(now.time, &board, generation, from);
+        absence.vote(cx.now.time, &board, generation, from);
         let grace = cx.settings.grace_time;
-        if absence.overdue(now.time, grace).contains(&board) {
-            self.count_votes(cx, now, &board);
+        if absence.overdue(cx.now.time, grace).contains(&board) {
+            self.count_votes(cx, &board);
         }
         RingReply::Same
     }
 
     /// A majority of those that hold copies gives the board up; the copies restore what it held.
-    fn count_votes(&mut self, cx: &mut Context, now: Now, board: &Id) {
+    fn count_votes(&mut self, cx: &mut Context, board: &Id) {
         let entry = cx.roster.as_ref().and_then(|roster| roster.entry(board));
         let Some(entry) = entry.filter(|entry| entry.standing.belongs()).cloned() else {
             return;
         };
-        let (votes, needed) = self.give_up_votes(cx, now, board);
+        let (votes, needed) = self.give_up_votes(cx, board);
         if votes < needed || self.is_last_word(cx, &entry) {
             return;
         }
         match cx.is_partial() {
-            true => self.begin_census(cx, now, &entry),
-            false => self.give_up(cx, now, entry),
+            true => self.begin_census(cx, &entry),
+            false => self.give_up(cx, entry),
         }
     }
 
     /// The board is struck off.
-    pub(in crate::board) fn give_up(&mut self, cx: &mut Context, now: Now, entry: Entry) {
+    pub(in crate::board) fn give_up(&mut self, cx: &mut Context, entry: Entry) {
         cx.counters.count("boards_given_up");
         self.change_entry(
             cx,
-            now,
             Entry {
                 standing: entry.standing.struck_off(),
                 ..entry
@@ -130,28 +128,18 @@ impl Member {
         holders
     }
 
-    pub(in crate::board) fn give_up_votes(
-        &self,
-        cx: &Context,
-        now: Now,
-        board: &Id,
-    ) -> (usize, usize) {
+    pub(in crate::board) fn give_up_votes(&self, cx: &Context, board: &Id) -> (usize, usize) {
         let holders = self.electorate(cx, board);
         let generation = self.generation_of(cx, board).unwrap_or(0);
         let absence = &self.membership.absence;
-        let votes = absence.votes(now.time, board, generation, &holders);
+        let votes = absence.votes(cx.now.time, board, generation, &holders);
         (votes, majority(holders.len()))
     }
 
     /// What an owner is told of an absent board.
-    pub(in crate::board) fn giving_up(
-        &self,
-        cx: &Context,
-        now: Now,
-        board: &Id,
-    ) -> Option<GivingUp> {
-        let absent = self.membership.absence.absent_for(now.time, board)?;
-        let (votes, needed) = self.give_up_votes(cx, now, board);
+    pub(in crate::board) fn giving_up(&self, cx: &Context, board: &Id) -> Option<GivingUp> {
+        let absent = self.membership.absence.absent_for(cx.now.time, board)?;
+        let (votes, needed) = self.give_up_votes(cx, board);
         Some(GivingUp {
             after: cx.settings.grace_time.saturating_sub(absent),
             votes,

@@ -46,9 +46,9 @@ impl Member {
         );
     }
 
-    pub(in crate::board) fn follow_hint(&mut self, cx: &mut Context, now: Now, id: Id) {
+    pub(in crate::board) fn follow_hint(&mut self, cx: &mut Context, id: Id) {
         match cx.phase {
-            Phase::Alone => cx.rearm(now.time, Timer::Consider),
+            Phase::Alone => cx.rearm(cx.now.time, Timer::Consider),
             Phase::Joined if !cx.is_present(&id) => {
                 let belongs = cx.roster.as_ref().is_some_and(|roster| roster.has(&id));
                 let greeter = cx.pointers().successor_of(&id) == cx.me;
@@ -59,7 +59,7 @@ impl Member {
                     false => cx.jitter_ms(800, 2_000),
                 };
                 if !cx.is_armed(Timer::Greet(id)) {
-                    cx.arm(now.time + wait, Timer::Greet(id));
+                    cx.arm(cx.now.time + wait, Timer::Greet(id));
                 }
             }
             _ => {}
@@ -81,47 +81,47 @@ impl Member {
     }
 
     /// A hinted board could not be reached.
-    pub(in crate::board) fn hint_failed(&mut self, cx: &mut Context, now: Now, id: Option<&Id>) {
+    pub(in crate::board) fn hint_failed(&mut self, cx: &mut Context, id: Option<&Id>) {
         if let Some(id) = id.filter(|_| cx.phase == Phase::Alone) {
             self.membership.heard.remove(id);
         }
         if cx.phase == Phase::Alone {
-            cx.rearm(now.time, Timer::Consider);
+            cx.rearm(cx.now.time, Timer::Consider);
         }
     }
 
     /// A board alone looks at what it has heard: probes, waits, or founds. So many links are on
     /// their way.
-    pub(in crate::board) fn consider(&mut self, cx: &mut Context, now: Now, opening: usize) {
-        self.look_after_join(cx, now);
+    pub(in crate::board) fn consider(&mut self, cx: &mut Context, opening: usize) {
+        self.look_after_join(cx);
         if cx.phase == Phase::Joined && cx.is_returning() {
-            self.own_standing(cx, now);
+            self.own_standing(cx);
         }
         if cx.phase != Phase::Alone || self.membership.founding {
             return;
         }
         if self.membership.doubt.is_deep() {
-            self.consider_doubt(cx, now);
+            self.consider_doubt(cx);
             return;
         }
         if cx.is_discarding {
-            cx.rearm(now.time + CONSIDER_PERIOD, Timer::Consider);
+            cx.rearm(cx.now.time + CONSIDER_PERIOD, Timer::Consider);
             return;
         }
-        cx.rearm(now.time + CONSIDER_PERIOD, Timer::Consider);
+        cx.rearm(cx.now.time + CONSIDER_PERIOD, Timer::Consider);
         let wanted = cx.roster.is_some();
         self.membership
             .heard
-            .retain(|_, heard| wanted || now.time.since(heard.at) < HINT_LIFE);
+            .retain(|_, heard| wanted || cx.now.time.since(heard.at) < HINT_LIFE);
         if self
             .membership
             .joining
-            .is_some_and(|(_, at)| now.time.since(at) < JOIN_PATIENCE)
+            .is_some_and(|(_, at)| cx.now.time.since(at) < JOIN_PATIENCE)
         {
             return;
         }
         self.membership.joining = None;
-        if self.asks_again(cx, now) {
+        if self.asks_again(cx) {
             return;
         }
         if let Some(address) = self.membership.join_address {
@@ -146,11 +146,11 @@ impl Member {
                 cx.notify(Notice::CallBackAgain(*id));
             }
         }
-        let patient = |heard: &Heard| now.time.since(heard.first) < LOWER_PATIENCE;
+        let patient = |heard: &Heard| cx.now.time.since(heard.first) < LOWER_PATIENCE;
         let lower = lowest_first
             .iter()
             .any(|(id, h)| !h.diskless && *id < cx.me && (patient(h) || cx.is_linked(id)));
-        let waited = now.time.since(self.membership.since);
+        let waited = cx.now.time.since(self.membership.since);
         let delay = if wanted { LOWER_PATIENCE } else { FOUND_DELAY };
         if !lower
             && !cx.is_diskless()

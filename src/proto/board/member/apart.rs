@@ -69,10 +69,10 @@ impl Member {
     }
 
     /// A member is missing.
-    pub(in crate::board) fn apart_from(&mut self, cx: &mut Context, now: Now, id: Id) {
+    pub(in crate::board) fn apart_from(&mut self, cx: &mut Context, id: Id) {
         let drawn = cx.clock.high_water();
         // A clock that is behind its own stamps says nothing about when they were drawn.
-        let wall_ms = now.wall.0.max(drawn.wall_ms());
+        let wall_ms = cx.now.wall.0.max(drawn.wall_ms());
         let unnoticed = UNNOTICED_TIME.as_millis() as u64;
         let since = drawn.min(Stamp::new(wall_ms.saturating_sub(unnoticed), 0));
         let without_copies = cx.absent_members().into_iter();
@@ -114,8 +114,8 @@ impl Member {
     }
 
     /// A member is there again: what it writes from here on it writes knowing this side.
-    pub(in crate::board) fn together_with(&mut self, cx: &mut Context, now: Now, id: &Id) {
-        let until = Stamp::new(now.wall.0, u16::MAX).max(cx.clock.high_water());
+    pub(in crate::board) fn together_with(&mut self, cx: &mut Context, id: &Id) {
+        let until = Stamp::new(cx.now.wall.0, u16::MAX).max(cx.clock.high_water());
         if let Some(side) = self.membership.apart.sides.get_mut(id) {
             side.until = side.until.min(until);
         }
@@ -145,7 +145,7 @@ impl Member {
     }
 
     /// This board was struck off: it goes through [`Returning`] and then asks to join anew.
-    pub(in crate::board) fn come_back(&mut self, cx: &mut Context, now: Now) {
+    pub(in crate::board) fn come_back(&mut self, cx: &mut Context) {
         match cx.returning {
             Returning::No => {
                 cx.counters.count("returns");
@@ -153,7 +153,7 @@ impl Member {
                     // It has nothing to offer.
                     cx.returning = Returning::Discarding;
                     cx.discard();
-                    cx.rearm(now.time, Timer::Consider);
+                    cx.rearm(cx.now.time, Timer::Consider);
                     return;
                 }
                 cx.returning = Returning::Offering;
@@ -162,16 +162,16 @@ impl Member {
             }
             Returning::Offering => {}
             Returning::Discarding if cx.is_discarding => {
-                cx.rearm(now.time + CONSIDER_PERIOD, Timer::Consider);
+                cx.rearm(cx.now.time + CONSIDER_PERIOD, Timer::Consider);
             }
             Returning::Discarding => {
                 let roster = cx.roster.as_ref();
                 let belongs = |id: &Id| roster.is_some_and(|roster| roster.has(id));
                 let sponsor = cx.linked_peers().into_iter().filter(belongs).min();
                 if let Some(sponsor) = sponsor {
-                    self.ask_to_join(cx, now, &sponsor);
+                    self.ask_to_join(cx, &sponsor);
                 }
-                cx.rearm(now.time + CONSIDER_PERIOD, Timer::Consider);
+                cx.rearm(cx.now.time + CONSIDER_PERIOD, Timer::Consider);
             }
         }
     }
@@ -187,24 +187,19 @@ impl Member {
 
     /// Struck off as far as the roster on flash says. What the ring cannot know is offered first,
     /// the rest is dropped.
-    pub(in crate::board) fn struck_off_at_start(&mut self, cx: &mut Context, now: Now) {
+    pub(in crate::board) fn struck_off_at_start(&mut self, cx: &mut Context) {
         match cx.apart {
             Some(_) => {
                 cx.phase = Phase::Joined;
-                self.own_standing(cx, now);
+                self.own_standing(cx);
             }
             None => cx.discard(),
         }
     }
 
     /// These boards could write without this one until now, from that stamp on.
-    pub(in crate::board) fn note_strangers(
-        &mut self,
-        cx: &mut Context,
-        now: Now,
-        strangers: &[Id],
-    ) {
-        let until = Stamp::new(now.wall.0, u16::MAX).max(cx.clock.high_water());
+    pub(in crate::board) fn note_strangers(&mut self, cx: &mut Context, strangers: &[Id]) {
+        let until = Stamp::new(cx.now.wall.0, u16::MAX).max(cx.clock.high_water());
         for id in strangers {
             self.note_side(cx, *id, Stamp(0), until);
         }

@@ -5,7 +5,7 @@ use super::*;
 
 impl Member {
     /// Back in the ring this board was in when it stopped.
-    pub(in crate::board) fn resume(&mut self, cx: &mut Context, now: Now) {
+    pub(in crate::board) fn resume(&mut self, cx: &mut Context) {
         cx.phase = Phase::Joined;
         let Some(roster) = cx.roster.as_mut() else {
             return;
@@ -23,21 +23,21 @@ impl Member {
             });
         }
         self.catch_up(cx);
-        cx.back = now.time;
+        cx.back = cx.now.time;
         cx.notify(Notice::RingResumed);
         self.apart_at_start(cx);
-        self.count_absence(cx, now);
+        self.count_absence(cx);
         let alone = cx.holder_ids() == [cx.me];
         if alone {
-            self.membership.establish(now);
+            self.membership.establish(cx.now);
         }
         let changes = Changes {
             entries: vec![],
             contacts: vec![cx.my_contact()],
         };
-        self.roster_changed(cx, now, changes, false);
+        self.roster_changed(cx, changes, false);
         cx.notify(Notice::HandoverWanted);
-        cx.arm(now.time + Duration::from_millis(50), Timer::Ask);
+        cx.arm(cx.now.time + Duration::from_millis(50), Timer::Ask);
     }
 
     /// From here on this board counts as behind, until it has heard of enough others what it

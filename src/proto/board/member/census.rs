@@ -55,7 +55,7 @@ impl Member {
     }
 
     /// Counts the ring if that is this board's to do: it is the first behind the absent one.
-    pub(in crate::board) fn begin_census(&mut self, cx: &mut Context, now: Now, absent: &Entry) {
+    pub(in crate::board) fn begin_census(&mut self, cx: &mut Context, absent: &Entry) {
         let mut holders = cx.holder_ids();
         let after = holders.partition_point(|id| *id <= absent.id);
         holders.rotate_left(after);
@@ -70,21 +70,18 @@ impl Member {
             present: 1,
         });
         let (boards, next) = self.followers(cx);
-        self.count_on(cx, now, cx.me, &boards, next);
+        self.count_on(cx, cx.me, &boards, next);
     }
 
     /// The board that the count had come to answers, or does not.
     pub(in crate::board) fn counted(
         &mut self,
         cx: &mut Context,
-        now: Now,
         from: Id,
         reply: Option<RingReply>,
     ) {
         match reply {
-            Some(RingReply::Counted { boards, next }) => {
-                self.count_on(cx, now, from, &boards, next)
-            }
+            Some(RingReply::Counted { boards, next }) => self.count_on(cx, from, &boards, next),
             _ => self.membership.census = None,
         }
     }
@@ -92,7 +89,6 @@ impl Member {
     fn count_on(
         &mut self,
         cx: &mut Context,
-        now: Now,
         from: Id,
         boards: &[(Id, bool)],
         next: Option<Contact>,
@@ -104,7 +100,7 @@ impl Member {
         let mut last = from;
         for (id, is_present) in boards {
             if !id.is_in_open(&last, &me) {
-                return self.end_census(cx, now);
+                return self.end_census(cx);
             }
             census.counted += 1;
             census.present += usize::from(*is_present);
@@ -122,17 +118,17 @@ impl Member {
 
     /// The count has come round: with the majority here the absent board is given up, unless it
     /// came back meanwhile.
-    fn end_census(&mut self, cx: &mut Context, now: Now) {
+    fn end_census(&mut self, cx: &mut Context) {
         let Some(census) = self.membership.census.take() else {
             return;
         };
         let entry = census.entry;
         let known = cx.roster.as_ref().and_then(|it| it.entry(&entry.id));
-        let (votes, needed) = self.give_up_votes(cx, now, &entry.id);
+        let (votes, needed) = self.give_up_votes(cx, &entry.id);
         if census.present < majority(census.counted) {
             cx.counters.count("censuses_of_a_minority");
         } else if known == Some(&entry) && votes >= needed {
-            self.give_up(cx, now, entry);
+            self.give_up(cx, entry);
         }
     }
 }

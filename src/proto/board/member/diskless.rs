@@ -32,12 +32,12 @@ impl Member {
     }
 
     /// A board that asks to join has said that it keeps nothing.
-    pub(in crate::board) fn note_diskless(&mut self, cx: &mut Context, now: Now, id: &Id) {
+    pub(in crate::board) fn note_diskless(&mut self, cx: &mut Context, id: &Id) {
         if let Some(heard) = self.membership.heard.get_mut(id) {
             heard.diskless = true;
         }
         if cx.phase == Phase::Alone {
-            cx.rearm(now.time, Timer::Consider);
+            cx.rearm(cx.now.time, Timer::Consider);
         }
     }
 
@@ -70,7 +70,6 @@ impl Member {
     pub(in crate::board) fn leave_with_nothing(
         &mut self,
         cx: &mut Context,
-        now: Now,
         call: Option<CallId>,
     ) -> Result<Option<Reply>, CallError> {
         let mine = cx.roster.as_ref().and_then(|r| r.entry(&cx.me));
@@ -83,9 +82,9 @@ impl Member {
             standing: Standing::Left,
             ..mine
         };
-        self.change_entry(cx, now, gone);
+        self.change_entry(cx, gone);
         self.flush_changes(cx);
-        cx.rearm(now.time + LEAVE_CONFIRM_TIME, Timer::LeaveDeadline);
+        cx.rearm(cx.now.time + LEAVE_CONFIRM_TIME, Timer::LeaveDeadline);
         Ok(None)
     }
 

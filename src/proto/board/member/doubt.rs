@@ -63,27 +63,22 @@ impl Member {
     }
 
     /// The roster on flash has this board as a member, and the store carries this mark.
-    pub(in crate::board) fn resume_after_damage(
-        &mut self,
-        cx: &mut Context,
-        now: Now,
-        mark: &[u8],
-    ) {
+    pub(in crate::board) fn resume_after_damage(&mut self, cx: &mut Context, mark: &[u8]) {
         cx.counters.count("logs_damaged");
         let is_alone = self.is_alone_on_paper(cx) && !self.membership.had_others;
         if is_alone || cx.is_diskless() {
             self.doubt_ends(cx);
-            self.resume(cx, now);
+            self.resume(cx);
         } else if mark == DAMAGE_EMPTIED {
             cx.is_emptied = true;
-            self.resume(cx, now);
+            self.resume(cx);
         } else {
             cx.is_emptied = false;
             self.membership.doubt = Doubt::Doubting {
-                since: now.time,
+                since: cx.now.time,
                 others: BTreeSet::new(),
                 met: false,
-                look: now.time,
+                look: cx.now.time,
             };
         }
     }
@@ -115,13 +110,13 @@ impl Member {
     }
 
     /// A board that is in no ring says that it is in doubt too.
-    pub(in crate::board) fn meet_doubtful(&mut self, cx: &mut Context, now: Now, peer: &Id) {
+    pub(in crate::board) fn meet_doubtful(&mut self, cx: &mut Context, peer: &Id) {
         let belongs = self.belongs(cx, peer) || self.is_alone_on_paper(cx);
         if let Doubt::Doubting { others, .. } = &mut self.membership.doubt
             && belongs
         {
             others.insert(*peer);
-            cx.rearm(now.time, Timer::Consider);
+            cx.rearm(cx.now.time, Timer::Consider);
         }
     }
 
@@ -134,18 +129,18 @@ impl Member {
     }
 
     /// The next step of a board in doubt.
-    pub(in crate::board) fn consider_doubt(&mut self, cx: &mut Context, now: Now) {
+    pub(in crate::board) fn consider_doubt(&mut self, cx: &mut Context) {
         let lost_max = cx.write_quorum().saturating_sub(1);
         match &self.membership.doubt {
             Doubt::No => return,
             Doubt::Doubting {
                 since, others, met, ..
             } => {
-                let waited = now.time.since(*since);
+                let waited = cx.now.time.since(*since);
                 if others.len() + 1 > lost_max.max(1) || waited >= cx.settings.grace_time {
                     cx.counters.count("doubts_dismissed");
                     self.doubt_ends(cx);
-                    self.resume_linked(cx, now);
+                    self.resume_linked(cx);
                     return;
                 }
                 if *met && waited >= LISTEN_TIME {
@@ -157,34 +152,36 @@ impl Member {
             Doubt::Discarding => {
                 cx.counters.count("stores_emptied");
                 if self.is_alone_on_paper(cx) {
-                    return self.forget_ring(cx, now);
+                    return self.forget_ring(cx);
                 }
                 self.membership.doubt = Doubt::No;
                 cx.is_emptied = true;
                 self.note_damage(cx, Some(Bytes::from_static(DAMAGE_EMPTIED)));
-                self.resume_linked(cx, now);
+                self.resume_linked(cx);
                 return;
             }
         }
-        self.look_for_members(cx, now);
-        cx.rearm(now.time + CONSIDER_PERIOD, Timer::Consider);
+        self.look_for_members(cx);
+        cx.rearm(cx.now.time + CONSIDER_PERIOD, Timer::Consider);
     }
 
     /// Its roster names nobody who could fill it: it belongs to nothing, and asks those it meets.
-    fn forget_ring(&mut self, cx: &mut Context, now: Now) {
+    fn forget_ring(&mut self, cx: &mut Context) {
         cx.roster = None;
         cx.view = None;
         cx.pointers = None;
         self.membership.doubt = Doubt::No;
         self.store_metas(cx, &[(META_ROSTER, None), (META_DAMAGE, None)]);
         cx.notify(Notice::DropLinks);
-        cx.rearm(now.time, Timer::Consider);
+        cx.rearm(cx.now.time, Timer::Consider);
     }
 
     /// Opens links to those who were heard of or belong.
-    fn look_for_members(&mut self, cx: &mut Context, now: Now) {
+    fn look_for_members(&mut self, cx: &mut Context) {
         match &mut self.membership.doubt {
-            Doubt::Doubting { look, .. } if *look <= now.time => *look = now.time + LOOK_PERIOD,
+            Doubt::Doubting { look, .. } if *look <= cx.now.time => {
+                *look = cx.now.time + LOOK_PERIOD
+            }
             _ => return,
         }
         let heard = self.membership.heard.iter();
@@ -199,12 +196,12 @@ impl Member {
     }
 
     /// A member again, with links that are up already.
-    fn resume_linked(&mut self, cx: &mut Context, now: Now) {
-        self.resume(cx, now);
+    fn resume_linked(&mut self, cx: &mut Context) {
+        self.resume(cx);
         for peer in cx.linked_peers() {
             // Whoever held this board to be absent does not speak first.
             if let Some(contact) = cx.introduced(&peer).filter(|_| self.belongs(cx, &peer)) {
-                self.member_up(cx, now, &contact);
+                self.member_up(cx, &contact);
             }
             cx.push_roster(&peer, CallPurpose::Exchange);
         }

@@ -23,7 +23,7 @@ use roundel_base::id::Id;
 use roundel_base::member::{Cluster, Entry, RingMode, Standing};
 use roundel_base::rng::RngExt;
 use roundel_base::store::{Batch, Change, META_ROSTER, StoreError, StoreId};
-use roundel_base::time::{Now, Time};
+use roundel_base::time::Time;
 use roundel_wire::peer::{Knowledge, RingCall, RingReply, RosterState};
 
 /// Changes made within this time travel together.
@@ -78,7 +78,6 @@ impl Member {
     pub(in crate::board) fn knowledge_heard(
         &mut self,
         cx: &mut Context,
-        now: Now,
         from: &Id,
         theirs: Knowledge,
     ) {
@@ -86,9 +85,9 @@ impl Member {
             // Neighbours' rosters differ by design.
             return;
         }
-        let due = now.time.since(self.gossip.moved) >= HEARD_DELAY;
+        let due = cx.now.time.since(self.gossip.moved) >= HEARD_DELAY;
         if due && theirs != cx.knowledge() {
-            self.gossip.moved = now.time;
+            self.gossip.moved = cx.now.time;
             cx.counters.count("views_heard");
             cx.compare_rosters(from);
         }
@@ -97,12 +96,11 @@ impl Member {
     pub(in crate::board) fn roster_answered(
         &mut self,
         cx: &mut Context,
-        now: Now,
         from: &Id,
         state: RosterState,
     ) {
         let digest = Roster::from_state(state.clone()).knowledge();
-        self.roster_heard(cx, now, from, &state, digest, true);
+        self.roster_heard(cx, from, &state, digest, true);
     }
 
     /// Another board's roster (whose digest is given), or changes to it. `push` when it is to be
@@ -110,7 +108,6 @@ impl Member {
     pub(in crate::board) fn roster_heard(
         &mut self,
         cx: &mut Context,
-        now: Now,
         from: &Id,
         state: &RosterState,
         digest: Knowledge,
@@ -122,13 +119,13 @@ impl Member {
         match cx.roster.as_ref().filter(|_| cx.phase == Phase::Joined) {
             None => {
                 self.rise_in_doubt(cx, state);
-                self.ask_to_join(cx, now, from);
+                self.ask_to_join(cx, from);
             }
             Some(roster) if roster.cluster().id == state.cluster.id => {
                 let seen = state.contacts.iter().find(|c| c.id == cx.me);
                 if let Some(seen) = seen {
                     if seen.endpoint == cx.settings.endpoint && self.is_of_the_past(cx, seen) {
-                        self.doubt_itself(cx, now, seen);
+                        self.doubt_itself(cx, seen);
                         return;
                     }
                     self.note_seen(cx, seen);
@@ -138,12 +135,12 @@ impl Member {
                 };
                 let strangers = strangers(roster, state);
                 let changes = roster.merge(state);
-                self.note_strangers(cx, now, &strangers);
+                self.note_strangers(cx, &strangers);
                 if let Some(contact) = state.contacts.iter().find(|c| c.id == cx.me) {
                     if contact.endpoint == cx.settings.endpoint {
                         // A start here that this board does not remember: its counters were
                         // lost, or it had counted on from a clone's in memory only.
-                        self.outlast_clone(cx, now, contact);
+                        self.outlast_clone(cx, contact);
                     }
                     self.look_for_clone(cx, contact.endpoint);
                 }
@@ -155,7 +152,7 @@ impl Member {
                     RingMode::Full => roster.knowledge() != digest,
                     RingMode::Partial => push && roster.has_news_for(from, state),
                 };
-                self.roster_changed(cx, now, changes, false);
+                self.roster_changed(cx, changes, false);
                 self.met_in_ring(cx, from);
                 if differs && push {
                     cx.push_roster(from, CallPurpose::Exchange);
@@ -163,7 +160,7 @@ impl Member {
             }
             Some(roster) => {
                 let (mine, theirs) = (roster.cluster().clone(), state.cluster.clone());
-                self.meet_other_cluster(cx, now, from, &mine, &theirs);
+                self.meet_other_cluster(cx, from, &mine, &theirs);
             }
         }
     }
@@ -172,7 +169,6 @@ impl Member {
     pub(in crate::board) fn meet_other_cluster(
         &mut self,
         cx: &mut Context,
-        now: Now,
         from: &Id,
         mine: &Cluster,
         theirs: &Cluster,
@@ -180,7 +176,7 @@ impl Member {
         if theirs.mode != mine.mode || theirs.name != mine.name {
             cx.counters.count("merges_refused");
         } else if theirs.id < mine.id || cx.is_stranded() {
-            self.ask_to_join(cx, now, from);
+            self.ask_to_join(cx, from);
         } else if !cx.is_diskless() {
             cx.push_roster(from, CallPurpose::Exchange);
         }
@@ -190,7 +186,6 @@ impl Member {
     pub(in crate::board) fn roster_changed(
         &mut self,
         cx: &mut Context,
-        now: Now,
         changes: Changes,
         own: bool,
     ) {
@@ -198,12 +193,12 @@ impl Member {
             return;
         }
         for entry in &changes.entries {
-            self.entry_changed(cx, now, entry);
+            self.entry_changed(cx, entry);
         }
         // Its entry and its contact may come separately, in either order.
         let entries = changes.entries.iter().map(|entry| entry.id);
         for id in entries.chain(changes.contacts.iter().map(|contact| contact.id)) {
-            self.watch_member(cx, now, &id);
+            self.watch_member(cx, &id);
         }
         if cx.is_partial() {
             cx.notify(Notice::NeighbourhoodChanged);
@@ -219,22 +214,22 @@ impl Member {
                 .contacts
                 .extend(changes.contacts.iter().cloned());
             if !cx.is_armed(Timer::Flush) {
-                cx.arm(now.time + FLUSH_DELAY, Timer::Flush);
+                cx.arm(cx.now.time + FLUSH_DELAY, Timer::Flush);
             }
         }
         if !changes.entries.is_empty() {
-            self.gossip.moved = now.time;
+            self.gossip.moved = cx.now.time;
             cx.pointers = None;
             cx.notify(Notice::EntriesChanged);
             cx.notify(Notice::HandoverHurried);
-            self.hurry_gossip(cx, now);
-            self.count_absence(cx, now);
-            self.own_standing(cx, now);
+            self.hurry_gossip(cx);
+            self.count_absence(cx);
+            self.own_standing(cx);
         }
     }
 
     /// Has the detector probe a member whose address is known.
-    pub(in crate::board) fn watch_member(&mut self, cx: &mut Context, now: Now, id: &Id) {
+    pub(in crate::board) fn watch_member(&mut self, cx: &mut Context, id: &Id) {
         let roster = cx.roster.as_ref().filter(|roster| roster.has(id));
         let contact = roster.and_then(|roster| roster.contact(id));
         if let Some(contact) = contact.filter(|contact| contact.id != cx.me) {
@@ -244,7 +239,7 @@ impl Member {
                 renewal: contact.renewal,
                 endpoint: contact.endpoint,
             };
-            cx.detector.add(now.time, peer);
+            cx.detector.add(cx.now.time, peer);
         }
     }
 
@@ -256,7 +251,7 @@ impl Member {
         }
     }
 
-    fn entry_changed(&mut self, cx: &mut Context, now: Now, entry: &Entry) {
+    fn entry_changed(&mut self, cx: &mut Context, entry: &Entry) {
         let event = match entry.standing {
             Standing::Joining | Standing::Diskless => Some(Event::NodeAdded(entry.id)),
             Standing::Left | Standing::Forgotten => {
@@ -266,23 +261,18 @@ impl Member {
         };
         cx.out.events.extend(event);
         if !entry.standing.belongs() && entry.id != cx.me {
-            cx.detector.remove(now.time, &entry.id);
+            cx.detector.remove(cx.now.time, &entry.id);
             self.heard_enough(cx);
         }
         if entry.standing == Standing::Forgotten && cx.phase == Phase::Joined {
             // It took copies with it: each board asks the others for what it is to hold now.
             self.catch_up(cx);
-            cx.rearm(now.time, Timer::Ask);
+            cx.rearm(cx.now.time, Timer::Ask);
         }
     }
 
     /// Makes a change of this board's own and tells everybody.
-    pub(in crate::board) fn change_entry(
-        &mut self,
-        cx: &mut Context,
-        now: Now,
-        entry: Entry,
-    ) -> bool {
+    pub(in crate::board) fn change_entry(&mut self, cx: &mut Context, entry: Entry) -> bool {
         let Some(roster) = cx.roster.as_mut() else {
             return false;
         };
@@ -294,12 +284,12 @@ impl Member {
             entries: vec![entry],
             contacts: vec![],
         };
-        self.roster_changed(cx, now, changes, true);
+        self.roster_changed(cx, changes, true);
         true
     }
 
     /// This board's address or renewal changed.
-    pub(in crate::board) fn contact_changed(&mut self, cx: &mut Context, now: Now) {
+    pub(in crate::board) fn contact_changed(&mut self, cx: &mut Context) {
         let contact = cx.my_contact();
         let newer = cx
             .roster
@@ -308,7 +298,6 @@ impl Member {
         if newer && cx.phase == Phase::Joined {
             self.roster_changed(
                 cx,
-                now,
                 Changes {
                     entries: vec![],
                     contacts: vec![contact],
@@ -341,8 +330,8 @@ impl Member {
         }
     }
 
-    pub(in crate::board) fn gossip_round(&mut self, cx: &mut Context, now: Now) {
-        self.own_standing(cx, now);
+    pub(in crate::board) fn gossip_round(&mut self, cx: &mut Context) {
+        self.own_standing(cx);
         let known = cx.roster.as_ref().and_then(|r| r.contact(&cx.me));
         if let Some(endpoint) = known.map(|contact| contact.endpoint) {
             self.look_for_clone(cx, endpoint);
@@ -361,7 +350,7 @@ impl Member {
             BUSY_PERIOD_MS
         };
         let wait = cx.jitter_ms(low, high);
-        cx.rearm(now.time + wait, Timer::Gossip);
+        cx.rearm(cx.now.time + wait, Timer::Gossip);
     }
 
     /// A board that this one has a link with and does not count: it may have joined another ring
@@ -378,9 +367,9 @@ impl Member {
         }
     }
 
-    pub(in crate::board) fn hurry_gossip(&mut self, cx: &mut Context, now: Now) {
+    pub(in crate::board) fn hurry_gossip(&mut self, cx: &mut Context) {
         let wait = cx.jitter_ms(BUSY_PERIOD_MS.0, BUSY_PERIOD_MS.1);
-        cx.rearm(now.time + wait, Timer::Gossip);
+        cx.rearm(cx.now.time + wait, Timer::Gossip);
     }
 
     /// Puts the roster on flash. What is told of it from here on waits for this store, so one that
@@ -409,7 +398,6 @@ impl Member {
     pub(in crate::board) fn roster_stored(
         &mut self,
         cx: &mut Context,
-        now: Now,
         store: StoreId,
         result: Result<(), StoreError>,
     ) {
@@ -421,13 +409,13 @@ impl Member {
         if let Err(error) = result {
             cx.counters.problem_with_roster(&error);
             if self.founding_failed(cx) {
-                cx.rearm(now.time + PERSIST_RETRY_TIME, Timer::Consider);
+                cx.rearm(cx.now.time + PERSIST_RETRY_TIME, Timer::Consider);
             } else {
-                cx.rearm(now.time + PERSIST_RETRY_TIME, Timer::Persist);
+                cx.rearm(cx.now.time + PERSIST_RETRY_TIME, Timer::Persist);
             }
             return;
         }
         cx.counters.roster_is_stored();
-        self.roster_is_durable(cx, now);
+        self.roster_is_durable(cx);
     }
 }

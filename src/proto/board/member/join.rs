@@ -7,14 +7,14 @@ const ASK_AGAIN_MS: (u64, u64) = (200, 500);
 
 impl Member {
     /// Asks a member to be admitted, unless another is being asked.
-    pub(in crate::board) fn ask_to_join(&mut self, cx: &mut Context, now: Now, sponsor: &Id) {
+    pub(in crate::board) fn ask_to_join(&mut self, cx: &mut Context, sponsor: &Id) {
         let busy = self
             .membership
             .joining
-            .is_some_and(|(_, at)| now.time.since(at) < JOIN_PATIENCE);
+            .is_some_and(|(_, at)| cx.now.time.since(at) < JOIN_PATIENCE);
         let settling = self.membership.founding || cx.is_leaving() || cx.is_discarding;
         if cx.is_discarding && cx.phase == Phase::Alone {
-            self.membership.again = Some((*sponsor, now.time));
+            self.membership.again = Some((*sponsor, cx.now.time));
         }
         if self.meets_ring_in_doubt()
             || busy
@@ -27,7 +27,7 @@ impl Member {
             // Its ring would be of no use: once it has taken a link, this comes up again.
             return cx.notify(Notice::CallBack(*sponsor));
         }
-        self.membership.joining = Some((*sponsor, now.time));
+        self.membership.joining = Some((*sponsor, cx.now.time));
         let mine = cx.roster.as_ref().and_then(|roster| roster.entry(&cx.me));
         let generation = mine.map_or(0, |entry| entry.generation);
         let roster = cx.roster.as_ref().filter(|_| cx.phase == Phase::Joined);
@@ -44,14 +44,13 @@ impl Member {
     pub(in crate::board) fn admit(
         &mut self,
         cx: &mut Context,
-        now: Now,
         from: Id,
         (generation, cluster): (u32, Option<ClusterId>),
         diskless: bool,
         nearer: Option<Contact>,
     ) -> RingReply {
         if diskless {
-            self.note_diskless(cx, now, &from);
+            self.note_diskless(cx, &from);
         }
         let Some(roster) = cx.roster.as_ref().filter(|_| cx.phase == Phase::Joined) else {
             return RingReply::Refused("this board is in no ring itself; ask again".into());
@@ -85,12 +84,11 @@ impl Member {
         if !again {
             let last = known.map_or(0, |entry| entry.generation);
             if known.is_none() && generation > 0 {
-                self.note_strangers(cx, now, &[from]);
+                self.note_strangers(cx, &[from]);
             }
             let generation = last.max(generation) + 1;
             self.change_entry(
                 cx,
-                now,
                 Entry {
                     id: from,
                     generation,
@@ -102,7 +100,7 @@ impl Member {
         if let (Some(roster), Some(contact)) = (cx.roster.as_mut(), contact) {
             roster.note_contact(contact);
         }
-        self.watch_member(cx, now, &from);
+        self.watch_member(cx, &from);
         match &cx.roster {
             Some(roster) => RingReply::Roster(roster.state()),
             None => RingReply::Refused("this board is in no ring itself; ask again".into()),
@@ -132,7 +130,6 @@ impl Member {
     pub(in crate::board) fn join_answered(
         &mut self,
         cx: &mut Context,
-        now: Now,
         from: Id,
         reply: Option<RingReply>,
     ) {
@@ -148,10 +145,10 @@ impl Member {
             self.membership.join_hops = 0;
         }
         match reply {
-            Some(RingReply::Roster(state)) => self.adopt(cx, now, from, state),
-            Some(RingReply::Nearer(contact)) => self.ask_nearer(cx, now, contact),
+            Some(RingReply::Roster(state)) => self.adopt(cx, from, state),
+            Some(RingReply::Nearer(contact)) => self.ask_nearer(cx, contact),
             Some(RingReply::Refused(reason)) => {
-                self.membership.refused = Some((reason.clone(), now.time));
+                self.membership.refused = Some((reason.clone(), cx.now.time));
                 if let Some(call) = self.membership.join_call.take() {
                     cx.out.answer(call, Err(CallError::unavailable(reason)));
                 }
@@ -159,24 +156,24 @@ impl Member {
             // Another is joining at this board's place.
             Some(RingReply::Same) if cx.phase == Phase::Alone => {
                 let wait = cx.jitter_ms(ASK_AGAIN_MS.0, ASK_AGAIN_MS.1);
-                self.membership.again = Some((from, now.time + wait));
+                self.membership.again = Some((from, cx.now.time + wait));
             }
             // Of another ring: it asks again when it next hears of this one.
-            Some(RingReply::Same) if cx.is_partial() => self.hurry_gossip(cx, now),
+            Some(RingReply::Same) if cx.is_partial() => self.hurry_gossip(cx),
             _ => {}
         }
     }
 
     /// Asks the board again at whose place another was joining. True: there is such a board, and
     /// this one need not look for another ring or found its own.
-    pub(in crate::board) fn asks_again(&mut self, cx: &mut Context, now: Now) -> bool {
+    pub(in crate::board) fn asks_again(&mut self, cx: &mut Context) -> bool {
         match self.membership.again {
-            Some((_, at)) if now.time < at => true,
+            Some((_, at)) if cx.now.time < at => true,
             Some((sponsor, _)) => {
                 self.membership.again = None;
                 let is_up = cx.is_linked(&sponsor);
                 if is_up {
-                    self.ask_to_join(cx, now, &sponsor);
+                    self.ask_to_join(cx, &sponsor);
                 }
                 is_up
             }
@@ -185,25 +182,19 @@ impl Member {
     }
 
     /// Sent on to a board nearer to this one's place.
-    fn ask_nearer(&mut self, cx: &mut Context, now: Now, contact: Contact) {
+    fn ask_nearer(&mut self, cx: &mut Context, contact: Contact) {
         self.membership.join_hops += 1;
         if contact.id != cx.me && self.membership.join_hops <= limit::JOIN_HOPS_MAX {
             let sponsor = contact.id;
             cx.learn(contact);
-            self.ask_to_join(cx, now, &sponsor);
+            self.ask_to_join(cx, &sponsor);
         } else {
             self.membership.join_hops = 0;
         }
     }
 
     /// Admitted: the sponsor's roster is this board's from here on.
-    pub(in crate::board) fn adopt(
-        &mut self,
-        cx: &mut Context,
-        now: Now,
-        sponsor: Id,
-        state: RosterState,
-    ) {
+    pub(in crate::board) fn adopt(&mut self, cx: &mut Context, sponsor: Id, state: RosterState) {
         let admitted = Roster::from_state(state).around(cx.me);
         if !admitted.has(&cx.me) || admitted.cluster().name != cx.settings.cluster_name {
             return;
@@ -222,7 +213,7 @@ impl Member {
         cx.roster = Some(admitted);
         cx.view = None;
         cx.phase = Phase::Joined;
-        self.membership.establish(now);
+        self.membership.establish(cx.now);
         self.membership.join_address = None;
         self.membership.refused = None;
         cx.enter_ring(sponsor, ended.is_some());
@@ -236,12 +227,12 @@ impl Member {
             None => Event::Joined(cluster),
         });
         cx.notify(Notice::OwnerJoined);
-        self.roster_changed(cx, now, changes, false);
-        self.contact_joined(cx, now);
+        self.roster_changed(cx, changes, false);
+        self.contact_joined(cx);
         if let (Some(_), Some(former)) = (ended, former) {
             let strangers = cx.member_ids().into_iter().filter(|id| !former.has(id));
             let strangers: Vec<Id> = strangers.collect();
-            self.note_strangers(cx, now, &strangers);
+            self.note_strangers(cx, &strangers);
             self.apart_from_ring(cx, strangers);
             if cx.is_diskless() {
                 // A ring follows a board that holds its data.
@@ -266,13 +257,12 @@ impl Member {
         }
     }
 
-    pub(in crate::board) fn contact_joined(&mut self, cx: &mut Context, now: Now) {
+    pub(in crate::board) fn contact_joined(&mut self, cx: &mut Context) {
         let contact = cx.my_contact();
         if let Some(roster) = cx.roster.as_mut() {
             roster.note_contact(contact.clone());
             self.roster_changed(
                 cx,
-                now,
                 Changes {
                     entries: vec![],
                     contacts: vec![contact],
@@ -280,11 +270,11 @@ impl Member {
                 true,
             );
         }
-        cx.rearm(now.time, Timer::Ask);
+        cx.rearm(cx.now.time, Timer::Ask);
     }
 
     /// What this board's own entry in the roster asks of it.
-    pub(in crate::board) fn own_standing(&mut self, cx: &mut Context, now: Now) {
+    pub(in crate::board) fn own_standing(&mut self, cx: &mut Context) {
         let standing = cx
             .roster
             .as_ref()
@@ -296,7 +286,7 @@ impl Member {
         match standing {
             Some(Standing::Joining) => {
                 // The roster changed, perhaps whom to ask as well.
-                let soon = now.time + ASK_DELAY;
+                let soon = cx.now.time + ASK_DELAY;
                 let is_soon = |(at, timer): &(Time, Timer)| *timer == Timer::Ask && *at <= soon;
                 if !cx.timers.iter().any(is_soon) {
                     cx.rearm(soon, Timer::Ask);
@@ -305,17 +295,17 @@ impl Member {
             Some(Standing::Forgotten | Standing::Left) | None
                 if cx.phase == Phase::Joined && cx.leaving == Leaving::No =>
             {
-                self.come_back(cx, now);
+                self.come_back(cx);
             }
             Some(Standing::Leaving) if cx.phase == Phase::Joined && cx.leaving == Leaving::No => {
-                self.take_back_leave(cx, now);
+                self.take_back_leave(cx);
             }
             _ => {}
         }
     }
 
     /// Asks those who held this board's ranges so far for what it should have.
-    pub(in crate::board) fn ask_holders(&mut self, cx: &mut Context, now: Now) {
+    pub(in crate::board) fn ask_holders(&mut self, cx: &mut Context) {
         if cx.phase != Phase::Joined || cx.is_diskless() {
             return;
         }
@@ -339,11 +329,11 @@ impl Member {
                 self.membership.ask = cx.out.draw();
             }
             open = true;
-            let last = self.membership.asked.insert(holder, now.time);
+            let last = self.membership.asked.insert(holder, cx.now.time);
             match last {
                 // A holder that knows of this board refuses writers that do not.
                 None => cx.push_roster(&holder, CallPurpose::Exchange),
-                Some(last) if now.time.since(last) < ASK_PERIOD => {
+                Some(last) if cx.now.time.since(last) < ASK_PERIOD => {
                     self.membership.asked.insert(holder, last);
                     continue;
                 }
@@ -352,32 +342,26 @@ impl Member {
             let ask = RangePage::Ask {
                 operation: self.membership.ask,
             };
-            cx.send(now, &holder, &Message::RangePage(ask));
+            cx.send(&holder, &Message::RangePage(ask));
         }
-        self.check_coverage(cx, now);
+        self.check_coverage(cx);
         if open {
-            cx.rearm(now.time + ASK_PERIOD, Timer::Ask);
+            cx.rearm(cx.now.time + ASK_PERIOD, Timer::Ask);
         }
     }
 
     /// A holder has confirmed everything this board should have of it.
-    pub(in crate::board) fn holder_done(
-        &mut self,
-        cx: &mut Context,
-        now: Now,
-        from: Id,
-        operation: u64,
-    ) {
+    pub(in crate::board) fn holder_done(&mut self, cx: &mut Context, from: Id, operation: u64) {
         if operation == self.membership.ask {
             self.membership.answered.insert(from);
             cx.unheard.remove(&from);
             self.heard_enough(cx);
             self.end_apart(cx);
-            self.check_coverage(cx, now);
+            self.check_coverage(cx);
         }
     }
 
-    pub(in crate::board) fn check_coverage(&mut self, cx: &mut Context, now: Now) {
+    pub(in crate::board) fn check_coverage(&mut self, cx: &mut Context) {
         let Some(view) = cx.view() else { return };
         let mine = cx
             .roster
@@ -392,7 +376,6 @@ impl Member {
         if view.is_covered_for(&cx.me, &heard) && cx.is_in_ring() {
             self.change_entry(
                 cx,
-                now,
                 Entry {
                     standing: Standing::Member,
                     ..mine
@@ -402,13 +385,8 @@ impl Member {
     }
 
     /// A link to an address that nobody was expected at could not be had.
-    pub(in crate::board) fn probe_failed(
-        &mut self,
-        cx: &mut Context,
-        now: Now,
-        remote: SocketAddr,
-    ) {
-        if self.nobody_is_elsewhere(cx, now, remote) {
+    pub(in crate::board) fn probe_failed(&mut self, cx: &mut Context, remote: SocketAddr) {
+        if self.nobody_is_elsewhere(cx, remote) {
             return;
         }
         if self.membership.clone_probe == Some(remote) {
@@ -424,9 +402,9 @@ impl Member {
         let elsewhere = known.filter(|it| it.endpoint != cx.settings.endpoint);
         if let Some(clone) = elsewhere.filter(|it| it.endpoint == remote).cloned() {
             // It has ended, and the others would go on looking for this board there.
-            self.outlast_clone(cx, now, &clone);
+            self.outlast_clone(cx, &clone);
         }
-        self.hint_failed(cx, now, None);
+        self.hint_failed(cx, None);
     }
 
     /// A call to join comes to nothing.
@@ -446,13 +424,12 @@ impl Member {
     pub(in crate::board) fn join(
         &mut self,
         cx: &mut Context,
-        now: Now,
         call: CallId,
         sponsor: SocketAddr,
     ) -> Result<Option<Reply>, CallError> {
         cx.check_store()?;
         if cx.phase == Phase::Departed {
-            self.membership.since = now.time;
+            self.membership.since = cx.now.time;
             self.renew_detector(cx, cx.detector.me().renewal + 1);
             match std::mem::replace(&mut cx.leaving, Leaving::No) {
                 Leaving::Done => {
@@ -462,7 +439,7 @@ impl Member {
                 }
                 // It left at once and nobody was told: as after a new start, its ring says whether
                 // it was given up meanwhile, and what it holds is then its past.
-                _ => self.resume(cx, now),
+                _ => self.resume(cx),
             }
         }
         if sponsor == cx.settings.endpoint || self.is_with(cx, &sponsor) {
@@ -476,9 +453,9 @@ impl Member {
         }
         self.membership.join_call = Some(call);
         self.membership.join_address = Some(sponsor);
-        self.membership.join_until = now.time + JOIN_TIME_MAX;
+        self.membership.join_until = cx.now.time + JOIN_TIME_MAX;
         cx.open_link(sponsor, None);
-        cx.rearm(now.time + CONSIDER_PERIOD, Timer::Consider);
+        cx.rearm(cx.now.time + CONSIDER_PERIOD, Timer::Consider);
         Ok(None)
     }
 
@@ -491,7 +468,7 @@ impl Member {
     }
 
     /// A call to join ends in time, whatever this board belongs to.
-    pub(in crate::board) fn look_after_join(&mut self, cx: &mut Context, now: Now) {
+    pub(in crate::board) fn look_after_join(&mut self, cx: &mut Context) {
         let Some(address) = self.membership.join_address else {
             return;
         };
@@ -500,16 +477,16 @@ impl Member {
             self.answer_join_call(cx);
         } else if cx.is_discarding || cx.is_returning() {
             // What it held is dropped first, which takes as long as it takes.
-            self.membership.join_until = now.time + JOIN_TIME_MAX;
-            cx.rearm(now.time + CONSIDER_PERIOD, Timer::Consider);
-        } else if now.time >= self.membership.join_until {
+            self.membership.join_until = cx.now.time + JOIN_TIME_MAX;
+            cx.rearm(cx.now.time + CONSIDER_PERIOD, Timer::Consider);
+        } else if cx.now.time >= self.membership.join_until {
             self.join_failed(cx, "the board there belongs to no ring that can be joined");
         } else {
             if let Some(there) = cx.peer_at(&address).filter(|_| cx.is_partial()) {
                 // Its place may be far from here, so that no roster has both.
                 cx.compare_rosters(&there);
             }
-            cx.rearm(now.time + CONSIDER_PERIOD, Timer::Consider);
+            cx.rearm(cx.now.time + CONSIDER_PERIOD, Timer::Consider);
         }
     }
 

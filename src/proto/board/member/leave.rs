@@ -4,12 +4,12 @@ use super::*;
 
 impl Member {
     /// The board is told to stop: it leaves in order, until then at most.
-    pub(in crate::board) fn stop(&mut self, cx: &mut Context, now: Now, time_max: Duration) {
-        self.membership.leave_until = now.time + time_max;
+    pub(in crate::board) fn stop(&mut self, cx: &mut Context, time_max: Duration) {
+        self.membership.leave_until = cx.now.time + time_max;
         self.membership.stopping = true;
         if cx.is_leaving() {
             cx.rearm(self.membership.leave_until, Timer::LeaveDeadline);
-        } else if self.leave(cx, now, None).is_err() {
+        } else if self.leave(cx, None).is_err() {
             cx.out.events.push_back(Event::Departed);
         }
     }
@@ -17,7 +17,6 @@ impl Member {
     pub(in crate::board) fn leave(
         &mut self,
         cx: &mut Context,
-        now: Now,
         call: Option<CallId>,
     ) -> Result<Option<Reply>, CallError> {
         cx.check_ring()?;
@@ -25,7 +24,7 @@ impl Member {
             return Err(CallError::unavailable("this board is leaving already"));
         }
         if cx.is_diskless() {
-            return self.leave_with_nothing(cx, now, call);
+            return self.leave_with_nothing(cx, call);
         }
         if !cx.has_takers() {
             return Err(CallError::unavailable(
@@ -34,7 +33,7 @@ impl Member {
         }
         cx.leaving = Leaving::HandingOver(call);
         if call.is_some() {
-            self.membership.leave_until = now.time + limit::LEAVE_TIME_MAX;
+            self.membership.leave_until = cx.now.time + limit::LEAVE_TIME_MAX;
         }
         cx.rearm(self.membership.leave_until, Timer::LeaveDeadline);
         cx.notify(Notice::LeaveBegins);
@@ -42,13 +41,12 @@ impl Member {
     }
 
     /// What others lack is known: from here on the ring knows that this board leaves.
-    pub(in crate::board) fn begin_to_leave(&mut self, cx: &mut Context, now: Now) {
+    pub(in crate::board) fn begin_to_leave(&mut self, cx: &mut Context) {
         let roster = cx.roster.as_ref();
         let mine = roster.and_then(|roster| roster.entry(&cx.me)).cloned();
         if let Some(mine) = mine.filter(|_| cx.is_leaving()) {
             self.change_entry(
                 cx,
-                now,
                 Entry {
                     standing: Standing::Leaving,
                     ..mine
@@ -60,7 +58,7 @@ impl Member {
 
     /// Everything was handed over: this board's entry says so, and when that is on flash and sent
     /// it is gone.
-    pub(in crate::board) fn handed_over(&mut self, cx: &mut Context, now: Now) {
+    pub(in crate::board) fn handed_over(&mut self, cx: &mut Context) {
         let mine = cx
             .roster
             .as_ref()
@@ -71,14 +69,13 @@ impl Member {
         };
         self.change_entry(
             cx,
-            now,
             Entry {
                 standing: Standing::Left,
                 ..mine
             },
         );
         self.flush_changes(cx);
-        cx.rearm(now.time + LEAVE_CONFIRM_TIME, Timer::LeaveDeadline);
+        cx.rearm(cx.now.time + LEAVE_CONFIRM_TIME, Timer::LeaveDeadline);
     }
 
     /// After a store of the roster: a leave that is complete ends here.
@@ -108,7 +105,7 @@ impl Member {
     }
 
     /// The hand-over took too long: the board stays in the roster, and is absent when it stops.
-    pub(in crate::board) fn leave_late(&mut self, cx: &mut Context, now: Now) {
+    pub(in crate::board) fn leave_late(&mut self, cx: &mut Context) {
         let Leaving::HandingOver(call) = cx.leaving else {
             return;
         };
@@ -121,7 +118,7 @@ impl Member {
         match mine {
             Some(mine) if mine.standing == Standing::Left => {
                 // The others are told once it is on flash.
-                if cx.roster_storing.is_some() && now.time < self.membership.leave_until {
+                if cx.roster_storing.is_some() && cx.now.time < self.membership.leave_until {
                     cx.rearm(self.membership.leave_until, Timer::LeaveDeadline);
                     return;
                 }
@@ -130,7 +127,7 @@ impl Member {
             }
             Some(mine) if mine.standing == Standing::Leaving => {
                 cx.leaving = Leaving::No;
-                self.take_back_leave(cx, now);
+                self.take_back_leave(cx);
                 self.flush_changes(cx);
             }
             _ => cx.leaving = Leaving::No,
@@ -147,7 +144,7 @@ impl Member {
 
     /// The others say that this board leaves, and it does not: a power cut ended the leave and took
     /// from flash what it said of it.
-    pub(in crate::board) fn take_back_leave(&mut self, cx: &mut Context, now: Now) {
+    pub(in crate::board) fn take_back_leave(&mut self, cx: &mut Context) {
         let roster = cx.roster.as_ref();
         let Some(mine) = roster.and_then(|roster| roster.entry(&cx.me)).cloned() else {
             return;
@@ -157,7 +154,7 @@ impl Member {
             standing: Standing::Member,
             ..mine
         };
-        self.change_entry(cx, now, back);
+        self.change_entry(cx, back);
     }
 
     fn why_not_left(&self, cx: &Context) -> String {
@@ -207,7 +204,6 @@ impl Member {
     pub(in crate::board) fn forget(
         &mut self,
         cx: &mut Context,
-        now: Now,
         id: &Id,
     ) -> Result<Reply, CallError> {
         cx.check_ring()?;
@@ -237,7 +233,6 @@ impl Member {
         }
         self.change_entry(
             cx,
-            now,
             Entry {
                 standing: entry.standing.struck_off(),
                 ..entry

@@ -203,11 +203,10 @@ impl Member {
     pub(in crate::board) fn begin(
         &mut self,
         cx: &mut Context,
-        now: Now,
         roster: Option<Roster>,
         damage: Option<Bytes>,
     ) {
-        self.membership.since = now.time;
+        self.membership.since = cx.now.time;
         cx.phase = Phase::Alone;
         let known = roster.filter(|roster| roster.cluster().name == cx.settings.cluster_name);
         if let Some(mut roster) = known {
@@ -218,20 +217,20 @@ impl Member {
             roster.note_contact(cx.my_contact());
             for contact in roster.state().contacts {
                 if contact.id != cx.me {
-                    self.note_hint(now, contact.id, contact.endpoint);
+                    self.note_hint(cx.now, contact.id, contact.endpoint);
                 }
             }
             let standing = roster.entry(&cx.me).map(|entry| entry.standing);
             cx.roster = Some(roster.around(cx.me));
             match (standing, &damage) {
                 (Some(standing), Some(mark)) if standing.belongs() => {
-                    self.resume_after_damage(cx, now, mark);
+                    self.resume_after_damage(cx, mark);
                 }
                 (Some(_), Some(mark)) if mark != DAMAGE_EMPTIED => self.damaged_while_gone(cx),
-                (Some(standing), None) if standing.belongs() => self.resume(cx, now),
+                (Some(standing), None) if standing.belongs() => self.resume(cx),
                 // It lacks something and has nothing that is out of date.
                 (Some(Standing::Left), _) => cx.discard(),
-                (Some(_), _) => self.struck_off_at_start(cx, now),
+                (Some(_), _) => self.struck_off_at_start(cx),
                 (None, _) => {}
             }
         }
@@ -243,9 +242,9 @@ impl Member {
         if let Some(endpoint) = self.membership.clone_probe {
             cx.open_link(endpoint, None);
         }
-        cx.arm(now.time + Duration::from_millis(1), Timer::Consider);
-        cx.arm(now.time + Duration::from_millis(1), Timer::Reconnect);
-        cx.arm(now.time + CONSIDER_PERIOD, Timer::Gossip);
+        cx.arm(cx.now.time + Duration::from_millis(1), Timer::Consider);
+        cx.arm(cx.now.time + Duration::from_millis(1), Timer::Reconnect);
+        cx.arm(cx.now.time + CONSIDER_PERIOD, Timer::Gossip);
     }
 
     /// Others have seen a start of this board that it does not remember (its counters were lost):
@@ -265,13 +264,13 @@ impl Member {
     }
 
     /// A clone of this board's card yields: what it told the others about this board gives way.
-    pub(in crate::board) fn outlast_clone(&mut self, cx: &mut Context, now: Now, clone: &Contact) {
+    pub(in crate::board) fn outlast_clone(&mut self, cx: &mut Context, clone: &Contact) {
         let mine = (cx.settings.boot, cx.detector.me().renewal);
         let other = clone.life != cx.settings.life;
         if (mine.0, mine.1, false) < (clone.boot, clone.renewal, other) {
             cx.settings.boot = clone.boot + 1;
-            cx.detector.set_boot(now.time, cx.settings.boot);
-            self.contact_changed(cx, now);
+            cx.detector.set_boot(cx.now.time, cx.settings.boot);
+            self.contact_changed(cx);
         }
     }
 
@@ -289,14 +288,14 @@ impl Member {
     }
 
     /// The roster is on flash.
-    pub(in crate::board) fn roster_is_durable(&mut self, cx: &mut Context, now: Now) {
+    pub(in crate::board) fn roster_is_durable(&mut self, cx: &mut Context) {
         if std::mem::take(&mut self.membership.founding) {
             let Some(roster) = &cx.roster else {
                 return;
             };
             let id = roster.cluster().id;
             cx.phase = Phase::Joined;
-            self.membership.establish(now);
+            self.membership.establish(cx.now);
             cx.pointers = None;
             cx.out.events.push_back(Event::Founded(id));
             cx.notify(Notice::RingFounded);
@@ -308,31 +307,25 @@ impl Member {
     }
 
     /// A link is up: this is who is at the other end.
-    pub(in crate::board) fn peer_up(
-        &mut self,
-        cx: &mut Context,
-        now: Now,
-        remote: SocketAddr,
-        hello: Hello,
-    ) {
+    pub(in crate::board) fn peer_up(&mut self, cx: &mut Context, remote: SocketAddr, hello: Hello) {
         let peer = hello.contact.id;
         cx.learn(hello.contact.clone());
         self.note_hint(
-            now,
+            cx.now,
             peer,
             SocketAddr::new(remote.ip(), hello.contact.endpoint.port()),
         );
         match (cx.phase.clone(), &hello.cluster) {
-            (Phase::Alone, Some(_)) => self.ask_to_join(cx, now, &peer),
+            (Phase::Alone, Some(_)) => self.ask_to_join(cx, &peer),
             (Phase::Alone, None) => {
                 if hello.doubtful {
-                    self.meet_doubtful(cx, now, &peer);
+                    self.meet_doubtful(cx, &peer);
                 }
                 self.tell_diskless(cx, &peer);
-                cx.rearm(now.time, Timer::Consider);
+                cx.rearm(cx.now.time, Timer::Consider);
             }
             (Phase::Joined, theirs) => {
-                let has_forgotten = self.has_forgotten_a_write(cx, now, &hello)
+                let has_forgotten = self.has_forgotten_a_write(cx, &hello)
                     || self.has_forgotten_a_start(cx, &hello.contact);
                 let Some(roster) = cx.roster.as_ref() else {
                     return;
@@ -347,7 +340,7 @@ impl Member {
                     return;
                 }
                 if roster.has(&peer) {
-                    self.member_up(cx, now, &hello.contact);
+                    self.member_up(cx, &hello.contact);
                     self.hello_heard(cx, &peer);
                     if cx.is_returning() {
                         cx.notify(Notice::HandoverHurried);
@@ -355,7 +348,7 @@ impl Member {
                 }
                 match theirs {
                     Some(theirs) if theirs.id != mine.id => {
-                        self.meet_other_cluster(cx, now, &peer, &mine, theirs);
+                        self.meet_other_cluster(cx, &peer, &mine, theirs);
                     }
                     Some(_) if hello.knowledge != cx.knowledge() => cx.compare_rosters(&peer),
                     Some(_) => {}
@@ -368,7 +361,7 @@ impl Member {
         }
     }
 
-    fn member_up(&mut self, cx: &mut Context, now: Now, contact: &Contact) {
+    fn member_up(&mut self, cx: &mut Context, contact: &Contact) {
         let was_present = cx.is_present(&contact.id);
         let newer = cx
             .roster
@@ -380,31 +373,26 @@ impl Member {
             renewal: contact.renewal,
             endpoint: contact.endpoint,
         };
-        cx.detector.add(now.time, peer.clone());
+        cx.detector.add(cx.now.time, peer.clone());
         if !cx.detector.is_alive(&contact.id) || !was_present {
-            cx.detector.announce(now.time, peer);
+            cx.detector.announce(cx.now.time, peer);
         }
         if newer {
             self.persist_roster(cx);
         }
-        self.membership.establish(now);
+        self.membership.establish(cx.now);
     }
 
     /// A member came back or was declared down: its answers are asked for again.
-    pub(in crate::board) fn handle_finding(
-        &mut self,
-        cx: &mut Context,
-        now: Now,
-        finding: Finding,
-    ) {
+    pub(in crate::board) fn handle_finding(&mut self, cx: &mut Context, finding: Finding) {
         if matches!(finding, Finding::Up(_) | Finding::Down(_)) {
-            self.count_absence(cx, now);
+            self.count_absence(cx);
         }
         match finding {
             Finding::Up(id) => {
                 cx.pointers = None;
-                cx.counters.up(now.time, id);
-                self.together_with(cx, now, &id);
+                cx.counters.up(cx.now.time, id);
+                self.together_with(cx, &id);
                 if cx.roster.as_ref().is_some_and(|roster| roster.has(&id)) {
                     cx.notify(Notice::HeardOf(id));
                     cx.out.events.push_back(Event::NodeUp(id));
@@ -414,7 +402,7 @@ impl Member {
                     if cx.is_holder(&id) {
                         cx.notify(Notice::HandoverHurried);
                     }
-                    cx.rearm(now.time + Duration::from_millis(20), Timer::Ask);
+                    cx.rearm(cx.now.time + Duration::from_millis(20), Timer::Ask);
                 }
             }
             Finding::Down(id) if cx.is_partial() && !cx.is_member(&id) => {
@@ -422,7 +410,7 @@ impl Member {
             }
             Finding::Down(id) => {
                 cx.pointers = None;
-                cx.counters.down(now.time, id);
+                cx.counters.down(cx.now.time, id);
                 cx.notify(Notice::DropLinksTo(id));
                 let standing = cx.standing_of(&id);
                 if standing != Some(Standing::Diskless) {
@@ -430,16 +418,16 @@ impl Member {
                 }
                 if standing.is_some_and(Standing::belongs) {
                     cx.out.events.push_back(Event::NodeDown(id));
-                    self.apart_from(cx, now, id);
+                    self.apart_from(cx, id);
                     cx.notify(Notice::CopyGone(id));
                     if cx.is_holder(&id) {
                         cx.notify(Notice::HandoverWanted);
                     }
                     self.membership.reconnect_ms = RECONNECT_MS.0;
-                    cx.rearm(now.time + Duration::from_millis(500), Timer::Reconnect);
+                    cx.rearm(cx.now.time + Duration::from_millis(500), Timer::Reconnect);
                 }
             }
-            Finding::Renewed(_) => self.contact_changed(cx, now),
+            Finding::Renewed(_) => self.contact_changed(cx),
             Finding::Suspected(id) => {
                 if cx.roster.as_ref().is_some_and(|roster| roster.has(&id)) {
                     cx.out.events.push_back(Event::NodeSuspected(id));
@@ -487,15 +475,15 @@ impl Member {
 
     /// A member is linked and counts as down: the word that it is back went by datagram, and may
     /// have come under a key that was not known there yet. In a ring of two nobody else tells it.
-    fn greet_again(&mut self, cx: &mut Context, now: Now, id: &Id) {
+    fn greet_again(&mut self, cx: &mut Context, id: &Id) {
         let contact = cx.roster.as_ref().and_then(|roster| roster.contact(id));
         if let Some(contact) = contact.cloned() {
-            self.member_up(cx, now, &contact);
+            self.member_up(cx, &contact);
         }
     }
 
     /// Tries absent members again, ever less often.
-    pub(in crate::board) fn reconnect(&mut self, cx: &mut Context, now: Now) {
+    pub(in crate::board) fn reconnect(&mut self, cx: &mut Context) {
         if cx.phase != Phase::Joined {
             return;
         }
@@ -519,13 +507,13 @@ impl Member {
                     cx.open_link(endpoint, Some(id));
                 } else {
                     cx.compare_rosters(&id);
-                    self.greet_again(cx, now, &id);
+                    self.greet_again(cx, &id);
                 }
             }
         }
         let wait = self.membership.reconnect_ms;
         self.membership.reconnect_ms = (wait * 2).min(RECONNECT_MS.1);
         let wait = cx.jitter_ms(wait / 2, wait);
-        cx.rearm(now.time + wait, Timer::Reconnect);
+        cx.rearm(cx.now.time + wait, Timer::Reconnect);
     }
 }

@@ -26,7 +26,6 @@ impl Member {
     pub(in crate::board) fn has_forgotten_a_write(
         &mut self,
         cx: &mut Context,
-        now: Now,
         hello: &Hello,
     ) -> bool {
         let contact = &hello.contact;
@@ -42,7 +41,7 @@ impl Member {
         };
         self.membership.acknowledged.remove(&contact.id);
         // A clock that was far ahead is taken back, and its marks with it.
-        if hello.high_water >= stamp || cx.is_future(now, stamp) || !cx.is_holder(&contact.id) {
+        if hello.high_water >= stamp || cx.is_future(stamp) || !cx.is_holder(&contact.id) {
             return false;
         }
         cx.counters.count("writes_forgotten");
@@ -90,7 +89,6 @@ impl Member {
     pub(in crate::board) fn nobody_is_elsewhere(
         &mut self,
         cx: &mut Context,
-        now: Now,
         remote: SocketAddr,
     ) -> bool {
         let seen = self
@@ -99,7 +97,7 @@ impl Member {
             .take_if(|it| it.endpoint == remote);
         let belongs = cx.phase == Phase::Joined;
         seen.filter(|_| belongs).is_some_and(|seen| {
-            self.doubt_itself(cx, now, &seen);
+            self.doubt_itself(cx, &seen);
             true
         })
     }
@@ -123,7 +121,7 @@ impl Member {
     }
 
     /// This board holds its past: it belongs to its ring and answers nobody until it is empty.
-    pub(in crate::board) fn doubt_itself(&mut self, cx: &mut Context, now: Now, seen: &Contact) {
+    pub(in crate::board) fn doubt_itself(&mut self, cx: &mut Context, seen: &Contact) {
         cx.counters.count("starts_forgotten");
         cx.settings.boot = seen.boot + 1;
         self.membership.counted = cx.settings.boot;
@@ -140,7 +138,7 @@ impl Member {
             roster.note_contact(contact);
         }
         self.persist_roster(cx);
-        self.resume_after_damage(cx, now, DAMAGE_PAST);
-        cx.rearm(now.time, Timer::Consider);
+        self.resume_after_damage(cx, DAMAGE_PAST);
+        cx.rearm(cx.now.time, Timer::Consider);
     }
 }

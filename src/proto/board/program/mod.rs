@@ -27,7 +27,7 @@ use roundel_base::id::Id;
 use roundel_base::limit;
 use roundel_base::program::{Definition, Program, Shelf, Slot};
 use roundel_base::store::{Batch, Change, META_PROGRAM, StoreId};
-use roundel_base::time::{Now, Time};
+use roundel_base::time::Time;
 use roundel_base::version::Version;
 use roundel_wire::peer::program::Entry;
 
@@ -100,7 +100,6 @@ impl Keeper {
     pub(super) fn define(
         &mut self,
         cx: &mut Context,
-        now: Now,
         call: CallId,
         changes: Vec<(Slot, Option<Definition>)>,
     ) -> Result<(), CallError> {
@@ -118,36 +117,36 @@ impl Keeper {
             ));
         }
         self.wants.push_back(Want::Define(call, changes));
-        self.ask_unknown(cx, now);
-        self.work(cx, now);
+        self.ask_unknown(cx);
+        self.work(cx);
         Ok(())
     }
 
     /// A timer of this version has fired for the last time.
-    pub(super) fn expire(&mut self, cx: &mut Context, now: Now, name: String, version: Version) {
+    pub(super) fn expire(&mut self, cx: &mut Context, name: String, version: Version) {
         let shelf = Shelf::Named;
         let slot = Slot { shelf, name };
         let is_known = |want: &Want| matches!(want, Want::Expire(it, _) if *it == slot);
         if self.held.version(&slot) == Some(version) && !self.wants.iter().any(is_known) {
             self.wants.push_back(Want::Expire(slot, version));
-            self.work(cx, now);
+            self.work(cx);
         }
     }
 
     /// The medium has answered.
-    pub(super) fn stored(&mut self, cx: &mut Context, now: Now, id: StoreId, is_durable: bool) {
+    pub(super) fn stored(&mut self, cx: &mut Context, id: StoreId, is_durable: bool) {
         let Some(storing) = self.storing.take_if(|storing| storing.id == id) else {
             return;
         };
         if is_durable {
             let news = self.held.merge(storing.entries);
             if !news.is_empty() {
-                self.changed_here(cx, now, &news);
+                self.changed_here(cx, &news);
             }
         } else {
             self.is_unkept = true;
-            self.again = Some(now.time + AGAIN_TIME);
-            cx.arm(now.time + AGAIN_TIME, Timer::Program);
+            self.again = Some(cx.now.time + AGAIN_TIME);
+            cx.arm(cx.now.time + AGAIN_TIME, Timer::Program);
         }
         for call in storing.calls {
             let result = match is_durable {
@@ -159,11 +158,11 @@ impl Keeper {
             };
             cx.out.answer(call, result);
         }
-        self.work(cx, now);
+        self.work(cx);
     }
 
     /// This board takes over the key of others: what it held is of another ring.
-    pub(super) fn drop_all(&mut self, cx: &mut Context, now: Now) {
+    pub(super) fn drop_all(&mut self, cx: &mut Context) {
         let is_storing = self
             .storing
             .as_ref()
@@ -177,11 +176,11 @@ impl Keeper {
             storing.entries.clear();
         }
         (self.is_unkept, self.is_news) = (true, true);
-        self.work(cx, now);
+        self.work(cx);
     }
 
-    pub(super) fn timeout(&mut self, cx: &mut Context, now: Now) {
-        self.work(cx, now);
+    pub(super) fn timeout(&mut self, cx: &mut Context) {
+        self.work(cx);
     }
 
     /// Boards that pass over the program that there is.
@@ -202,15 +201,15 @@ impl Keeper {
 /// What the inputs share.
 impl Keeper {
     /// Writes what is to be written, one batch at a time.
-    fn work(&mut self, cx: &mut Context, now: Now) {
-        let is_due = self.is_unkept && self.again.is_none_or(|again| again <= now.time);
-        let is_wanted = !self.wants.is_empty() && !self.is_waiting(cx, now);
+    fn work(&mut self, cx: &mut Context) {
+        let is_due = self.is_unkept && self.again.is_none_or(|again| again <= cx.now.time);
+        let is_wanted = !self.wants.is_empty() && !self.is_waiting(cx);
         if self.storing.is_some() || !(is_due || is_wanted) {
             return;
         }
         let mut next = self.held.clone();
         let (entries, calls) = match is_wanted {
-            true => self.take_wants(cx, now, &mut next),
+            true => self.take_wants(cx, &mut next),
             false => (vec![], vec![]),
         };
         if entries.is_empty() && !is_due {
@@ -234,14 +233,13 @@ impl Keeper {
     fn take_wants(
         &mut self,
         cx: &mut Context,
-        now: Now,
         next: &mut Definitions,
     ) -> (Vec<Entry>, Vec<CallId>) {
         let refusal = self.refusal(cx);
         let mut made = BTreeMap::new();
         let mut calls = Vec::new();
         for want in std::mem::take(&mut self.wants) {
-            let version = cx.draw_version(now);
+            let version = cx.draw_version();
             let (call, defined) = match want {
                 Want::Define(call, changes) => match &refusal {
                     Some(refusal) => (Some(call), Err(refusal.clone())),

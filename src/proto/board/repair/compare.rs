@@ -26,7 +26,7 @@ use roundel_base::id::Id;
 use roundel_base::limit;
 use roundel_base::store::{Load, Loaded, StoreError};
 use roundel_base::table::Table;
-use roundel_base::time::{Now, Time};
+use roundel_base::time::Time;
 use roundel_base::tree::{NodeDigest, Tree};
 use roundel_wire::peer::{Agreement, BlockCells, Message, SyncRequest, SyncResponse};
 
@@ -105,13 +105,7 @@ impl Sync {
 
 impl Repair {
     /// Begins to compare with a board; ends in `compared_with` or `compared_in_passing`.
-    pub(in crate::board) fn compare_with(
-        &mut self,
-        cx: &mut Context,
-        now: Now,
-        peer: Id,
-        aim: Aim,
-    ) {
+    pub(in crate::board) fn compare_with(&mut self, cx: &mut Context, peer: Id, aim: Aim) {
         let Some(view) = cx.view() else { return };
         let operation = cx.out.draw();
         let shared = self.shared_with(cx, &view, &peer);
@@ -122,12 +116,12 @@ impl Repair {
             tree: Tree::default(),
             left: Vec::new(),
             differing: CellSet::empty(),
-            moved: now.time,
+            moved: cx.now.time,
         };
         self.sync.running.insert(operation, comparison);
         cx.counters.count("syncs");
         cx.load(Load::Tree, LoadPurpose::SyncBegin(operation));
-        cx.arm(now.time + STEP_TIME, Timer::Comparison(operation));
+        cx.arm(cx.now.time + STEP_TIME, Timer::Comparison(operation));
     }
 
     /// The cells that both boards hold copies of.
@@ -149,7 +143,6 @@ impl Repair {
     pub(in crate::board) fn sync_begins(
         &mut self,
         cx: &mut Context,
-        now: Now,
         operation: u64,
         result: Result<Loaded, StoreError>,
     ) {
@@ -157,7 +150,7 @@ impl Repair {
             return;
         };
         let Ok(Loaded::Tree { tree, .. }) = result else {
-            self.end_comparison(cx, now, operation, Err(NoFinding::Failed));
+            self.end_comparison(cx, operation, Err(NoFinding::Failed));
             return;
         };
         comparison.tree = tree;
@@ -167,7 +160,7 @@ impl Repair {
             root: Tree::root(&blocks),
         };
         let peer = comparison.peer;
-        cx.send(now, &peer, &Message::SyncRequest { operation, body });
+        cx.send(&peer, &Message::SyncRequest { operation, body });
     }
 
     /// Another board compares itself with this one: its answer needs the tree.
@@ -189,7 +182,6 @@ impl Repair {
     pub(in crate::board) fn answer_sync(
         &mut self,
         cx: &mut Context,
-        now: Now,
         from: Id,
         operation: u64,
         body: &SyncRequest,
@@ -212,7 +204,7 @@ impl Repair {
                 SyncRequest::Cells { repair, blocks, .. } => {
                     let differing = compare_cells(&tree, &shared.cells, blocks);
                     if *repair && !differing.is_empty() {
-                        self.repair_cells(cx, now, from, &differing.iter().copied().collect());
+                        self.repair_cells(cx, from, &differing.iter().copied().collect());
                     }
                     SyncResponse::Differ(differing)
                 }
@@ -220,13 +212,12 @@ impl Repair {
             (Some(_), Ok(_)) => SyncResponse::Failed("the store did not answer a tree".into()),
             (Some(_), Err(error)) => SyncResponse::Failed(error.to_string()),
         };
-        cx.send(now, &from, &Message::SyncResponse { operation, body });
+        cx.send(&from, &Message::SyncResponse { operation, body });
     }
 
     pub(in crate::board) fn sync_answered(
         &mut self,
         cx: &mut Context,
-        now: Now,
         from: Id,
         operation: u64,
         body: SyncResponse,
@@ -237,36 +228,36 @@ impl Repair {
         if comparison.peer != from {
             return;
         }
-        comparison.moved = now.time;
+        comparison.moved = cx.now.time;
         match body {
             SyncResponse::Same => {
                 cx.counters.count("syncs_equal");
-                self.end_comparison(cx, now, operation, Ok(CellSet::empty()));
+                self.end_comparison(cx, operation, Ok(CellSet::empty()));
             }
             SyncResponse::Blocks(theirs) => {
                 let mine = comparison.tree.blocks(&comparison.shared.cells);
                 comparison.left = differing_blocks(&mine, &theirs);
-                self.compare_more(cx, now, operation);
+                self.compare_more(cx, operation);
             }
             SyncResponse::Differ(cells) => {
                 comparison.differing.extend(&cells.into_iter().collect());
-                self.compare_more(cx, now, operation);
+                self.compare_more(cx, operation);
             }
             SyncResponse::OtherView => {
                 if !cx.is_partial() {
                     cx.compare_rosters(&from);
                 }
-                self.end_comparison(cx, now, operation, Err(NoFinding::OtherView));
+                self.end_comparison(cx, operation, Err(NoFinding::OtherView));
             }
             SyncResponse::Failed(reason) => {
                 tracing::debug!(peer = %from.short(), reason, "not compared");
-                self.end_comparison(cx, now, operation, Err(NoFinding::Failed));
+                self.end_comparison(cx, operation, Err(NoFinding::Failed));
             }
         }
     }
 
     /// Sends the cells of the next blocks, or ends.
-    fn compare_more(&mut self, cx: &mut Context, now: Now, operation: u64) {
+    fn compare_more(&mut self, cx: &mut Context, operation: u64) {
         let suspected = self.sync.suspected.as_ref().map(|(peer, _)| *peer);
         let Some(comparison) = self.sync.running.get_mut(&operation) else {
             return;
@@ -275,7 +266,7 @@ impl Repair {
         let blocks = comparison.left.split_off(rest);
         if blocks.is_empty() {
             let differing = std::mem::replace(&mut comparison.differing, CellSet::empty());
-            self.end_comparison(cx, now, operation, Ok(differing));
+            self.end_comparison(cx, operation, Ok(differing));
             return;
         }
         let low = |(cell, sum): (Cell, u128)| (cell.0 as u8, short(&sum.to_be_bytes()));
@@ -289,13 +280,12 @@ impl Repair {
                 .map(|block| (block, cells(block).into_iter().map(low).collect()))
                 .collect(),
         };
-        cx.send(now, &peer, &Message::SyncRequest { operation, body });
+        cx.send(&peer, &Message::SyncRequest { operation, body });
     }
 
     fn end_comparison(
         &mut self,
         cx: &mut Context,
-        now: Now,
         operation: u64,
         finding: Result<CellSet, NoFinding>,
     ) {
@@ -307,8 +297,8 @@ impl Repair {
                 .count_many("cells_differing", cells.len() as u64);
         }
         match comparison.aim {
-            Aim::Repair => self.compared_with(cx, now, comparison.peer, finding),
-            Aim::Passing => self.compared_in_passing(cx, now, comparison.peer, finding),
+            Aim::Repair => self.compared_with(cx, comparison.peer, finding),
+            Aim::Passing => self.compared_in_passing(cx, comparison.peer, finding),
             Aim::Leave => {
                 self.compared_to_leave(cx, comparison.peer, &comparison.shared, finding);
             }
@@ -318,7 +308,6 @@ impl Repair {
     fn compared_in_passing(
         &mut self,
         cx: &mut Context,
-        now: Now,
         peer: Id,
         finding: Result<CellSet, NoFinding>,
     ) {
@@ -331,40 +320,40 @@ impl Repair {
             Some((_, before)) => {
                 let twice: CellSet = cells.iter().filter(|c| before.contains(*c)).collect();
                 if !twice.is_empty() {
-                    self.repair_cells(cx, now, peer, &twice);
+                    self.repair_cells(cx, peer, &twice);
                 }
             }
             None => {
                 self.sync.suspected = Some((peer, cells));
-                cx.rearm(now.time + RECHECK_TIME, Timer::AntiEntropy);
+                cx.rearm(cx.now.time + RECHECK_TIME, Timer::AntiEntropy);
             }
         }
     }
 
     /// A step was not answered in time.
-    pub(in crate::board) fn comparison_late(&mut self, cx: &mut Context, now: Now, operation: u64) {
+    pub(in crate::board) fn comparison_late(&mut self, cx: &mut Context, operation: u64) {
         let Some(comparison) = self.sync.running.get(&operation) else {
             return;
         };
         let due = comparison.moved + STEP_TIME;
-        if due <= now.time {
-            self.end_comparison(cx, now, operation, Err(NoFinding::Failed));
+        if due <= cx.now.time {
+            self.end_comparison(cx, operation, Err(NoFinding::Failed));
         } else {
             cx.arm(due, Timer::Comparison(operation));
         }
     }
 
     /// The board cannot be reached: nothing is found out about it.
-    pub(in crate::board) fn fail_comparisons(&mut self, cx: &mut Context, now: Now, peer: &Id) {
+    pub(in crate::board) fn fail_comparisons(&mut self, cx: &mut Context, peer: &Id) {
         let running = self.sync.running.iter();
         let with_it = running.filter(|(_, comparison)| comparison.peer == *peer);
         for operation in with_it.map(|(id, _)| *id).collect::<Vec<_>>() {
-            self.end_comparison(cx, now, operation, Err(NoFinding::Failed));
+            self.end_comparison(cx, operation, Err(NoFinding::Failed));
         }
     }
 
     /// Compares with the next board in passing, when that is due.
-    pub(in crate::board) fn sync_round(&mut self, cx: &mut Context, now: Now) {
+    pub(in crate::board) fn sync_round(&mut self, cx: &mut Context) {
         let mut others = cx.present_holders();
         let view = cx.view().filter(|view| view.is_settled());
         if cx.is_partial()
@@ -376,29 +365,29 @@ impl Repair {
         let share = (ROUND_TIME / others.len().max(1) as u32).max(INTERVAL_MIN);
         let wait_ms = interval(share).as_millis() as u64;
         let wait = cx.jitter_ms(wait_ms * 9 / 10, wait_ms);
-        cx.rearm(now.time + wait, Timer::AntiEntropy);
+        cx.rearm(cx.now.time + wait, Timer::AntiEntropy);
         let active = cx.phase == Phase::Joined && !cx.is_diskless();
         if view.is_none() || !active {
             self.sync.suspected = None;
             return;
         }
-        self.collect_round(cx, now);
+        self.collect_round(cx);
         let again = self.sync.suspected.as_ref().map(|(peer, _)| *peer);
         if let Some(peer) = again.filter(|peer| others.contains(peer)) {
-            self.compare_with(cx, now, peer, Aim::Passing);
+            self.compare_with(cx, peer, Aim::Passing);
             return;
         }
         self.sync.suspected = None;
         let last = self.sync.last;
-        if last.is_some_and(|(_, at)| now.time.since(at) < share * 4 / 5) {
+        if last.is_some_and(|(_, at)| cx.now.time.since(at) < share * 4 / 5) {
             return;
         }
         let after = others
             .iter()
             .find(|id| last.is_none_or(|(last, _)| **id > last));
         if let Some(peer) = after.or(others.first()).copied() {
-            self.sync.last = Some((peer, now.time));
-            self.compare_with(cx, now, peer, Aim::Passing);
+            self.sync.last = Some((peer, cx.now.time));
+            self.compare_with(cx, peer, Aim::Passing);
         }
     }
 }

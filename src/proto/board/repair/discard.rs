@@ -40,19 +40,18 @@ impl Repair {
     pub(in crate::board) fn discard_page(
         &mut self,
         cx: &mut Context,
-        now: Now,
         result: Result<Loaded, StoreError>,
     ) {
         let Some(discard) = &mut self.handover.discard else {
             return;
         };
         let Ok(Loaded::Heads { heads, next }) = result else {
-            cx.rearm(now.time + STALL_TIME, Timer::Discard);
+            cx.rearm(cx.now.time + STALL_TIME, Timer::Discard);
             return;
         };
         discard.after = next;
         if heads.is_empty() {
-            self.page_discarded(cx, now, true);
+            self.page_discarded(cx, true);
             return;
         }
         discard.found = true;
@@ -69,19 +68,19 @@ impl Repair {
     }
 
     /// A page is gone from flash; or not, then all is looked at again.
-    pub(in crate::board) fn page_discarded(&mut self, cx: &mut Context, now: Now, is_done: bool) {
+    pub(in crate::board) fn page_discarded(&mut self, cx: &mut Context, is_done: bool) {
         let Some(discard) = &mut self.handover.discard else {
             return;
         };
         if !is_done {
             *discard = Discard::default();
-            cx.rearm(now.time + STALL_TIME, Timer::Discard);
+            cx.rearm(cx.now.time + STALL_TIME, Timer::Discard);
         } else if discard.after.is_some() || std::mem::take(&mut discard.found) {
             self.load_to_discard(cx);
         } else {
             self.handover.discard = None;
             cx.is_discarding = false;
-            cx.rearm(now.time, Timer::Consider);
+            cx.rearm(cx.now.time, Timer::Consider);
         }
     }
 }

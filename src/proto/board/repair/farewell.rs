@@ -42,15 +42,15 @@ impl Handover {
 
 impl Repair {
     /// The board is about to leave: it counts what it hands over, and compares first.
-    pub(in crate::board) fn begin_farewell(&mut self, cx: &mut Context, now: Now) {
+    pub(in crate::board) fn begin_farewell(&mut self, cx: &mut Context) {
         self.handover.begin_counting();
-        if !self.compare_to_leave(cx, now) {
+        if !self.compare_to_leave(cx) {
             cx.notify(Notice::ReadyToLeave);
         }
     }
 
     /// Begins to compare; false when there is nobody to be compared with.
-    pub(in crate::board) fn compare_to_leave(&mut self, cx: &mut Context, now: Now) -> bool {
+    pub(in crate::board) fn compare_to_leave(&mut self, cx: &mut Context) -> bool {
         let others = cx.present_holders();
         let is_comparable = cx.view().is_some_and(|view| view.is_comparable());
         self.handover.farewell = Some(Farewell {
@@ -62,7 +62,7 @@ impl Repair {
             return false;
         }
         for peer in others {
-            self.compare_with(cx, now, peer, Aim::Leave);
+            self.compare_with(cx, peer, Aim::Leave);
         }
         true
     }

@@ -49,7 +49,7 @@ use roundel_base::limit;
 use roundel_base::member::Standing;
 use roundel_base::store::{Batch, Change, Load, Loaded, StoreError, Which};
 use roundel_base::table::Table;
-use roundel_base::time::{Now, Time};
+use roundel_base::time::Time;
 use roundel_base::version::Version;
 use roundel_wire::peer::{Message, RangePage, ReplicaWrite, WriteResult};
 
@@ -244,20 +244,20 @@ impl Repair {
     }
 
     /// Asks for a survey soon.
-    pub(super) fn want_handover(&mut self, cx: &mut Context, now: Now) {
+    pub(super) fn want_handover(&mut self, cx: &mut Context) {
         self.handover.wanted = true;
         self.handover.survey = true;
         if self.handover.pass.is_none() && !cx.is_armed(Timer::Handover) {
-            cx.arm(now.time + GATHER_TIME, Timer::Handover);
+            cx.arm(cx.now.time + GATHER_TIME, Timer::Handover);
         }
     }
 
     /// Asks for a pass as soon as may be: something changed that ends any waiting.
-    pub(super) fn hurry_handover(&mut self, cx: &mut Context, now: Now) {
+    pub(super) fn hurry_handover(&mut self, cx: &mut Context) {
         self.handover.wanted = true;
         self.handover.survey = true;
         self.handover.futile = 0;
-        let soon = now.time + GATHER_TIME;
+        let soon = cx.now.time + GATHER_TIME;
         // Changes that keep coming must not put the pass off for ever.
         let is_soon = |(at, timer): &(Time, Timer)| *timer == Timer::Handover && *at <= soon;
         if self.handover.pass.is_none() && !cx.timers.iter().any(is_soon) {
@@ -266,43 +266,43 @@ impl Repair {
     }
 
     /// A copy missed a write that nobody keeps a hint of: it is offered that key's cell.
-    pub(super) fn copy_lags(&mut self, cx: &mut Context, now: Now, copy: Id, key: &Key) {
-        self.repair_cells(cx, now, copy, &CellSet::from_iter([key.cell()]));
+    pub(super) fn copy_lags(&mut self, cx: &mut Context, copy: Id, key: &Key) {
+        self.repair_cells(cx, copy, &CellSet::from_iter([key.cell()]));
     }
 
     /// These cells differ from another board's: it is offered what is in them.
-    pub(super) fn repair_cells(&mut self, cx: &mut Context, now: Now, peer: Id, cells: &CellSet) {
+    pub(super) fn repair_cells(&mut self, cx: &mut Context, peer: Id, cells: &CellSet) {
         let differing = &mut self.handover.differing;
         let known = differing.entry(peer).or_insert_with(CellSet::empty);
         known.extend(cells);
         self.handover.wanted = true;
         if self.handover.pass.is_none() && !cx.is_armed(Timer::Handover) {
-            cx.arm(now.time + REPAIR_GATHER_TIME, Timer::Handover);
+            cx.arm(cx.now.time + REPAIR_GATHER_TIME, Timer::Handover);
         }
     }
 
     /// A write is on flash: a hint, or an item whose place moved meanwhile, is to be handed over.
     /// A pass made before would not have seen it.
-    pub(super) fn item_stored(&mut self, cx: &mut Context, now: Now, accepted: Accepted) {
+    pub(super) fn item_stored(&mut self, cx: &mut Context, accepted: Accepted) {
         self.handover.note_touched(&accepted.key);
         if accepted.agreement != cx.agreement([&accepted.key]) {
-            self.want_handover(cx, now);
+            self.want_handover(cx);
         }
         if accepted.hint {
-            self.hint_kept(cx, now, &accepted.key);
+            self.hint_kept(cx, &accepted.key);
         }
     }
 
     /// An item is kept here for an absent board. There is nothing to do until that is back, unless
     /// it is not absent to this board.
-    pub(super) fn hint_kept(&mut self, cx: &mut Context, now: Now, key: &Key) {
+    pub(super) fn hint_kept(&mut self, cx: &mut Context, key: &Key) {
         cx.counters.count("hints_kept");
         self.handover.hints_kept += 1;
         self.tell_waiting(cx);
         let Some(view) = cx.view() else { return };
         let copies = view.target(&key.point());
         if copies.iter().all(|id| cx.is_present(id)) {
-            self.want_handover(cx, now);
+            self.want_handover(cx);
         }
     }
 
@@ -310,7 +310,6 @@ impl Repair {
     pub(super) fn compared_with(
         &mut self,
         cx: &mut Context,
-        now: Now,
         peer: Id,
         finding: Result<CellSet, NoFinding>,
     ) {
@@ -330,23 +329,23 @@ impl Repair {
         }
         if self.handover.comparing.is_empty() && self.handover.pass.is_none() {
             self.handover.wanted = true;
-            cx.rearm(now.time, Timer::Handover);
+            cx.rearm(cx.now.time, Timer::Handover);
         }
     }
 
     /// A copy asks for everything it should have.
-    pub(super) fn asked(&mut self, cx: &mut Context, now: Now, from: Id, operation: u64) {
+    pub(super) fn asked(&mut self, cx: &mut Context, from: Id, operation: u64) {
         self.handover.askers.insert(from, operation);
         self.handover.lagging.insert(from);
-        self.hurry_handover(cx, now);
+        self.hurry_handover(cx);
     }
 
-    pub(super) fn start_handover(&mut self, cx: &mut Context, now: Now) {
+    pub(super) fn start_handover(&mut self, cx: &mut Context) {
         if self.handover.is_discarding() || cx.phase != Phase::Joined {
             return;
         }
         if let Some(pass) = &self.handover.pass {
-            if now.time.since(pass.moved) >= STALL_TIME {
+            if cx.now.time.since(pass.moved) >= STALL_TIME {
                 let silent: BTreeSet<Id> = pass
                     .offers
                     .values()
@@ -354,17 +353,17 @@ impl Repair {
                     .chain(pass.pushes.values().map(|(peer, _)| *peer))
                     .collect();
                 for peer in silent {
-                    self.handover_failed(cx, now, &peer);
+                    self.handover_failed(cx, &peer);
                 }
             }
-            cx.rearm(now.time + STALL_TIME, Timer::Handover);
+            cx.rearm(cx.now.time + STALL_TIME, Timer::Handover);
             return;
         }
         if !self.handover.wanted || !self.handover.comparing.is_empty() {
             return;
         }
-        if cx.waits_for_a_word(now) {
-            cx.rearm(now.time + GATHER_TIME, Timer::Handover);
+        if cx.waits_for_a_word() {
+            cx.rearm(cx.now.time + GATHER_TIME, Timer::Handover);
             return;
         }
         let Some(view) = cx.view() else { return };
@@ -377,15 +376,15 @@ impl Repair {
             self.handover.differing.clear();
             self.handover.not_compared.clear();
         }
-        if view.is_comparable() && self.compare_lagging(cx, now) {
+        if view.is_comparable() && self.compare_lagging(cx) {
             return;
         }
         self.handover.wanted = false;
-        self.begin_pass(cx, now, view);
+        self.begin_pass(cx, view);
     }
 
     /// Compares with the boards that lag and have not been compared; false when there are none.
-    fn compare_lagging(&mut self, cx: &mut Context, now: Now) -> bool {
+    fn compare_lagging(&mut self, cx: &mut Context) -> bool {
         let lagging = self.handover.lagging.iter();
         let open = lagging.filter(|id| {
             cx.is_present(id) && **id != cx.me && !self.handover.not_compared.contains_key(id)
@@ -393,7 +392,7 @@ impl Repair {
         let open: Vec<Id> = open.copied().collect();
         self.handover.comparing.extend(open.iter().copied());
         for peer in &open {
-            self.compare_with(cx, now, *peer, Aim::Repair);
+            self.compare_with(cx, *peer, Aim::Repair);
         }
         !open.is_empty()
     }

@@ -4,7 +4,7 @@
 use super::*;
 
 impl Repair {
-    pub(super) fn offer_page(&mut self, cx: &mut Context, now: Now) {
+    pub(super) fn offer_page(&mut self, cx: &mut Context) {
         let Some(pass) = self.handover.pass.as_ref() else {
             return;
         };
@@ -34,7 +34,7 @@ impl Repair {
                 agreement: view.agreement(&points),
                 items,
             };
-            cx.send(now, &peer, &Message::RangePage(message));
+            cx.send(&peer, &Message::RangePage(message));
         }
     }
 
@@ -42,7 +42,6 @@ impl Repair {
     pub(in crate::board) fn compared_there(
         &mut self,
         cx: &mut Context,
-        now: Now,
         from: Id,
         operation: u64,
         missing: Option<Vec<u32>>,
@@ -60,7 +59,7 @@ impl Repair {
         let Some((_, positions)) = pass.offers.remove(&operation) else {
             return;
         };
-        pass.moved = now.time;
+        pass.moved = cx.now.time;
         match missing {
             None => {
                 pass.failed.insert(from);
@@ -77,14 +76,13 @@ impl Repair {
                 self.handover.takers.insert(from);
             }
         }
-        self.advance_pass(cx, now);
+        self.advance_pass(cx);
     }
 
     /// A write of this pass was answered. False: the answer is not for a hand-over.
     pub(in crate::board) fn handover_written(
         &mut self,
         cx: &mut Context,
-        now: Now,
         from: Id,
         operation: u64,
         result: &WriteResult,
@@ -98,7 +96,7 @@ impl Repair {
         if peer != from {
             return true;
         }
-        pass.moved = now.time;
+        pass.moved = cx.now.time;
         match result {
             WriteResult::Stored | WriteResult::Newer(_) => {
                 pass.page[position].unconfirmed.remove(&from);
@@ -120,12 +118,12 @@ impl Repair {
                 pass.failed.insert(from);
             }
         }
-        self.advance_pass(cx, now);
+        self.advance_pass(cx);
         true
     }
 
     /// The board cannot be reached: the pass goes on without it.
-    pub(in crate::board) fn handover_failed(&mut self, cx: &mut Context, now: Now, peer: &Id) {
+    pub(in crate::board) fn handover_failed(&mut self, cx: &mut Context, peer: &Id) {
         let Some(pass) = self.handover.pass.as_mut() else {
             return;
         };
@@ -133,12 +131,12 @@ impl Repair {
         pass.pushes.retain(|_, (other, _)| other != peer);
         pass.queue.retain(|(other, _)| other != peer);
         pass.failed.insert(*peer);
-        pass.moved = now.time;
-        self.advance_pass(cx, now);
+        pass.moved = cx.now.time;
+        self.advance_pass(cx);
     }
 
     /// Sends the item that this write is about.
-    fn push_item(&self, cx: &mut Context, now: Now, operation: u64, record: Record) {
+    fn push_item(&self, cx: &mut Context, operation: u64, record: Record) {
         let Some(pass) = &self.handover.pass else {
             return;
         };
@@ -154,14 +152,13 @@ impl Repair {
             patient: false,
             item: Item { key, record },
         };
-        cx.send(now, peer, &Message::ReplicaWrite(write));
+        cx.send(peer, &Message::ReplicaWrite(write));
     }
 
     /// A value that a copy lacks is read, in the version that is here now.
     pub(in crate::board) fn handover_item(
         &mut self,
         cx: &mut Context,
-        now: Now,
         operation: u64,
         result: Result<Loaded, StoreError>,
     ) {
@@ -173,8 +170,8 @@ impl Repair {
         };
         match result {
             Ok(Loaded::Item(Some(record))) => {
-                pass.moved = now.time;
-                self.push_item(cx, now, operation, record);
+                pass.moved = cx.now.time;
+                self.push_item(cx, operation, record);
                 return;
             }
             Ok(Loaded::Item(None)) => {
@@ -186,16 +183,16 @@ impl Repair {
                 pass.page[position].displaced = false;
             }
             Ok(_) | Err(_) => {
-                self.pass_unreadable(cx, now);
+                self.pass_unreadable(cx);
                 return;
             }
         }
         pass.pushes.remove(&operation);
-        self.advance_pass(cx, now);
+        self.advance_pass(cx);
     }
 
     /// Sends what may be sent; when the page is dealt with, drops, and goes on to the next.
-    pub(in crate::board) fn advance_pass(&mut self, cx: &mut Context, now: Now) {
+    pub(in crate::board) fn advance_pass(&mut self, cx: &mut Context) {
         loop {
             let Some(pass) = self.handover.pass.as_mut() else {
                 return;
@@ -213,10 +210,10 @@ impl Repair {
                 continue;
             }
             let bytes = pass.page[position].bytes();
-            if let Err(at) = cx.pace.take(now.time, bytes) {
+            if let Err(at) = cx.pace.take(cx.now.time, bytes) {
                 // Clients come first: the rest follows at its share.
                 pass.queue.push_front((peer, position));
-                pass.moved = now.time;
+                pass.moved = cx.now.time;
                 cx.rearm(at, Timer::Pace);
                 return;
             }
@@ -232,7 +229,7 @@ impl Repair {
                 version: head.version,
                 value: head.value.clone(),
             };
-            self.push_item(cx, now, operation, record);
+            self.push_item(cx, operation, record);
         }
         let digest = cx.roster_digest();
         let Some(pass) = self.handover.pass.as_ref() else {
@@ -244,11 +241,11 @@ impl Repair {
             .any(|purpose| matches!(purpose, LoadPurpose::HandoverPage));
         if pass.offers.is_empty() && pass.pushes.is_empty() && !pass.dropping && !asked {
             match pass.view.digest() == digest {
-                true => self.end_page(cx, now),
+                true => self.end_page(cx),
                 false => {
                     self.abandon_pass();
                     self.handover.wanted = true;
-                    cx.rearm(now.time + GATHER_TIME, Timer::Handover);
+                    cx.rearm(cx.now.time + GATHER_TIME, Timer::Handover);
                 }
             }
         }

@@ -6,7 +6,7 @@ use roundel_base::call::EVERY_ITEM;
 use roundel_base::table::Table;
 
 impl Repair {
-    pub(super) fn begin_pass(&mut self, cx: &mut Context, now: Now, view: Arc<View>) {
+    pub(super) fn begin_pass(&mut self, cx: &mut Context, view: Arc<View>) {
         let survey = std::mem::take(&mut self.handover.survey) || !view.is_comparable();
         let holds_all = survey && self.holds_all(cx, &view);
         let survey = survey && !holds_all;
@@ -53,11 +53,11 @@ impl Repair {
             dropping: false,
             displaced_left: 0,
             under_replicated: 0,
-            moved: now.time,
+            moved: cx.now.time,
         });
-        cx.rearm(now.time + STALL_TIME, Timer::Handover);
+        cx.rearm(cx.now.time + STALL_TIME, Timer::Handover);
         if self.pass_cells().is_some_and(|cells| cells.is_empty()) {
-            self.end_pass(cx, now);
+            self.end_pass(cx);
             return;
         }
         if survey {
@@ -116,11 +116,10 @@ impl Repair {
     pub(in crate::board) fn handover_page(
         &mut self,
         cx: &mut Context,
-        now: Now,
         result: Result<Loaded, StoreError>,
     ) {
         let Ok(Loaded::Heads { heads, next }) = result else {
-            self.pass_unreadable(cx, now);
+            self.pass_unreadable(cx);
             return;
         };
         let digest = cx.roster_digest();
@@ -132,13 +131,13 @@ impl Repair {
         if stale {
             self.abandon_pass();
             self.handover.wanted = true;
-            cx.rearm(now.time + GATHER_TIME, Timer::Handover);
+            cx.rearm(cx.now.time + GATHER_TIME, Timer::Handover);
             return;
         }
         let Some(mut pass) = self.handover.pass.take() else {
             return;
         };
-        pass.moved = now.time;
+        pass.moved = cx.now.time;
         pass.more = next.is_some();
         pass.after = next;
         pass.page = heads
@@ -146,15 +145,15 @@ impl Repair {
             .map(|(key, head)| self.sort_item(cx, &mut pass, key, head))
             .collect();
         self.handover.pass = Some(pass);
-        self.offer_page(cx, now);
-        self.advance_pass(cx, now);
+        self.offer_page(cx);
+        self.advance_pass(cx);
     }
 
     /// The store cannot be read now: another pass tries.
-    pub(super) fn pass_unreadable(&mut self, cx: &mut Context, now: Now) {
+    pub(super) fn pass_unreadable(&mut self, cx: &mut Context) {
         self.abandon_pass();
         self.handover.wanted = true;
-        cx.rearm(now.time + STALL_TIME, Timer::Handover);
+        cx.rearm(cx.now.time + STALL_TIME, Timer::Handover);
     }
 
     /// Decides to whom an item of this board is to be offered.
@@ -201,7 +200,7 @@ impl Repair {
         }
     }
 
-    pub(super) fn end_page(&mut self, cx: &mut Context, now: Now) {
+    pub(super) fn end_page(&mut self, cx: &mut Context) {
         let standing = cx
             .roster
             .as_ref()
@@ -253,7 +252,7 @@ impl Repair {
             assert!(!is_copy(key), "a copy drops nothing of its own");
         }
         if changes.is_empty() {
-            self.next_page(cx, now);
+            self.next_page(cx);
         } else {
             let count = changes.len();
             let batch = Batch {
@@ -262,17 +261,11 @@ impl Repair {
                 patient: true,
             };
             cx.store(batch, StorePurpose::Dropped(count));
-            self.next_page(cx, now);
+            self.next_page(cx);
         }
     }
 
-    pub(in crate::board) fn dropped(
-        &mut self,
-        cx: &mut Context,
-        now: Now,
-        stored: bool,
-        count: usize,
-    ) {
+    pub(in crate::board) fn dropped(&mut self, cx: &mut Context, stored: bool, count: usize) {
         if stored {
             cx.counters.count_many("items_dropped", count as u64);
         } else {
@@ -280,7 +273,7 @@ impl Repair {
             self.handover.wanted = true;
             self.handover.survey = true;
             if self.handover.pass.is_none() && !cx.is_armed(Timer::Handover) {
-                cx.rearm(now.time + STALL_TIME, Timer::Handover);
+                cx.rearm(cx.now.time + STALL_TIME, Timer::Handover);
             }
         }
         if let Some(pass) = self.handover.pass.as_mut() {
@@ -288,7 +281,7 @@ impl Repair {
         }
     }
 
-    pub(super) fn next_page(&mut self, cx: &mut Context, now: Now) {
+    pub(super) fn next_page(&mut self, cx: &mut Context) {
         let Some(pass) = self.handover.pass.as_mut() else {
             return;
         };
@@ -297,7 +290,7 @@ impl Repair {
             let after = pass.after.clone();
             self.load_handover_page(cx, after);
         } else {
-            self.end_pass(cx, now);
+            self.end_pass(cx);
         }
     }
 
@@ -344,16 +337,16 @@ impl Repair {
 
     /// A pass of a board on its way back has ended; `clean` when enough copies confirmed what it
     /// offered. Whether there is nothing more to do for it.
-    fn has_offered(&mut self, cx: &mut Context, now: Now, clean: bool) -> bool {
+    fn has_offered(&mut self, cx: &mut Context, clean: bool) -> bool {
         if cx.returning == Returning::Offering && clean {
             cx.returning = Returning::Discarding;
             cx.discard();
-            cx.rearm(now.time + CONSIDER_PERIOD, Timer::Consider);
+            cx.rearm(cx.now.time + CONSIDER_PERIOD, Timer::Consider);
         }
         cx.returning == Returning::Discarding
     }
 
-    pub(super) fn end_pass(&mut self, cx: &mut Context, now: Now) {
+    pub(super) fn end_pass(&mut self, cx: &mut Context) {
         let Some(pass) = self.handover.pass.take() else {
             return;
         };
@@ -365,7 +358,7 @@ impl Repair {
                 && let Some(operation) = self.handover.askers.remove(target)
             {
                 let done = RangePage::Done { operation };
-                cx.send(now, target, &Message::RangePage(done));
+                cx.send(target, &Message::RangePage(done));
             }
         }
         let roster = cx.roster.as_ref();
@@ -376,7 +369,7 @@ impl Repair {
         let lacking = |id: &&Id| pass.failed.contains(*id) || pass.refusing.contains(*id);
         let confirmed = pass.whole.iter().filter(|id| !lacking(id)).copied();
         cx.notify(Notice::UpToDate(confirmed.collect()));
-        if self.has_offered(cx, now, pass.survey && pass.displaced_left == 0) {
+        if self.has_offered(cx, pass.survey && pass.displaced_left == 0) {
             return;
         }
         let leaving = cx.is_leaving();
@@ -388,7 +381,7 @@ impl Repair {
         if leaving && standing == Some(Standing::Leaving) {
             if !cx.has_takers() {
                 // Whoever was to take over is leaving as well, or is gone.
-                cx.leave_is_hopeless(now);
+                cx.leave_is_hopeless();
                 return;
             }
             if pass.displaced_left == 0 && !self.handover.wanted {
@@ -397,7 +390,7 @@ impl Repair {
             }
             if !undone && !self.handover.wanted {
                 // Only absent boards have not confirmed, and nobody knows when they will be back.
-                cx.leave_is_hopeless(now);
+                cx.leave_is_hopeless();
                 return;
             }
         }
@@ -407,13 +400,13 @@ impl Repair {
             self.handover.wanted = true;
             self.handover.survey |= pass.survey || pass.holds_all;
             let wait = self.wait_for_next(cx, pass.other_view, undone || waits);
-            cx.rearm(now.time + wait, Timer::Handover);
+            cx.rearm(cx.now.time + wait, Timer::Handover);
         } else {
             self.handover.futile = 0;
             self.handover.differing_views = 0;
             cx.timers.retain(|(_, timer)| *timer != Timer::Handover);
             if self.handover.displaced_left + self.handover.hints_kept > 0 {
-                cx.rearm(now.time + HINT_REVIEW_TIME, Timer::HintReview);
+                cx.rearm(cx.now.time + HINT_REVIEW_TIME, Timer::HintReview);
             }
         }
     }

@@ -25,7 +25,7 @@ use roundel_base::id::Id;
 use roundel_base::item::{Head, Key};
 use roundel_base::limit;
 use roundel_base::store::{Batch, Change, Load, Loaded, StoreError, Which};
-use roundel_base::time::{Now, Time};
+use roundel_base::time::Time;
 use roundel_base::version::Version;
 use roundel_wire::peer::{Agreement, Message, RangePage};
 
@@ -67,23 +67,24 @@ impl Repair {
     }
 
     /// Asks about the next tombstones, when the roster is settled and everybody is there.
-    pub(in crate::board) fn collect_round(&mut self, cx: &mut Context, now: Now) {
+    pub(in crate::board) fn collect_round(&mut self, cx: &mut Context) {
         let digest = cx.roster_digest();
         if self.collect.agreed != digest || !cx.absent_holders().is_empty() {
             self.collect_anew();
             self.collect.agreed = digest;
         }
-        let late = |(_, question): &(u64, Question)| now.time.since(question.asked) >= ANSWER_TIME;
+        let late =
+            |(_, question): &(u64, Question)| cx.now.time.since(question.asked) >= ANSWER_TIME;
         self.collect.question.take_if(|question| late(question));
         let early = self
             .collect
             .looked
-            .is_some_and(|at| now.time.since(at) < LOOK_INTERVAL);
+            .is_some_and(|at| cx.now.time.since(at) < LOOK_INTERVAL);
         let busy = self.collect.question.is_some() || self.collect.loading || early;
         if busy || !cx.absent_holders().is_empty() || !self.is_settled_member(cx) {
             return;
         }
-        self.collect.looked = Some(now.time);
+        self.collect.looked = Some(cx.now.time);
         cx.load(Load::Tree, LoadPurpose::TombstoneCount);
         self.collect.loading = true;
     }
@@ -118,7 +119,6 @@ impl Repair {
     pub(in crate::board) fn tombstones_loaded(
         &mut self,
         cx: &mut Context,
-        now: Now,
         result: Result<Loaded, StoreError>,
     ) {
         self.collect.loading = false;
@@ -134,7 +134,7 @@ impl Repair {
         };
         let age = self.collection_age(cx);
         let due = |key: &Key, version: &Version| match self.collect.confirmed.get(key) {
-            Some((held, since)) => held != version || now.time.since(*since) >= age,
+            Some((held, since)) => held != version || cx.now.time.since(*since) >= age,
             None => self.collect.confirmed.len() < limit::COLLECTED_MAX,
         };
         let mine = |(key, head): &(Key, Head)| {
@@ -156,7 +156,7 @@ impl Repair {
             items: items.clone(),
             waiting: others.iter().copied().collect(),
             held: BTreeSet::new(),
-            asked: now.time,
+            asked: cx.now.time,
         };
         self.collect.question = Some((operation, question));
         let points: Vec<Id> = items.iter().map(|(key, _)| key.point()).collect();
@@ -166,16 +166,15 @@ impl Repair {
             items,
         });
         for other in others {
-            cx.send(now, &other, &message);
+            cx.send(&other, &message);
         }
-        self.settle_question(cx, now);
+        self.settle_question(cx);
     }
 
     /// Another board holds something else at these positions. False: no question of this kind.
     pub(in crate::board) fn tombstones_answered(
         &mut self,
         cx: &mut Context,
-        now: Now,
         from: Id,
         operation: u64,
         held: Option<&[u32]>,
@@ -191,12 +190,12 @@ impl Repair {
             Some(_) => {}
             None => self.collect.question = None,
         }
-        self.settle_question(cx, now);
+        self.settle_question(cx);
         true
     }
 
     /// Everybody has answered: what is old enough goes, the rest waits.
-    fn settle_question(&mut self, cx: &mut Context, now: Now) {
+    fn settle_question(&mut self, cx: &mut Context) {
         let answered = |(_, question): &mut (u64, Question)| question.waiting.is_empty();
         let Some((_, question)) = self.collect.question.take_if(|q| answered(q)) else {
             return;
@@ -214,13 +213,13 @@ impl Repair {
             }
             match self.collect.confirmed.get(&key) {
                 Some((held, since)) if *held == version => {
-                    if now.time.since(*since) >= age {
+                    if cx.now.time.since(*since) >= age {
                         self.collect.confirmed.remove(&key);
                         ripe.push((key, version));
                     }
                 }
                 _ => {
-                    self.collect.confirmed.insert(key, (version, now.time));
+                    self.collect.confirmed.insert(key, (version, cx.now.time));
                 }
             }
         }
@@ -232,7 +231,7 @@ impl Repair {
             items: ripe.clone(),
         });
         for other in cx.present_holders() {
-            cx.send(now, &other, &message);
+            cx.send(&other, &message);
         }
         self.drop_tombstones(cx, ripe);
     }

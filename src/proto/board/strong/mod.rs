@@ -160,7 +160,7 @@ impl Strong {
     pub(super) fn handle(&mut self, cx: &mut Context, now: Now, from: Id, message: Wire) {
         if !cx.supports_strong_keys() {
             let (kind, text) = (Message::STRONG, "no strong keys here".into());
-            return cx.send(now, &from, &Message::Error { kind, text });
+            return cx.send(&from, &Message::Error { kind, text });
         }
         let is_ours = self.ring(cx) == Some(message.ring) && cx.is_member(&from);
         if is_ours && !self.is_later && !cx.is_partial() {
@@ -300,7 +300,7 @@ impl Strong {
     fn say_after(
         &mut self,
         cx: &mut Context,
-        now: Now,
+        _now: Now,
         to: Id,
         body: Body,
         after: Option<StoreId>,
@@ -310,7 +310,7 @@ impl Strong {
         } else if let Some(ring) = self.ring(cx) {
             let epoch = self.card.note.epoch;
             let message = Message::Strong(Wire { ring, epoch, body });
-            cx.send_after(now, &to, &message, after);
+            cx.send_after(&to, &message, after);
         }
     }
 
