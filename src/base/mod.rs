@@ -22,6 +22,7 @@ pub mod program;
 pub mod rng;
 pub mod store;
 pub mod strong;
+pub mod sync;
 pub mod table;
 pub mod text;
 pub mod time;

@@ -11,7 +11,7 @@
 use std::io::Read;
 use std::net::IpAddr;
 use std::path::Path;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::{Arc, RwLock};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use tokio::sync::watch;
@@ -22,6 +22,7 @@ use super::key_file::{KeyFileError, read_key};
 use roundel_base::keys::Privacy;
 use roundel_base::limit;
 use roundel_base::problem::Problem;
+use roundel_base::sync::{read_lock, write_lock};
 use roundel_base::time::UNSET_BELOW_MS;
 use roundel_config::Config;
 use roundel_proto::keyring::{Kept, Origin};
@@ -175,11 +176,11 @@ pub(super) struct OnLink(Arc<RwLock<Vec<Prefix>>>);
 impl OnLink {
     /// To be told at each change.
     pub(super) fn set(&self, prefixes: Vec<Prefix>) {
-        *self.0.write().unwrap_or_else(PoisonError::into_inner) = prefixes;
+        *write_lock(&self.0) = prefixes;
     }
 
     fn has(&self, address: IpAddr) -> bool {
-        let prefixes = self.0.read().unwrap_or_else(PoisonError::into_inner);
+        let prefixes = read_lock(&self.0);
         prefixes.iter().any(|prefix| prefix.contains(address))
     }
 }

@@ -10,6 +10,7 @@ use roundel_base::endpoint::Name;
 use roundel_base::hint::HintMac;
 use roundel_base::id::Id;
 use roundel_base::owner::Credential;
+use roundel_base::sync::read_lock;
 use roundel_proto::keyring::hint_mac;
 use roundel_runtime::driver::Handle;
 use roundel_runtime::http;
@@ -45,7 +46,7 @@ pub(super) async fn announce_key(
         let current = keys.borrow_and_update().clone();
         let keyring = current.keyring.as_ref();
         let mac = keyring.map(|keyring| hint_mac(&keyring.current, &node, &cluster));
-        match &*discovery.read().expect("nobody panics with it") {
+        match &*read_lock(&discovery) {
             Some(discovery) => discovery.set_hint(mac),
             None => return,
         }

@@ -9,6 +9,7 @@ use tokio::sync::watch;
 use super::{Discovering, Who, subject, usage};
 use roundel_base::mount::Mount;
 use roundel_base::program::Program;
+use roundel_base::sync::read_lock;
 use roundel_config::Config;
 use roundel_runtime::device::Devices;
 use roundel_runtime::discovery;
@@ -51,7 +52,7 @@ pub(super) fn gather(
         peers: zre::off(),
         log: relay::Log::OFF,
         discovered: Arc::new(move || {
-            let discovery = heard.read().expect("nobody panics with it");
+            let discovery = read_lock(&heard);
             let heard = discovery.as_ref().map(|d| d.heard()).unwrap_or_default();
             let present = heard.into_iter().filter(|h| !h.farewell);
             present.map(|h| (h.cluster, h.node, h.endpoint)).collect()

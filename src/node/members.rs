@@ -9,6 +9,7 @@ use std::sync::{Arc, Mutex, RwLock};
 use std::time::Duration;
 
 use roundel_base::call::{Call, Reply};
+use roundel_base::sync::{read_lock, write_lock};
 use roundel_runtime::driver::Handle;
 use roundel_runtime::http::Gate;
 use roundel_runtime::mdns::Mdns;
@@ -26,10 +27,7 @@ pub struct Members {
 impl Members {
     /// Returns whether an address is that of a member.
     pub fn has(&self, address: &IpAddr) -> bool {
-        self.addresses
-            .read()
-            .expect("nobody panics with it")
-            .contains(address)
+        read_lock(&self.addresses).contains(address)
     }
 
     /// Tells the same to the limits on connections.
@@ -56,8 +54,7 @@ impl Members {
             members.refreshing.store(false, Ordering::Relaxed);
             if let Ok(Reply::Overview(overview)) = handle.call(Call::Overview).await {
                 let addresses = overview.members.iter().filter_map(|m| m.endpoint);
-                *members.addresses.write().expect("nobody panics with it") =
-                    addresses.map(|endpoint| endpoint.ip()).collect();
+                *write_lock(&members.addresses) = addresses.map(|endpoint| endpoint.ip()).collect();
             }
         });
     }

@@ -41,6 +41,7 @@ use roundel_base::endpoint::Name;
 use roundel_base::id::Id;
 use roundel_base::member::Life;
 use roundel_base::rng::seeded;
+use roundel_base::sync::write_lock;
 use roundel_config::{Config, spoken_name};
 use roundel_proto::board::{Board, Settings};
 use roundel_proto::keyring::Origin;
@@ -412,7 +413,7 @@ impl Node {
             self.discovery.clone(),
             (self.who.id, self.config.cluster.clone()),
         ));
-        *self.discovery.write().expect("nobody panics with it") = Some(Arc::new(discovery));
+        *write_lock(&self.discovery) = Some(Arc::new(discovery));
         Ok(())
     }
 
@@ -479,11 +480,7 @@ impl Node {
         if let Some(mdns) = &self.mdns {
             let _ = tokio::time::timeout(FAREWELL_TIME, mdns.stop()).await;
         }
-        let discovery = self
-            .discovery
-            .write()
-            .expect("nobody panics with it")
-            .take();
+        let discovery = write_lock(&self.discovery).take();
         if let Some(discovery) = discovery.and_then(Arc::into_inner) {
             let _ = tokio::time::timeout(FAREWELL_TIME, discovery.stop()).await;
         }

@@ -1,9 +1,9 @@
 //! What the driver and discovery have to say to the node.
 
 use std::net::{IpAddr, SocketAddr};
-use std::sync::PoisonError;
 
 use roundel_base::call::Event;
+use roundel_base::sync::lock;
 use roundel_runtime::discovery::Notice;
 use roundel_runtime::driver::{HttpuDatagram, Report};
 use roundel_runtime::http;
@@ -110,7 +110,7 @@ impl Node {
         let prefixes = interfaces.into_iter().flat_map(|it| it.addresses);
         let prefixes: Vec<_> = prefixes.collect();
         self.on_link.set(prefixes.clone());
-        let mut gate = self.gate.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut gate = lock(&self.gate);
         gate.set_on_link(prefixes);
         drop(gate);
         let current = self.who.endpoint;

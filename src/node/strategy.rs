@@ -9,7 +9,7 @@
 //! vote, so that a wrong script loses no board and no key.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use serde_json::{Value, json};
@@ -17,6 +17,7 @@ use tokio::sync::mpsc;
 
 use roundel_base::id::Id;
 use roundel_base::limit;
+use roundel_base::sync::lock;
 use roundel_base::table::Table;
 use roundel_base::time::Time;
 use roundel_proto::detector::strategy::Strategy;
@@ -70,10 +71,6 @@ pub(super) fn advisors() -> (Advisors, Inbox) {
         said: Arc::clone(&said),
     };
     (advisors, Inbox(inbox, said))
-}
-
-fn lock(said: &Mutex<Said>) -> MutexGuard<'_, Said> {
-    said.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl Inbox {

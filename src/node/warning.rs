@@ -4,12 +4,13 @@
 //! of those that come meanwhile wait.
 
 use std::collections::VecDeque;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::time::Duration;
 
 use tokio::sync::Notify;
 
 use roundel_base::id::Id;
+use roundel_base::sync::lock;
 use roundel_runtime::driver::Handle;
 use roundel_service::Service;
 
@@ -23,7 +24,7 @@ static NEWS: Notify = Notify::const_new();
 
 /// The log has this line, at the level of warnings or above.
 pub fn note(line: String) {
-    let mut waiting = WAITING.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut waiting = lock(&WAITING);
     if waiting.len() >= WAITING_MAX {
         waiting.pop_front();
     }
@@ -34,10 +35,7 @@ pub fn note(line: String) {
 /// Tells whoever waits for warnings, as long as the board runs.
 pub(super) async fn tell(service: Service<Handle>, me: Id) {
     loop {
-        let next = WAITING
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .pop_front();
+        let next = lock(&WAITING).pop_front();
         match next {
             None => NEWS.notified().await,
             Some(line) => {

@@ -12,7 +12,7 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use tokio::sync::{Semaphore, watch};
 use tokio::time::Instant;
@@ -21,6 +21,7 @@ use super::datadir::write_atomically;
 use roundel_base::endpoint::IpAddr;
 use roundel_base::limit;
 use roundel_base::owner::Credential;
+use roundel_base::sync::lock;
 use roundel_base::text::without_mark;
 use roundel_base::time::Time;
 use roundel_proto::owner::{CODE_BYTES, Code, Owner, Refused, TOKEN_BYTES, Token, check_length};
@@ -140,7 +141,7 @@ impl Keeper {
     }
 
     fn lock_file(&self) -> MutexGuard<'_, u64> {
-        (self.file_generation.lock()).unwrap_or_else(PoisonError::into_inner)
+        lock(&self.file_generation)
     }
 
     /// Locks the machine, unless the board's authority has become void since `generation`.
@@ -153,7 +154,7 @@ impl Keeper {
     }
 
     fn owner(&self) -> MutexGuard<'_, Owner> {
-        self.owner.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.owner)
     }
 
     fn now(&self) -> Time {

@@ -11,7 +11,7 @@
 use std::io;
 use std::pin::Pin as Pinned;
 use std::str::FromStr;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::{Arc, RwLock};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -31,6 +31,7 @@ use tokio_rustls::{TlsAcceptor, TlsConnector, TlsStream};
 
 use roundel_base::endpoint::SocketAddr;
 use roundel_base::id::Id;
+use roundel_base::sync::{read_lock, write_lock};
 use roundel_security::cipher::has_aes_instructions;
 
 use super::opening::Opened;
@@ -87,8 +88,7 @@ impl Terminator {
     /// New connections are answered with this certificate of the same key.
     pub fn set_certificate(&self, certificate: Vec<u8>) {
         let certified = certified(&self.own.key, certificate);
-        let current = self.own.certified.write();
-        *current.unwrap_or_else(PoisonError::into_inner) = certified;
+        *write_lock(&self.own.certified) = certified;
     }
 
     /// Shakes hands; the caller bounds the time.
@@ -105,8 +105,7 @@ impl Terminator {
 
 impl ResolvesServerCert for Own {
     fn resolve(&self, _: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
-        let current = self.certified.read();
-        Some(current.unwrap_or_else(PoisonError::into_inner).clone())
+        Some(read_lock(&self.certified).clone())
     }
 }
 
@@ -253,7 +252,7 @@ struct PinnedKey {
 
 impl PinnedKey {
     fn found(&self) -> Option<Id> {
-        *self.found.read().unwrap_or_else(PoisonError::into_inner)
+        *read_lock(&self.found)
     }
 }
 
@@ -268,7 +267,7 @@ impl ServerCertVerifier for PinnedKey {
     ) -> Result<ServerCertVerified, rustls::Error> {
         let parsed = ParsedCertificate::try_from(certificate)?;
         let found = Id::of(&parsed.subject_public_key_info());
-        *self.found.write().unwrap_or_else(PoisonError::into_inner) = Some(found);
+        *write_lock(&self.found) = Some(found);
         match self.pin {
             Some(Pin(pinned)) if pinned == found => Ok(ServerCertVerified::assertion()),
             _ => Err(rustls::Error::General(

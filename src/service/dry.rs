@@ -5,12 +5,13 @@ use std::sync::Mutex;
 use serde::Serialize;
 use serde_json::value::{RawValue, to_raw_value};
 
+use roundel_base::sync::lock;
 use roundel_proto::board::Rehearsal;
 use roundel_wire::jsonrpc::{Code, Json};
 
+use super::Failure;
 use super::method::Outcome;
 use super::registry::Registry;
-use super::{Failure, lock};
 
 /// Bytes of the changes that are noted: they lie in the board's memory, and go into one answer.
 const BYTES_MAX: usize = 1_000_000;

@@ -7,12 +7,13 @@ use std::borrow::Cow;
 use std::fmt;
 use std::future::Future;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
 
 use roundel_base::endpoint::SocketAddr;
+use roundel_base::sync::lock;
 use roundel_security::rnd1::{Awaited, Credentials, Party};
 
 pub use super::address::Transport;
@@ -197,7 +198,7 @@ impl Work {
     /// Does it. None: somebody else has it.
     pub async fn finish(self) -> Option<Post> {
         let work = {
-            let mut work = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut work = lock(&self.0);
             work.take()
         };
         Some(work?.await)

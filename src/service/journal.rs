@@ -4,7 +4,7 @@
 //! notes each event of the board; `get_node_events` and the page's feed read it.
 
 use std::collections::{BTreeSet, VecDeque};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 
 use serde::Serialize;
 
@@ -13,6 +13,7 @@ use roundel_base::id::Id;
 use roundel_base::limit;
 use roundel_base::member::Standing;
 use roundel_base::strong::{Salvage, is_strong};
+use roundel_base::sync::lock;
 use roundel_base::time::{Now, UNSET_BELOW_MS};
 
 /// What routes and triggers can wait for. Events of the ring are those that are noted here.
@@ -105,7 +106,7 @@ impl Journal {
     }
 
     fn kept(&self) -> MutexGuard<'_, Kept> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0)
     }
 }
 

@@ -47,7 +47,7 @@ pub mod zre;
 
 use std::future::{Future, poll_fn};
 use std::pin::{Pin, pin};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::Poll;
 use std::time::Duration;
 
@@ -64,6 +64,7 @@ use roundel_base::mount::Mount;
 use roundel_base::problem::Problem;
 use roundel_base::program::Program;
 use roundel_base::rng::{Rng, RngExt, seeded};
+use roundel_base::sync::lock;
 use roundel_proto::clock::lamport::Lamport;
 use roundel_proto::clock::vector::Vector;
 use roundel_proto::gena::{Ask, Granted, Refused};
@@ -253,15 +254,12 @@ impl<B: Backend> Service<B> {
 
     /// The Lamport clock; a panic elsewhere leaves it as good as it was.
     fn clock(&self) -> MutexGuard<'_, Lamport> {
-        self.shared
-            .clock
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
+        lock(&self.shared.clock)
     }
 
     fn vector(&self) -> Option<MutexGuard<'_, Vector>> {
         let vector = self.shared.vector.as_ref()?;
-        Some(vector.lock().unwrap_or_else(PoisonError::into_inner))
+        Some(lock(vector))
     }
 
     /// The vector time of something that happens here now.
@@ -275,16 +273,8 @@ impl<B: Backend> Service<B> {
     }
 
     fn rng(&self) -> MutexGuard<'_, Rng> {
-        self.shared
-            .rng
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
+        lock(&self.shared.rng)
     }
-}
-
-/// A panic elsewhere leaves the value as good as it was.
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// The first future's output, or none when the second ends before it.

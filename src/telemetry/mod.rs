@@ -8,8 +8,10 @@ pub mod operation;
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, PoisonError};
+
+use roundel_base::sync::lock;
 
 /// What was counted of one name, by the values of its two labels.
 struct Counter {
@@ -46,13 +48,13 @@ impl Counter {
     }
 
     fn count(&self, values: [&'static str; 2]) {
-        let mut counts = self.counts.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut counts = lock(&self.counts);
         *counts.entry(values).or_default() += 1;
     }
 
     /// `known`: what is shown before it has happened, so that the first time is a rise.
     fn render(&self, page: &mut String, known: impl Iterator<Item = [&'static str; 2]>) {
-        let counts = self.counts.lock().unwrap_or_else(PoisonError::into_inner);
+        let counts = lock(&self.counts);
         let Counter { name, labels, .. } = self;
         let [first, second] = labels;
         let mut shown: BTreeMap<[&str; 2], u64> = known.map(|values| (values, 0)).collect();
@@ -77,7 +79,7 @@ pub fn render() -> String {
     REQUESTS.render(&mut page, std::iter::empty());
     let classes = |transport| CLASSES.iter().map(move |class| [transport, *class]);
     RESPONSES.render(&mut page, TRANSPORTS.into_iter().flat_map(classes));
-    let refused = *REFUSED.lock().unwrap_or_else(PoisonError::into_inner);
+    let refused = *lock(&REFUSED);
     let name = "roundel_http_connections_refused_total";
     let help = "Connections turned away: too many of one source, or in all.";
     head(&mut page, "counter", name, help);
@@ -127,7 +129,7 @@ fn count_answer(transport: &'static str, status: u16) {
 
 /// A connection was turned away: too many of one source, or in all.
 pub fn count_refused_connection() {
-    *REFUSED.lock().unwrap_or_else(PoisonError::into_inner) += 1;
+    *lock(&REFUSED) += 1;
 }
 
 /// Counts messages of ZRE peers that were unknown or malformed.

@@ -5,8 +5,10 @@
 //! wants those of the last minute subtracts an older reading, as Prometheus does.
 
 use std::fmt::Write;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::time::Duration;
+
+use roundel_base::sync::lock;
 
 /// Classes with an upper bound; one more takes what is slower than all.
 pub const CLASSES: usize = 36;
@@ -51,13 +53,13 @@ static TABLE: Mutex<Operations> = Mutex::new(Operations::NONE);
 
 /// An operation ended.
 pub fn count(operation: Operation, ok: bool, took: Duration) {
-    let mut table = TABLE.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut table = lock(&TABLE);
     table.count(operation, ok, took);
 }
 
 /// What was counted since the start.
 pub fn read() -> Operations {
-    *TABLE.lock().unwrap_or_else(PoisonError::into_inner)
+    *lock(&TABLE)
 }
 
 /// The upper bound of a class, microseconds.

@@ -10,13 +10,15 @@
 
 use std::future::Future;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
 use hdrhistogram::Histogram;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
+
+use roundel_base::sync::lock;
 
 /// An operation that was begun ends within this of the end of the load, or counts as failed.
 const LAST_TIME_MAX: Duration = Duration::from_secs(20);
@@ -172,7 +174,7 @@ async fn drive<O: Operation>(mut client: O, shared: Arc<Shared<O::Error>>) -> O 
 
 impl<E> Shared<E> {
     fn measured(&self) -> MutexGuard<'_, Measured<E>> {
-        self.measured.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.measured)
     }
 
     fn over(&self) -> bool {

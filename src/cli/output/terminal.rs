@@ -5,11 +5,13 @@
 
 use std::io::{self, Write};
 use std::panic;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use nix::sys::termios::{SetArg, Termios, cfmakeraw, tcgetattr, tcsetattr};
 use nix::unistd::{getpgrp, tcgetpgrp};
 use tokio::signal::unix::{Signal, SignalKind, signal};
+
+use roundel_base::sync::lock;
 
 /// Ends the mode in which a terminal marks what is pasted (xterm, "bracketed paste").
 const PASTE_UNMARKED: &[u8] = b"\x1b[?2004l";
@@ -52,7 +54,7 @@ impl Settings {
     /// # Errors
     /// The system's.
     pub fn take_screen(&self) -> io::Result<()> {
-        let mut kept = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut kept = lock(&self.0);
         let mut raw = kept.before.clone();
         cfmakeraw(&mut raw);
         tcsetattr(io::stdin(), SetArg::TCSADRAIN, &raw)?;
@@ -68,7 +70,7 @@ impl Drop for Settings {
 }
 
 fn give_back(kept: &Mutex<Kept>) {
-    let mut kept = kept.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut kept = lock(kept);
     if std::mem::take(&mut kept.has_screen) {
         // A terminal that is gone needs nothing.
         let _ = io::stdout().write_all(SCREEN_LEFT);

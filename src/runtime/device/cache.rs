@@ -1,12 +1,13 @@
 //! A small map whose entries expire, for what is learned about devices.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
 use tokio::time::Instant;
 
 use roundel_base::limit;
+use roundel_base::sync::lock;
 
 /// Holds at most one entry for each definition that a program can have.
 pub(super) struct Cache<K, V>(Mutex<BTreeMap<K, (V, Instant)>>);
@@ -33,7 +34,7 @@ impl<K: Ord, V: Clone> Cache<K, V> {
     }
 
     fn entries(&self) -> MutexGuard<'_, BTreeMap<K, (V, Instant)>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0)
     }
 }
 

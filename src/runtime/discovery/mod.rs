@@ -9,7 +9,7 @@
 use std::future::poll_fn;
 use std::io;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::task::Poll;
 use std::time::Duration;
 
@@ -27,6 +27,7 @@ use roundel_base::endpoint::Name;
 use roundel_base::hint::{Hint, HintMac};
 use roundel_base::id::Id;
 use roundel_base::rng;
+use roundel_base::sync::lock;
 use roundel_proto::ssdp::advertiser::Profile;
 use roundel_proto::ssdp::{self, Ssdp};
 use roundel_wire::description::{Description, PATH};
@@ -237,11 +238,6 @@ pub fn software() -> String {
         true => format!("Linux/0 UPnP/1.1 roundel/{version}"),
         false => format!("Linux/{release} UPnP/1.1 roundel/{version}"),
     }
-}
-
-fn lock(shared: &Mutex<Shared>) -> MutexGuard<'_, Shared> {
-    // A panic under the lock aborts the release build; a test's other threads may go on.
-    shared.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// The monotonic clock of one discovery.

@@ -14,7 +14,7 @@ mod health;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
@@ -43,6 +43,7 @@ use roundel_base::limit;
 use roundel_base::program::Program;
 use roundel_base::program::occasion::{Incident, Occasion};
 use roundel_base::store::StoreId;
+use roundel_base::sync::lock;
 use roundel_base::time::{Now, Time, WallTime};
 use roundel_proto::board::{Board, LinkCommand, LinkEvent, LinkId, Route, Transmit};
 use roundel_service::http::caller::Keys;
@@ -383,7 +384,7 @@ impl Driver {
     /// Reports a message that is to be read, as far as there is room.
     fn httpu(&mut self, bytes: &[u8], received: Received) {
         let Received { from, to, .. } = received;
-        let mut gate = self.gate.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut gate = lock(&self.gate);
         let admitted = gate.admit(Instant::now(), from.ip());
         drop(gate);
         if !admitted && !http::names_a_key(bytes) {

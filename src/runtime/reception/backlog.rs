@@ -5,13 +5,14 @@
 //! 1 KiB. It is refused as soon as the slots of its source stop turning over.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout, timeout_at};
 
 use roundel_base::endpoint::IpAddr;
+use roundel_base::sync::lock;
 
 /// Connections in the backlog.
 const BACKLOG_MAX: usize = 512;
@@ -122,10 +123,6 @@ impl Drop for Queued {
             }
         }
     }
-}
-
-fn lock(lines: &Mutex<Lines>) -> MutexGuard<'_, Lines> {
-    lines.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]

@@ -12,12 +12,13 @@
 use std::cmp::Reverse;
 use std::collections::hash_map::Entry;
 use std::collections::{BTreeMap, HashMap};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use tokio::net::TcpStream;
 use tokio::sync::Notify;
 
 use roundel_base::endpoint::IpAddr;
+use roundel_base::sync::lock;
 use roundel_service::quota::{self, WAITS_MAX, WAITS_PER_SOURCE_MAX};
 
 use super::Options;
@@ -92,7 +93,7 @@ struct Held {
 
 impl Strangers {
     fn counts(&self) -> MutexGuard<'_, Counts> {
-        self.0.counts.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0.counts)
     }
 }
 

@@ -4,13 +4,14 @@
 //! each script is served quickly on a quiet board, and one host cannot starve another. The limits
 //! on connections bound the number of handshakes that wait.
 
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep_until, timeout};
 
 use roundel_base::endpoint::IpAddr;
 use roundel_base::limit;
+use roundel_base::sync::lock;
 use roundel_service::quota::FairQueue;
 
 use crate::tls::HANDSHAKE_WAIT_MAX;
@@ -52,8 +53,7 @@ impl Handshakes {
 
     /// Counts a handshake, and returns how long it has to wait.
     fn reserve(&self, now: Instant) -> Duration {
-        let paid_until = self.paid_until.lock();
-        let mut paid_until = paid_until.unwrap_or_else(PoisonError::into_inner);
+        let mut paid_until = lock(&self.paid_until);
         let end = paid_until.map_or(now, |it| it.max(now)) + INTERVAL;
         *paid_until = Some(end);
         (end - now).saturating_sub(INTERVAL * BURST)

@@ -3,11 +3,13 @@
 //! The HTTP server does not read from a connection during a request, and so does not notice.
 
 use std::os::fd::{AsRawFd, RawFd};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 
 use nix::errno::Errno;
 use nix::sys::socket::{MsgFlags, recv};
 use tokio::net::TcpStream;
+
+use roundel_base::sync::lock;
 
 #[derive(Clone, Copy, Default)]
 enum Socket {
@@ -48,7 +50,7 @@ impl Hangup {
     }
 
     fn socket(&self) -> MutexGuard<'_, Socket> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0)
     }
 }
 

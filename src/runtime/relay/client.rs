@@ -4,7 +4,7 @@
 //! board slows it down. Messages beyond the rate of a connection, or of its address, wait. A
 //! connection that is evicted for a newcomer ends the next time it waits for its client.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::BytesMut;
@@ -15,6 +15,7 @@ use tokio::time::{Instant, sleep_until, timeout};
 
 use roundel_base::endpoint::SocketAddr;
 use roundel_base::limit;
+use roundel_base::sync::lock;
 use roundel_wire::relay::{ACK, Line, LineError, OK, read, read_daemon};
 
 use crate::rate::Rate;
@@ -63,7 +64,7 @@ impl Admitted {
     /// Waits until the address may log another line.
     async fn turn(&self) {
         let admit = || {
-            let mut rate = self.rate.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut rate = lock(&self.rate);
             rate.admit(Instant::now(), Some(self.from.ip()))
         };
         while let Err(later) = admit() {

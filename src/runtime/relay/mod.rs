@@ -13,7 +13,7 @@ use std::collections::BTreeSet;
 use std::io;
 use std::net::IpAddr;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use tokio::sync::{Semaphore, mpsc, oneshot, watch};
@@ -23,6 +23,7 @@ use tokio::time::Instant;
 use roundel_base::call::{Call, Reply};
 use roundel_base::endpoint::SocketAddr;
 use roundel_base::id::Id;
+use roundel_base::sync::lock;
 use roundel_proto::relay::{Message, Output, Relay};
 use roundel_service::http::caller::Entrance;
 use roundel_service::relay::{Answering, Ask, Audit, Entry, EntryKind, Log, request};
@@ -117,7 +118,7 @@ impl Default for Ends {
 /// The line, if it is no refusal and the queue is full.
 fn submit(audit: Audit, queue: &mpsc::Sender<Audit>, refusals: &Mutex<Rate>) -> Result<(), Audit> {
     if audit.kind == EntryKind::Refusal {
-        let mut rate = refusals.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut rate = lock(refusals);
         let has_room = queue.capacity() > AUDITS_WAITING_MAX / 2;
         if !has_room || rate.admit(Instant::now(), audit.source).is_err() {
             return Ok(());

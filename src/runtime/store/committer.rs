@@ -4,7 +4,7 @@
 //! What a group comes to is worked out by `group`; how full the medium may be is `space`.
 
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, PoisonError, mpsc};
+use std::sync::{Arc, mpsc};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -13,6 +13,7 @@ use tokio::sync::mpsc::UnboundedSender;
 
 use roundel_base::limit;
 use roundel_base::store::{Batch, META_OTHERS, Outcome, StoreError, StoreId};
+use roundel_base::sync::{read_lock, write_lock};
 use roundel_base::version::Stamp;
 
 use super::format;
@@ -201,11 +202,7 @@ impl Committer {
         &self,
         batches: Vec<(StoreId, Batch)>,
     ) -> (Vec<Answer>, GroupChange, Option<fjall::Error>) {
-        let medium = self
-            .shared
-            .medium
-            .read()
-            .unwrap_or_else(PoisonError::into_inner);
+        let medium = read_lock(&self.shared.medium);
         let medium = medium.as_ref().expect("a writable store has a medium");
         let mut group = Group::new(medium, &self.shared, self.high_water);
         let mut answers = Vec::with_capacity(batches.len());
@@ -271,8 +268,7 @@ impl Committer {
             self.reply(StoreReply::Stored(id, answer));
         }
         if change.bytes > 0 && !self.noted_used {
-            let medium = self.shared.medium.read();
-            let medium = medium.unwrap_or_else(PoisonError::into_inner);
+            let medium = read_lock(&self.shared.medium);
             let noted = medium.as_ref().is_some_and(|it| it.note_used().is_ok());
             drop(medium);
             self.noted_used = noted;
@@ -284,8 +280,7 @@ impl Committer {
 
     /// It goes into a file of its own, which changes with the first other board and the last.
     fn note_others(&self, keep_copies: bool) {
-        let medium = self.shared.medium.read();
-        let medium = medium.unwrap_or_else(PoisonError::into_inner);
+        let medium = read_lock(&self.shared.medium);
         let noted = medium.as_ref().map(|it| it.note_others(keep_copies));
         if let Some(Err(error)) = noted {
             tracing::warn!(%error, "it cannot be noted whether other boards keep copies");
@@ -403,8 +398,7 @@ impl Committer {
 
     /// Reads the whole store; an error asks for a new start, by which it is written anew.
     fn check_tables(&self) -> Result<(), OpenError> {
-        let medium = self.shared.medium.read();
-        let medium = medium.unwrap_or_else(PoisonError::into_inner);
+        let medium = read_lock(&self.shared.medium);
         let unreadable = medium.as_ref().and_then(Medium::find_unreadable);
         match unreadable.and_then(|error| salvage::ask(&self.path, &error)) {
             Some(end) => Err(end),
@@ -459,11 +453,7 @@ impl Committer {
 
     /// Makes a few bytes durable.
     fn probe(&self) -> fjall::Result<()> {
-        let medium = self
-            .shared
-            .medium
-            .read()
-            .unwrap_or_else(PoisonError::into_inner);
+        let medium = read_lock(&self.shared.medium);
         let medium = medium
             .as_ref()
             .expect("a store that was just opened has a medium");
@@ -481,11 +471,7 @@ impl Committer {
 
     /// Puts a database in place, or drops the present one once nobody reads from it.
     fn set_medium(&self, medium: Option<Medium>) {
-        let mut place = self
-            .shared
-            .medium
-            .write()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut place = write_lock(&self.shared.medium);
         *place = medium;
     }
 
@@ -500,11 +486,7 @@ impl Committer {
         }
         self.measured_late = false;
         self.measured = Some(Instant::now());
-        let medium = self
-            .shared
-            .medium
-            .read()
-            .unwrap_or_else(PoisonError::into_inner);
+        let medium = read_lock(&self.shared.medium);
         let disk_bytes = medium.as_ref().map_or(0, Medium::disk_bytes);
         drop(medium);
         let free_bytes = self.space.free_bytes().unwrap_or(0);

@@ -52,6 +52,7 @@ use tokio::sync::mpsc::UnboundedSender;
 
 use roundel_base::limit;
 use roundel_base::store::{Batch, Load, LoadId, Loaded, Outcome, StoreError, StoreId};
+use roundel_base::sync::lock;
 use roundel_base::tree::Tree;
 use roundel_base::version::Stamp;
 
@@ -280,11 +281,11 @@ struct Shared {
 
 impl Shared {
     fn status(&self) -> MutexGuard<'_, Status> {
-        self.status.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.status)
     }
 
     fn tree(&self) -> MutexGuard<'_, Tree> {
-        self.tree.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.tree)
     }
 
     /// Why nothing is read or written at the moment.
@@ -297,19 +298,13 @@ impl Shared {
     }
 
     fn opening_ended(&self) {
-        let mut ended = self
-            .opening_ended
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut ended = lock(&self.opening_ended);
         *ended = true;
         self.opening_ended_signal.notify_all();
     }
 
     fn wait_for_opening(&self) {
-        let ended = self
-            .opening_ended
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let ended = lock(&self.opening_ended);
         let waited = self.opening_ended_signal.wait_while(ended, |ended| !*ended);
         drop(waited.unwrap_or_else(PoisonError::into_inner));
     }

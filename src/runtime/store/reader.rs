@@ -5,7 +5,7 @@
 
 use std::ops::Bound;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, PoisonError, mpsc};
+use std::sync::{Arc, mpsc};
 
 use bytes::Bytes;
 use fjall::Keyspace;
@@ -14,6 +14,7 @@ use tokio::sync::mpsc::UnboundedSender;
 use roundel_base::item::{Item, Key};
 use roundel_base::limit;
 use roundel_base::store::{Load, LoadId, Loaded, StoreError, Which};
+use roundel_base::sync::read_lock;
 
 use super::format::FormatError;
 use super::{Shared, StoreReply, format, salvage};
@@ -69,11 +70,7 @@ impl Reader {
     }
 
     fn serve(&self, load: Load) -> Result<Loaded, StoreError> {
-        let medium = self
-            .shared
-            .medium
-            .read()
-            .unwrap_or_else(PoisonError::into_inner);
+        let medium = read_lock(&self.shared.medium);
         let Some(medium) = medium.as_ref() else {
             return Err(StoreError::Closed(self.shared.status().reason.clone()));
         };

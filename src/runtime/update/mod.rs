@@ -11,7 +11,7 @@
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read, Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -21,6 +21,7 @@ use tokio::time::Instant;
 use super::store::STORE_FORMAT;
 use roundel_base::id::Id;
 use roundel_base::limit;
+use roundel_base::sync::lock;
 use roundel_security::identity;
 use roundel_service::update::{Ask, Image, Installer, LastUpdate, Refused, Taken, Taking};
 use roundel_wire::update::{HEAD_BYTES, Installed, SLOT_BYTES, Signed, Update};
@@ -145,8 +146,7 @@ impl Images {
     fn take(&self, ask: Ask) -> Result<Taken, Refused> {
         let running = self.running.as_ref().ok_or(Refused::NoImage)?;
         let directory = self.directory.as_ref().ok_or(Refused::Diskless)?;
-        let upload = self.upload.lock();
-        let mut upload = upload.unwrap_or_else(PoisonError::into_inner);
+        let mut upload = lock(&self.upload);
         match ask {
             Ask::Begin { head, downgrade } => {
                 let update = running.admit(&head, downgrade)?;

@@ -20,13 +20,14 @@ mod syscall;
 use std::collections::{BTreeMap, VecDeque};
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::Duration;
 
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep_until};
 
 use process::Process;
+use roundel_base::sync::lock;
 use roundel_script::queue::Queue;
 use roundel_script::{Engine, Fault, Host, Job, Later, Ran, Realm, RunId};
 use run::Runs;
@@ -178,7 +179,7 @@ impl Engine for Workers {
 
 impl Shared {
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.state)
     }
 
     fn move_in(&self, run: RunId, door: mpsc::UnboundedSender<Start>) {

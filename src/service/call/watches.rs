@@ -19,11 +19,12 @@ use roundel_base::call::{Call, CallError, Reply, StrongCall, StrongReply};
 use roundel_base::limit;
 use roundel_base::strong::PREFIX;
 use roundel_base::strong::request::Revision;
+use roundel_base::sync::lock;
 use roundel_script::Later;
 
 use crate::quota::Overload;
 use crate::race;
-use crate::{Backend, Failure, Service, lock};
+use crate::{Backend, Failure, Service};
 
 /// The shared watch waits this long at a time. It outlives its last client by no more.
 const SHARED_WAIT: Duration = Duration::from_secs(10);

@@ -8,7 +8,7 @@
 //! Source: RFC 9110 §11 (Authorization, 401), RFC 6750 §5.3 (bearer tokens).
 
 use std::net::IpAddr;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 
 use serde::Serialize;
 use serde_json::value::{RawValue, to_raw_value};
@@ -16,6 +16,7 @@ use tokio::sync::watch;
 
 use roundel_base::access::{Access, Caller, Scope, granted, may};
 use roundel_base::id::Id;
+use roundel_base::sync::lock;
 use roundel_base::time::Now;
 use roundel_proto::admission::{Admission, Asked};
 use roundel_security::hkdf;
@@ -168,8 +169,7 @@ impl<B: Backend> Service<B> {
         let now = (self.facts().entrance.now)().time;
         let possible = Credentials::parse(shown).ok().zip(keys.keyring.as_ref());
         let possible = possible.is_some_and(|(shown, keyring)| {
-            let admission = self.shared.admission.lock();
-            let admission = admission.unwrap_or_else(PoisonError::into_inner);
+            let admission = lock(&self.shared.admission);
             admission.may_admit(now, keyring, &shown)
         });
         (!possible).then(|| self.refuse_with(401, NOT_VALID))
@@ -249,8 +249,7 @@ impl<B: Backend> Service<B> {
             content_type: fields.content_type.as_deref().unwrap_or_default(),
         };
         let now = (self.facts().entrance.now)().time;
-        let admission = self.shared.admission.lock();
-        let mut admission = admission.unwrap_or_else(PoisonError::into_inner);
+        let mut admission = lock(&self.shared.admission);
         match admission.admit(now, keyring, &shown, &asked, digest) {
             Ok(awaited) => Ok(Visitor {
                 caller: Caller::Member,
@@ -321,10 +320,7 @@ impl<B: Backend> Service<B> {
         }
         let facts = self.facts();
         let now = (facts.entrance.now)().time;
-        let admission = self.shared.admission.lock();
-        let nonce = admission
-            .unwrap_or_else(PoisonError::into_inner)
-            .challenge(now);
+        let nonce = lock(&self.shared.admission).challenge(now);
         let kid: Option<Kid> = self.keys().keyring.as_ref().map(|it| it.current.kid());
         let challenge = Challenge {
             scheme: SCHEME,

@@ -10,9 +10,9 @@ use roundel_base::item::{Key, Value};
 use roundel_base::program::occasion::{Cause, Occasion};
 use roundel_base::strong::PREFIX;
 use roundel_base::strong::request::{Answer, Condition, Outcome, Revision, Step, Tie, Transaction};
+use roundel_base::sync::lock;
 use roundel_wire::jsonrpc::Code;
 
-use super::lock;
 use crate::{Backend, Failure, Service};
 
 /// The keys lie below this, by the timer's or trigger's name.

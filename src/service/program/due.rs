@@ -13,15 +13,16 @@ use roundel_base::id::Id;
 use roundel_base::item::{Key, Value};
 use roundel_base::program::occasion::{Cause, Change, Ended, Incident, Mishap, Occasion};
 use roundel_base::program::{Split, delay};
+use roundel_base::sync::lock;
 use roundel_base::version::Version;
 use roundel_script::queue::Source;
 use roundel_wire::jsonrpc::{Code, Json, Request};
 
+use super::Target;
 use super::book::{Job, Script};
 use super::delay::job_of;
 use super::log::End;
 use super::route::params_of;
-use super::{Target, lock};
 use crate::asker::{Asker, Attempt};
 use crate::method::Outcome;
 use crate::race;

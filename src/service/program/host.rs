@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use roundel_base::access::{Caller, Scope};
 use roundel_base::limit;
+use roundel_base::sync::lock;
 use roundel_script::queue::Source;
 use roundel_script::{Answered, Asked, Later, RunId};
 use roundel_wire::jsonrpc::{Code, Message};
 
 use super::device;
-use super::lock;
 use super::running::Running;
 use super::turn::Turn;
 use crate::asker::Asker;

@@ -3,12 +3,13 @@
 //! Kept in memory alone, bounded, and gone with the process: a run writes no flash for it.
 
 use std::collections::VecDeque;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
 use serde::Serialize;
 
 use roundel_base::limit;
+use roundel_base::sync::lock;
 use roundel_base::time::{Now, Time, UNSET_BELOW_MS};
 use roundel_script::line_bytes;
 
@@ -91,7 +92,7 @@ pub(super) struct End {
 
 impl Log {
     fn kept(&self) -> MutexGuard<'_, Kept> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0)
     }
 
     /// A run begins. Returns its number.

@@ -42,6 +42,7 @@ use std::sync::{Arc, Mutex};
 use roundel_base::access::Scope;
 use roundel_base::program::{Kind, Program, Shelf};
 use roundel_base::strong::request::Revision;
+use roundel_base::sync::lock;
 use roundel_wire::jsonrpc::nearest;
 
 pub use book::Device;
@@ -52,7 +53,7 @@ use self::budget::Budgets;
 use self::define::{ADDED, is_replaceable};
 use super::method::Method;
 use super::registry::Registry;
-use super::{Backend, Failure, Service, lock};
+use super::{Backend, Failure, Service};
 
 /// What a service keeps of scripts.
 #[derive(Default)]

@@ -3,6 +3,7 @@
 use serde_json::value::RawValue;
 
 use roundel_base::call::{Call, CallError, Consistency, Reply};
+use roundel_base::sync::lock;
 use roundel_script::Later;
 use roundel_wire::jsonrpc::{Json, Request};
 
@@ -10,7 +11,7 @@ use super::device::mask;
 use crate::asker::Asker;
 use crate::dry::Dry;
 use crate::method::{Args, Method, Outcome, Run};
-use crate::{Backend, Service, lock};
+use crate::{Backend, Service};
 
 impl<B: Backend> Service<B> {
     /// Carries a method out as far as that changes nothing. Boxed: other calls do not carry it.

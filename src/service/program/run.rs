@@ -10,6 +10,7 @@ use serde_json::value::RawValue;
 
 use roundel_base::access::{Caller, Scope};
 use roundel_base::limit;
+use roundel_base::sync::lock;
 use roundel_base::time::Time;
 use roundel_script::{Fault, Job, Later, Ran, Realm};
 use roundel_wire::jsonrpc::{Code, Json};
@@ -17,7 +18,6 @@ use roundel_wire::jsonrpc::{Code, Json};
 use super::book::Script;
 use super::define::function;
 use super::host::Host;
-use super::lock;
 use super::log::End;
 use super::running::Running;
 use super::turn::{Need, Turn};

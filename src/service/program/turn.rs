@@ -10,9 +10,8 @@ use std::sync::{Arc, Mutex};
 use tokio::sync::oneshot;
 
 use roundel_base::limit;
+use roundel_base::sync::lock;
 use roundel_script::queue::{Queue, Source};
-
-use crate::lock;
 
 /// Runs of all unauthenticated clients at a time: half of the worker processes.
 const UNAUTHENTICATED_RUNS_MAX: usize = 2;

@@ -6,8 +6,7 @@ use std::sync::{Arc, Mutex};
 use bytes::Bytes;
 
 use roundel_base::endpoint::IpAddr;
-
-use crate::lock;
+use roundel_base::sync::lock;
 
 /// The limits and the current use. The unit is the user's: bytes, or calls.
 #[derive(Debug)]

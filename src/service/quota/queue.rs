@@ -9,8 +9,7 @@ use std::sync::{Arc, Mutex, Weak};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use roundel_base::endpoint::IpAddr;
-
-use crate::lock;
+use roundel_base::sync::lock;
 
 /// See the module.
 #[derive(Debug)]

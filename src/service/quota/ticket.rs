@@ -7,7 +7,7 @@
 use std::sync::{Arc, Mutex};
 
 use super::{Charge, Class, Overload, Permit, Quota, RequestMemory, Source};
-use crate::lock;
+use roundel_base::sync::lock;
 
 /// The connection that a request came on.
 pub trait Connection: Send + Sync {

@@ -17,7 +17,7 @@ mod destination;
 pub(crate) mod retry;
 
 use std::borrow::Cow;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use serde_json::value::RawValue;
@@ -25,6 +25,7 @@ use serde_json::value::RawValue;
 use roundel_base::access::{Caller, Scope};
 use roundel_base::call::{Call, Reply};
 use roundel_base::limit;
+use roundel_base::sync::lock;
 use roundel_security::rnd1::body_digest;
 use roundel_wire::jsonrpc::{
     Code, Dest, Invalid, Json, Message, Params, Request, Response, Stamps,
@@ -154,8 +155,7 @@ impl<B: Backend> Service<B> {
         };
         let pending = {
             let now = (self.facts().entrance.now)().time;
-            let retries = self.shared.retries.lock();
-            let mut retries = retries.unwrap_or_else(PoisonError::into_inner);
+            let mut retries = lock(&self.shared.retries);
             retries.answer(now, key.clone(), body_digest(body))
         };
         let answered = pending
@@ -164,8 +164,7 @@ impl<B: Backend> Service<B> {
             .clone();
         let bytes = answered.text.as_ref().map_or(0, String::len);
         if bytes > limit::RETRY_BYTES_MAX {
-            let retries = self.shared.retries.lock();
-            retries.unwrap_or_else(PoisonError::into_inner).forget(&key);
+            lock(&self.shared.retries).forget(&key);
         }
         answered
     }

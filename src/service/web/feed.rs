@@ -14,7 +14,7 @@
 //! Source: HTML Living Standard §9.2 (server-sent events).
 
 use std::fmt::Write;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -27,6 +27,7 @@ use roundel_base::call::{Event, MemberView, Overview, VotersView};
 use roundel_base::endpoint::IpAddr;
 use roundel_base::id::Id;
 use roundel_base::limit;
+use roundel_base::sync::lock;
 use roundel_base::time::Now;
 
 /// A browser whose stream broke comes back after this, milliseconds.
@@ -86,9 +87,7 @@ impl Listeners {
 
 impl Feed {
     fn listeners(&self) -> MutexGuard<'_, Listeners> {
-        self.listeners
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
+        lock(&self.listeners)
     }
 
     /// Opens a stream; `event` is the last one its opening tells of.

@@ -14,12 +14,12 @@ use serde_json::value::RawValue;
 
 use roundel_base::access::Scope;
 use roundel_base::limit;
+use roundel_base::sync::lock;
 use roundel_script::{Asked, Later};
 use roundel_wire::device::url::Url;
 use roundel_wire::jsonrpc::Json;
 
 use super::book::Device;
-use super::lock;
 use super::running::Running;
 use crate::asker::Asker;
 use crate::method::Outcome;
