@@ -3,14 +3,16 @@
 //! It follows no redirects and resolves no names. The command line, replies to elsewhere and events
 //! for subscribers use it; boards speak frames to each other.
 
+use std::error::Error;
 use std::io;
 use std::time::Duration;
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use http_body_util::{BodyExt, Full};
+use hyper::body::Incoming;
 use hyper::client::conn::http1;
-use hyper::header::{ACCEPT, CONTENT_TYPE, HOST};
-use hyper::{Method, Request};
+use hyper::header::{ACCEPT, CONTENT_LENGTH, CONTENT_TYPE, HOST, TRANSFER_ENCODING};
+use hyper::{Method, Request, Response};
 use hyper_util::rt::TokioIo;
 use tokio::net::TcpStream;
 use tokio::task::AbortHandle;
@@ -158,7 +160,6 @@ impl Connection {
         request: Request<Full<Bytes>>,
     ) -> Result<(u16, Bytes), ClientError> {
         let to = self.to;
-        let broken = |error| ClientError::Broken(to, error);
         let mut kept = self.link.take();
         if let Some(link) = &mut kept
             && link.sender.ready().await.is_err()
@@ -169,18 +170,14 @@ impl Connection {
             Some(link) => link,
             None => connect(to).await?,
         };
-        let mut response = link.sender.send_request(request).await.map_err(broken)?;
-        let mut body = BytesMut::new();
-        while let Some(frame) = response.body_mut().frame().await {
-            if let Ok(data) = frame.map_err(broken)?.into_data() {
-                if body.len() + data.len() > self.answer_bytes_max {
-                    return Err(ClientError::TooLarge(to, self.answer_bytes_max));
-                }
-                body.extend_from_slice(&data);
-            }
-        }
+        let bytes_max = self.answer_bytes_max;
+        let response = receive(link.sender.send_request(request), bytes_max).await;
+        let response = response.map_err(|error| match error {
+            ReceiveError::Broken(error) => ClientError::Broken(to, error),
+            ReceiveError::TooLarge => ClientError::TooLarge(to, bytes_max),
+        })?;
         self.link = Some(link);
-        Ok((response.status().as_u16(), body.freeze()))
+        Ok((response.status().as_u16(), response.into_body().into()))
     }
 }
 
@@ -199,6 +196,44 @@ async fn connect(to: SocketAddr) -> Result<Link, ClientError> {
     // The task's error is also the request's.
     let task = tokio::spawn(connection).abort_handle();
     Ok(Link { sender, task })
+}
+
+/// Why [`receive`] has no response.
+pub(crate) enum ReceiveError {
+    /// The connection broke, or the peer does not speak HTTP.
+    Broken(hyper::Error),
+    /// The body exceeds the limit.
+    TooLarge,
+}
+
+/// Waits for the response to a request that was sent on any kind of stream, and reads a body of at
+/// most `bytes_max` bytes. The caller bounds the time.
+pub(crate) async fn receive(
+    response: impl Future<Output = hyper::Result<Response<Incoming>>>,
+    bytes_max: usize,
+) -> Result<Response<Vec<u8>>, ReceiveError> {
+    let (head, mut frames) = response.await.map_err(ReceiveError::Broken)?.into_parts();
+    let headers = &head.headers;
+    let is_framed = headers.contains_key(CONTENT_LENGTH) || headers.contains_key(TRANSFER_ENCODING);
+    let mut body = Vec::new();
+    while let Some(frame) = frames.frame().await {
+        let data = match frame {
+            Ok(frame) => frame.into_data().unwrap_or_default(),
+            // Small servers end a body by closing the socket, without TLS's close_notify.
+            Err(error) if !is_framed && is_unexpected_end(&error) => break,
+            Err(error) => return Err(ReceiveError::Broken(error)),
+        };
+        if body.len() + data.len() > bytes_max {
+            return Err(ReceiveError::TooLarge);
+        }
+        body.extend_from_slice(&data);
+    }
+    Ok(Response::from_parts(head, body))
+}
+
+fn is_unexpected_end(error: &hyper::Error) -> bool {
+    let cause = error.source().and_then(|it| it.downcast_ref::<io::Error>());
+    cause.is_some_and(|it| it.kind() == io::ErrorKind::UnexpectedEof)
 }
 
 /// One POST on a connection of its own.

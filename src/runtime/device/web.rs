@@ -1,19 +1,19 @@
 //! One HTTP exchange on an open stream.
 
 use std::error::Error;
-use std::io;
 
 use bytes::Bytes;
-use http_body_util::{BodyExt, Empty};
+use http_body_util::Empty;
 use hyper::HeaderMap;
 use hyper::client::conn::http1;
-use hyper::header::{CONTENT_LENGTH, HeaderName, TRANSFER_ENCODING};
+use hyper::header::HeaderName;
 use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 
 use roundel_wire::device::{BODY_BYTES_MAX, content};
 
 use super::DeviceError;
+use crate::client::{ReceiveError, receive};
 
 /// Bytes of a response's head.
 const HEAD_BYTES_MAX: usize = 64 * 1_024;
@@ -69,39 +69,21 @@ pub(super) async fn exchange(
         let _ = tokio::join!(biased; connection, write);
         std::future::pending().await
     };
-    tokio::select! {
-        read = async { read(response.await.map_err(broken)?).await } => read,
+    let received = tokio::select! {
+        received = receive(response, BODY_BYTES_MAX) => received,
         never = drive => never,
-    }
-}
-
-async fn read(response: hyper::Response<hyper::body::Incoming>) -> Result<Response, DeviceError> {
-    let (head, mut frames) = response.into_parts();
-    let headers = head.headers;
-    let is_framed = headers.contains_key(CONTENT_LENGTH) || headers.contains_key(TRANSFER_ENCODING);
-    let mut body = Vec::new();
-    while let Some(frame) = frames.frame().await {
-        let data = match frame {
-            Ok(frame) => frame.into_data().unwrap_or_default(),
-            // Small servers end a body by closing the socket, without TLS's close_notify.
-            Err(error) if !is_framed && is_unexpected_end(&error) => break,
-            Err(error) => return Err(broken(error)),
-        };
-        if body.len() + data.len() > BODY_BYTES_MAX {
-            return Err(DeviceError::Unusable("it answered more than 64 KiB".into()));
+    };
+    match received.map(hyper::Response::into_parts) {
+        Ok((head, body)) => Ok(Response {
+            status: head.status.as_u16(),
+            headers: head.headers,
+            body,
+        }),
+        Err(ReceiveError::Broken(error)) => Err(broken(error)),
+        Err(ReceiveError::TooLarge) => {
+            Err(DeviceError::Unusable("it answered more than 64 KiB".into()))
         }
-        body.extend_from_slice(&data);
     }
-    Ok(Response {
-        status: head.status.as_u16(),
-        headers,
-        body,
-    })
-}
-
-fn is_unexpected_end(error: &hyper::Error) -> bool {
-    let cause = error.source().and_then(|it| it.downcast_ref::<io::Error>());
-    cause.is_some_and(|it| it.kind() == io::ErrorKind::UnexpectedEof)
 }
 
 fn broken(error: impl Error) -> DeviceError {
