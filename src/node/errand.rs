@@ -40,7 +40,8 @@ pub(super) fn hint(handle: &Handle, node: &Id, cluster: &Name) -> Option<HintMac
 pub(super) async fn announce_key(
     mut keys: watch::Receiver<Arc<Keys>>,
     discovery: Discovering,
-    (node, cluster): (Id, Name),
+    node: Id,
+    cluster: Name,
 ) {
     while keys.changed().await.is_ok() {
         let current = keys.borrow_and_update().clone();
@@ -77,7 +78,8 @@ pub(super) async fn send_posts(mut posts: mpsc::Receiver<service::exchange::Post
 pub(super) fn send_outgoing(
     udp: &Udp,
     outgoing: http::Outgoing,
-    (from, to): (SocketAddr, Option<IpAddr>),
+    from: SocketAddr,
+    to: Option<IpAddr>,
 ) {
     if let Some(answer) = outgoing.answer {
         udp.send_from(&answer, from, to);

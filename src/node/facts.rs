@@ -20,16 +20,20 @@ use roundel_script::Off;
 use roundel_service::http::caller::Entrance;
 use roundel_service::{Facts, Publisher, relay, zre};
 
+/// The running parts of the node that the service reads from or calls.
+pub(super) struct Sources {
+    pub(super) discovery: Discovering,
+    pub(super) publisher: Publisher,
+    pub(super) owner: Arc<Keeper>,
+    pub(super) installer: Arc<Images>,
+    pub(super) program: watch::Receiver<Arc<Program>>,
+    pub(super) entrance: Entrance,
+    /// The file system that holds the store, if it is known.
+    pub(super) medium: Option<Mount>,
+}
+
 /// Gathers the facts of a board that starts.
-pub(super) fn gather(
-    config: &Config,
-    who: &Who,
-    (discovery, publisher, owner, installer): (&Discovering, Publisher, Arc<Keeper>, Arc<Images>),
-    program: watch::Receiver<Arc<Program>>,
-    entrance: Entrance,
-    medium: Option<Mount>,
-) -> Facts {
-    let heard = discovery.clone();
+pub(super) fn gather(config: &Config, who: &Who, sources: Sources) -> Facts {
     let description = Bytes::from(who.description.emit());
     Facts {
         id: who.id,
@@ -41,25 +45,25 @@ pub(super) fn gather(
         config: RawValue::from_string(config.to_json().to_string())
             .expect("a configuration is written as JSON"),
         problems: config.problems.as_slice().into(),
-        medium,
+        medium: sources.medium,
         hosts: subject::hosts(config, &who.name),
         description_xml: Arc::new(move |_| description.clone()),
         config_id: who.description.config_id,
         server: discovery::software(),
-        publisher,
-        owner,
-        installer,
+        publisher: sources.publisher,
+        owner: sources.owner,
+        installer: sources.installer,
         peers: zre::off(),
         log: relay::Log::OFF,
         discovered: Arc::new(move || {
-            let discovery = read_lock(&heard);
+            let discovery = read_lock(&sources.discovery);
             let heard = discovery.as_ref().map(|d| d.heard()).unwrap_or_default();
             let present = heard.into_iter().filter(|h| !h.farewell);
             present.map(|h| (h.cluster, h.node, h.endpoint)).collect()
         }),
         memory_bytes: Arc::new(usage::resident_bytes),
         written_bytes: Arc::new(usage::written_bytes),
-        program,
+        program: sources.program,
         engine: match config.scripts {
             true => Arc::new(Workers::default()),
             false => Arc::new(Off(
@@ -68,7 +72,7 @@ pub(super) fn gather(
         },
         devices: Arc::new(Devices::new(config.interfaces.clone())),
         journal: Arc::default(),
-        entrance,
+        entrance: sources.entrance,
         has_vector_clock: config.vector_clock,
         reply_delay_mean_ms: config.reply_delay_mean.as_millis() as u64,
         seed: who.seed,

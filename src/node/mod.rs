@@ -28,7 +28,7 @@ mod usage;
 pub mod warning;
 
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::{Arc, Mutex, RwLock};
 use std::time::Duration;
 
@@ -130,7 +130,9 @@ impl Who {
 fn board(
     config: &Config,
     who: &Who,
-    (identity, diskless, keys): (Identity, Option<String>, Origin),
+    identity: Identity,
+    diskless: Option<String>,
+    keys: Origin,
     advisors: &Advisors,
 ) -> Result<(Board, Clock), RunError> {
     let clock = Clock::start();
@@ -155,32 +157,6 @@ fn board(
     let board = Board::new(settings, Box::new(identity), clock.now(), rng);
     let protocols = session::protocols(has_aes_instructions());
     Ok((board.with_protocols(protocols), clock))
-}
-
-/// Its driver, with the store opening.
-fn drive(
-    (board, clock): (Board, Clock),
-    (store_path, options, keyring, owner): (&Path, Options, PathBuf, Arc<Keeper>),
-    udp: Arc<Udp>,
-    (accepted, gate): (mpsc::Receiver<FrameConnection>, Arc<Mutex<http::Gate>>),
-    reports: mpsc::UnboundedSender<Report>,
-) -> Result<(Driver, Handle), RunError> {
-    let alarm = Alarm::new().map_err(system("no timer can be made"))?;
-    let (store_in, store_replies) = mpsc::unbounded_channel();
-    let store = Store::open(store_path, options, store_in);
-    Ok(Driver::new(Parts {
-        board,
-        clock,
-        alarm,
-        store,
-        store_replies,
-        udp,
-        accepted,
-        gate,
-        reports,
-        keyring,
-        owner,
-    }))
 }
 
 /// Serves every listener until the sender that is returned is dropped.
@@ -274,22 +250,45 @@ impl Node {
             ..start.store_options()
         };
         let (advisors, asked) = strategy::advisors();
-        let origin = (start.identity, start.diskless, start.keys);
-        let board = board(&config, &who, origin, &advisors)?;
-        let clock = board.1;
-        let keyring = keyring::path(&start.directory);
+        let (board, clock) = board(
+            &config,
+            &who,
+            start.identity,
+            start.diskless,
+            start.keys,
+            &advisors,
+        )?;
         let owner = Keeper::new(start.directory.path(), config.owner_code.as_deref())
             .map_err(|_| RunError::NoEntropy)?;
-        let store = (store_path.as_path(), options, keyring, owner.clone());
-        let accepting = (accepted, gate.clone());
-        let (driver, handle) = drive(board, store, udp.clone(), accepting, reports_in)?;
+        let alarm = Alarm::new().map_err(system("no timer can be made"))?;
+        let (store_in, store_replies) = mpsc::unbounded_channel();
+        let (driver, handle) = Driver::new(Parts {
+            board,
+            clock,
+            alarm,
+            store: Store::open(&store_path, options, store_in),
+            store_replies,
+            udp: udp.clone(),
+            accepted,
+            gate: gate.clone(),
+            reports: reports_in,
+            keyring: keyring::path(&start.directory),
+            owner: owner.clone(),
+        });
         let driver = tokio::spawn(driver.run());
         let discovery = Arc::new(RwLock::new(None::<Arc<Discovery>>));
         let publisher = gena::start(handle.clone(), handle.changes(), seeded(seed, 2));
         let on_link = access::OnLink::default();
-        let entrance = access::entrance(&config, handle.keys(), &on_link, clock);
-        let others = (&discovery, publisher, owner.clone(), images);
-        let mut facts = facts::gather(&config, &who, others, handle.program(), entrance, medium);
+        let sources = facts::Sources {
+            discovery: discovery.clone(),
+            publisher,
+            owner: owner.clone(),
+            installer: images,
+            program: handle.program(),
+            entrance: access::entrance(&config, handle.keys(), &on_link, clock),
+            medium,
+        };
+        let mut facts = facts::gather(&config, &who, sources);
         let ends = part::Ends::new(&config);
         ends.tell(&mut facts);
         let service = Service::new(handle.clone(), facts);
@@ -300,8 +299,14 @@ impl Node {
         options.zmq = config.zmq;
         options.zre = ends.zre.as_ref().map(|ends| ends.heard.clone());
         let stop_http = serve_http(listeners, &service, options, &frames, &udp);
-        let ends = (ends, start.directory.path());
-        let beside = Beside::start(&config, &who, (&service, &handle), ends)?;
+        let dependencies = part::Dependencies {
+            config: &config,
+            who: &who,
+            service: &service,
+            handle: &handle,
+            directory: start.directory.path(),
+        };
+        let beside = Beside::start(dependencies, ends)?;
         let (notices_in, notices) = mpsc::channel(NOTICES_WAITING);
         let mdns = config.mdns.then(|| {
             mdns::start(mdns::Settings {
@@ -411,7 +416,8 @@ impl Node {
         tokio::spawn(announce_key(
             self.handle.keys(),
             self.discovery.clone(),
-            (self.who.id, self.config.cluster.clone()),
+            self.who.id,
+            self.config.cluster.clone(),
         ));
         *write_lock(&self.discovery) = Some(Arc::new(discovery));
         Ok(())

@@ -51,28 +51,33 @@ impl Ends {
     }
 }
 
+/// Everything of the running node that an optional part may use when it starts.
+pub(super) struct Dependencies<'a> {
+    pub(super) config: &'a Config,
+    pub(super) who: &'a Who,
+    pub(super) service: &'a Service<Handle>,
+    pub(super) handle: &'a Handle,
+    /// The data directory.
+    pub(super) directory: &'a Path,
+}
+
 impl Parts {
     /// Starts what is configured.
-    pub(super) fn start(
-        config: &Config,
-        who: &Who,
-        (service, handle): (&Service<Handle>, &Handle),
-        (ends, directory): (Ends, &Path),
-    ) -> Result<Parts, RunError> {
+    pub(super) fn start(node: Dependencies<'_>, ends: Ends) -> Result<Parts, RunError> {
         let relay = ends.relay.map(|ends| {
             let settings = relay::Settings {
-                me: who.id,
-                boot: who.counters.boot,
-                directory: directory.to_owned(),
-                daemons: config.relay.peers.clone(),
-                entrance: service.facts().entrance.clone(),
+                me: node.who.id,
+                boot: node.who.counters.boot,
+                directory: node.directory.to_owned(),
+                daemons: node.config.relay.peers.clone(),
+                entrance: node.service.facts().entrance.clone(),
             };
-            let started = relay::start(handle.clone(), handle.changes(), settings, ends);
+            let started = relay::start(node.handle.clone(), node.handle.changes(), settings, ends);
             started.map_err(system("the message log's port cannot be had"))
         });
         let zre = ends.zre.map(|ends| {
-            let settings = zre_settings(config, who)?;
-            let started = zre::start(service.clone(), settings, ends);
+            let settings = zre_settings(node.config, node.who)?;
+            let started = zre::start(node.service.clone(), settings, ends);
             started.map_err(system("a port of ZRE's beacons cannot be had"))
         });
         Ok(Parts {

@@ -70,7 +70,7 @@ impl Node {
         let at = (from, local);
         let asked = match http::read_datagram(&self.service, &bytes, at, admitted) {
             Ok(asked) => asked,
-            Err(outgoing) => return send_outgoing(&self.udp, outgoing, (from, to)),
+            Err(outgoing) => return send_outgoing(&self.udp, outgoing, from, to),
         };
         // From here on the datagram is charged to its source.
         drop(share);
@@ -78,7 +78,7 @@ impl Node {
         tokio::spawn(async move {
             let mut outgoing = http::answer_datagram(&service, asked).await;
             let later = outgoing.later.take();
-            send_outgoing(&udp, outgoing, (from, to));
+            send_outgoing(&udp, outgoing, from, to);
             if let Some(work) = later
                 && let Some(post) = work.finish().await
                 && let Some(bytes) = http::post_datagram(&post)
