@@ -83,10 +83,11 @@ pub async fn serve<B: Backend>(
             turn_away(&stream);
             continue;
         };
-        let outlets = (frames.clone(), posts.clone());
+        let (frames, posts) = (frames.clone(), posts.clone());
         let (reception, shutdown) = (reception.clone(), shutdown.clone());
-        let accepted = (stream, from, admitted);
-        tokio::spawn(connection(accepted, reception, outlets, shutdown));
+        tokio::spawn(connection(
+            stream, from, admitted, reception, frames, posts, shutdown,
+        ));
     }
 }
 
@@ -98,9 +99,12 @@ enum Admitted {
 
 /// Serves one connection by the protocol that its first byte names.
 async fn connection<B: Backend>(
-    (stream, from, admitted): (TcpStream, SocketAddr, Admitted),
+    stream: TcpStream,
+    from: SocketAddr,
+    admitted: Admitted,
     reception: Arc<Reception<B>>,
-    (frames, posts): (mpsc::Sender<FrameConnection>, Option<mpsc::Sender<Post>>),
+    frames: mpsc::Sender<FrameConnection>,
+    posts: Option<mpsc::Sender<Post>>,
     shutdown: watch::Receiver<bool>,
 ) {
     let slot = match admitted {

@@ -91,10 +91,10 @@ impl Board {
                 match message {
                     Message::Rekey { number, sealed } => self.rekeyed(id, number, &sealed),
                     Message::Owner { number, sealed } => {
-                        self.owner_heard(id, peer, (number, &sealed));
+                        self.owner_heard(id, peer, number, &sealed);
                     }
                     Message::Privacy { privacy, is_stored } => {
-                        self.privacy_received((id, peer), privacy, is_stored);
+                        self.privacy_received(id, peer, privacy, is_stored);
                     }
                     Message::Rekeyed { kid } => self.rekey_held(peer, kid),
                     message => self.handle_message(peer, message),

@@ -26,16 +26,15 @@ impl Board {
             }
             LoadPurpose::PeerDiffering { from, call, held } => {
                 self.bucket
-                    .list_differing(&mut self.cx, (from, call), held, result)
+                    .list_differing(&mut self.cx, from, call, held, result)
             }
             LoadPurpose::PeerDiffers {
                 task,
                 position,
                 key,
-            } => {
-                let place = (task, position);
-                self.bucket.listed_value(&mut self.cx, place, key, result)
-            }
+            } => self
+                .bucket
+                .listed_value(&mut self.cx, task, position, key, result),
             LoadPurpose::ScanLocal(scan) => self.bucket.scanned_here(&mut self.cx, scan, result),
             LoadPurpose::HandoverPage => self.repair.handover_page(&mut self.cx, result),
             LoadPurpose::HandoverItem(operation) => {

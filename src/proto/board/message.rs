@@ -184,9 +184,8 @@ impl Board {
                 key,
                 whole,
             } => {
-                let wanted = (key, whole);
                 self.bucket
-                    .read_for(&mut self.cx, from, operation, agreement, wanted);
+                    .read_for(&mut self.cx, from, operation, agreement, key, whole);
             }
             Message::ReadReply { operation, result } => {
                 self.bucket
@@ -245,16 +244,16 @@ impl Board {
                 agreement,
                 items,
             } => {
-                let asked = (agreement, false);
-                self.bucket.compare(cx, from, operation, asked, items);
+                self.bucket
+                    .compare(cx, from, operation, agreement, false, items);
             }
             RangePage::Tombstones {
                 operation,
                 agreement,
                 items,
             } => {
-                let asked = (agreement, true);
-                self.bucket.compare(cx, from, operation, asked, items);
+                self.bucket
+                    .compare(cx, from, operation, agreement, true, items);
             }
             RangePage::Collect { agreement, items } => {
                 self.repair.collect_told(cx, &from, agreement, items)
@@ -333,12 +332,9 @@ impl Board {
             } => {
                 let membership = (generation, cluster);
                 if self.cx.is_linked(&from) && !self.cx.has_reached(&from) {
-                    return self.links.wait_for_way(
-                        &mut self.cx,
-                        (from, call),
-                        membership,
-                        diskless,
-                    );
+                    return self
+                        .links
+                        .wait_for_way(&mut self.cx, from, call, membership, diskless);
                 }
                 self.admit(from, membership, diskless)
             }
@@ -371,7 +367,7 @@ impl Board {
             } => {
                 let (page, held) = (page(prefix, after, limit), Held { until, marks: held });
                 self.bucket
-                    .load_differing(&mut self.cx, (from, call), page, held);
+                    .load_differing(&mut self.cx, from, call, page, held);
                 return;
             }
             RingCall::Relay(request) => {

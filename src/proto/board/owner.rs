@@ -133,8 +133,7 @@ impl Board {
     }
 
     /// Another board told the credential it has.
-    pub(super) fn owner_heard(&mut self, id: LinkId, peer: Id, told: (u64, &[u8])) {
-        let (number, sealed) = told;
+    pub(super) fn owner_heard(&mut self, id: LinkId, peer: Id, number: u64, sealed: &[u8]) {
         let Some(talk) = self.links.talk(id) else {
             return;
         };

@@ -116,7 +116,8 @@ impl Board {
     /// Handles the value that another board sent.
     pub(super) fn privacy_received(
         &mut self,
-        (id, peer): (LinkId, Id),
+        id: LinkId,
+        peer: Id,
         privacy: Privacy,
         is_stored: bool,
     ) {

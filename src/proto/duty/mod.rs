@@ -285,7 +285,7 @@ impl Duties {
                 touch,
                 told,
             } => {
-                self.touched(now, (&touch, None), &told, ring);
+                self.touched(now, &touch, None, &told, ring);
                 self.acknowledge(from, number);
             }
             wire::Duty::Changed {
@@ -294,11 +294,11 @@ impl Duties {
                 change,
                 told,
             } => {
-                self.touched(now, (&touch, Some(&change)), &told, ring);
+                self.touched(now, &touch, Some(&change), &told, ring);
                 self.acknowledge(from, number);
             }
             wire::Duty::Delays { number, states } => {
-                self.delays_told(now, from, (number, states), ring);
+                self.delays_told(now, from, number, states, ring);
             }
             wire::Duty::Blocked { number } => self.blocked(now, number, ring),
             wire::Duty::Overflowed(name) => {

@@ -29,7 +29,8 @@ impl Duties {
     pub(super) fn order(
         &self,
         subject: &Subject,
-        (told, believes): (&[Id], bool),
+        told: &[Id],
+        believes: bool,
         ring: &mut dyn Ring,
     ) -> Vec<Id> {
         if subject.of == Of::Delay {

@@ -42,7 +42,7 @@ impl Duties {
         touch: wire::Touch,
         ring: &mut dyn Ring,
     ) {
-        self.spread(now, Some(call), (&touch, None), ring);
+        self.spread(now, Some(call), &touch, None, ring);
     }
 
     /// Like [`Duties::handle_touched`] for a put, with the value for triggers with `each`.
@@ -54,7 +54,7 @@ impl Duties {
         ring: &mut dyn Ring,
     ) {
         let change = Change::Written(value);
-        self.spread(now, Some(call), (&touch, Some(&change)), ring);
+        self.spread(now, Some(call), &touch, Some(&change), ring);
     }
 
     /// This board has removed a key whose lease ran out.
@@ -65,7 +65,7 @@ impl Duties {
             removed: true,
             hops: 0,
         };
-        self.spread(now, None, (&touch, Some(&Change::Expired)), ring);
+        self.spread(now, None, &touch, Some(&Change::Expired), ring);
     }
 
     /// Tells the boards that may have to run a trigger for a change. `call` waits for them.
@@ -73,7 +73,8 @@ impl Duties {
         &mut self,
         now: Now,
         call: Option<CallId>,
-        (touch, change): (&wire::Touch, Option<&Change>),
+        touch: &wire::Touch,
+        change: Option<&Change>,
         ring: &mut dyn Ring,
     ) {
         let mut boards = BTreeSet::new();
@@ -107,7 +108,7 @@ impl Duties {
             self.answer_when_heard(now, call, number, boards);
         }
         if is_mine {
-            self.touched(now, (touch, change), &told, ring);
+            self.touched(now, touch, change, &told, ring);
         }
     }
 
@@ -164,7 +165,7 @@ impl Duties {
                 ..Wish::new(cause, hops, now.time)
             };
             let subject = Subject { name, of };
-            let mut order = self.order(&subject, (&[], false), ring);
+            let mut order = self.order(&subject, &[], false, ring);
             order.retain(|id| !wish.without.contains(id));
             // A board that has just started sees all others come, who were there before.
             let is_news = shared.is_none() || self.is_settled(now);
@@ -201,7 +202,8 @@ impl Duties {
     pub(super) fn touched(
         &mut self,
         now: Now,
-        (touch, change): (&wire::Touch, Option<&Change>),
+        touch: &wire::Touch,
+        change: Option<&Change>,
         told: &[Id],
         ring: &mut dyn Ring,
     ) {
@@ -220,7 +222,7 @@ impl Duties {
                 Some(Change::Written(_)) | None => Cause::Written { key, version },
             };
             let subject = Subject::of(&name, &cause);
-            let order = self.order(&subject, (told, true), ring);
+            let order = self.order(&subject, told, true, ring);
             if order.iter().take(TOLD_MAX).any(|id| *id == self.me) {
                 let wish = Wish {
                     told: told.to_vec(),
@@ -265,7 +267,7 @@ impl Duties {
             name: name.to_owned(),
             of: Of::Key(key.clone()),
         };
-        let mut order = self.order(&subject, (&[], false), ring);
+        let mut order = self.order(&subject, &[], false, ring);
         order.truncate(TOLD_MAX);
         order
     }

@@ -101,7 +101,7 @@ pub(crate) async fn connection<B: Backend>(client: Client, reception: Arc<Recept
     prepare(&stream, limit::UNREAD_TIME_MAX);
     let _observed = slot.observe(&stream);
     let opened = match first {
-        HANDSHAKE_BYTE => Box::pin(open_tls(stream, (deadline, from, &slot), &reception)).await,
+        HANDSHAKE_BYTE => Box::pin(open_tls(stream, deadline, from, &slot, &reception)).await,
         byte if byte.is_ascii_alphabetic() => {
             match timeout_at(deadline, opening::head(stream)).await {
                 Ok(Ok(opened)) => Some(Channel::Plain(opened)),
@@ -121,14 +121,16 @@ pub(crate) async fn connection<B: Backend>(client: Client, reception: Arc<Recept
         };
         // Boxed, as the others are: a stranger that asks for nothing takes the room of none.
         let slot = slot.clone();
-        Box::pin(http(channel, (ends, slot), reception, posts, shutdown)).await;
+        Box::pin(http(channel, ends, slot, reception, posts, shutdown)).await;
     }
 }
 
 /// Shakes hands with a client, and waits for the head of its first request.
 async fn open_tls<B: Backend>(
     stream: TcpStream,
-    (deadline, from, slot): (Instant, SocketAddr, &Slot),
+    deadline: Instant,
+    from: SocketAddr,
+    slot: &Slot,
     reception: &Reception<B>,
 ) -> Option<Channel> {
     let tls = reception.options.tls.as_ref()?;
@@ -152,7 +154,8 @@ async fn open_tls<B: Backend>(
 
 async fn http<B: Backend>(
     channel: Channel,
-    (ends, slot): (Ends, Arc<Slot>),
+    ends: Ends,
+    slot: Arc<Slot>,
     reception: Arc<Reception<B>>,
     posts: Option<mpsc::Sender<Post>>,
     mut shutdown: watch::Receiver<bool>,
@@ -164,7 +167,7 @@ async fn http<B: Backend>(
         let slot = slot.clone();
         async move {
             let _busy = slot.busy();
-            let (answer, whole) = exchange(request, (ends, &slot), &reception, posts).await;
+            let (answer, whole) = exchange(request, ends, &slot, &reception, posts).await;
             let (answer, body) = match answer.feed {
                 false => (answer, None),
                 true => match open_feed(&reception, ends.from.ip(), told).await {
@@ -201,7 +204,8 @@ async fn http<B: Backend>(
 /// One request, its answer, and whether all of the request was read.
 async fn exchange<B: Backend>(
     request: hyper::Request<Incoming>,
-    (ends, slot): (Ends, &Arc<Slot>),
+    ends: Ends,
+    slot: &Arc<Slot>,
     reception: &Reception<B>,
     posts: Option<mpsc::Sender<Post>>,
 ) -> (Answer, bool) {

@@ -204,7 +204,7 @@ pub fn start<B: Backend>(
         settings,
     };
     let (stop, stopped) = oneshot::channel();
-    let run = task.run(ends, (stopped, changes), heard);
+    let run = task.run(ends, stopped, changes, heard);
     Ok(Running {
         stop,
         task: tokio::spawn(run),
@@ -215,7 +215,8 @@ impl<B: Backend> Task<B> {
     async fn run(
         mut self,
         mut ends: Ends,
-        (mut stopped, mut changes): (oneshot::Receiver<()>, watch::Receiver<()>),
+        mut stopped: oneshot::Receiver<()>,
+        mut changes: watch::Receiver<()>,
         mut heard: mpsc::Receiver<Said>,
     ) {
         self.look().await;

@@ -104,16 +104,16 @@ fn copy(path: &Path) -> Result<bool, fjall::Error> {
     }
     let copy = open(path, &new)?;
     let mut high_water = 0;
-    let items = copy_all(&old.items, (&copy, &copy.items), |_, value| {
+    let items = copy_all(&old.items, &copy, &copy.items, |_, value| {
         let head = format::decode_head(value);
         let stamp = head.map_or(0, |head| head.version.stamp.0);
         high_water = high_water.max(stamp);
         true
     })?;
     let own = |name: &[u8]| name.starts_with(&format::CELL) || name == format::COUNTS.as_bytes();
-    let metas = copy_all(&old.metas, (&copy, &copy.metas), |name, _| !own(name))?;
+    let metas = copy_all(&old.metas, &copy, &copy.metas, |name, _| !own(name))?;
     let rows = match old.rows() {
-        Some(rows) => copy_all(rows, (&copy, copy.make_rows()?), |_, _| true)?,
+        Some(rows) => copy_all(rows, &copy, copy.make_rows()?, |_, _| true)?,
         None => true,
     };
     drop(old);
@@ -158,7 +158,8 @@ pub(super) fn remove(directory: &Path) -> io::Result<()> {
 /// Copies what can be read and is wanted; whether that was all there is.
 fn copy_all(
     from: &Keyspace,
-    (medium, to): (&Medium, &Keyspace),
+    medium: &Medium,
+    to: &Keyspace,
     mut wants: impl FnMut(&[u8], &[u8]) -> bool,
 ) -> fjall::Result<bool> {
     // The last write makes all of them durable.

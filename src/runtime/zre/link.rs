@@ -47,7 +47,8 @@ pub(super) struct Sending(AbortHandle);
 impl Link {
     pub(super) fn open(
         key: Key,
-        (to, identity): (SocketAddr, Bytes),
+        to: SocketAddr,
+        identity: Bytes,
         holder: Holder,
         events: mpsc::UnboundedSender<(Key, Event)>,
     ) -> Self {

@@ -29,7 +29,7 @@ impl<B: Backend> Task<B> {
                 let identity = self.networks[&kind].0.me().identity();
                 let key = (kind, peer, self.opened);
                 let holder = self.queued.holder(to.ip());
-                let link = Link::open(key, (to, identity), holder, self.dealers.clone());
+                let link = Link::open(key, to, identity, holder, self.dealers.clone());
                 self.links.insert((kind, peer), link);
             }
             Output::Send(peer, frames) => {

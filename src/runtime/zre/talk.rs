@@ -78,7 +78,7 @@ impl<B: Backend> Task<B> {
             (Kind::Lan, Event::Exit(id, name)) => self.once.handle_local(false, &id, &name),
             (_, Event::Whisper(id, content)) => match (&content[..], ends) {
                 ([request], Some(ends)) if is_request(request) => {
-                    self.answer((kind, id), request.clone(), ends);
+                    self.answer(kind, id, request.clone(), ends);
                     Vec::new()
                 }
                 ([frame], _) if kind == Kind::Wide => {
@@ -159,7 +159,7 @@ impl<B: Backend> Task<B> {
 
     /// Has the service answer a request; the answer is whispered. The service limits the calls
     /// that run at the same time, and a call that waits holds only its own address's memory.
-    fn answer(&mut self, (kind, peer): (Kind, Uuid), body: Bytes, ends: (SocketAddr, SocketAddr)) {
+    fn answer(&mut self, kind: Kind, peer: Uuid, body: Bytes, ends: (SocketAddr, SocketAddr)) {
         let Some(queue) = self.links.get(&(kind, peer)).map(|it| it.holder.clone()) else {
             return;
         };

@@ -75,7 +75,8 @@ impl Bucket {
     pub(in crate::board) fn load_differing(
         &mut self,
         cx: &mut Context,
-        (from, call): (Id, u64),
+        from: Id,
+        call: u64,
         page: PageRequest,
         held: Held,
     ) {
@@ -94,7 +95,8 @@ impl Bucket {
     pub(in crate::board) fn list_differing(
         &mut self,
         cx: &mut Context,
-        (from, call): (Id, u64),
+        from: Id,
+        call: u64,
         held: Held,
         result: Result<Loaded, StoreError>,
     ) {
@@ -154,7 +156,8 @@ impl Bucket {
     pub(in crate::board) fn listed_value(
         &mut self,
         cx: &mut Context,
-        (task, position): (u64, usize),
+        task: u64,
+        position: usize,
         key: Key,
         result: Result<Loaded, StoreError>,
     ) {

@@ -114,7 +114,8 @@ impl Bucket {
         from: Id,
         operation: u64,
         agreement: Agreement,
-        (key, whole): (Key, bool),
+        key: Key,
+        whole: bool,
     ) {
         if cx.phase != Phase::Joined || agreement != cx.agreement([&key]) {
             let result = ReadResult::OtherView;
@@ -153,7 +154,8 @@ impl Bucket {
         cx: &mut Context,
         from: Id,
         operation: u64,
-        (agreement, exact): (Agreement, bool),
+        agreement: Agreement,
+        exact: bool,
         items: Vec<(Key, Version)>,
     ) {
         let keys = items.iter().map(|(key, _)| key);

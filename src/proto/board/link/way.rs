@@ -146,7 +146,8 @@ impl Links {
     pub(in crate::board) fn wait_for_way(
         &mut self,
         cx: &mut Context,
-        (from, call): (Id, u64),
+        from: Id,
+        call: u64,
         membership: (u32, Option<ClusterId>),
         diskless: bool,
     ) {

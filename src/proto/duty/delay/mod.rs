@@ -244,7 +244,8 @@ impl Duties {
         &mut self,
         now: Now,
         from: Id,
-        (number, states): (Option<u64>, Vec<DelayState>),
+        number: Option<u64>,
+        states: Vec<DelayState>,
         ring: &mut dyn Ring,
     ) {
         let (horizon, not_before) = match number {
@@ -289,7 +290,7 @@ impl Duties {
                 pending: Some((delay.clone(), 0)),
                 is_estimate: true,
             };
-            self.delays_told(now, from, (None, vec![state]), ring);
+            self.delays_told(now, from, None, vec![state], ring);
         }
     }
 
@@ -385,7 +386,7 @@ impl Duties {
             ..Wish::new(cause, 0, now.time)
         };
         let subject = Subject::delay(name);
-        let may_run = self.order(&subject, (&[], false), ring).contains(&self.me);
+        let may_run = self.order(&subject, &[], false, ring).contains(&self.me);
         self.wake_delay(name, may_run.then_some(now.time + DUE_TIME));
         if may_run {
             self.want(now, subject, wish, ring);

@@ -189,10 +189,10 @@ impl Duties {
     ) -> bool {
         let mut without = going.wish.without.clone();
         without.push(self.me);
-        let mut order = self.order(subject, (&going.wish.told, false), ring);
+        let mut order = self.order(subject, &going.wish.told, false, ring);
         if !self.is_settled(now) {
             // It may not have found the others yet.
-            order.extend(self.order(subject, (&going.wish.told, true), ring));
+            order.extend(self.order(subject, &going.wish.told, true, ring));
         }
         let next = order.into_iter().find(|id| !without.contains(id));
         let Some(next) = next.filter(|_| !going.wish.is_quiet) else {

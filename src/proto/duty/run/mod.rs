@@ -375,7 +375,7 @@ impl Duties {
     /// This board's place among those that may run something.
     fn rank(&self, now: Now, subject: &Subject, wish: &Wish, ring: &mut dyn Ring) -> Option<usize> {
         // A board that has just started has not found the others, and believes who told it.
-        let order = self.order(subject, (&wish.told, !self.is_settled(now)), ring);
+        let order = self.order(subject, &wish.told, !self.is_settled(now), ring);
         let mut able = order.iter().filter(|id| !wish.without.contains(id));
         able.position(|id| *id == self.me)
     }
@@ -417,7 +417,7 @@ impl Duties {
     fn announce(&mut self, now: Now, subject: &Subject, wish: Wish, ring: &mut dyn Ring) {
         let is_other = |id: &Id| *id != self.me && !wish.is_quiet;
         // One that is not seen here may be there, and think itself first.
-        let mut told = self.order(subject, (&wish.told, true), ring);
+        let mut told = self.order(subject, &wish.told, true, ring);
         told.retain(|id| is_other(id) && !wish.without.contains(id));
         // All boards of the order count down a delay, and would begin it in their turn.
         if subject.of != Of::Delay {
@@ -426,7 +426,7 @@ impl Duties {
         // A board that has passed the run on, or has restarted, must not begin the next one early.
         let is_event = matches!(subject.of, Of::Event { .. }) && !wish.is_assigned;
         if !wish.without.is_empty() && !is_event {
-            let online = self.order(subject, (&[], false), ring).into_iter();
+            let online = self.order(subject, &[], false, ring).into_iter();
             told.extend(online.filter(|id| is_other(id) && wish.without.contains(id)));
         }
         let number = self.draw();

@@ -217,7 +217,7 @@ impl Duties {
     pub(in crate::duty) fn tell_new_followers(&mut self, now: Now, ring: &mut dyn Ring) {
         let subjects: Vec<Subject> = self.numbers.values().cloned().collect();
         for subject in subjects {
-            let order = self.order(&subject, (&[], false), ring);
+            let order = self.order(&subject, &[], false, ring);
             let run = self.runs.get_mut(&subject);
             let Some(going) = run.and_then(|run| run.going.as_mut()) else {
                 continue;
