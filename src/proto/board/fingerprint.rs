@@ -37,7 +37,7 @@ impl Board {
             self.fingerprint.handle_group(self.cx.now.time, group);
         }
         while let Some((to, note)) = self.fingerprint.poll_transmit() {
-            let contact = self.cx.roster.as_ref().and_then(|it| it.contact(&to));
+            let contact = self.cx.roster_contact(&to);
             let Some(endpoint) = contact.map(|it| it.endpoint) else {
                 continue;
             };

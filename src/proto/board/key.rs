@@ -199,11 +199,7 @@ impl Board {
     }
 
     fn party(&self, id: &Id) -> Option<Party> {
-        let known = self
-            .cx
-            .roster
-            .as_ref()
-            .and_then(|roster| roster.contact(id));
+        let known = self.cx.roster_contact(id);
         let contact = known.or_else(|| self.routing.contact(id))?;
         Some(Party {
             id: *id,

@@ -402,11 +402,7 @@ impl Board {
 
     /// Where a board is reached, as far as anybody has said.
     pub(super) fn endpoint_of(&self, id: &Id) -> Option<SocketAddr> {
-        let contact = self
-            .cx
-            .roster
-            .as_ref()
-            .and_then(|roster| roster.contact(id));
+        let contact = self.cx.roster_contact(id);
         let says = contact
             .or_else(|| self.routing.contact(id))
             .map(|contact| contact.endpoint);

@@ -57,11 +57,7 @@ impl Board {
     }
 
     fn member_view(&self, id: &Id, standing: Standing) -> MemberView {
-        let contact = self
-            .cx
-            .roster
-            .as_ref()
-            .and_then(|roster| roster.contact(id));
+        let contact = self.cx.roster_contact(id);
         let node = self.cx.node_ref(id);
         let since = self
             .cx
@@ -90,12 +86,7 @@ impl Board {
     }
 
     fn state(&self) -> NodeState {
-        let standing = self
-            .cx
-            .roster
-            .as_ref()
-            .and_then(|r| r.entry(&self.cx.me))
-            .map(|e| e.standing);
+        let standing = self.cx.standing_of(&self.cx.me);
         match (&self.cx.phase, standing) {
             (Phase::Starting | Phase::Alone, _) => NodeState::Activating,
             (Phase::Failed(_) | Phase::Departed, _) => NodeState::Stop,

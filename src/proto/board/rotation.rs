@@ -243,7 +243,7 @@ impl Board {
 
     /// Strikes a board off, there or not.
     fn strike(&mut self, id: Id) {
-        let entry = self.cx.roster.as_ref().and_then(|roster| roster.entry(&id));
+        let entry = self.cx.roster_entry(&id);
         // One that is no member may hold the key all the same: it was here once, or was let in
         // elsewhere.
         if let Some(entry) = entry.filter(|entry| entry.standing.belongs()).cloned() {
@@ -338,7 +338,7 @@ impl Board {
         let waiting = self.rotation.iter().flat_map(|it| it.waiting.iter());
         let waiting: Vec<Id> = waiting.copied().collect();
         for id in waiting {
-            let endpoint = self.cx.roster.as_ref().and_then(|r| r.contact(&id));
+            let endpoint = self.cx.roster_contact(&id);
             match (self.cx.link_to(&id), endpoint.map(|c| c.endpoint)) {
                 (Some(link), _) => self.tell_key(link, false),
                 (None, Some(endpoint)) => self.links.open_link(&mut self.cx, endpoint, Some(id)),

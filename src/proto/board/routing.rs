@@ -203,11 +203,7 @@ impl Board {
         if *id == self.cx.me {
             return Some(self.cx.my_contact());
         }
-        let known = self
-            .cx
-            .roster
-            .as_ref()
-            .and_then(|roster| roster.contact(id));
+        let known = self.cx.roster_contact(id);
         known.or_else(|| self.routing.contact(id)).cloned()
     }
 

@@ -36,7 +36,7 @@ use layout::Layout;
 use roundel_base::endpoint::SocketAddr;
 use roundel_base::id::Id;
 use roundel_base::limit;
-use roundel_base::member::Incarnation;
+use roundel_base::member::{Contact, Incarnation};
 use roundel_base::rng::Rng;
 use roundel_base::table::Table;
 use roundel_base::time::Time;
@@ -69,6 +69,17 @@ pub struct Peer {
     pub renewal: u32,
     /// Where its datagrams go.
     pub endpoint: SocketAddr,
+}
+
+impl From<&Contact> for Peer {
+    fn from(contact: &Contact) -> Self {
+        Peer {
+            id: contact.id,
+            boot: contact.boot,
+            renewal: contact.renewal,
+            endpoint: contact.endpoint,
+        }
+    }
 }
 
 impl foca::Identity for Peer {

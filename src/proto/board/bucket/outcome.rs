@@ -251,25 +251,12 @@ impl Bucket {
                     coverage,
                 }),
                 (Some(_), None) if matches!(goal, Goal::Get) => Err(CallError::NotFound),
-                (Some(coverage), None) => {
-                    let (node, version) = (self.owner_of(cx, &key), record.version);
-                    Ok(Reply::Written {
-                        node,
-                        version,
-                        existed,
-                        coverage,
-                    })
-                }
-                (None, _) => {
-                    assert!(coverage.acks > 0, "what is acknowledged is on storage");
-                    let (node, version) = (self.owner_of(cx, &key), record.version);
-                    Ok(Reply::Written {
-                        node,
-                        version,
-                        existed,
-                        coverage,
-                    })
-                }
+                (found, _) => Ok(Reply::Written {
+                    node: self.owner_of(cx, &key),
+                    version: record.version,
+                    existed,
+                    coverage: found.unwrap_or(coverage),
+                }),
             };
             cx.out.answer(call, result);
             if !complete {

@@ -15,7 +15,7 @@ use roundel_base::call::{Consistency, NodeRef};
 use roundel_base::endpoint::SocketAddr;
 use roundel_base::id::Id;
 use roundel_base::item::{Item, Key};
-use roundel_base::member::{ClusterId, Contact, RingMode, Standing};
+use roundel_base::member::{ClusterId, Contact, Entry, RingMode, Standing};
 use roundel_base::store::{Batch, Change};
 use roundel_base::version::Version;
 use roundel_wire::peer::{Agreement, Knowledge};
@@ -271,9 +271,18 @@ impl Context {
         self.is_diskless() && self.present_holders().is_empty()
     }
 
+    /// The roster's entry for a board. `None` if there is no roster or no such entry.
+    pub(in crate::board) fn roster_entry(&self, id: &Id) -> Option<&Entry> {
+        self.roster.as_ref()?.entry(id)
+    }
+
+    /// The roster's contact for a board. `None` if there is no roster or no such contact.
+    pub(in crate::board) fn roster_contact(&self, id: &Id) -> Option<&Contact> {
+        self.roster.as_ref()?.contact(id)
+    }
+
     pub(in crate::board) fn standing_of(&self, id: &Id) -> Option<Standing> {
-        let entry = self.roster.as_ref().and_then(|roster| roster.entry(id));
-        entry.map(|entry| entry.standing)
+        self.roster_entry(id).map(|entry| entry.standing)
     }
 
     /// This board may lay out operations on the key: it holds a copy, or knows the whole roster.
@@ -316,7 +325,7 @@ impl Context {
     }
 
     pub(in crate::board) fn node_ref(&self, id: &Id) -> NodeRef {
-        let contact = self.roster.as_ref().and_then(|roster| roster.contact(id));
+        let contact = self.roster_contact(id);
         let mine = *id == self.me;
         NodeRef {
             id: *id,

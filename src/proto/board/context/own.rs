@@ -128,7 +128,7 @@ impl Context {
     /// Another board is there that stays.
     pub(in crate::board) fn has_takers(&self) -> bool {
         self.present_others().iter().any(|id| {
-            let entry = self.roster.as_ref().and_then(|roster| roster.entry(id));
+            let entry = self.roster_entry(id);
             entry.is_some_and(|e| matches!(e.standing, Standing::Member | Standing::Joining))
         })
     }

@@ -279,12 +279,12 @@ impl Duty {
 }
 
 fn start_of(cx: &Context, id: &Id) -> u64 {
-    let contact = cx.roster.as_ref().and_then(|roster| roster.contact(id));
+    let contact = cx.roster_contact(id);
     contact.map_or(0, |contact| contact.boot)
 }
 
 fn is_outdated(cx: &Context, id: &Id) -> bool {
-    let contact = cx.roster.as_ref().and_then(|roster| roster.contact(id));
+    let contact = cx.roster_contact(id);
     *id != cx.me && !contact.is_some_and(|it| it.lists_protocol(VERSION_ENCRYPTED))
 }
 

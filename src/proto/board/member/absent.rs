@@ -79,7 +79,7 @@ impl Member {
 
     /// A majority of those that hold copies gives the board up; the copies restore what it held.
     fn count_votes(&mut self, cx: &mut Context, board: &Id) {
-        let entry = cx.roster.as_ref().and_then(|roster| roster.entry(board));
+        let entry = cx.roster_entry(board);
         let Some(entry) = entry.filter(|entry| entry.standing.belongs()).cloned() else {
             return;
         };
@@ -106,7 +106,7 @@ impl Member {
     }
 
     fn generation_of(&self, cx: &Context, board: &Id) -> Option<u32> {
-        let entry = cx.roster.as_ref().and_then(|roster| roster.entry(board));
+        let entry = cx.roster_entry(board);
         entry.map(|entry| entry.generation)
     }
 

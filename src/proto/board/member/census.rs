@@ -123,7 +123,7 @@ impl Member {
             return;
         };
         let entry = census.entry;
-        let known = cx.roster.as_ref().and_then(|it| it.entry(&entry.id));
+        let known = cx.roster_entry(&entry.id);
         let (votes, needed) = self.give_up_votes(cx, &entry.id);
         if census.present < majority(census.counted) {
             cx.counters.count("censuses_of_a_minority");

@@ -72,7 +72,7 @@ impl Member {
         cx: &mut Context,
         call: Option<CallId>,
     ) -> Result<Option<Reply>, CallError> {
-        let mine = cx.roster.as_ref().and_then(|r| r.entry(&cx.me));
+        let mine = cx.roster_entry(&cx.me);
         let Some(mine) = mine.cloned() else {
             return Err(CallError::unavailable("no ring yet"));
         };

@@ -233,13 +233,7 @@ impl Member {
         let roster = cx.roster.as_ref().filter(|roster| roster.has(id));
         let contact = roster.and_then(|roster| roster.contact(id));
         if let Some(contact) = contact.filter(|contact| contact.id != cx.me) {
-            let peer = Peer {
-                id: contact.id,
-                boot: contact.boot,
-                renewal: contact.renewal,
-                endpoint: contact.endpoint,
-            };
-            cx.detector.add(cx.now.time, peer);
+            cx.detector.add(cx.now.time, Peer::from(contact));
         }
     }
 
@@ -332,7 +326,7 @@ impl Member {
 
     pub(in crate::board) fn gossip_round(&mut self, cx: &mut Context) {
         self.own_standing(cx);
-        let known = cx.roster.as_ref().and_then(|r| r.contact(&cx.me));
+        let known = cx.roster_contact(&cx.me);
         if let Some(endpoint) = known.map(|contact| contact.endpoint) {
             self.look_for_clone(cx, endpoint);
         }

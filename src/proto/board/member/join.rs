@@ -28,7 +28,7 @@ impl Member {
             return cx.notify(Notice::CallBack(*sponsor));
         }
         self.membership.joining = Some((*sponsor, cx.now.time));
-        let mine = cx.roster.as_ref().and_then(|roster| roster.entry(&cx.me));
+        let mine = cx.roster_entry(&cx.me);
         let generation = mine.map_or(0, |entry| entry.generation);
         let roster = cx.roster.as_ref().filter(|_| cx.phase == Phase::Joined);
         let body = RingCall::Join {
@@ -275,11 +275,7 @@ impl Member {
 
     /// What this board's own entry in the roster asks of it.
     pub(in crate::board) fn own_standing(&mut self, cx: &mut Context) {
-        let standing = cx
-            .roster
-            .as_ref()
-            .and_then(|r| r.entry(&cx.me))
-            .map(|e| e.standing);
+        let standing = cx.standing_of(&cx.me);
         if standing.is_some_and(Standing::belongs) {
             self.is_back(cx);
         }
@@ -310,11 +306,7 @@ impl Member {
             return;
         }
         let Some(view) = cx.view() else { return };
-        let standing = cx
-            .roster
-            .as_ref()
-            .and_then(|r| r.entry(&cx.me))
-            .map(|e| e.standing);
+        let standing = cx.standing_of(&cx.me);
         let joining = standing == Some(Standing::Joining);
         let mut open = false;
         for holder in view.old_boards().to_vec() {
@@ -363,11 +355,7 @@ impl Member {
 
     pub(in crate::board) fn check_coverage(&mut self, cx: &mut Context) {
         let Some(view) = cx.view() else { return };
-        let mine = cx
-            .roster
-            .as_ref()
-            .and_then(|roster| roster.entry(&cx.me))
-            .cloned();
+        let mine = cx.roster_entry(&cx.me).cloned();
         let Some(mine) = mine.filter(|mine| mine.standing == Standing::Joining) else {
             return;
         };
@@ -398,7 +386,7 @@ impl Member {
                 "no board answers there, or it has another key (`roundel key --help`)",
             );
         }
-        let known = cx.roster.as_ref().and_then(|r| r.contact(&cx.me));
+        let known = cx.roster_contact(&cx.me);
         let elsewhere = known.filter(|it| it.endpoint != cx.settings.endpoint);
         if let Some(clone) = elsewhere.filter(|it| it.endpoint == remote).cloned() {
             // It has ended, and the others would go on looking for this board there.

@@ -59,11 +59,7 @@ impl Member {
     /// Everything was handed over: this board's entry says so, and when that is on flash and sent
     /// it is gone.
     pub(in crate::board) fn handed_over(&mut self, cx: &mut Context) {
-        let mine = cx
-            .roster
-            .as_ref()
-            .and_then(|roster| roster.entry(&cx.me))
-            .cloned();
+        let mine = cx.roster_entry(&cx.me).cloned();
         let Some(mine) = mine.filter(|mine| mine.standing == Standing::Leaving) else {
             return;
         };
@@ -80,11 +76,7 @@ impl Member {
 
     /// After a store of the roster: a leave that is complete ends here.
     pub(in crate::board) fn finish_leave(&mut self, cx: &mut Context) {
-        let left = cx
-            .roster
-            .as_ref()
-            .and_then(|r| r.entry(&cx.me))
-            .map(|e| e.standing);
+        let left = cx.standing_of(&cx.me);
         if let (Leaving::HandingOver(call), Some(Standing::Left)) = (cx.leaving, left) {
             // Its entry tells the others; a farewell by datagram would overtake it.
             self.depart(cx, call);
@@ -110,11 +102,7 @@ impl Member {
             return;
         };
         cx.notify(Notice::LeaveReverts);
-        let mine = cx
-            .roster
-            .as_ref()
-            .and_then(|roster| roster.entry(&cx.me))
-            .cloned();
+        let mine = cx.roster_entry(&cx.me).cloned();
         match mine {
             Some(mine) if mine.standing == Standing::Left => {
                 // The others are told once it is on flash.
@@ -207,11 +195,7 @@ impl Member {
         id: &Id,
     ) -> Result<Reply, CallError> {
         cx.check_ring()?;
-        let entry = cx
-            .roster
-            .as_ref()
-            .and_then(|roster| roster.entry(id))
-            .cloned();
+        let entry = cx.roster_entry(id).cloned();
         let Some(entry) = entry.filter(|entry| entry.standing.belongs()) else {
             return Err(CallError::UnknownNode(*id));
         };

@@ -234,7 +234,7 @@ impl Member {
                 (None, _) => {}
             }
         }
-        let mine = cx.roster.as_ref().and_then(|r| r.entry(&cx.me));
+        let mine = cx.roster_entry(&cx.me);
         if damage.is_some() && !mine.is_some_and(|mine| mine.standing.belongs()) {
             // Nothing is left to doubt.
             self.doubt_ends(cx);
@@ -367,12 +367,7 @@ impl Member {
             .roster
             .as_mut()
             .is_some_and(|r| r.note_contact(contact.clone()));
-        let peer = Peer {
-            id: contact.id,
-            boot: contact.boot,
-            renewal: contact.renewal,
-            endpoint: contact.endpoint,
-        };
+        let peer = Peer::from(contact);
         cx.detector.add(cx.now.time, peer.clone());
         if !cx.detector.is_alive(&contact.id) || !was_present {
             cx.detector.announce(cx.now.time, peer);
@@ -458,10 +453,7 @@ impl Member {
         members.rotate_left(first);
         members.truncate(limit::SUSPECT_TOLD_MAX);
         for member in members {
-            let contact = cx
-                .roster
-                .as_ref()
-                .and_then(|roster| roster.contact(&member));
+            let contact = cx.roster_contact(&member);
             if let Some(contact) = contact {
                 let to = Route::Datagram(contact.endpoint, member);
                 cx.out.transmits.push_back(Transmit {
@@ -476,7 +468,7 @@ impl Member {
     /// A member is linked and counts as down: the word that it is back went by datagram, and may
     /// have come under a key that was not known there yet. In a ring of two nobody else tells it.
     fn greet_again(&mut self, cx: &mut Context, id: &Id) {
-        let contact = cx.roster.as_ref().and_then(|roster| roster.contact(id));
+        let contact = cx.roster_contact(id);
         if let Some(contact) = contact.cloned() {
             self.member_up(cx, &contact);
         }
@@ -497,11 +489,7 @@ impl Member {
         }
         for id in absent {
             let hinted = self.membership.hinted(&id);
-            let contact = cx
-                .roster
-                .as_ref()
-                .and_then(|r| r.contact(&id))
-                .map(|c| c.endpoint);
+            let contact = cx.roster_contact(&id).map(|c| c.endpoint);
             for endpoint in hinted.into_iter().chain(contact).take(2) {
                 if !cx.is_linked(&id) {
                     cx.open_link(endpoint, Some(id));

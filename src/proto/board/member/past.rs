@@ -32,7 +32,7 @@ impl Member {
         let Some(stamp) = self.membership.acknowledged.get(&contact.id).copied() else {
             return false;
         };
-        let seen = cx.roster.as_ref().and_then(|it| it.contact(&contact.id));
+        let seen = cx.roster_contact(&contact.id);
         let Some(life) = seen
             .map(|seen| seen.life)
             .filter(|life| *life != contact.life)
@@ -59,7 +59,7 @@ impl Member {
     /// The board at the other end of a link, or the copy that its card was put back from, has
     /// forgotten a start of it that is known here.
     pub(in crate::board) fn has_forgotten_a_start(&self, cx: &Context, contact: &Contact) -> bool {
-        let seen = cx.roster.as_ref().and_then(|it| it.contact(&contact.id));
+        let seen = cx.roster_contact(&contact.id);
         seen.is_some_and(|seen| {
             let is_later = (seen.boot, seen.renewal) >= (contact.boot, contact.renewal);
             seen.life != contact.life && is_later

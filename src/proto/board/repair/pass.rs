@@ -201,11 +201,7 @@ impl Repair {
     }
 
     pub(super) fn end_page(&mut self, cx: &mut Context) {
-        let standing = cx
-            .roster
-            .as_ref()
-            .and_then(|r| r.entry(&cx.me))
-            .map(|e| e.standing);
+        let standing = cx.standing_of(&cx.me);
         let may_lack = cx.may_lack();
         let Some(pass) = self.handover.pass.as_mut() else {
             return;
@@ -373,11 +369,7 @@ impl Repair {
             return;
         }
         let leaving = cx.is_leaving();
-        let standing = cx
-            .roster
-            .as_ref()
-            .and_then(|r| r.entry(&cx.me))
-            .map(|e| e.standing);
+        let standing = cx.standing_of(&cx.me);
         if leaving && standing == Some(Standing::Leaving) {
             if !cx.has_takers() {
                 // Whoever was to take over is leaving as well, or is gone.
