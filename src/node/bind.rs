@@ -7,12 +7,11 @@ use std::io::{self, Read, Write};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, TcpStream};
 use std::time::{Duration, Instant};
 
-use socket2::{Domain, Protocol, Socket, Type};
-
 use super::RunError;
 use roundel_base::problem::Problem;
 use roundel_config::Config;
 use roundel_config::valid::PORT_DEFAULT;
+use roundel_runtime::door;
 use roundel_runtime::udp::Sockets;
 
 /// Whoever has the port says within this whether it is a board.
@@ -198,20 +197,7 @@ fn page_listeners(address: IpAddr, everywhere: bool) -> Vec<TcpListener> {
 }
 
 fn listen(address: SocketAddr) -> io::Result<TcpListener> {
-    let socket = Socket::new(
-        Domain::for_address(address),
-        Type::STREAM,
-        Some(Protocol::TCP),
-    )?;
-    // A restarted board takes its port back although old connections linger.
-    socket.set_reuse_address(true)?;
-    if address.is_ipv6() {
-        socket.set_only_v6(true)?;
-    }
-    socket.set_nonblocking(true)?;
-    socket.bind(&address.into())?;
-    socket.listen(BACKLOG)?;
-    Ok(socket.into())
+    door::listen(address, BACKLOG)
 }
 
 #[cfg(test)]

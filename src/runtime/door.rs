@@ -14,12 +14,14 @@
 //! listener waits and goes on. End: told to stop, it accepts no more and lets exchanges under way
 //! end.
 
+use std::io;
 use std::os::fd::AsRawFd;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use nix::sys::socket::{MsgFlags, recv, send};
+use socket2::{Domain, Protocol, Socket, Type};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, timeout_at};
@@ -41,6 +43,24 @@ pub struct FrameConnection {
     pub from: SocketAddr,
     /// Its slot among those of strangers, held until the other end has proved its identity.
     pub slot: Slot,
+}
+
+/// Binds a non-blocking TCP listener. An IPv6 address takes no IPv4 connections.
+///
+/// # Errors
+/// The system's, for example when the port is in use.
+pub fn listen(address: SocketAddr, backlog: i32) -> io::Result<std::net::TcpListener> {
+    let domain = Domain::for_address(address);
+    let socket = Socket::new(domain, Type::STREAM, Some(Protocol::TCP))?;
+    // A restarted board takes its port back although old connections linger.
+    socket.set_reuse_address(true)?;
+    if address.is_ipv6() {
+        socket.set_only_v6(true)?;
+    }
+    socket.set_nonblocking(true)?;
+    socket.bind(&address.into())?;
+    socket.listen(backlog)?;
+    Ok(socket.into())
 }
 
 /// Serves one listener until `shutdown` is true or its sender is gone.

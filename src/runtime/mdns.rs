@@ -10,13 +10,12 @@ use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, SocketAddrV6};
 use std::task::Poll;
 
-use tokio::io::ReadBuf;
 use tokio::net::UdpSocket;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 
 use super::discovery::first_of;
-use super::discovery::socket::{open_multicast, open_own};
+use super::discovery::socket::{open_multicast, open_own, poll_datagram};
 use super::interface::{self, Interface, InterfaceAddress};
 use roundel_base::rng::seeded;
 use roundel_base::time::Time;
@@ -238,16 +237,8 @@ pub(super) async fn receive<K: Copy>(sockets: &BTreeMap<K, UdpSocket>) -> (K, So
     first_of(|cx| {
         for (key, socket) in sockets {
             let mut buffer = [0; PACKET_BYTES_MAX];
-            let mut into = ReadBuf::new(&mut buffer);
-            // A pending ICMP error comes out of one receive; the next has data or nothing.
-            for _ in 0..4 {
-                match socket.poll_recv_from(cx, &mut into) {
-                    Poll::Ready(Ok(from)) => {
-                        return Poll::Ready((*key, from, into.filled().to_vec()));
-                    }
-                    Poll::Ready(Err(_)) => {}
-                    Poll::Pending => break,
-                }
+            if let Poll::Ready((length, from)) = poll_datagram(socket, cx, &mut buffer) {
+                return Poll::Ready((*key, from, buffer[..length].to_vec()));
             }
         }
         Poll::Pending

@@ -9,7 +9,6 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
-use tokio::io::ReadBuf;
 use tokio::net::{TcpStream, ToSocketAddrs, UdpSocket, lookup_host};
 use tokio::time::{Instant, timeout, timeout_at};
 
@@ -18,7 +17,7 @@ use roundel_wire::device::url::Url;
 use roundel_wire::mdns::{Asked, Data, Kind, Message, PACKET_BYTES_MAX, is_same};
 
 use super::{CACHED_CONNECT_TIME_MAX, Shared};
-use crate::discovery::socket::{open_multicast, open_own};
+use crate::discovery::socket::{open_multicast, open_own, poll_datagram};
 use crate::interface::{self, Interface};
 
 const GROUP_V4: Ipv4Addr = Ipv4Addr::new(224, 0, 0, 251);
@@ -163,16 +162,8 @@ async fn receive(endpoints: &[Endpoint]) -> (&Endpoint, SocketAddr, Vec<u8>) {
     let mut buffer = vec![0; PACKET_BYTES_MAX];
     poll_fn(|cx| {
         for endpoint in endpoints {
-            let mut into = ReadBuf::new(&mut buffer);
-            // A pending ICMP error comes out of one receive; the next has data or nothing.
-            for _ in 0..4 {
-                match endpoint.socket.poll_recv_from(cx, &mut into) {
-                    Poll::Ready(Ok(from)) => {
-                        return Poll::Ready((endpoint, from, into.filled().to_vec()));
-                    }
-                    Poll::Ready(Err(_)) => {}
-                    Poll::Pending => break,
-                }
+            if let Poll::Ready((length, from)) = poll_datagram(&endpoint.socket, cx, &mut buffer) {
+                return Poll::Ready((endpoint, from, buffer[..length].to_vec()));
             }
         }
         Poll::Pending

@@ -14,11 +14,10 @@ use std::task::Poll;
 use std::time::Duration;
 
 use futures_core::Stream;
-use tokio::io::ReadBuf;
 use tokio::net::UdpSocket;
 use tokio::time::{Instant, timeout_at};
 
-use super::socket::open_own;
+use super::socket::{open_own, poll_datagram};
 use crate::interface;
 use roundel_base::endpoint::Name;
 use roundel_base::hint::HintMac;
@@ -385,15 +384,8 @@ async fn receive(sockets: &[SearchSocket]) -> (usize, SocketAddr, Vec<u8>) {
     let mut buffer = vec![0; limit::HEAD_BYTES_MAX];
     poll_fn(|cx| {
         for (index, (_, _, socket)) in sockets.iter().enumerate() {
-            let mut into = ReadBuf::new(&mut buffer);
-            for _ in 0..4 {
-                match socket.poll_recv_from(cx, &mut into) {
-                    Poll::Ready(Ok(from)) => {
-                        return Poll::Ready((index, from, into.filled().to_vec()));
-                    }
-                    Poll::Ready(Err(_)) => {}
-                    Poll::Pending => break,
-                }
+            if let Poll::Ready((length, from)) = poll_datagram(socket, cx, &mut buffer) {
+                return Poll::Ready((index, from, buffer[..length].to_vec()));
             }
         }
         Poll::Pending

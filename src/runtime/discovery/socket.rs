@@ -102,14 +102,8 @@ impl Pair {
             Some((Via::Unicast, &self.own)),
         ];
         for (via, socket) in sockets.into_iter().flatten() {
-            let mut into = ReadBuf::new(buffer);
-            // A pending ICMP error comes out of one receive; the next has data or nothing.
-            for _ in 0..4 {
-                match socket.poll_recv_from(cx, &mut into) {
-                    Poll::Ready(Ok(from)) => return Poll::Ready((via, into.filled().len(), from)),
-                    Poll::Ready(Err(_)) => {}
-                    Poll::Pending => break,
-                }
+            if let Poll::Ready((length, from)) = poll_datagram(socket, cx, buffer) {
+                return Poll::Ready((via, length, from));
             }
         }
         Poll::Pending
@@ -237,4 +231,23 @@ fn open_socket(address: IpAddr) -> io::Result<Socket> {
         socket.set_only_v6(true)?;
     }
     Ok(socket)
+}
+
+/// Polls `socket` for a datagram, and returns its length in `buffer` and its sender. Receive errors
+/// are skipped.
+pub(crate) fn poll_datagram(
+    socket: &UdpSocket,
+    cx: &mut Context<'_>,
+    buffer: &mut [u8],
+) -> Poll<(usize, SocketAddr)> {
+    let mut into = ReadBuf::new(buffer);
+    // A pending ICMP error comes out of one receive; the next has data or nothing.
+    for _ in 0..4 {
+        match socket.poll_recv_from(cx, &mut into) {
+            Poll::Ready(Ok(from)) => return Poll::Ready((into.filled().len(), from)),
+            Poll::Ready(Err(_)) => {}
+            Poll::Pending => break,
+        }
+    }
+    Poll::Pending
 }

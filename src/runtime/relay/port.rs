@@ -8,13 +8,13 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use socket2::{Domain, Protocol, Socket, Type};
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 
 use roundel_base::limit;
 
 use super::client::{self, Admitted, Kind, Said};
+use crate::door;
 use crate::rate::Rate;
 use crate::share::Shares;
 
@@ -75,14 +75,5 @@ pub(super) fn listen(
 }
 
 fn listener(address: SocketAddr) -> io::Result<TcpListener> {
-    let domain = Domain::for_address(address);
-    let socket = Socket::new(domain, Type::STREAM, Some(Protocol::TCP))?;
-    socket.set_reuse_address(true)?;
-    if address.is_ipv6() {
-        socket.set_only_v6(true)?;
-    }
-    socket.set_nonblocking(true)?;
-    socket.bind(&address.into())?;
-    socket.listen(limit::LOG_CLIENTS_MAX as i32)?;
-    TcpListener::from_std(socket.into())
+    TcpListener::from_std(door::listen(address, limit::LOG_CLIENTS_MAX as i32)?)
 }
