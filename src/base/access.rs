@@ -17,8 +17,11 @@
 
 use std::fmt;
 
+use serde::{Deserialize, Serialize};
+
 /// What a call needs, and what a caller is granted; each contains the ones before it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
 pub enum Scope {
     /// Look.
     Read,

@@ -31,10 +31,9 @@ pub(super) struct Script {
     #[serde(default, skip_serializing_if = "is_false")]
     pub(super) parallel: bool,
     /// What a caller needs.
-    #[serde(with = "scope")]
     pub(super) scope: Scope,
     /// What a run may do, whoever calls; none: what its caller may.
-    #[serde(default, with = "grant", skip_serializing_if = "Option::is_none")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) grant: Option<Scope>,
     #[serde(default, skip_serializing_if = "is_false")]
     pub(super) paused: bool,
@@ -301,39 +300,18 @@ mod shared {
     }
 }
 
-/// A scope by its word.
-mod scope {
-    use roundel_base::access::Scope;
-    use serde::{Deserialize, Deserializer, Serializer, de};
+#[cfg(test)]
+mod tests {
+    use super::*;
 
-    pub(super) fn serialize<S: Serializer>(scope: &Scope, to: S) -> Result<S::Ok, S::Error> {
-        to.serialize_str(scope.as_str())
-    }
-
-    pub(super) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Scope, D::Error> {
-        let word = String::deserialize(from)?;
-        Scope::from_word(&word).ok_or_else(|| de::Error::custom("no such scope"))
-    }
-}
-
-/// The same, where there may be none.
-mod grant {
-    use roundel_base::access::Scope;
-    use serde::{Deserializer, Serializer};
-
-    pub(super) fn serialize<S: Serializer>(
-        scope: &Option<Scope>,
-        to: S,
-    ) -> Result<S::Ok, S::Error> {
-        match scope {
-            Some(scope) => super::scope::serialize(scope, to),
-            None => to.serialize_none(),
+    #[test]
+    fn script_is_written_as_it_was_read() {
+        let head = r#"{"name":"a","code":"\"b\"","timeout":1,"scope":"#;
+        for tail in [r#""read"}"#, r#""write","grant":"admin"}"#] {
+            let text = format!("{head}{tail}");
+            let script: Script = read(&text).unwrap();
+            assert_eq!(serde_json::to_string(&script).unwrap(), text);
         }
-    }
-
-    pub(super) fn deserialize<'de, D: Deserializer<'de>>(
-        from: D,
-    ) -> Result<Option<Scope>, D::Error> {
-        super::scope::deserialize(from).map(Some)
+        assert!(read::<Script>(&format!(r#"{head}"root"}}"#)).is_none());
     }
 }
