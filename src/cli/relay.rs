@@ -120,14 +120,15 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
             lines,
             kind,
             client,
-        } => log(client, (*follow, *lines), kind.as_deref(), out).await,
+        } => log(client, *follow, *lines, kind.as_deref(), out).await,
         What::Send(send) => self::send(send, out).await,
     }
 }
 
 async fn log(
     args: &ClientArgs,
-    (follow, lines): (bool, usize),
+    follow: bool,
+    lines: usize,
     kind: Option<&str>,
     out: &mut Out,
 ) -> Result<(), Failure> {

@@ -76,8 +76,7 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
     let mut client = target::connect(&args.client).await?;
     if !args.rolling {
         let image = image(&mut client).await?.ok_or_else(no_image)?;
-        let board = (&args.client, client.address());
-        return update_board(&file, board, &image, &args, out).await;
+        return update_board(&file, &args.client, client.address(), &image, &args, out).await;
     }
     let this: NodeState = client.call_as("get_node_state", &json!({})).await?;
     let state: ClusterState = client.call_as("get_cluster_state", &json!({})).await?;
@@ -144,14 +143,15 @@ async fn roll_to(
         )?;
         return Ok(Ok(()));
     }
-    let updated = update_board(file, (&of_node, address), &image, args, out).await;
+    let updated = update_board(file, &of_node, address, &image, args, out).await;
     updated.map(Ok)
 }
 
 /// Sends the update to one board and waits for its outcome.
 async fn update_board(
     file: &UpdateFile,
-    (of_board, address): (&ClientArgs, SocketAddr),
+    of_board: &ClientArgs,
+    address: SocketAddr,
     before: &ImageState,
     args: &Args,
     out: &mut Out,

@@ -174,14 +174,15 @@ impl<B: Backend> Service<B> {
         &self,
         request: &Request,
         name: &str,
-        (fields, caller): (&Fields, Caller),
+        fields: &Fields,
+        caller: Caller,
     ) -> Option<Answer> {
         let method = request.method.as_str();
         let answered = match name {
             "session" if matches!(method, "GET" | "HEAD") => Ok(self.session(request, fields)),
             "session" => return Some(self.not_allowed("GET, HEAD")),
             "claim" | "login" | "password" | "logout" | "owner-code" => match method {
-                "POST" => self.owner_asks(request, name, (fields, caller)).await,
+                "POST" => self.owner_asks(request, name, fields, caller).await,
                 _ => return Some(self.not_allowed("POST")),
             },
             _ => return None,
@@ -195,7 +196,8 @@ impl<B: Backend> Service<B> {
         &self,
         request: &Request,
         name: &str,
-        (fields, caller): (&Fields, Caller),
+        fields: &Fields,
+        caller: Caller,
     ) -> Result<Answer, Refusal> {
         admit_json(fields)?;
         if request.transport == Transport::Udp || !is_private(request) {

@@ -120,10 +120,7 @@ impl<B: Backend> Service<B> {
             });
         }
         match path {
-            RPC => {
-                self.rpc_own(request, fields, (method, query), visitor)
-                    .await
-            }
+            RPC => self.rpc_own(request, fields, method, query, visitor).await,
             JSON_RPC => self.rpc_plain(request, fields, visitor).await,
             CHORD if matches!(method, "POST" | "PUT") => {
                 admit_json(fields)?;
@@ -140,7 +137,7 @@ impl<B: Backend> Service<B> {
             CHALLENGE | "/healthz" | "/metrics" | "/description.xml" => {
                 Ok(self.not_allowed("GET, HEAD"))
             }
-            _ if is_page(path) => Ok(self.page(request, path, (fields, caller)).await),
+            _ if is_page(path) => Ok(self.page(request, path, fields, caller).await),
             _ => {
                 if let Some(answer) = self.upnp(request, fields, path, caller).await {
                     return answer;
@@ -159,7 +156,8 @@ impl<B: Backend> Service<B> {
         &self,
         request: &Request,
         fields: &Fields,
-        (method, query): (&str, Option<&str>),
+        method: &str,
+        query: Option<&str>,
         visitor: &Visitor,
     ) -> Result<Answer, Refusal> {
         Notation::of_answer(fields)?;

@@ -126,13 +126,14 @@ impl<B: Backend> Service<B> {
         &self,
         request: &Request,
         path: &str,
-        (fields, caller): (&Fields, Caller),
+        fields: &Fields,
+        caller: Caller,
     ) -> Answer {
         let name = path
             .strip_prefix(PRESENTATION_PATH)
             .and_then(|rest| rest.strip_prefix('/'));
         if let Some(name) = name
-            && let Some(answer) = self.owner(request, name, (fields, caller)).await
+            && let Some(answer) = self.owner(request, name, fields, caller).await
         {
             return guarded(answer);
         }
