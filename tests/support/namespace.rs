@@ -26,6 +26,7 @@ pub fn alone<T: Send>(work: impl FnOnce() -> T + Send) -> T {
         unshare(flags).expect("root may make namespaces");
         run("mount", &["--make-rprivate", "/"]);
         run("ip", &["link", "set", "lo", "up"]);
+        reserve_board_ports();
         work()
     };
     let joined = thread::scope(|scope| scope.spawn(run).join());
@@ -36,6 +37,13 @@ pub fn alone<T: Send>(work: impl FnOnce() -> T + Send) -> T {
 pub fn exclusive<T: Send>(work: impl FnOnce() -> T + Send) -> T {
     let _turn = ONE_AT_A_TIME.lock().unwrap_or_else(PoisonError::into_inner);
     alone(work)
+}
+
+/// Keeps clients in the calling thread's network namespace off the ports that boards listen on,
+/// which lie in Linux's range of ephemeral ports.
+pub fn reserve_board_ports() {
+    let list = "/proc/sys/net/ipv4/ip_local_reserved_ports";
+    std::fs::write(list, "38400-38431,55551").expect("root may configure its own namespace");
 }
 
 /// Runs a program that must succeed.
@@ -79,6 +87,8 @@ impl Lan {
             let port = format!("p{host}");
             ip(&["netns", "add", &name]);
             ip(&["-n", &name, "link", "set", "lo", "up"]);
+            let reserved = enter(&name, reserve_board_ports).join();
+            reserved.expect("the ports are reserved");
             let peer = ["peer", "name", "eth0", "netns", &name];
             let link = ["-n", &bridge, "link", "add", &port, "type", "veth"];
             ip(&[&link[..], &peer[..]].concat());

@@ -155,6 +155,7 @@ impl Lab {
                 netns::ip(Some(&namespace), "link set lo up\n");
                 let agent = Agent::enter(&namespace);
                 agent.run(without_address_detection);
+                agent.run(crate::namespace::reserve_board_ports);
                 let [high, low] = (index as u16 + 1).to_be_bytes();
                 Board {
                     port: format!("v{}", index + 1),
