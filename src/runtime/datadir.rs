@@ -222,10 +222,8 @@ mod tests {
 
     /// Only root can give files away, and only root locks others out.
     #[test]
+    #[ignore = "needs root: ./tests/run"]
     fn what_root_writes_is_the_directorys_owners() {
-        if !geteuid().is_root() {
-            return;
-        }
         const OWNER: Owner = (4_321, 4_322);
         let temp = tempfile::tempdir().unwrap();
         lchown(temp.path(), Some(OWNER.0), Some(OWNER.1)).unwrap();

@@ -166,12 +166,16 @@ mod tests {
         fs::create_dir(&open).unwrap();
         fs::set_permissions(&open, Permissions::from_mode(0o755)).unwrap();
         assert!(matches!(make_private(&open), Err(Unfit::Foreign)));
-        if nix::unistd::geteuid().is_root() {
-            let foreign = temp.path().join("foreign");
-            make_private(&foreign).unwrap();
-            std::os::unix::fs::chown(&foreign, Some(12_345), None).unwrap();
-            assert!(matches!(make_private(&foreign), Err(Unfit::Foreign)));
-        }
+    }
+
+    #[test]
+    #[ignore = "needs root: ./tests/run"]
+    fn directory_of_another_user_is_refused() {
+        let temp = tempfile::tempdir().unwrap();
+        let foreign = temp.path().join("foreign");
+        make_private(&foreign).unwrap();
+        std::os::unix::fs::chown(&foreign, Some(12_345), None).unwrap();
+        assert!(matches!(make_private(&foreign), Err(Unfit::Foreign)));
     }
 
     #[test]

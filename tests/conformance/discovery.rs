@@ -120,6 +120,7 @@ fn start_all(lan: &Lan, count: usize) -> Vec<Board> {
 }
 
 #[test]
+#[ignore = "needs root: ./tests/run"]
 fn boards_on_one_lan_hear_each_other_and_the_farewell() {
     let lan = Lan::new(3);
     let mut boards = start_all(&lan, 3);
@@ -142,6 +143,7 @@ fn boards_on_one_lan_hear_each_other_and_the_farewell() {
 }
 
 #[test]
+#[ignore = "needs root: ./tests/run"]
 fn thirty_boards_started_together_hear_each_other() {
     let lan = Lan::new(30);
     let boards = start_all(&lan, 30);
@@ -171,6 +173,7 @@ impl Drop for Running {
 }
 
 #[test]
+#[ignore = "needs root: ./tests/run"]
 fn other_control_points_see_every_board_and_nothing_malformed() {
     let lan = Lan::new(3);
     let dir = tempfile::tempdir().unwrap();
@@ -226,6 +229,7 @@ fn other_control_points_see_every_board_and_nothing_malformed() {
 }
 
 #[test]
+#[ignore = "needs root: ./tests/run"]
 fn answers_of_the_crate_alone_are_enough() {
     let lan = Lan::new(2);
     lan.ip(0, &["route", "add", "default", "via", "192.0.2.2"]);
@@ -240,6 +244,7 @@ fn answers_of_the_crate_alone_are_enough() {
 }
 
 #[test]
+#[ignore = "needs root: ./tests/run"]
 fn board_with_no_multicast_route_finds_and_is_found() {
     let lan = Lan::new(2);
     let mut unnamed = settings(0);
@@ -252,6 +257,7 @@ fn board_with_no_multicast_route_finds_and_is_found() {
 }
 
 #[test]
+#[ignore = "needs root: ./tests/run"]
 fn interface_that_comes_later_is_taken_up_and_a_changed_address_is_told() {
     let lan = Lan::new(2);
     lan.ip(0, &["address", "flush", "dev", "eth0"]);
@@ -281,6 +287,7 @@ fn interface_that_comes_later_is_taken_up_and_a_changed_address_is_told() {
 }
 
 #[test]
+#[ignore = "needs root: ./tests/run"]
 fn carrier_that_comes_back_is_announced_on_anew() {
     let lan = Lan::new(2);
     lan.set_port(0, "down");
@@ -299,6 +306,7 @@ fn carrier_that_comes_back_is_announced_on_anew() {
 }
 
 #[test]
+#[ignore = "needs root: ./tests/run"]
 fn ipv6_alone_is_enough() {
     let lan = Lan::new(2);
     let boards: Vec<_> = (0..2)
@@ -322,6 +330,7 @@ fn ipv6_alone_is_enough() {
 }
 
 #[test]
+#[ignore = "needs root: ./tests/run"]
 fn boards_share_one_host_on_loopback() {
     let lan = Lan::new(1);
     let boards: Vec<_> = (0..3)
@@ -362,6 +371,7 @@ fn boards_share_one_host_on_loopback() {
 }
 
 #[test]
+#[ignore = "needs root: ./tests/run"]
 fn search_on_an_interface_that_is_not_there_says_so() {
     let lan = Lan::new(1);
     let error = enter(&lan.host(0), || {
@@ -375,6 +385,7 @@ fn search_on_an_interface_that_is_not_there_says_so() {
 }
 
 #[test]
+#[ignore = "needs root: ./tests/run"]
 fn probe_reports_what_discovery_depends_on() {
     let lan = Lan::new(2);
     lan.ip(0, &["route", "add", "default", "via", "192.0.2.2"]);

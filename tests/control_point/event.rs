@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use roundel_test_support::lab::Lab;
 use roundel_test_support::lab::node::Node;
-use roundel_test_support::wait::{is_long, until, until_timed};
+use roundel_test_support::wait::{until, until_timed};
 use serde_json::{Value, json};
 
 use crate::ROUNDEL;
@@ -104,7 +104,17 @@ fn subscribe(lab: &Lab, board: usize, to: SocketAddr, fields: String) -> String 
 }
 
 #[test]
-fn subscriber_that_never_answers_costs_one_connection_and_is_dropped() {
+fn subscriber_that_never_answers_costs_one_connection() {
+    serve_silent_subscriber(false);
+}
+
+#[test]
+#[ignore = "waits for three events to time out: ./tests/run --long"]
+fn subscriber_that_never_answers_is_dropped() {
+    serve_silent_subscriber(true);
+}
+
+fn serve_silent_subscriber(until_dropped: bool) {
     let lab = Lab::new(ROUNDEL, "cp-silent", 2);
     let node = Node::start(&lab, 0);
     let (at, taken) = silent_subscriber(&lab, 1);
@@ -137,7 +147,7 @@ fn subscriber_that_never_answers_costs_one_connection_and_is_dropped() {
         1,
         "one event at a time waits for it"
     );
-    if !is_long() {
+    if !until_dropped {
         return;
     }
     let dropped = || match taken.load(Ordering::SeqCst) {

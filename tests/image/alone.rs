@@ -46,11 +46,8 @@ fn another_key(lab: &Lab) -> String {
 }
 
 #[test]
+#[ignore = "boots four machines: ./tests/run --long"]
 fn guests_of_one_key_form_a_ring_by_link_local_addresses_and_another_stays_out() {
-    if !wait::is_long() {
-        println!("left out: four machines at once; ./tests/run --long boots them");
-        return;
-    }
     let lab = Lab::new(ROUNDEL, "alone", 1);
     lab.board(0).ip("addr add 169.254.255.1/16 dev eth0\n");
     let out = lab.directory().join("image");

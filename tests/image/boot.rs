@@ -15,8 +15,8 @@ use roundel_test_support::lab::node::{self, Node, Start};
 use roundel_test_support::wait;
 use serde_json::{Value, json};
 
+use crate::ROUNDEL;
 use crate::guest::{self, Guest, Machine, READY_TIME_MAX};
-use crate::{ROUNDEL, left_out};
 
 /// A guest is in a ring within this after it is ready: an emulated machine is slow.
 pub const RING_TIME_MAX: Duration = Duration::from_secs(60);
@@ -255,10 +255,7 @@ pub fn memory(guest: &mut Guest<'_>) {
 }
 
 #[test]
-fn an_image_verifies_is_small_and_is_built_the_same_again() {
-    if !left_out::has_time("boot::an_image_verifies_is_small_and_is_built_the_same_again") {
-        return;
-    }
+fn the_image_verifies_and_is_small() {
     let said = guest::verify(image());
     println!("{said}");
     let root = said
@@ -271,10 +268,11 @@ fn an_image_verifies_is_small_and_is_built_the_same_again() {
     let bytes = fs::metadata(image()).expect("it is there").len();
     println!("image: {:.1} MB (goal 40)", bytes as f64 / 1e6);
     assert!(bytes <= 40_000_000, "{bytes} bytes");
-    if !wait::is_long() {
-        println!("left out: a second image of this commit; ./tests/run --long builds it");
-        return;
-    }
+}
+
+#[test]
+#[ignore = "builds a second image: ./tests/run --long"]
+fn the_image_is_reproducible() {
     let out = tempfile::tempdir().expect("a directory");
     let again = guest::build("aarch64-virt", &[], out.path());
     let same = fs::read(image()).expect("it is there") == fs::read(again).expect("it is there");
@@ -283,9 +281,6 @@ fn an_image_verifies_is_small_and_is_built_the_same_again() {
 
 #[test]
 fn the_image_boots_joins_a_ring_and_comes_back_after_a_power_cut() {
-    if !left_out::has_time("boot::the_image_boots_joins_a_ring_and_comes_back_after_a_power_cut") {
-        return;
-    }
     // Boards pair in the ten minutes after their first start, and a busy machine builds for longer.
     let image = image();
     let lab = Lab::new(ROUNDEL, "image", 3);

@@ -50,11 +50,8 @@ fn wait_until_kept(guest: &Guest<'_>) {
 }
 
 #[test]
+#[ignore = "boots a dozen times: ./tests/run --long"]
 fn a_power_cut_at_any_moment_of_an_update_in_a_ring_loses_nothing() {
-    if !wait::is_long() {
-        println!("left out: it starts the machine a dozen times; ./tests/run --long does");
-        return;
-    }
     let lab = Lab::new(ROUNDEL, "update-cut", 1);
     let bench = Bench::new(&lab);
     let node = [update::neighbour(&lab)];

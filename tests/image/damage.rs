@@ -59,7 +59,7 @@ fn problems(guest: &Guest<'_>) -> String {
 }
 
 #[test]
-fn a_damaged_data_partition_is_repaired_and_a_lost_one_leaves_the_board_diskless() {
+fn a_damaged_data_partition_is_repaired() {
     let lab = Lab::new(ROUNDEL, "damage", 1);
     lab.board(0).ip("addr add 169.254.255.1/16 dev eth0\n");
     let card = boot::card_of(&lab, boot::image(), 0);
@@ -79,11 +79,19 @@ fn a_damaged_data_partition_is_repaired_and_a_lost_one_leaves_the_board_diskless
     wait_for_value(&guest, "kept", "here");
     put(&guest, "kept", "still");
     guest.cut_power();
+}
 
-    if !wait::is_long() {
-        println!("left out: a partition that is lost; ./tests/run --long has one");
-        return;
-    }
+#[test]
+#[ignore = "boots twice: ./tests/run --long"]
+fn a_lost_data_partition_leaves_the_board_diskless() {
+    let lab = Lab::new(ROUNDEL, "lost", 1);
+    lab.board(0).ip("addr add 169.254.255.1/16 dev eth0\n");
+    let card = boot::card_of(&lab, boot::image(), 0);
+    let mut guest = boot::power_on(&lab, 0, &card);
+    guest.wait_ready();
+    put(&guest, "kept", "here");
+    guest.cut_power();
+
     lose_everything(&card.0);
     let mut guest = boot::power_on(&lab, 0, &card);
     guest.wait_ready();

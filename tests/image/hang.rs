@@ -76,11 +76,8 @@ fn limit(guest: &mut Guest<'_>, script: &str, from: &str, to: &str) {
 }
 
 #[test]
+#[ignore = "waits for the watchdog: ./tests/run --long"]
 fn a_board_that_hangs_shows_it_and_is_restarted_by_its_watchdog() {
-    if !wait::is_long() {
-        println!("left out: it waits for a watchdog; ./tests/run --long does");
-        return;
-    }
     let lab = Lab::new(ROUNDEL, "hang", 1);
     let _dhcp = Dhcp::start(&lab);
     let (card, boot) = boot::card_of(&lab, boot::image(), 0);

@@ -1,12 +1,12 @@
 //! Installed as the manual says, the program does its main job where nobody saw the checkout.
 
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::process::{Command, Output};
 
 use roundel_test_support::lab::Lab;
 use roundel_test_support::wait;
 
-use crate::{ROUNDEL, guest, left_out};
+use crate::{ROUNDEL, guest};
 
 /// Three boards meet, one dies, nothing is lost.
 fn does_its_job(program: &Path) {
@@ -17,39 +17,42 @@ fn does_its_job(program: &Path) {
     assert!(said.contains("nothing with it"), "{said}");
 }
 
-/// Without `--long` Cargo only chooses the package, and is stopped by a feature that there is not:
-/// it would build everything anew.
-#[test]
-fn cargo_installs_it_from_a_repository() {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let home = tempfile::tempdir().expect("a directory");
-    let mut cargo = Command::new("cargo");
-    cargo
+/// Runs `cargo install` on this repository, with `home` as the installation root.
+fn cargo_install(home: &Path, options: &[&str]) -> Output {
+    Command::new("cargo")
         .args(["install", "--locked", "--git"])
-        .arg(format!("file://{}", root.display()))
+        .arg(concat!("file://", env!("CARGO_MANIFEST_DIR")))
         .arg("--root")
-        .arg(home.path())
-        .env("CARGO_TARGET_DIR", home.path().join("target"))
-        .current_dir(home.path());
-    if !wait::is_long() {
-        cargo.args(["--features", "none-such"]);
-    }
-    let output = cargo.output().expect("cargo runs");
-    let said = String::from_utf8_lossy(&output.stderr);
-    if !wait::is_long() {
-        let chosen = "the package 'roundel' does not contain this feature";
-        assert!(said.contains(chosen), "{said}");
-        return;
-    }
-    assert!(output.status.success(), "{said}");
+        .arg(home)
+        .args(options)
+        .env("CARGO_TARGET_DIR", home.join("target"))
+        .current_dir(home)
+        .output()
+        .expect("cargo runs")
+}
+
+/// An unknown feature stops Cargo after it has chosen the package, and before it builds anything.
+#[test]
+fn cargo_install_chooses_the_right_package() {
+    let home = tempfile::tempdir().expect("a directory");
+    let output = cargo_install(home.path(), &["--features", "none-such"]);
+    let errors = String::from_utf8_lossy(&output.stderr);
+    let chosen = "the package 'roundel' does not contain this feature";
+    assert!(errors.contains(chosen), "{errors}");
+}
+
+#[test]
+#[ignore = "compiles everything again: ./tests/run --long"]
+fn cargo_install_builds_a_working_program() {
+    let home = tempfile::tempdir().expect("a directory");
+    let output = cargo_install(home.path(), &[]);
+    let errors = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success(), "{errors}");
     does_its_job(&home.path().join("bin/roundel"));
 }
 
 #[test]
 fn the_archive_has_the_program_and_its_pages() {
-    if !left_out::has_time("install::the_archive_has_the_program_and_its_pages") {
-        return;
-    }
     // The one that runs here is built for the long run alone.
     let own = Path::new(ROUNDEL).to_owned();
     let binary = if wait::is_long() {

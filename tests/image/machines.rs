@@ -60,24 +60,14 @@ fn runs_a_script(nodes: &[Node<'_>], guest: &mut Guest<'_>) {
     wait::until("a script on the guest", Duration::from_secs(120), job);
 }
 
-/// Whether the run is one that boots it.
-fn is_run(board: &str) -> bool {
-    if !wait::is_long() {
-        println!("left out: {board}; ./tests/run --long boots it");
-    }
-    wait::is_long()
-}
-
 #[test]
+#[ignore = "boots another machine: ./tests/run --long"]
 fn a_board_of_32_bits_boots_and_joins_a_ring() {
-    if is_run("armv7-virt") {
-        boots_and_joins("armv7-virt");
-    }
+    boots_and_joins("armv7-virt");
 }
 
 #[test]
+#[ignore = "boots another machine: ./tests/run --long"]
 fn a_raspberry_pi_boots_and_joins_a_ring() {
-    if is_run("raspi3b") {
-        boots_and_joins("raspi3b");
-    }
+    boots_and_joins("raspi3b");
 }

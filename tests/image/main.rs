@@ -12,7 +12,6 @@ mod damage;
 mod guest;
 mod hang;
 mod install;
-mod left_out;
 mod machines;
 mod medium;
 mod package;

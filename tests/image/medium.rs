@@ -11,7 +11,7 @@ use roundel_test_support::wait;
 use serde_json::json;
 
 use crate::guest::{self, Guest, Machine};
-use crate::{ROUNDEL, boot, left_out};
+use crate::{ROUNDEL, boot};
 
 /// roundel ends in order, the store is copied, roundel starts: five times what it takes here.
 const MOVE_TIME_MAX: Duration = Duration::from_secs(60);
@@ -168,9 +168,6 @@ fn sees_what_starts(guest: &mut Guest<'_>) {
 
 #[test]
 fn a_usb_disk_is_the_medium_and_is_told_when_it_is_away() {
-    if !left_out::has_time("medium::a_usb_disk_is_the_medium_and_is_told_when_it_is_away") {
-        return;
-    }
     let lab = Lab::new(ROUNDEL, "medium", 1);
     lab.board(0).ip("addr add 169.254.255.1/16 dev eth0\n");
     let card = guest::card(boot::image(), lab.directory());

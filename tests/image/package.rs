@@ -6,7 +6,7 @@ use std::process::Command;
 use roundel_test_support::lab::Lab;
 use roundel_test_support::wait;
 
-use crate::{ROUNDEL, guest, left_out};
+use crate::{ROUNDEL, guest};
 
 /// Makes a package and gives its path.
 fn make(architecture: &str, binary: &Path) -> PathBuf {
@@ -57,9 +57,6 @@ fn the_package_is_installed_started_and_removed() {
 
 #[test]
 fn packages_for_the_boards_have_their_binary() {
-    if !left_out::has_time("package::packages_for_the_boards_have_their_binary") {
-        return;
-    }
     // What the one that is flashed most may take.
     // The code of the others is longer by what their instructions take.
     let mut wanted = vec![("arm64", "aarch64", "ARM aarch64", 7_740_000)];

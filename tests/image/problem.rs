@@ -4,15 +4,12 @@ use roundel_test_support::lab::Lab;
 use roundel_test_support::wait;
 use serde_json::json;
 
+use crate::ROUNDEL;
 use crate::boot::{self, RING_TIME_MAX};
 use crate::guest::{self, Guest, Machine};
-use crate::{ROUNDEL, left_out};
 
 #[test]
 fn a_guest_with_malformed_files_starts_and_says_what_is_wrong() {
-    if !left_out::has_time("problem::a_guest_with_malformed_files_starts_and_says_what_is_wrong") {
-        return;
-    }
     let lab = Lab::new(ROUNDEL, "problem", 1);
     lab.board(0).ip("addr add 169.254.255.1/16 dev eth0\n");
     let card = guest::card(boot::image(), lab.directory());

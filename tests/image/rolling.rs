@@ -81,11 +81,8 @@ fn power_on_again<'a>(
 }
 
 #[test]
+#[ignore = "boots two machines twice: ./tests/run --long"]
 fn a_rolling_update_has_one_board_restart_at_a_time() {
-    if !wait::is_long() {
-        println!("left out: two machines start twice; ./tests/run --long does");
-        return;
-    }
     let lab = Lab::new(ROUNDEL, "rolling", 1);
     let _dhcp = Dhcp::start(&lab);
     let cards = [0, 1].map(|number| boot::card_of(&lab, &update::name("img.zst"), number));

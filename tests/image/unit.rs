@@ -3,12 +3,12 @@
 use std::process::Command;
 use std::time::Instant;
 
-use roundel_test_support::wait;
-
 use crate::guest;
 
 /// Cases of each property: an emulated processor has a tenth of the speed.
 const CASES: &str = "32";
+/// Modules whose tests install a seccomp filter, which qemu-user does not support.
+const NEED_SECCOMP: [&str; 2] = ["worker::tests::", "worker::inside::sandbox::"];
 
 fn run(architecture: &str) {
     let emulator = match architecture {
@@ -28,7 +28,8 @@ fn run(architecture: &str) {
 fn run_one(architecture: &str, emulator: &str, tests: &str) {
     let start = Instant::now();
     let output = Command::new(emulator)
-        .arg(tests)
+        .args([tests, "--include-ignored"])
+        .args(NEED_SECCOMP.iter().flat_map(|module| ["--skip", module]))
         .current_dir(env!("CARGO_MANIFEST_DIR"))
         .env("PROPTEST_CASES", CASES)
         .output()
@@ -44,13 +45,8 @@ fn run_one(architecture: &str, emulator: &str, tests: &str) {
 }
 
 #[test]
+#[ignore = "emulates two processors: ./tests/run --long"]
 fn the_unit_tests_pass_on_the_boards_architectures() {
-    if !wait::is_long() {
-        println!(
-            "left out: the unit tests run on this processor; ./tests/run --long emulates them"
-        );
-        return;
-    }
     run("aarch64");
     run("armv7");
 }

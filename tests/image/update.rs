@@ -17,9 +17,9 @@ use roundel_test_support::lab::node::{Node, Start};
 use roundel_test_support::{process, wait};
 use serde_json::{Value, json};
 
+use crate::ROUNDEL;
 use crate::boot::{self, Dhcp, boot_files};
 use crate::guest::{self, Guest, Machine};
-use crate::{ROUNDEL, left_out};
 
 const BOARD: &str = "aarch64-virt";
 /// An update is sent, written, checked and the machine shut down within this.
@@ -184,9 +184,6 @@ fn verify(folder: &Path) -> (Option<i32>, String) {
 
 #[test]
 fn an_update_beside_its_image_is_verified_with_it() {
-    if !left_out::has_time("update::an_update_beside_its_image_is_verified_with_it") {
-        return;
-    }
     let folder = tempfile::tempdir_in(images()).expect("a directory");
     for ending in ["img.zst", "bmap", "sbom.json"] {
         let from = name(ending);
@@ -265,11 +262,6 @@ fn cannot_boot_what_was_refused(guest: &mut Guest<'_>) {
 
 #[test]
 fn a_good_update_is_kept_and_every_other_leaves_the_board_as_it_was() {
-    if !left_out::has_time(
-        "update::a_good_update_is_kept_and_every_other_leaves_the_board_as_it_was",
-    ) {
-        return;
-    }
     let lab = Lab::new(ROUNDEL, "update", 1);
     let bench = Bench::new(&lab);
     let mut guest = bench.start();
@@ -336,11 +328,8 @@ fn a_good_update_is_kept_and_every_other_leaves_the_board_as_it_was() {
 }
 
 #[test]
+#[ignore = "boots three times: ./tests/run --long"]
 fn an_update_whose_program_ends_again_and_again_is_given_up() {
-    if !wait::is_long() {
-        println!("left out: it starts the machine three times; ./tests/run --long does");
-        return;
-    }
     let lab = Lab::new(ROUNDEL, "update-ends", 1);
     let bench = Bench::new(&lab);
     let mut guest = bench.start();
@@ -364,11 +353,8 @@ fn an_update_whose_program_ends_again_and_again_is_given_up() {
 }
 
 #[test]
+#[ignore = "boots three times: ./tests/run --long"]
 fn an_update_that_hangs_at_its_start_is_given_up() {
-    if !wait::is_long() {
-        println!("left out: it starts the machine three times; ./tests/run --long does");
-        return;
-    }
     let lab = Lab::new(ROUNDEL, "update-hangs", 1);
     let bench = Bench::new(&lab);
     // Its quarter of an hour is one minute.
@@ -389,11 +375,8 @@ fn an_update_that_hangs_at_its_start_is_given_up() {
 }
 
 #[test]
+#[ignore = "boots three times: ./tests/run --long"]
 fn an_update_that_does_not_join_its_ring_in_time_is_given_up() {
-    if !wait::is_long() {
-        println!("left out: it starts the machine three times; ./tests/run --long does");
-        return;
-    }
     let lab = Lab::new(ROUNDEL, "update-apart", 1);
     let bench = Bench::new(&lab);
     let node = [neighbour(&lab)];

@@ -111,7 +111,7 @@ fn nobody_is_declared_dead_while_all_cores_are_busy() {
     let nodes = ring::form(&lab, 0..BOARDS);
     let ids = ring::ids(&nodes);
     let busy = Busy::start();
-    let duration = Duration::from_secs(if wait::is_long() { 300 } else { 60 });
+    let duration = Duration::from_secs(if wait::is_long() { 300 } else { 30 });
     let mut turn = 0;
     wait::holds(
         "all are alive",

@@ -9,7 +9,6 @@ use nix::unistd::Pid;
 use roundel_script::{Answered, Asked};
 use tokio::time::timeout;
 
-use super::inside::sandbox::can_filter;
 use super::*;
 
 /// A test program has no `main` of its own, in which a worker would begin.
@@ -89,9 +88,6 @@ fn idle(workers: &Workers) -> Vec<u32> {
 
 #[tokio::test]
 async fn the_first_job_starts_a_process_and_the_next_has_it_again() {
-    if !can_filter("the_first_job_starts_a_process_and_the_next_has_it_again") {
-        return;
-    }
     let workers = Workers::default();
     assert!(idle(&workers).is_empty());
     assert_eq!(run(&workers, text("1 + 1", 20_000)).await.unwrap(), "2");
@@ -136,9 +132,6 @@ async fn the_first_job_starts_a_process_and_the_next_has_it_again() {
 
 #[tokio::test]
 async fn what_does_not_end_is_ended_and_harms_nobody() {
-    if !can_filter("what_does_not_end_is_ended_and_harms_nobody") {
-        return;
-    }
     let workers = Workers::default();
     let time = Duration::from_millis(200);
     for code in [
@@ -168,9 +161,6 @@ async fn what_does_not_end_is_ended_and_harms_nobody() {
 
 #[tokio::test]
 async fn only_the_run_of_a_process_that_dies_is_lost() {
-    if !can_filter("only_the_run_of_a_process_that_dies_is_lost") {
-        return;
-    }
     let workers = Workers::default();
     run(&workers, job("a")).await.unwrap();
     let id = i32::try_from(idle(&workers)[0]).unwrap();
@@ -209,9 +199,6 @@ async fn only_the_run_of_a_process_that_dies_is_lost() {
 
 #[tokio::test]
 async fn full_workers_never_wait_for_each_other() {
-    if !can_filter("full_workers_never_wait_for_each_other") {
-        return;
-    }
     let workers = Workers::default();
     let mut tasks = tokio::task::JoinSet::new();
     for number in 0..2 * WORKERS_MAX {
@@ -229,9 +216,6 @@ async fn full_workers_never_wait_for_each_other() {
 
 #[tokio::test]
 async fn a_run_within_another_ends_with_its_time() {
-    if !can_filter("a_run_within_another_ends_with_its_time") {
-        return;
-    }
     let workers = Workers::default();
     let mut outer = job("a");
     outer.code = "function sum(n) { while (!n); return ring.call('deeper', 3) }".into();
@@ -265,9 +249,6 @@ impl Host for Endless {
 
 #[tokio::test]
 async fn a_realm_is_kept_until_others_need_its_place_or_its_code_changes() {
-    if !can_filter("a_realm_is_kept_until_others_need_its_place_or_its_code_changes") {
-        return;
-    }
     let workers = Workers::default();
     let count = |realm: &str, step: &str| {
         let mut job = job(realm);
@@ -286,9 +267,6 @@ async fn a_realm_is_kept_until_others_need_its_place_or_its_code_changes() {
 
 #[tokio::test]
 async fn code_is_checked_without_a_call() {
-    if !can_filter("code_is_checked_without_a_call") {
-        return;
-    }
     let workers = Workers::default();
     let check = |job: Job| {
         let ran = workers.check(job, Arc::new(Home(workers.clone())));
@@ -316,9 +294,6 @@ async fn code_is_checked_without_a_call() {
 
 #[tokio::test]
 async fn too_many_jobs_are_refused() {
-    if !can_filter("too_many_jobs_are_refused") {
-        return;
-    }
     let workers = Workers::default();
     let mut tasks = tokio::task::JoinSet::new();
     for _ in 0..WORKERS_MAX + WAITING_MAX {
@@ -344,9 +319,6 @@ async fn on(directory: &Path, script: &str) -> String {
 
 #[tokio::test]
 async fn a_worker_that_does_not_start_or_says_nonsense_is_given_up() {
-    if !can_filter("a_worker_that_does_not_start_or_says_nonsense_is_given_up") {
-        return;
-    }
     let directory = tempfile::tempdir().unwrap();
     let on = |script: &'static str| on(directory.path(), script);
     assert!(on("exit 1").await.contains("restart the board"));
@@ -386,9 +358,6 @@ const MOSTLY_SHORT: &str = "function sum(n) {
 
 #[tokio::test]
 async fn short_runs_follow_each_other_and_none_waits_for_a_loop_among_them() {
-    if !can_filter("short_runs_follow_each_other_and_none_waits_for_a_loop_among_them") {
-        return;
-    }
     let workers = Workers::default();
     let call = |params: String, time_ms| Job {
         code: MOSTLY_SHORT.into(),
@@ -431,9 +400,6 @@ async fn short_runs_follow_each_other_and_none_waits_for_a_loop_among_them() {
 
 #[tokio::test]
 async fn a_process_that_has_worked_for_long_gives_way_and_is_not_kept() {
-    if !can_filter("a_process_that_has_worked_for_long_gives_way_and_is_not_kept") {
-        return;
-    }
     let workers = Workers::default();
     let waits = "const end = Date.now() + 400; while (Date.now() < end); 1";
     let busy = tokio::spawn({

@@ -79,9 +79,8 @@ fn boards_that_die_and_come_back_run_each_occasion_once() {
 #[test]
 fn replay() {
     let seed = std::env::var("ROUNDEL_SEED").ok();
-    if let Some(seed) = seed.and_then(|seed| seed.parse().ok()) {
-        run(seed, Mutant::None, true).unwrap();
-    }
+    let seed = seed.map(|seed| seed.parse().expect("ROUNDEL_SEED is a number"));
+    run(seed.unwrap_or(0), Mutant::None, seed.is_some()).unwrap();
 }
 
 #[test]

@@ -137,6 +137,7 @@ impl Drop for SmallMedium {
 }
 
 #[test]
+#[ignore = "needs root: ./tests/run"]
 fn full_medium_stops_puts_before_it_is_full_and_removes_go_on() {
     let medium = SmallMedium::mount("24m");
     let mut options = no_levels();
@@ -165,6 +166,7 @@ fn full_medium_stops_puts_before_it_is_full_and_removes_go_on() {
 }
 
 #[test]
+#[ignore = "needs root: ./tests/run"]
 fn store_that_ran_out_of_room_keeps_serving_and_comes_back_when_there_is_room() {
     let medium = SmallMedium::mount("24m");
     let (mut bench, opened) = Bench::start(medium.0.path(), no_levels());
@@ -205,6 +207,7 @@ fn store_that_ran_out_of_room_keeps_serving_and_comes_back_when_there_is_room() 
 }
 
 #[test]
+#[ignore = "needs root: ./tests/run"]
 fn store_whose_log_was_damaged_while_it_was_full_does_not_come_back() {
     let medium = SmallMedium::mount("24m");
     let (mut bench, opened) = Bench::start(medium.0.path(), no_levels());

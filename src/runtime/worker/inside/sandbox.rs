@@ -270,18 +270,6 @@ fn filter_calls() -> io::Result<()> {
     }
 }
 
-/// Whether this is a real kernel. An emulator of a single program (qemu-user) passes calls on to
-/// one of another architecture, and has no filter of them; what needs one is left out, and said.
-#[cfg(test)]
-pub fn can_filter(test: &str) -> bool {
-    // SAFETY: prctl(2) answers a number.
-    let can = unsafe { libc::prctl(libc::PR_GET_SECCOMP) } >= 0;
-    if !can {
-        println!("left out: {test}, which an emulated system cannot confine");
-    }
-    can
-}
-
 #[cfg(test)]
 mod tests {
     use std::io::Read;
@@ -330,9 +318,6 @@ mod tests {
 
     #[test]
     fn memory_and_time_are_all_that_is_left() {
-        if !can_filter("memory_and_time_are_all_that_is_left") {
-            return;
-        }
         let status = confined(|| {
             let large = vec![1u8; 32 << 20];
             let now = std::time::SystemTime::now();
@@ -349,9 +334,6 @@ mod tests {
 
     #[test]
     fn files_sockets_processes_and_code_are_forbidden() {
-        if !can_filter("files_sockets_processes_and_code_are_forbidden") {
-            return;
-        }
         let forbidden: [fn() -> bool; 7] = [
             || fs::read("/etc/passwd").is_ok(),
             || fs::write("/tmp/roundel-sandbox", "").is_ok(),
@@ -379,9 +361,6 @@ mod tests {
 
     #[test]
     fn blocking_signals_succeeds_and_a_forbidden_call_is_still_named() {
-        if !can_filter("blocking_signals_succeeds_and_a_forbidden_call_is_still_named") {
-            return;
-        }
         let status = confined(|| SigSet::all().thread_block().is_ok());
         assert!(ends_well(status), "{status:?}");
         let (_, name) = confined(|| {
@@ -392,9 +371,6 @@ mod tests {
 
     #[test]
     fn the_first_two_descriptors_alone_stay_open() {
-        if !can_filter("the_first_two_descriptors_alone_stay_open") {
-            return;
-        }
         let status = confined(|| {
             // SAFETY: one byte is written from a byte.
             let wrote = |to| unsafe { libc::write(to, c"".as_ptr().cast(), 0) };
