@@ -45,7 +45,7 @@ def main(to: str, since: str) -> None:
     }
     with ThreadPoolExecutor(len(cases)) as pool:
         results = pool.map(lambda case: answered(to, *case), cases.values())
-        print(json.dumps(dict(zip(cases, results))))
+        print(json.dumps(dict(zip(cases, results, strict=True))))
 
 
 main(*sys.argv[1:])

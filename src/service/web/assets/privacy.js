@@ -8,12 +8,15 @@ import { find, say } from './word.js';
 
 let isOn = false;
 
+/** The switch, which page.html always has. */
+const findSwitch = () => /** @type {HTMLElement} */ (find('private-switch'));
+
 /**
  * Connects the switch.
  * @param {() => Promise<void>} refresh Reloads the session after a change.
  */
 export function start(refresh) {
-  find('private-switch').addEventListener('click', () => {
+  findSwitch().addEventListener('click', () => {
     const on = !isOn;
     const change = async () => {
       const state = await call('_set_private', { on });
@@ -40,7 +43,7 @@ export function start(refresh) {
 export function show(session) {
   isOn = session.private_ring === true;
   say(find('private-state'), isOn ? 'yes' : 'no, anybody can read');
-  const button = find('private-switch');
+  const button = findSwitch();
   button.hidden = session.may !== 'admin' || !(isOn || session.access === 'keyed');
   say(button, isOn ? 'Make public…' : 'Make private…');
 }
