@@ -21,32 +21,55 @@
 //! turns a request down by a `refusal` in the log.
 //! `stray` reconciles puts that this board accepted while it ran a release without strong keys.
 
+#[path = "client/mod.rs"]
 mod ask;
+#[path = "request.rs"]
 mod asked;
 mod call;
+#[path = "storage/mod.rs"]
 mod card;
+#[path = "leader/voter_set.rs"]
 mod choice;
+#[path = "client/operation.rs"]
 mod form;
+#[path = "forward.rs"]
 mod hold;
+#[path = "leader/mod.rs"]
 mod lead;
+#[path = "group/origin.rs"]
 mod origin;
+#[path = "snapshot.rs"]
 mod part;
+#[path = "group/retire.rs"]
 mod past;
+#[path = "group/shutdown.rs"]
 mod pause;
+#[path = "leader/lock_queue.rs"]
 mod queue;
+#[path = "storage/load.rs"]
 mod read;
+#[path = "group/recovery.rs"]
 mod recovery;
 mod refusal;
+#[path = "dry_run.rs"]
 mod rehearsal;
+#[path = "leader/quota.rs"]
 mod room;
+#[path = "group/bootstrap.rs"]
 mod search;
 mod size;
 mod stray;
+#[path = "storage/segment.rs"]
 mod stretch;
+#[path = "leader/reconfigure.rs"]
 mod tend;
+#[path = "leader/lease.rs"]
 mod term;
+#[path = "process.rs"]
 mod turn;
+#[path = "status.rs"]
 mod view;
+#[path = "storage/voter.rs"]
 mod voter;
 
 use std::collections::VecDeque;
