@@ -6,7 +6,7 @@ use serde::Serialize;
 use serde_json::value::{RawValue, to_raw_value};
 
 use roundel_base::sync::lock;
-use roundel_proto::board::Rehearsal;
+use roundel_proto::board::DryRun;
 use roundel_wire::jsonrpc::{Code, Json};
 
 use super::Failure;
@@ -20,7 +20,7 @@ const BYTES_MAX: usize = 1_000_000;
 #[derive(Debug, Default)]
 pub(super) struct Dry {
     noted: Mutex<Noted>,
-    pub(super) keys: Mutex<Rehearsal>,
+    pub(super) keys: Mutex<DryRun>,
     /// A copy of the board's; none: the run has not used it.
     pub(super) registry: Mutex<Option<Registry>>,
 }

@@ -21,21 +21,20 @@ impl Board {
 
     // Long function: one arm for each call.
     fn dispatch(&mut self, id: CallId, call: Call) -> Result<Option<Reply>, CallError> {
-        let now = self.cx.now;
         match call {
             Call::Overview => Ok(Some(self.overview())),
             Call::Join { sponsor } => self.member.join(&mut self.cx, id, sponsor),
             Call::Put { ref key, .. }
             | Call::Remove { ref key, .. }
             | Call::Get { ref key, .. }
-                if is_strong(key) && !self.strong.is_ordinary(&self.cx, now) =>
+                if is_strong(key) && !self.strong.keys_are_ordinary(&self.cx) =>
             {
-                let called = self.strong.call(&mut self.cx, now, id, &call);
+                let called = self.strong.handle_key_call(&mut self.cx, id, &call);
                 called.map(|()| None)
             }
             Call::Put { .. } | Call::Remove { .. } | Call::Get { .. } => self.ordinary(id, call),
             Call::Strong(call) => {
-                let called = self.strong.strong_call(&mut self.cx, now, id, call);
+                let called = self.strong.handle_strong_call(&mut self.cx, id, call);
                 called.map(|()| None)
             }
             Call::ListItems(page) => self.bucket.list(&mut self.cx, id, page),
@@ -60,7 +59,7 @@ impl Board {
                 self.member.leave_immediately(&mut self.cx).map(Some)
             }
             Call::Pause => {
-                self.strong.pause(&mut self.cx, now, id);
+                self.strong.prepare_stop(&mut self.cx, id);
                 Ok(None)
             }
             Call::Forget { id } => self.forget(&id).map(Some),
@@ -96,13 +95,12 @@ impl Board {
     }
 
     fn forget(&mut self, id: &Id) -> Result<Reply, CallError> {
-        let now = self.cx.now;
         let reply = match self.member.forget(&mut self.cx, id) {
             // The roster has given it up before.
-            Err(CallError::UnknownNode(_)) if self.strong.counts_on(id) => Reply::Done,
+            Err(CallError::UnknownNode(_)) if self.strong.depends_on(id) => Reply::Done,
             forgotten => forgotten?,
         };
-        self.strong.forget(&mut self.cx, now, id);
+        self.strong.declare_lost(&mut self.cx, id);
         Ok(reply)
     }
 

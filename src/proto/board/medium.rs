@@ -58,7 +58,7 @@ impl Board {
             LoadPurpose::TombstonePage => self.repair.tombstones_loaded(&mut self.cx, result),
             LoadPurpose::Renewal(key) => self.bucket.renewal_loaded(&mut self.cx, key, result),
             LoadPurpose::Sweep => self.duty.swept(&mut self.cx, result),
-            LoadPurpose::StrongRows => self.strong.rows_read(&mut self.cx, now, result),
+            LoadPurpose::StrongRows => self.strong.handle_rows(&mut self.cx, result),
         }
         self.settle();
     }
@@ -113,13 +113,15 @@ impl Board {
             | StorePurpose::DutyNote => {}
             StorePurpose::Strong(ticket) => {
                 self.strong
-                    .stored(&mut self.cx, now, ticket, outcome.is_ok())
+                    .handle_log_stored(&mut self.cx, ticket, outcome.is_ok())
             }
             StorePurpose::StrongWord(to) => {
                 self.strong
-                    .word_stored(&mut self.cx, now, to, outcome.is_ok())
+                    .handle_grant_stored(&mut self.cx, to, outcome.is_ok())
             }
-            StorePurpose::StrongFounded => self.strong.founded(&mut self.cx, now, outcome.is_ok()),
+            StorePurpose::StrongFounded => self
+                .strong
+                .handle_group_stored(&mut self.cx, outcome.is_ok()),
             StorePurpose::Program => self.program.stored(&mut self.cx, id, outcome.is_ok()),
         }
         self.settle();

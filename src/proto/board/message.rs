@@ -32,7 +32,6 @@ impl Board {
 
     // Long function: one arm for each thing that parts tell each other.
     fn hand_on(&mut self, notice: Notice) {
-        let now = self.cx.now;
         match notice {
             Notice::Frame { to, bytes, after } => {
                 let there = self.endpoint_of(&to);
@@ -95,7 +94,7 @@ impl Board {
             Notice::Strays(strays) => self.bucket.look_after_strays(&mut self.cx, strays),
             Notice::UpToDate(boards) => self.member.pass_confirmed(&mut self.cx, &boards),
             Notice::EntriesChanged => {
-                self.strong.changed(&mut self.cx, now);
+                self.strong.handle_membership_change(&mut self.cx);
                 self.program.members_changed(&mut self.cx);
                 self.bucket.operations_again(&mut self.cx);
                 self.members_changed();
@@ -108,14 +107,14 @@ impl Board {
             }
             Notice::Learnt(contact) => self.routing.learn(*contact),
             Notice::HeardOf(id) => {
-                self.strong.changed(&mut self.cx, now);
+                self.strong.handle_membership_change(&mut self.cx);
                 self.routing.heard_of(id)
             }
             Notice::RingFounded => self.found_ring(),
             Notice::RingResumed => self.resume_ring(),
             Notice::RingEntered { sponsor, anew } => self.join_ring_at(sponsor, anew),
             Notice::RingLeft { orderly } => {
-                self.strong.left(&mut self.cx, now);
+                self.strong.handle_left(&mut self.cx);
                 self.routing.leave(orderly)
             }
             Notice::JoinEnds(call) => {
@@ -132,7 +131,7 @@ impl Board {
             }
             Notice::ReadyToLeave => self.member.begin_to_leave(&mut self.cx),
             Notice::HandedOver => {
-                if !self.strong.keeps_vote(&mut self.cx, now) {
+                if !self.strong.delays_leave(&mut self.cx) {
                     self.member.handed_over(&mut self.cx);
                 }
             }
@@ -160,7 +159,6 @@ impl Board {
 
     /// A message of a board whose hello was believed.
     pub(super) fn handle_message(&mut self, from: Id, message: Message) {
-        let now = self.cx.now;
         match message {
             Message::RingCall { call, body } => self.answer_call(from, call, body),
             Message::RingReply { call, body } => {
@@ -203,13 +201,13 @@ impl Board {
                 tracing::debug!(peer = %from.short(), kind, text, "frame refused by its receiver");
                 self.cx.counters.count("frames_refused");
                 if kind == Message::STRONG {
-                    self.strong.refused_by(&mut self.cx, now, from);
+                    self.strong.handle_unsupported(&mut self.cx, from);
                 }
                 if kind == Message::PROGRAM {
                     self.program.refused_by(&mut self.cx, from);
                 }
             }
-            Message::Strong(message) => self.strong.handle(&mut self.cx, now, from, message),
+            Message::Strong(message) => self.strong.handle_message(&mut self.cx, from, message),
             Message::Program(message) => self.program_message(from, message),
             Message::Swim { .. }
             | Message::Suspect(_)
@@ -420,7 +418,6 @@ impl Board {
 
     /// The board cannot be reached: whatever waits for it goes on without.
     pub(super) fn peer_failed(&mut self, peer: &Id) {
-        let now = self.cx.now;
         self.member.hint_failed(&mut self.cx, Some(peer));
         for call in self.calls.to(peer) {
             let ended = self.calls.late(call);
@@ -429,7 +426,7 @@ impl Board {
         self.repair.fail_comparisons(&mut self.cx, peer);
         self.repair.handover_failed(&mut self.cx, peer);
         self.bucket.peer_failed(&mut self.cx, peer);
-        self.strong.gone(&mut self.cx, now, peer);
+        self.strong.handle_offline(&mut self.cx, peer);
         self.program.gone(&mut self.cx, peer);
     }
 

@@ -78,7 +78,7 @@ pub use self::context::Settings;
 use self::context::{CallPurpose, Context, Phase, Timer};
 pub use self::link::LinkEvent;
 pub use self::outbox::{Answer, LinkCommand, LinkId, Outbox, RelayedRequest, Route, Transmit};
-pub use self::strong::Rehearsal;
+pub use self::strong::DryRun;
 use crate::clock::hybrid::Hybrid;
 use crate::fingerprint::Fingerprint;
 use crate::keyring::Keys;
@@ -197,7 +197,7 @@ impl Board {
         self.member.membership.had_others = had_others;
         let vote = metas.remove(META_VOTE);
         let is_void = damage.is_some() && had_others;
-        self.strong.begin(&mut self.cx, vote.as_ref(), is_void);
+        self.strong.open(&mut self.cx, vote.as_ref(), is_void);
         if let Some(mark) = metas.remove(META_RECONCILED) {
             self.strong.restore_stray_mark(&mark);
         }
@@ -348,7 +348,7 @@ impl Board {
                 Timer::Unknown => self.unknown_due(),
                 Timer::CallBack => self.links.call_back_due(&mut self.cx),
                 Timer::Code => self.code_due(),
-                Timer::Strong => self.strong.timeout(&mut self.cx, now),
+                Timer::Strong => self.strong.handle_timeout(&mut self.cx),
                 Timer::Program => self.program.timeout(&mut self.cx),
                 Timer::Duty => self.duty.timeout(&mut self.cx),
                 // What follows from every input reads the next page.
@@ -387,7 +387,7 @@ impl Board {
     /// # Panics
     /// When the board contradicts itself: such a board writes nothing.
     pub fn poll_store(&mut self) -> Option<(StoreId, Batch)> {
-        if self.strong.flush(&mut self.cx).is_some() {
+        if self.strong.flush(&mut self.cx) {
             self.settle();
         }
         let next = self.cx.out.stores.pop_front()?;
@@ -492,7 +492,6 @@ impl Board {
 
     /// Hands on what an input has come to, until nobody has anything to tell.
     fn settle(&mut self) {
-        let now = self.cx.now;
         loop {
             self.hand_on_notices();
             while let Some(finding) = self.cx.detector.poll_finding() {
@@ -508,7 +507,7 @@ impl Board {
             self.settle_fingerprint();
             self.bucket.answer_delegated(&mut self.cx);
             self.bucket.end_errands(&mut self.cx);
-            self.strong.end_scan(&mut self.cx, now);
+            self.strong.poll_scans(&mut self.cx);
             if let Some(program) = self.program.poll() {
                 let program = Arc::new(program);
                 self.duty.program_changed(&mut self.cx, &program);
@@ -521,7 +520,7 @@ impl Board {
         }
         while let Some((id, to, packet)) = self.cx.detector.poll_transmit() {
             let knowledge = self.cx.knowledge();
-            let wall_ms = now.wall.0;
+            let wall_ms = self.cx.now.wall.0;
             let bytes = Message::Swim {
                 knowledge,
                 wall_ms,
@@ -539,3 +538,6 @@ impl Board {
         }
     }
 }
+
+#[doc(hidden)]
+pub use self::strong::DryRun as Rehearsal;

@@ -51,7 +51,7 @@ impl Board {
             successors,
             predecessor,
             health,
-            strong: self.strong.voters(&self.cx),
+            strong: self.strong.voters_view(&self.cx),
             counters,
         }))
     }
@@ -129,7 +129,7 @@ impl Board {
                 holders: members.iter().filter(|m| m.standing.holds()).count(),
             });
         }
-        troubles.extend(self.strong.troubles(&self.cx, now));
+        troubles.extend(self.strong.troubles(&self.cx));
         troubles.extend(self.program.trouble(&self.cx));
         troubles.extend(self.duty.troubles(now));
         troubles.extend(self.member.diskless_troubles(&self.cx, members));
@@ -200,7 +200,7 @@ impl Board {
             Some(Risk::Unsettled)
         } else if !filling.is_empty() {
             Some(Risk::Filling(filling))
-        } else if under_replicated == EVERY_ITEM || self.strong.votes_alone(&self.cx) {
+        } else if under_replicated == EVERY_ITEM || self.strong.is_sole_voter(&self.cx) {
             Some(Risk::Copying(None))
         } else if self.repair.handover.is_busy() || left > 0 {
             Some(Risk::Copying(Some(left)))

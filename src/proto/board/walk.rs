@@ -25,7 +25,6 @@ impl Board {
         call: CallId,
         page: PageRequest,
     ) -> Result<Option<Reply>, CallError> {
-        let now = self.cx.now;
         self.cx.check_ring()?;
         let id = self.cx.out.draw();
         let degraded = !self.cx.absent_holders().is_empty();
@@ -41,11 +40,11 @@ impl Board {
             self.walk_on(id);
         } else {
             let others = self.cx.present_holders();
-            let has_strong = self.strong.has_page(call, &page);
+            let has_strong = self.strong.covers_page(call, &page);
             let (cx, bucket) = (&mut self.cx, &mut self.bucket);
             bucket.scan_of(cx, id, call, &page, others, (degraded, has_strong));
             if has_strong {
-                self.strong.scan_page(cx, now, id, page);
+                self.strong.scan_page(cx, id, page);
             }
         }
         Ok(None)

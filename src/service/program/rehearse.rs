@@ -52,7 +52,7 @@ impl<B: Backend> Service<B> {
     /// The reply to a call on keys, after all that the run did. None: the run has no bearing on it.
     async fn rehearse(&self, dry: &Dry, call: &Call) -> Result<Option<Reply>, CallError> {
         if let Call::ScanItems(page) = call {
-            let wider = lock(&dry.keys).widen(page);
+            let wider = lock(&dry.keys).widen_page(page);
             let mut reply = self.board.call(Call::ScanItems(wider)).await?;
             if let Reply::Page {
                 items,
@@ -62,12 +62,12 @@ impl<B: Backend> Service<B> {
             } = &mut reply
             {
                 let keys = lock(&dry.keys);
-                keys.amend(page, items, next);
-                keys.amend_leases(items, leased);
+                keys.overlay_page(page, items, next);
+                keys.overlay_leases(items, leased);
             }
             return Ok(Some(reply));
         }
-        let lacking = lock(&dry.keys).lacks(call);
+        let lacking = lock(&dry.keys).missing_keys(call);
         for key in lacking {
             let get = Call::Get {
                 key: key.clone(),
@@ -81,7 +81,7 @@ impl<B: Backend> Service<B> {
                 Ok(_) | Err(CallError::NotFound) => None,
                 Err(error) => return Err(error),
             };
-            lock(&dry.keys).learn(key, found);
+            lock(&dry.keys).load_key(key, found);
         }
         let reply = lock(&dry.keys).answer(self.facts().id, self.now(), call);
         reply.transpose()

@@ -1,55 +1,43 @@
-//! What clients can ask of strong keys.
+//! Entry points for calls on strong keys, which become requests of the client.
 
-use roundel_base::call::{Call, CallError, CallId, Consistency, Reply, StrongCall, StrongReply};
-use roundel_base::limit;
-use roundel_base::time::Now;
+use std::time::Duration;
+
+use roundel_base::call::{Call, CallError, CallId, PageRequest, StrongCall};
+use roundel_base::strong::PREFIX;
 use roundel_wire::peer::strong::Wish;
 
-use super::form::{self, Form, wish_of};
-use super::{Strong, lead, size};
-use crate::board::context::Context;
+use super::Strong;
+use super::client::{ReplyKind, Submission};
+use crate::board::context::{Context, Notice};
+
+/// How long a scan waits for a page of strong keys.
+const SCAN_TIMEOUT: Duration = Duration::from_secs(3);
 
 impl Strong {
-    /// A client wants something of a strong key that ordinary keys have as well.
-    pub(in crate::board) fn call(
+    /// Starts a put, get or remove of a strong key.
+    pub(in crate::board) fn handle_key_call(
         &mut self,
         cx: &mut Context,
-        now: Now,
         id: CallId,
         call: &Call,
     ) -> Result<(), CallError> {
-        let (form, wish) = match call {
-            Call::Put { key, value, .. } => (Form::Put, form::put(key.clone(), value.clone())),
-            Call::Remove { key, .. } => (Form::Remove, form::remove(key.clone())),
-            Call::Get { key, consistency } => {
-                let may_be_old = *consistency == Consistency::One;
-                let key = key.clone();
-                (Form::Get, Wish::Read { key, may_be_old })
-            }
-            _ => return Err(CallError::Internal("no call on a key".into())),
-        };
-        self.check(cx)?;
-        self.meet_ring(cx, now);
-        self.asks.ordinary.insert(id, call.clone());
-        let wished = self.wish(cx, now, Some(id), form, wish, limit::OPERATION_TIME_MAX);
-        if wished.is_err() {
-            self.asks.ordinary.remove(&id);
-        }
-        wished?;
-        self.work(cx, now);
+        let submission = Submission::for_key_call(id, call)?;
+        self.check_available(cx)?;
+        self.follow_ring(cx);
+        self.submit(cx, submission)?;
+        self.process(cx);
         Ok(())
     }
 
-    /// A client wants something that only strong keys have.
-    pub(in crate::board) fn strong_call(
+    /// Starts a call that exists only for strong keys, such as a transaction, a watch or a lock.
+    pub(in crate::board) fn handle_strong_call(
         &mut self,
         cx: &mut Context,
-        now: Now,
         id: CallId,
         call: StrongCall,
     ) -> Result<(), CallError> {
-        self.check(cx)?;
-        self.meet_ring(cx, now);
+        self.check_available(cx)?;
+        self.follow_ring(cx);
         if cx.is_partial() {
             return Err(CallError::Invalid(
                 "a ring in mode \"partial\" has no strong keys; found one with ring_mode = \"full\""
@@ -57,44 +45,61 @@ impl Strong {
             ));
         }
         match call {
-            // Nobody has to wait for those who cannot answer.
-            StrongCall::State if !self.voters(cx).can_decide => {
-                let figures = self.voter.as_ref().map(|voter| lead::figures(voter));
-                let view = self.view(cx, figures.unwrap_or_default());
-                let reply = Reply::Strong(StrongReply::State(Box::new(view)));
+            // Without a quorum the request would only time out, so the local state is reported.
+            StrongCall::State if !self.voters_view(cx).can_decide => {
+                let stats = self.voter.as_ref().map(|voter| voter.stats());
+                let reply = self.state_reply(cx, stats.unwrap_or_default());
                 cx.out.answer(id, Ok(reply));
             }
             call => {
-                let (form, mut wish, wait) = wish_of(call, now);
-                if let (Form::Lock(lock), Wish::Act(request)) = (&form, &wish)
-                    && !wait.is_zero()
-                    && cx.has_lock_queues()
-                {
-                    size::check(request)?;
-                    wish = lock.wait(now, true, None);
-                }
-                let time_max = limit::OPERATION_TIME_MAX + wait;
-                self.wish(cx, now, Some(id), form, wish, time_max)?;
-                self.work(cx, now);
+                let submission = Submission::for_strong_call(cx, id, call)?;
+                self.submit(cx, submission)?;
+                self.process(cx);
             }
         }
         Ok(())
     }
 
-    pub(super) fn check(&self, cx: &Context) -> Result<(), CallError> {
+    /// Returns whether keys below `strong/` are ordinary keys in this ring. They are if a board
+    /// runs a release without strong keys, and in mode `partial`, where no board knows all others.
+    pub(in crate::board) fn keys_are_ordinary(&self, cx: &Context) -> bool {
+        let has_legacy_boards =
+            self.bootstrap.has_legacy_boards(cx.now.time) && !self.storage.meta.is_founded;
+        cx.is_partial() || has_legacy_boards || !cx.supports_strong_keys()
+    }
+
+    /// Returns whether a page of a scan has to include strong keys. This board's own scans for
+    /// ordinary items below `strong/` do not.
+    pub(in crate::board) fn covers_page(&self, call: CallId, page: &PageRequest) -> bool {
+        let has_group = self.storage.meta.is_founded || !self.known_voters().boards.is_empty();
+        let prefix = page.prefix.as_str();
+        let overlaps = prefix.starts_with(PREFIX) || PREFIX.starts_with(prefix);
+        has_group && overlaps && ![self.adoption_scan, self.strays.scan()].contains(&Some(call))
+    }
+
+    /// Requests the strong keys for a page of a scan. They arrive as [`Notice::StrongPage`].
+    pub(in crate::board) fn scan_page(&mut self, cx: &mut Context, scan: u64, page: PageRequest) {
+        let is_below = page.prefix.starts_with(PREFIX);
+        let op = Wish::Watch {
+            prefix: if is_below { page.prefix } else { PREFIX.into() },
+            since: None,
+            after: page.after,
+            wait_ms: 0,
+        };
+        let submission = Submission::internal(ReplyKind::Scan(scan), op, SCAN_TIMEOUT);
+        if self.submit(cx, submission).is_err() {
+            cx.notify(Notice::StrongPage { scan, page: None });
+        }
+        self.process(cx);
+    }
+
+    fn check_available(&self, cx: &Context) -> Result<(), CallError> {
         cx.check_ring()?;
-        match self.is_later {
+        match self.needs_update {
             true => Err(CallError::unavailable(
                 "a later release has kept strong keys on this board's card; update this board",
             )),
             false => Ok(()),
         }
-    }
-
-    /// Such names are ordinary ones here: the ring has boards of an older release, or cannot know
-    /// who votes.
-    pub(in crate::board) fn is_ordinary(&self, cx: &Context, now: Now) -> bool {
-        let has_older = self.search.has_older(now.time) && !self.card.note.is_founded;
-        cx.is_partial() || has_older || !cx.supports_strong_keys()
     }
 }

@@ -1,11 +1,11 @@
-//! A rehearsal: calls on keys are answered as the ring would answer them, and change nothing.
+//! A dry run: answers calls on keys as the ring would, without changing anything.
 //!
-//! The keys are those of a voter ([`State`]), so conditions, transactions and leases have the same
-//! rules and refusals. Ordinary keys lie among them, as keys without conditions. A rehearsal begins
-//! empty: its caller reads from the ring each key that a call [lacks](Rehearsal::lacks).
+//! The keys are in a voter's state machine ([`State`]), so conditions, transactions and leases
+//! follow the same rules. Ordinary keys are there too, as keys without conditions. A dry run starts
+//! empty. Before each call, the caller reads [`DryRun::missing_keys`] from the ring.
 //!
-//! No board can ask whether a lease runs without renewing it. So a lease from before the rehearsal
-//! is taken to run.
+//! A board cannot check a lease without renewing it. A lease from before the dry run is therefore
+//! assumed to be valid.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,38 +19,38 @@ use roundel_base::time::Now;
 use roundel_base::version::Version;
 use roundel_wire::peer::strong::Wish;
 
-use super::form::{self, Form};
+use super::client::{self, ReplyKind};
 use super::size;
 use crate::consensus::state::State;
 
-/// The last epoch that a revision has room for: a rehearsed lease is higher than any that fenced.
-const EPOCH: u16 = 4_095;
-/// Seconds that a lease from before is said to run.
+/// The highest epoch that fits a revision, so that a simulated lease exceeds every fencing token.
+const DRY_RUN_EPOCH: u16 = 4_095;
+/// The time to live, in seconds, that is assumed for a lease from before the dry run.
 const ASSUMED_TTL_S: u32 = 15;
 
-/// See the module.
+/// A private copy of the keys that a dry run has read or written.
 #[derive(Debug)]
-pub struct Rehearsal {
+pub struct DryRun {
     state: State,
-    /// Keys of which `state` has the last word, also that there is none.
+    /// The keys for which `state` is authoritative, including those that do not exist.
     keys: BTreeSet<Key>,
-    /// Leases from before that it has heard of.
+    /// The leases from before the dry run that were added to `state`.
     leases: BTreeSet<Revision>,
 }
 
-impl Default for Rehearsal {
+impl Default for DryRun {
     fn default() -> Self {
-        Rehearsal {
-            state: State::new(Revision::new(EPOCH, 0)),
+        DryRun {
+            state: State::new(Revision::new(DRY_RUN_EPOCH, 0)),
             keys: BTreeSet::new(),
             leases: BTreeSet::new(),
         }
     }
 }
 
-impl Rehearsal {
-    /// The keys to [`learn`](Self::learn) before this call can be answered.
-    pub fn lacks(&self, call: &Call) -> BTreeSet<Key> {
+impl DryRun {
+    /// Returns the keys to pass to [`load_key`](Self::load_key) before this call can be answered.
+    pub fn missing_keys(&self, call: &Call) -> BTreeSet<Key> {
         let keys = match call {
             Call::Remove { key, .. } | Call::Strong(StrongCall::Lock { key, .. }) => vec![key],
             Call::Strong(StrongCall::Write { conditions, step }) => keys_of(conditions, [step]),
@@ -63,15 +63,15 @@ impl Rehearsal {
         keys.cloned().collect()
     }
 
-    /// The ring has this under a key.
-    pub fn learn(&mut self, key: Key, found: Option<(Value, Version)>) {
+    /// Records the value that the ring has for a key, unless the dry run already knows the key.
+    pub fn load_key(&mut self, key: Key, found: Option<(Value, Version)>) {
         let is_new = self.keys.insert(key.clone());
         let Some((value, version)) = found.filter(|_| is_new) else {
             return;
         };
         let revision = Revision::from(version);
         if key.as_str().starts_with(LOCKS) {
-            self.hear_of(revision);
+            self.assume_lease(revision);
             if self.state.lease(revision).is_none() {
                 return;
             }
@@ -84,19 +84,19 @@ impl Rehearsal {
         self.state.assume(key, value, revision);
     }
 
-    /// What board `me` would reply; none: the call is not on a key that the rehearsal knows.
+    /// Returns the reply that board `me` would give, or `None` if the ring has to answer the call.
     pub fn answer(&mut self, me: Id, now: Now, call: &Call) -> Option<Result<Reply, CallError>> {
-        let (form, wish) = match call.clone() {
+        let (kind, op) = match call.clone() {
             Call::Get { key, .. } if self.keys.contains(&key) => return Some(self.get(&key)),
-            Call::Put { key, value, .. } => (Form::Put, form::put(key, value)),
-            Call::Remove { key, .. } => (Form::Remove, form::remove(key)),
+            Call::Put { key, value, .. } => (ReplyKind::Put, client::put_op(key, value)),
+            Call::Remove { key, .. } => (ReplyKind::Remove, client::remove_op(key)),
             Call::Strong(call) => {
-                let (form, wish, _) = form::wish_of(call, now);
-                (form, wish)
+                let (kind, op, _) = client::strong_op(call, now);
+                (kind, op)
             }
             _ => return None,
         };
-        let request = match wish {
+        let request = match op {
             Wish::Act(request) => request,
             Wish::Renew(lease) => return Some(self.renew(lease)),
             _ => return None,
@@ -105,18 +105,18 @@ impl Rehearsal {
             return Some(Err(error));
         }
         for lease in leases_of(&request) {
-            self.hear_of(lease);
+            self.assume_lease(lease);
         }
         self.state.pass(Revision(self.state.revision().0 + 1));
-        let reply = form::done(me, &form, self.state.act(request), Coverage::default());
+        let reply = client::write_reply(me, &kind, self.state.act(request), Coverage::default());
         if let (Call::Put { key, .. }, Ok(_)) = (call, &reply) {
             self.keys.insert(key.clone());
         }
         Some(reply)
     }
 
-    /// The page to ask the ring for: it is full without the keys that the rehearsal has removed.
-    pub fn widen(&self, page: &PageRequest) -> PageRequest {
+    /// Returns the page to request from the ring, enlarged by the number of removed keys.
+    pub fn widen_page(&self, page: &PageRequest) -> PageRequest {
         let removed = self
             .keys_in(page)
             .filter(|key| self.state.get(key).is_none());
@@ -126,8 +126,8 @@ impl Rehearsal {
         }
     }
 
-    /// Has a page of the ring, which ends with `next`, show what the rehearsal did.
-    pub fn amend(&self, page: &PageRequest, items: &mut Vec<Item>, next: &mut Option<Key>) {
+    /// Applies the changes of the dry run to a page from the ring that ends with `next`.
+    pub fn overlay_page(&self, page: &PageRequest, items: &mut Vec<Item>, next: &mut Option<Key>) {
         items.retain(|item| !self.keys.contains(&item.key));
         let own = self.keys_in(page);
         let own = own.filter(|key| next.as_ref().is_none_or(|last| *key <= last));
@@ -150,10 +150,10 @@ impl Rehearsal {
         }
     }
 
-    /// Has the items that the rehearsal has put go with its own leases.
-    pub fn amend_leases(&self, items: &[Item], leased: &mut BTreeMap<Key, Tenure>) {
+    /// Replaces the leases of the items that the dry run has written by the simulated ones.
+    pub fn overlay_leases(&self, items: &[Item], leased: &mut BTreeMap<Key, Tenure>) {
         for Item { key, .. } in items {
-            if self.state.get(key).is_some_and(|(_, at)| is_rehearsed(at)) {
+            if self.state.get(key).is_some_and(|(_, at)| is_simulated(at)) {
                 leased.remove(key);
                 leased.extend(self.state.tenure(key).map(|it| (key.clone(), it)));
             }
@@ -177,22 +177,46 @@ impl Rehearsal {
     }
 
     fn renew(&mut self, lease: Revision) -> Result<Reply, CallError> {
-        self.hear_of(lease);
+        self.assume_lease(lease);
         let ttl_s = self.state.lease(lease).ok_or(CallError::Over(lease.0))?;
         Ok(Reply::Strong(StrongReply::Lease { lease, ttl_s }))
     }
 
-    fn hear_of(&mut self, lease: Revision) {
-        if !is_rehearsed(lease) && self.leases.insert(lease) {
-            // Its lock has the lease for a version, and is told by that once it is read.
-            let unknown = Key::new(LOCKS).expect("the folder of locks is short");
+    fn assume_lease(&mut self, lease: Revision) {
+        if !is_simulated(lease) && self.leases.insert(lease) {
+            // The key of its lock is unknown until it is loaded, and is then found by its version.
+            let unknown = Key::new(LOCKS).expect("the prefix of locks is a valid key");
             self.state.assume_lease(lease, ASSUMED_TTL_S, unknown);
         }
     }
 }
 
-fn is_rehearsed(revision: Revision) -> bool {
-    revision > Revision::new(EPOCH, 0)
+// Names of an earlier release.
+#[doc(hidden)]
+impl DryRun {
+    pub fn lacks(&self, call: &Call) -> BTreeSet<Key> {
+        self.missing_keys(call)
+    }
+
+    pub fn learn(&mut self, key: Key, found: Option<(Value, Version)>) {
+        self.load_key(key, found);
+    }
+
+    pub fn widen(&self, page: &PageRequest) -> PageRequest {
+        self.widen_page(page)
+    }
+
+    pub fn amend(&self, page: &PageRequest, items: &mut Vec<Item>, next: &mut Option<Key>) {
+        self.overlay_page(page, items, next);
+    }
+
+    pub fn amend_leases(&self, items: &[Item], leased: &mut BTreeMap<Key, Tenure>) {
+        self.overlay_leases(items, leased);
+    }
+}
+
+fn is_simulated(revision: Revision) -> bool {
+    revision > Revision::new(DRY_RUN_EPOCH, 0)
 }
 
 fn keys_of<'a>(
@@ -218,15 +242,15 @@ fn leases_of(request: &Request) -> Vec<Revision> {
         Request::End(leases) => return leases.clone(),
         Request::Adopt { .. } | Request::Inherit(_) | Request::Pass(_) => return Vec::new(),
     };
-    let held = conditions.iter().filter_map(|condition| match condition {
+    let checked = conditions.iter().filter_map(|condition| match condition {
         Condition::Held(lease) => Some(*lease),
         Condition::Version(..) => None,
     });
-    let tied = then.iter().chain(otherwise).filter_map(|step| match step {
+    let attached = then.iter().chain(otherwise).filter_map(|step| match step {
         Step::Put(_, _, Tie::Lease(lease)) => Some(*lease),
         _ => None,
     });
-    held.chain(tied).collect()
+    checked.chain(attached).collect()
 }
 
 #[cfg(test)]
@@ -245,13 +269,13 @@ mod tests {
         Value::Binary(vec![0; bytes].into())
     }
 
-    /// Answers a call beside a ring that has each key it is asked for, since revision 7.
-    fn ask(rehearsal: &mut Rehearsal, call: &Call) -> Result<Reply, CallError> {
-        for key in rehearsal.lacks(call) {
-            rehearsal.learn(key, Some((value(1), Revision(7).into())));
+    /// Answers a call against a ring in which every key exists at revision 7.
+    fn run(dry_run: &mut DryRun, call: &Call) -> Result<Reply, CallError> {
+        for key in dry_run.missing_keys(call) {
+            dry_run.load_key(key, Some((value(1), Revision(7).into())));
         }
-        let reply = rehearsal.answer(Id::ZERO, Now::default(), call).unwrap();
-        rehearsal.state.check_invariants();
+        let reply = dry_run.answer(Id::ZERO, Now::default(), call).unwrap();
+        dry_run.state.check_invariants();
         reply
     }
 
@@ -270,8 +294,8 @@ mod tests {
         }
     }
 
-    /// The pages of a scan, as the first letters of their keys.
-    fn pages(rehearsal: &Rehearsal, ring: &[&str], limit: usize) -> Vec<String> {
+    /// Returns the pages of a scan, each as the concatenation of its one-letter keys.
+    fn pages(dry_run: &DryRun, ring: &[&str], limit: usize) -> Vec<String> {
         let (prefix, after) = (String::new(), None);
         let mut page = PageRequest {
             prefix,
@@ -287,10 +311,10 @@ mod tests {
                 let record = Record { version, value };
                 Item { key, record }
             };
-            let wanted = rehearsal.widen(&page).limit;
+            let wanted = dry_run.widen_page(&page).limit;
             let mut items: Vec<_> = rest.by_ref().take(wanted).map(item).collect();
             let mut next = rest.next().and(items.last()).map(|item| item.key.clone());
-            rehearsal.amend(&page, &mut items, &mut next);
+            dry_run.overlay_page(&page, &mut items, &mut next);
             pages.push(items.iter().map(|item| item.key.as_str()).collect());
             page.after = next;
             if page.after.is_none() {
@@ -301,8 +325,8 @@ mod tests {
     }
 
     #[test]
-    fn pages_are_full_and_show_each_key_once() {
-        let mut rehearsal = Rehearsal::default();
+    fn pages_are_full_and_list_each_key_once() {
+        let mut dry_run = DryRun::default();
         for call in [
             remove("b"),
             remove("d"),
@@ -310,17 +334,17 @@ mod tests {
             put("f", 1),
             put("z", 1),
         ] {
-            ask(&mut rehearsal, &call).unwrap();
+            run(&mut dry_run, &call).unwrap();
         }
         let ring = ["b", "d", "f", "h", "j"];
-        assert_eq!(pages(&rehearsal, &ring, 2), ["af", "hj", "z"]);
-        assert_eq!(pages(&rehearsal, &ring, 1), ["a", "f", "h", "j", "z"]);
-        ask(&mut rehearsal, &put("g", limit::PAGE_BYTES_MAX)).unwrap();
-        assert_eq!(pages(&rehearsal, &ring, 9), ["af", "g", "hjz"]);
+        assert_eq!(pages(&dry_run, &ring, 2), ["af", "hj", "z"]);
+        assert_eq!(pages(&dry_run, &ring, 1), ["a", "f", "h", "j", "z"]);
+        run(&mut dry_run, &put("g", limit::PAGE_BYTES_MAX)).unwrap();
+        assert_eq!(pages(&dry_run, &ring, 9), ["af", "g", "hjz"]);
     }
 
     #[test]
-    fn a_lock_from_before_is_free_once_its_lease_has_ended() {
+    fn existing_lock_is_free_once_its_lease_has_ended() {
         let take = Call::Strong(StrongCall::Lock {
             key: key("strong/lock/a"),
             value: value(1),
@@ -328,16 +352,16 @@ mod tests {
             wait: Duration::ZERO,
         });
         for is_read_first in [true, false] {
-            let mut rehearsal = Rehearsal::default();
+            let mut dry_run = DryRun::default();
             if is_read_first {
-                let refused = ask(&mut rehearsal, &take);
+                let refused = run(&mut dry_run, &take);
                 assert!(matches!(refused, Err(CallError::Unmet { .. })));
             }
             let renew = Call::Strong(StrongCall::Renew(Revision(7)));
-            ask(&mut rehearsal, &renew).unwrap();
-            ask(&mut rehearsal, &Call::Strong(StrongCall::End(Revision(7)))).unwrap();
-            assert_eq!(ask(&mut rehearsal, &renew), Err(CallError::Over(7)));
-            let Ok(Reply::Strong(StrongReply::Lease { lease, .. })) = ask(&mut rehearsal, &take)
+            run(&mut dry_run, &renew).unwrap();
+            run(&mut dry_run, &Call::Strong(StrongCall::End(Revision(7)))).unwrap();
+            assert_eq!(run(&mut dry_run, &renew), Err(CallError::Over(7)));
+            let Ok(Reply::Strong(StrongReply::Lease { lease, .. })) = run(&mut dry_run, &take)
             else {
                 panic!("the lock is free");
             };

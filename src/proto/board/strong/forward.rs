@@ -1,235 +1,212 @@
-//! Wishes at a voter that does not lead: they go to the leader. If that is silent, this board
-//! stands for election itself.
+//! Forwarding of client requests from a follower to the leader.
+//!
+//! The follower remembers each request, to route the reply back and to resend the request to the
+//! next leader. Forwarding is also the failure detector: there are no heartbeats, so a follower
+//! campaigns when the leader does not acknowledge a request in time.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use roundel_base::id::Id;
-use roundel_base::time::{Now, Time};
-use roundel_wire::peer::strong::{Ask, Body, Told, Wish};
+use roundel_base::time::Time;
+use roundel_wire::peer::strong::{Ask, Body, Wish};
 
-use super::Strong;
-use super::asked::Asked;
-use super::lead::value;
+use super::request::{PendingRequest, RequestId};
 use crate::board::context::Context;
 
-/// A leader says within this that it has heard a wish.
-const LEADER_TIME: Duration = Duration::from_millis(400);
-/// A candidate that did not win stands again after this, so that two do not go on in step.
-const STAND_MS: (u64, u64) = (150, 450);
-/// Nobody waits for a wish any longer.
-const HELD_TIME_MAX: Duration = Duration::from_secs(70);
-const HELD_MAX: usize = 8_192;
-/// A wish that has gone round is not passed on.
+/// The leader acknowledges or answers a request within this time, or an election starts.
+const ACK_TIMEOUT: Duration = Duration::from_millis(400);
+/// Range of the random delay between two campaigns, which breaks ties between candidates.
+const CAMPAIGN_BACKOFF_MS: (u64, u64) = (150, 450);
+/// A request is forgotten after this time, which exceeds the timeout of any client.
+const REQUEST_AGE_MAX: Duration = Duration::from_secs(70);
+/// Requests that are remembered. One more evicts the one with the lowest id.
+const REQUESTS_MAX: usize = 8_192;
+/// A request with this many hops is in a loop, and is dropped.
 const HOPS_MAX: u8 = 3;
 
+/// The next step for a request that was given to [`Forwarder::forward`].
 #[derive(Debug)]
-struct Held {
-    asked: Asked,
-    /// The leader, as far as this board knew.
+pub(super) enum Output {
+    Send {
+        to: Id,
+        body: Body,
+    },
+    /// No leader is online.
+    Campaign,
+}
+
+#[derive(Debug)]
+struct ForwardedRequest {
+    pending: PendingRequest,
+    /// The leader that it was sent to, or `None` while it waits for an election.
     to: Option<Id>,
-    is_heard: bool,
-    since: Time,
-    began: Time,
+    is_acked: bool,
+    /// The start of [`ACK_TIMEOUT`].
+    sent_at: Time,
+    received_at: Time,
 }
 
-/// See the module.
+/// The requests that this board has forwarded, and the backoff of its campaigns.
 #[derive(Debug, Default)]
-pub(super) struct Hold {
-    held: BTreeMap<(Id, u64), Held>,
-    /// This board does not stand again before then.
-    stand_again: Time,
-    /// Who led when it was looked at last.
+pub(super) struct Forwarder {
+    requests: BTreeMap<RequestId, ForwardedRequest>,
+    /// The leader at the last call of [`Forwarder::set_leader`].
     leader: Option<Id>,
-    /// Another board has asked this one to stand.
-    is_asked: bool,
-    /// Since this one stood, another was asked, or it had been asked itself.
-    is_told: bool,
+    /// This board does not campaign before this time.
+    backoff_until: Time,
+    /// Another board has asked this one to campaign, and it has not yet done so.
+    is_nominated: bool,
+    /// Leadership was handed over once in this election, by this board or to it.
+    has_transferred: bool,
 }
 
-impl Hold {
-    pub(super) fn due(&self) -> Option<Time> {
-        let waiting = self
-            .held
-            .values()
-            .map(|held| match (held.to, held.is_heard) {
-                (_, true) => held.began + HELD_TIME_MAX,
-                (Some(_), _) => held.since + LEADER_TIME,
-                (None, _) => self.stand_again,
-            });
-        waiting.min()
-    }
-}
-
-impl Strong {
-    /// A board passes a wish on.
-    pub(super) fn asked(&mut self, cx: &mut Context, now: Now, from: Id, ask: Ask) {
-        let has_vote = self.has_vote(cx);
-        let Some(voter) = self.voter.as_ref().filter(|_| has_vote) else {
-            return self.say(cx, now, from, Body::Voters(self.word()));
-        };
-        if let Wish::Read {
-            key,
-            may_be_old: true,
-        } = &ask.wish
-        {
-            let told = value(voter, key, 1);
-            return self.tell(cx, now, from, (ask.board, ask.number), told);
+impl Forwarder {
+    /// Forwards a request to `leader`, or keeps it until one is elected.
+    pub(super) fn forward(
+        &mut self,
+        cx: &Context,
+        leader: Option<Id>,
+        pending: PendingRequest,
+    ) -> Option<Output> {
+        let id = pending.id();
+        let known = self.requests.get(&id);
+        if known.is_some_and(|known| known.pending.has_fewer_hops_than(&pending)) {
+            // Without an acknowledgement the sender would campaign against the leader.
+            let (to, body) = (pending.from, id.ack());
+            return Some(Output::Send { to, body });
         }
-        match self.lead.is_some() {
-            true => self.lead_wish(cx, now, from, ask),
-            false => self.hold(cx, now, Asked { from, ask }),
-        }
-    }
-
-    fn hold(&mut self, cx: &mut Context, now: Now, asked: Asked) {
-        let key = (asked.ask.board, asked.ask.number);
-        let before = self.hold.held.get(&key);
-        if before.is_some_and(|before| before.asked.is_nearer(&asked)) {
-            // This board looks after it. Whoever heard nothing would stand against the leader.
-            let (board, number) = key;
-            return self.say(cx, now, asked.from, Body::Heard { board, number });
-        }
-        let leader = self.voter.as_ref().and_then(|voter| voter.group.leader());
         let to = leader.filter(|id| *id != cx.me && cx.is_present(id));
-        if let Some(to) = to {
-            // A leader that has passed it on itself still has it, and what has gone round is asked
-            // for again. To stand against a leader for that would never end: each board would have
-            // something that came from the other.
-            if to == asked.from || asked.ask.hops >= HOPS_MAX {
-                return;
+        let output = match to {
+            None => Output::Campaign,
+            // A leader that forwarded the request itself still has it, and the client retries one
+            // that is in a loop. Campaigning here would never end, because each of two boards
+            // would hold a request that came from the other.
+            Some(to) if to == pending.from || pending.request.hops >= HOPS_MAX => return None,
+            // The client retries with an operation that a leader of the older release knows.
+            Some(to)
+                if matches!(pending.request.wish, Wish::Queue { .. })
+                    && !cx.lists_current_protocol(&to) =>
+            {
+                return None;
             }
-            // The board that asks repeats it in the form that such a leader knows.
-            if matches!(asked.ask.wish, Wish::Queue { .. }) && !cx.lists_current_protocol(&to) {
-                return;
+            Some(to) => {
+                let request = Ask {
+                    hops: pending.request.hops + 1,
+                    ..pending.request.clone()
+                };
+                let body = Body::Ask(Box::new(request));
+                Output::Send { to, body }
             }
-            let hops = asked.ask.hops + 1;
-            let ask = Ask {
-                hops,
-                ..asked.ask.clone()
-            };
-            self.say(cx, now, to, Body::Ask(Box::new(ask)));
-        }
-        if self.hold.held.len() >= HELD_MAX {
-            self.hold.held.pop_first();
-        }
-        let held = Held {
-            asked,
-            to,
-            is_heard: false,
-            since: now.time,
-            began: now.time,
         };
-        self.hold.held.insert(key, held);
-        if to.is_none() {
-            self.stand(cx, now);
+        if self.requests.len() >= REQUESTS_MAX {
+            self.requests.pop_first();
         }
+        let forwarded = ForwardedRequest {
+            pending,
+            to,
+            is_acked: false,
+            sent_at: cx.now.time,
+            received_at: cx.now.time,
+        };
+        self.requests.insert(id, forwarded);
+        Some(output)
     }
 
-    /// Another board can lead, and this one cannot, which has just started and lacks too much. It
-    /// would unseat whoever leads again and again, as long as clients ask it and no other.
-    pub(super) fn let_lead(&mut self, cx: &mut Context, now: Now, board: Id) {
-        // Of two that remember a third one's log neither is ahead.
-        if !std::mem::replace(&mut self.hold.is_told, true) {
-            self.say(cx, now, board, Body::Lead);
+    /// Records the leader's acknowledgement. Returns the previous hop of a known request.
+    pub(super) fn handle_ack(&mut self, id: RequestId) -> Option<Id> {
+        let forwarded = self.requests.get_mut(&id)?;
+        forwarded.is_acked = true;
+        Some(forwarded.pending.from)
+    }
+
+    /// Forgets an answered request. Returns the previous hop of a known request.
+    pub(super) fn handle_reply(&mut self, id: RequestId) -> Option<Id> {
+        self.requests.remove(&id).map(|it| it.pending.from)
+    }
+
+    /// Returns `None` if the leader is unchanged, and otherwise the requests to route again.
+    pub(super) fn set_leader(&mut self, leader: Option<Id>) -> Option<Vec<PendingRequest>> {
+        if std::mem::replace(&mut self.leader, leader) == leader {
+            return None;
         }
+        let requests = match leader {
+            Some(_) => std::mem::take(&mut self.requests),
+            None => BTreeMap::new(),
+        };
+        Some(requests.into_values().map(|it| it.pending).collect())
     }
 
-    /// It stands at once when it is told to.
-    pub(super) fn may_stand(&mut self, now: Now) {
-        self.hold.stand_again = now.time;
-        self.hold.is_asked = true;
-    }
-
-    /// Others have the time to be elected first.
-    pub(super) fn wait_to_stand(&mut self, cx: &mut Context, now: Now) {
-        self.hold.stand_again = now.time + cx.jitter_ms(STAND_MS.0, STAND_MS.1);
-    }
-
-    /// Stands for election, unless it just has.
-    pub(super) fn stand(&mut self, cx: &mut Context, now: Now) {
-        if now.time < self.hold.stand_again {
-            return;
-        }
-        self.wait_to_stand(cx, now);
-        self.hold.is_told = std::mem::take(&mut self.hold.is_asked);
-        if let Some(voter) = self.voter.as_mut().filter(|it| !it.group.is_leading()) {
-            voter.group.campaign();
-        }
-    }
-
-    /// The leader has heard.
-    pub(super) fn heard(&mut self, cx: &mut Context, now: Now, board: Id, number: u64) {
-        let held = self.hold.held.get_mut(&(board, number));
-        let from = held.map(|held| {
-            held.is_heard = true;
-            held.asked.from
-        });
-        match from.filter(|from| *from != cx.me) {
-            Some(from) => self.say(cx, now, from, Body::Heard { board, number }),
-            None if board == cx.me => self.wish_heard(now, number),
-            None => {}
-        }
-    }
-
-    /// The leader has answered.
-    pub(super) fn told(&mut self, cx: &mut Context, now: Now, caller: (Id, u64), told: Told) {
-        let held = self.hold.held.remove(&caller);
-        match held
-            .map(|held| held.asked.from)
-            .filter(|from| *from != cx.me)
+    /// Returns whether to campaign, because requests were forwarded to the offline board.
+    pub(super) fn handle_offline(&mut self, board: &Id) -> bool {
+        let mut needs_leader = false;
+        for request in self
+            .requests
+            .values_mut()
+            .filter(|it| it.to == Some(*board))
         {
-            Some(from) => self.tell(cx, now, from, caller, told),
-            None if caller.0 == cx.me => self.wish_told(cx, now, caller.1, told),
-            None => {}
+            (request.to, request.is_acked, needs_leader) = (None, false, true);
         }
+        needs_leader
     }
 
-    /// What waits goes to whoever leads, if that has changed.
-    pub(super) fn follow_leader(&mut self, cx: &mut Context, now: Now) -> bool {
-        let leader = self.voter.as_ref().and_then(|voter| voter.group.leader());
-        if leader == self.hold.leader {
+    /// Returns whether to campaign, because a request has no leader or no acknowledgement.
+    pub(super) fn handle_timeout(&mut self, now: Time) -> bool {
+        self.requests
+            .retain(|_, it| now.since(it.received_at) < REQUEST_AGE_MAX);
+        let mut needs_leader = false;
+        for request in self.requests.values_mut().filter(|it| !it.is_acked) {
+            if request.to.is_none() || now.since(request.sent_at) >= ACK_TIMEOUT {
+                (request.to, request.sent_at, needs_leader) = (None, now, true);
+            }
+        }
+        needs_leader
+    }
+
+    pub(super) fn due(&self) -> Option<Time> {
+        let deadline = |request: &ForwardedRequest| match (request.to, request.is_acked) {
+            (_, true) => request.received_at + REQUEST_AGE_MAX,
+            (Some(_), _) => request.sent_at + ACK_TIMEOUT,
+            (None, _) => self.backoff_until,
+        };
+        self.requests.values().map(deadline).min()
+    }
+
+    /// Returns whether this board may campaign now. If so, the next backoff starts.
+    pub(super) fn try_campaign(&mut self, cx: &mut Context) -> bool {
+        if cx.now.time < self.backoff_until {
             return false;
         }
-        self.hold.leader = leader;
-        if leader.is_some() {
-            for held in std::mem::take(&mut self.hold.held).into_values() {
-                let Asked { from, ask } = held.asked;
-                self.asked(cx, now, from, ask);
-            }
-        }
+        self.back_off(cx);
+        self.has_transferred = std::mem::take(&mut self.is_nominated);
         true
     }
 
-    /// A board is gone to which wishes were passed on.
-    pub(super) fn held_lost(&mut self, cx: &mut Context, now: Now, gone: &Id) {
-        let mut is_lost = false;
-        for held in self
-            .hold
-            .held
-            .values_mut()
-            .filter(|held| held.to == Some(*gone))
-        {
-            (held.to, held.is_heard, is_lost) = (None, false, true);
-        }
-        if is_lost {
-            self.stand(cx, now);
-        }
+    /// Delays this board's next campaign, so that another board can win first.
+    pub(super) fn back_off(&mut self, cx: &mut Context) {
+        let delay = cx.jitter_ms(CAMPAIGN_BACKOFF_MS.0, CAMPAIGN_BACKOFF_MS.1);
+        self.backoff_until = cx.now.time + delay;
     }
 
-    pub(super) fn held_late(&mut self, cx: &mut Context, now: Now) {
-        let time = now.time;
-        self.hold
-            .held
-            .retain(|_, held| time.since(held.began) < HELD_TIME_MAX);
-        let mut is_late = false;
-        for held in self.hold.held.values_mut().filter(|held| !held.is_heard) {
-            if held.to.is_none() || time.since(held.since) >= LEADER_TIME {
-                (held.to, held.since, is_late) = (None, time, true);
-            }
-        }
-        if is_late {
-            self.stand(cx, now);
-        }
+    /// Ends the backoff, because another board has asked this one to campaign.
+    pub(super) fn accept_leadership_transfer(&mut self, now: Time) {
+        self.backoff_until = now;
+        self.is_nominated = true;
+    }
+
+    /// Returns whether to ask a board with a better log to campaign in place of this one.
+    ///
+    /// A candidate that is too far behind to win would otherwise depose the leader again and again
+    /// while clients send only to it. It asks once per election: two boards that both remember a
+    /// third board's log would ask each other forever.
+    pub(super) fn try_transfer_leadership(&mut self) -> bool {
+        !std::mem::replace(&mut self.has_transferred, true)
+    }
+
+    pub(super) fn check_invariants(&self) {
+        assert!(
+            self.requests.len() <= REQUESTS_MAX,
+            "forwarded requests are bounded"
+        );
     }
 }

@@ -1,431 +1,299 @@
-//! Strong keys: this board's part in them.
+//! Strong keys: linearizable keys, transactions, leases and locks on top of [`crate::consensus`].
+//!
+//! Every board is a client. Up to five boards are voters, which replicate the log and apply it to
+//! the keys, and one voter is the leader. Nothing runs until a client first uses a strong key.
+//!
+//! # The path of one strong put
 //!
 //! ```text
-//! client ─▶ ask ─▶ a voter: hold ─▶ the leader: lead ─▶ consensus ─▶ keys ─▶ answer, the same way
-//!            ╰─ search: who votes? ─ nobody ever has ─▶ a group begins
+//! any board   Call::Put                           call.rs     checks that the board can serve it
+//!               ▼
+//!             Wish::Act(Request) + ReplyKind::Put client/     numbers it, retries until a deadline
+//!               ▼ Body::Ask(Ask)
+//! a voter     PendingRequest                      forward.rs  sends it to the leader, or campaigns
+//!               ▼ Body::Ask(Ask), one more hop
+//! the leader  PendingRequest                      leader/     checks duplicates, quota, lock queue
+//!               ▼ request::Call, encoded
+//! all voters  Entry with Command::Act             consensus   replicates it
+//!               ▼ Write::Entry
+//!             a row with a Segment                storage/    a quorum stores it: it is committed
+//!               ▼
+//!             AppliedRequest, Answer              storage/voter.rs applies it to the keys
+//!               ▼
+//! the leader  Told::Done                          leader/     replies
+//!               ▼ Body::Told, back over the same voter
+//! any board   Reply::Written                      client/reply.rs
 //! ```
 //!
-//! Nothing of this runs before a client asks for a strong key. Then the ring agrees on a first
-//! voter (`search`), which has others vote beside it (`tend`, `choice`) and takes over what lay
-//! under such names before. Steady state: any board takes a wish (`ask`), voters pass it on
-//! (`hold`), and the leader has it decided (`lead`). Distress: a silent leader is replaced by
-//! whoever misses it; a store that fails is read again before this board says another word. End: a
-//! board that stops passes on the lead (`pause`), a ring that ends hands its keys to the one that
-//! goes on (`past`), and where too many logs are lost the best one goes on (`recovery`).
+//! A board sends these messages even when it is the voter or the leader itself. They then go
+//! through `Strong::loopback`.
 //!
-//! What is on the card is `card`, its log in pieces of `stretch`, and `read` gets it. The log with
-//! its keys is `voter`. What clients can ask is `call` and `form`, what follows from an input
-//! `turn`, and words for people are in `view`. A dry run asks a `rehearsal`, and no voter.
-//! Requests that are too large are refused in `size`. `origin` chooses the first revision.
-//! The leader reserves `room` for locks, keeps a `queue` of the clients that wait for each, and
-//! turns a request down by a `refusal` in the log.
-//! `stray` reconciles puts that this board accepted while it ran a release without strong keys.
+//! # Structure
+//!
+//! [`Client`], [`Leader`], [`Forwarder`] and [`SnapshotTransfer`] own their state. They return
+//! messages and events, and never call each other or [`Strong`], which connects them.
+//!
+//! | Module | Role |
+//! |---|---|
+//! | `call`, `dispatch` | entry points for calls of clients and for messages of boards |
+//! | `process` | the loop that runs after each input, and the flush of consensus |
+//! | `output` | carries out the outputs of the client, the leader and the forwarder |
+//! | `client/` | requests of this board: retries, timeouts, replies |
+//! | `forward` | requests at a follower; starts elections |
+//! | `leader/` | proposals, reads, watches, leases, lock queues, quota, the voter set |
+//! | `snapshot` | transfer of messages that exceed a frame |
+//! | `storage/` | the log and the keys, on disk and in memory |
+//! | `group/` | life cycle of the voter group: bootstrap, stop, leave, merge, recovery |
+//! | `adoption`, `stray`, `scan` | take over ordinary items that are stored below `strong/` |
+//! | `status` | the voters and problems as users see them |
+//! | `dry_run` | answers calls from a private copy of the keys |
+//! | `request`, `refusal`, `size` | values and checks that the client and the leader share |
+//!
+//! # Failures
+//!
+//! There are no heartbeats. A voter campaigns when the leader does not acknowledge a request in
+//! time. After a failed write a voter is silent until it has reloaded its log from disk. If too
+//! many logs are lost for any election, the best remaining log continues in a new epoch.
 
-#[path = "client/mod.rs"]
-mod ask;
-#[path = "request.rs"]
-mod asked;
+mod adoption;
 mod call;
-#[path = "storage/mod.rs"]
-mod card;
-#[path = "leader/voter_set.rs"]
-mod choice;
-#[path = "client/operation.rs"]
-mod form;
-#[path = "forward.rs"]
-mod hold;
-#[path = "leader/mod.rs"]
-mod lead;
-#[path = "group/origin.rs"]
-mod origin;
-#[path = "snapshot.rs"]
-mod part;
-#[path = "group/retire.rs"]
-mod past;
-#[path = "group/shutdown.rs"]
-mod pause;
-#[path = "leader/lock_queue.rs"]
-mod queue;
-#[path = "storage/load.rs"]
-mod read;
-#[path = "group/recovery.rs"]
-mod recovery;
+mod client;
+mod dispatch;
+mod dry_run;
+mod forward;
+mod group;
+mod leader;
+mod output;
+mod process;
 mod refusal;
-#[path = "dry_run.rs"]
-mod rehearsal;
-#[path = "leader/quota.rs"]
-mod room;
-#[path = "group/bootstrap.rs"]
-mod search;
+mod request;
+mod scan;
 mod size;
+mod snapshot;
+mod status;
+mod storage;
 mod stray;
-#[path = "storage/segment.rs"]
-mod stretch;
-#[path = "leader/reconfigure.rs"]
-mod tend;
-#[path = "leader/lease.rs"]
-mod term;
-#[path = "process.rs"]
-mod turn;
-#[path = "status.rs"]
-mod view;
-#[path = "storage/voter.rs"]
-mod voter;
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use self::card::{Card, Reading};
-use self::form::Form;
-use self::lead::Lead;
-use self::read::REREAD_TIME;
-pub use self::rehearsal::Rehearsal;
-use self::voter::Voter;
-use super::context::{Context, Phase};
 use roundel_base::call::CallId;
 use roundel_base::id::Id;
 use roundel_base::limit;
-use roundel_base::member::ClusterId;
-use roundel_base::rng::{Rng, RngExt, seeded};
-use roundel_base::store::StoreId;
-use roundel_base::strong::request::Answer;
-use roundel_base::strong::{Ballot, End};
 use roundel_base::time::{Now, Time};
-use roundel_wire::peer::Message;
-use roundel_wire::peer::strong::{Body, Consensus, Strong as Wire, Told, Wish};
+use roundel_wire::peer::strong::{Body, Wish};
 
-/// Of those who are to say what they remember of this board, whoever is not there by then is not
-/// waited for.
-const ABSENCE_TIME: Duration = Duration::from_secs(2);
-/// Nobody is after this.
-const ASKING_TIME: Duration = Duration::from_secs(5);
+use self::client::{Client, ReplyKind, Submission};
+pub use self::dry_run::DryRun;
+use self::forward::Forwarder;
+use self::group::{Bootstrap, Leave, Recovery, Retirement, Shutdown};
+use self::leader::Leader;
+use self::snapshot::SnapshotTransfer;
+use self::storage::{Loader, Storage, Voter};
+use self::stray::StrayPuts;
+use super::context::Context;
 
-/// The sender remembers nothing of this voter.
-fn unknown(voter: roundel_base::strong::Voter) -> Body {
-    Body::Consensus(Box::new(Consensus::Known {
-        voter,
-        promised: Ballot::default(),
-        acked: End::default(),
-        end: End::default(),
-    }))
-}
+/// A starting voter asks the others for its last vote. After this time it stops waiting for
+/// offline boards.
+const CHECK_IN_OFFLINE_TIMEOUT: Duration = Duration::from_secs(2);
+/// After this time it stops waiting for any board.
+const CHECK_IN_TIMEOUT: Duration = Duration::from_secs(5);
+/// Range of the delay between a membership change and the check for a leader. Boards that start
+/// together have connected by then, and the jitter keeps their elections apart.
+const LEADER_CHECK_DELAY_MS: (u64, u64) = (6_000, 9_000);
 
-/// See the module.
-#[derive(Debug)]
+/// The part of a board that serves strong keys.
+#[derive(Debug, Default)]
 pub(super) struct Strong {
-    card: Card,
-    /// A later release has written the card.
-    is_later: bool,
-    /// What the card has is known. Until then this board says nothing of it.
-    is_read: bool,
-    /// The rows of the card, until all are read.
-    reading: Option<Reading>,
-    /// They are read again then.
-    read_again: Option<Time>,
+    storage: Storage,
+    loader: Loader,
+    /// A newer release wrote the stored state or a log entry, so this board must not take part.
+    needs_update: bool,
+    /// This board's replica of the log and the keys, if it has one.
     voter: Option<Box<Voter>>,
-    /// This board leads.
-    lead: Option<Lead>,
-    hold: hold::Hold,
-    asks: ask::Asks,
-    search: search::Search,
-    parts: part::Parts,
-    past: past::Past,
-    pause: pause::Pause,
-    recovery: recovery::Recovery,
-    strays: stray::Strays,
-    /// The scan for ordinary items that is under way.
-    scan: Option<CallId>,
-    /// What this board says to itself.
-    inbox: VecDeque<Body>,
-    resend: Option<Time>,
-    /// What others remember of this board is waited for until then.
-    asking_until: Option<Time>,
-    /// Boards have come or gone: this one makes sure then that somebody leads.
-    review: Option<Time>,
-    due: Option<Time>,
-    /// The voters' machine has something to write or to send.
-    is_dirty: Option<Now>,
+    /// Set while this board is the leader, which implies that `voter` is set.
+    leader: Option<Leader>,
+    forwarder: Forwarder,
+    client: Client,
+    snapshots: SnapshotTransfer,
+    bootstrap: Bootstrap,
+    shutdown: Shutdown,
+    leave: Leave,
+    retirement: Retirement,
+    recovery: Recovery,
+    strays: StrayPuts,
+    /// The running scan for ordinary items to adopt. It may outlive the leader that started it.
+    adoption_scan: Option<CallId>,
+    /// Messages from this board to itself.
+    loopback: VecDeque<Body>,
+    /// When consensus messages without an answer are sent again.
+    resend_at: Option<Time>,
+    /// When [`CHECK_IN_TIMEOUT`] ends.
+    check_in_deadline: Option<Time>,
+    /// When this board checks that there is a leader.
+    leader_check_at: Option<Time>,
+    /// The time for which the board's timer is armed.
+    timer_at: Option<Time>,
+    /// The time of the last input, if consensus may have output to flush.
+    unflushed: Option<Now>,
 }
 
-impl Default for Strong {
-    /// A board whose store is not open yet.
-    fn default() -> Self {
-        Strong {
-            card: Card::default(),
-            is_later: false,
-            is_read: true,
-            reading: None,
-            read_again: None,
-            voter: None,
-            lead: None,
-            hold: hold::Hold::default(),
-            asks: ask::Asks::default(),
-            search: search::Search::default(),
-            parts: part::Parts::default(),
-            past: past::Past::default(),
-            pause: pause::Pause::default(),
-            recovery: recovery::Recovery::default(),
-            strays: stray::Strays::default(),
-            scan: None,
-            inbox: VecDeque::new(),
-            resend: None,
-            asking_until: None,
-            review: None,
-            due: None,
-            is_dirty: None,
-        }
-    }
-}
-
-/// Inputs.
 impl Strong {
-    /// Another board speaks of strong keys.
-    pub(super) fn handle(&mut self, cx: &mut Context, now: Now, from: Id, message: Wire) {
-        if !cx.supports_strong_keys() {
-            let (kind, text) = (Message::STRONG, "no strong keys here".into());
-            return cx.send(&from, &Message::Error { kind, text });
-        }
-        let is_ours = self.ring(cx) == Some(message.ring) && cx.is_member(&from);
-        if is_ours && !self.is_later && !cx.is_partial() {
-            self.meet_ring(cx, now);
-            self.take(cx, now, from, message.epoch, message.body);
-            self.work(cx, now);
-        }
-    }
-
-    pub(super) fn stored(&mut self, cx: &mut Context, now: Now, ticket: u64, is_durable: bool) {
-        match (&mut self.voter, is_durable) {
-            (Some(voter), true) => voter.stored(ticket),
-            // What the card has is not known: it is read before this board says another word.
-            (Some(_), false) => {
-                self.lose_lead(cx, now);
-                (self.voter, self.is_read) = (None, false);
-                self.read_again = Some(now.time + REREAD_TIME);
-            }
-            (None, _) => {}
-        }
-        self.work(cx, now);
-    }
-
-    /// This board's own word for the group that it would begin is on its card.
-    pub(super) fn word_stored(&mut self, cx: &mut Context, now: Now, to: Id, is_durable: bool) {
-        match is_durable {
-            true => self.granted(cx, now, cx.me, to),
-            // It is given anew when this board next asks the others.
-            false => self.search.granted = None,
-        }
-        self.work(cx, now);
-    }
-
-    /// A board cannot be reached, or is down.
-    pub(super) fn gone(&mut self, cx: &mut Context, now: Now, id: &Id) {
-        if self.is_idle() {
+    /// Handles a board that has gone offline or cannot be reached.
+    pub(super) fn handle_offline(&mut self, cx: &mut Context, id: &Id) {
+        if self.is_unused() {
             return;
         }
-        self.ask_others(cx, now, id);
-        self.held_lost(cx, now, id);
-        self.skip_waiters(cx, now, id);
-        self.tend_soon(now);
-        // A review may dial an absent follower, which must not lead to the next review.
-        if self.word().leader.is_none_or(|leader| leader == *id) {
-            self.review_soon(cx, now);
+        self.redirect_requests(cx, id);
+        if self.forwarder.handle_offline(id) {
+            self.campaign(cx);
         }
-        let voter = self.voter.as_ref().filter(|voter| voter.votes());
-        let led = voter.and_then(|voter| voter.group.leader()) == Some(*id);
+        self.with_leader(cx, |leader, lx| leader.skip_waiters(lx, id));
+        self.schedule_reconfigure(cx);
+        // A check may dial an offline follower, which must not schedule the next check.
+        if self
+            .known_voters()
+            .leader
+            .is_none_or(|leader| leader == *id)
+        {
+            self.schedule_leader_check(cx);
+        }
+        let voter = self.voter.as_ref().filter(|voter| voter.has_vote());
+        let was_leader = voter.and_then(|voter| voter.group.leader()) == Some(*id);
         let has_leases = voter.is_some_and(|voter| voter.state.leases().next().is_some());
-        if led && has_leases {
-            self.want_leader(cx, now);
+        if was_leader && has_leases {
+            self.ensure_leader(cx);
         }
-        self.work(cx, now);
+        self.process(cx);
     }
 
-    /// A board is back, or boards have come into the roster or left it.
-    pub(super) fn changed(&mut self, cx: &mut Context, now: Now) {
-        self.recovery.follow_roster(cx);
-        if self.is_idle() {
+    /// Handles a board that is online again, or a change of the roster.
+    pub(super) fn handle_membership_change(&mut self, cx: &mut Context) {
+        self.recovery.handle_membership_change(cx);
+        if self.is_unused() {
             return;
         }
-        self.meet_ring(cx, now);
-        self.tend_soon(now);
-        self.review_soon(cx, now);
+        self.follow_ring(cx);
+        self.schedule_reconfigure(cx);
+        self.schedule_leader_check(cx);
         if let Some(voter) = &mut self.voter {
-            // What this board asked at its start went to nobody who was not there yet.
+            // The check-in at startup did not reach boards that were offline.
             voter.group.ask([]);
             voter.group.send_again();
         }
-        self.work(cx, now);
+        self.process(cx);
     }
 
-    /// Leases end and voters change by a leader's word alone, so somebody has to lead.
-    fn want_leader(&mut self, cx: &mut Context, now: Now) {
-        let time_max = limit::OPERATION_TIME_MAX;
-        // A busy board has clients that want a leader as well.
-        let _ = self.wish(cx, now, None, Form::Plain, Wish::Figures, time_max);
+    /// Runs everything that is due.
+    pub(super) fn handle_timeout(&mut self, cx: &mut Context) {
+        let now = cx.now.time;
+        self.timer_at = None;
+        self.loader.handle_timeout(cx);
+        self.with_client(cx, Client::handle_timeout);
+        self.finish_discovery(cx);
+        if self.forwarder.handle_timeout(now) {
+            self.campaign(cx);
+        }
+        self.leader_timeout(cx);
+        self.finish_leave(cx);
+        if self.retirement.take_due(now) {
+            self.offer_retired_keys(cx);
+        }
+        self.finish_recovery_round(cx);
+        self.leader_check_timeout(cx);
+        self.strays.handle_timeout(cx, self.storage.meta.is_founded);
+        self.consensus_timeout(cx);
+        self.process(cx);
     }
 
-    pub(super) fn timeout(&mut self, cx: &mut Context, now: Now) {
-        self.due = None;
-        let is_due = |at: Option<Time>| at.is_some_and(|at| at <= now.time);
-        if is_due(self.read_again) {
-            self.read_again = None;
-            self.read(cx);
-        }
-        self.wishes_late(cx, now);
-        self.search_ends(cx, now);
-        self.held_late(cx, now);
-        self.lead_late(cx, now);
-        self.past_late(cx, now);
-        self.end_round(cx, now);
-        self.review_late(cx, now);
-        self.strays_late(cx, now);
-        if is_due(self.resend) {
-            self.resend = None;
-            if let Some(voter) = &mut self.voter {
-                if voter.group.is_asking() {
-                    let is_late = now.time.since(voter.since) >= ABSENCE_TIME;
-                    match is_late && !voter.group.unheard().any(|id| cx.is_present(&id)) {
-                        true => voter.group.end_asking(),
-                        false => voter.group.ask([]),
-                    }
-                }
-                voter.group.send_again();
-            }
-        }
-        if is_due(self.asking_until) {
-            self.asking_until = None;
-            if let Some(voter) = &mut self.voter {
-                voter.group.stop_asking();
-            }
-        }
-        self.work(cx, now);
-    }
-
-    fn is_idle(&self) -> bool {
-        self.voter.is_none() && self.asks.is_empty() && !self.card.note.is_founded
-    }
-}
-
-/// What the inputs share.
-impl Strong {
-    fn ring(&self, cx: &Context) -> Option<ClusterId> {
-        let roster = cx.roster.as_ref().filter(|_| cx.phase == Phase::Joined);
-        roster.map(|roster| roster.cluster().id)
-    }
-
-    fn rng(&self, cx: &mut Context) -> Rng {
-        seeded(cx.rng.random(), 3)
-    }
-
-    fn say(&mut self, cx: &mut Context, now: Now, to: Id, body: Body) {
-        self.say_after(cx, now, to, body, None);
-    }
-
-    fn say_after(
-        &mut self,
-        cx: &mut Context,
-        _now: Now,
-        to: Id,
-        body: Body,
-        after: Option<StoreId>,
-    ) {
-        if to == cx.me {
-            self.inbox.push_back(body);
-        } else if let Some(ring) = self.ring(cx) {
-            let epoch = self.card.note.epoch;
-            let message = Message::Strong(Wire { ring, epoch, body });
-            cx.send_after(&to, &message, after);
-        }
-    }
-
-    fn tell(&mut self, cx: &mut Context, now: Now, to: Id, caller: (Id, u64), told: Told) {
-        self.no_longer_silent(caller, to);
-        let (board, number) = caller;
-        let told = Box::new(match told {
-            Told::NoRoom(_) if !cx.lists_current_protocol(&to) => Told::Done {
-                answer: Answer::Full,
-                copies: 0,
-            },
-            // The board was rolled back while it passed the request on. The request is repeated.
-            Told::Turn if !cx.lists_current_protocol(&to) => return,
-            told => told,
-        });
-        let body = Body::Told {
-            board,
-            number,
-            told,
-        };
-        self.say(cx, now, to, body);
-    }
-
-    fn take(&mut self, cx: &mut Context, now: Now, from: Id, epoch: u16, body: Body) {
-        match body {
-            Body::Consensus(_) | Body::Part(_) if self.has_ended_log() => {
-                self.refuse_vote(cx, now, from);
-            }
-            Body::Consensus(message) => self.consensus(cx, now, from, epoch, *message),
-            Body::Part(part) => {
-                if let Some(message) = self.take_part(cx, now, from, &part) {
-                    self.consensus(cx, now, from, epoch, message);
-                }
-            }
-            Body::Taken { number, from: at } => self.part_taken(cx, now, from, (number, at)),
-            Body::Who => self.say(cx, now, from, Body::Voters(self.word())),
-            Body::Voters(word) => self.voters_told(cx, now, from, epoch, word),
-            Body::Begin { with } => self.asked_to_begin(cx, now, from, &with),
-            Body::Granted(to) => self.granted(cx, now, from, to),
-            Body::Found => self.search(cx, now),
-            Body::Recover => self.inquire(cx, now),
-            Body::Inquire(number) => self.give_account(cx, now, from, number),
-            Body::Account(account) => self.take_account(cx, now, from, Some((epoch, *account))),
-            Body::Usage(usage) => self.search.usage = usage,
-            Body::Pauses => self.pauses(cx, now, from),
-            Body::Lead => self.asked_to_lead(cx, now),
-            Body::Votes(can) => self.can_vote(now, from, can),
-            Body::Ask(ask) => self.asked(cx, now, from, *ask),
-            Body::Heard { board, number } => self.heard(cx, now, board, number),
-            Body::Told {
-                board,
-                number,
-                told,
-            } => self.told(cx, now, (board, number), *told),
-        }
-    }
-
-    /// A message between voters.
-    fn consensus(&mut self, cx: &mut Context, now: Now, from: Id, epoch: u16, message: Consensus) {
-        if !self.is_read {
-            return self.read(cx);
-        }
-        if cx.is_diskless() || self.search.founding.is_some() {
-            return;
-        }
-        if epoch < self.card.note.epoch {
-            return self.say(cx, now, from, Body::Voters(self.word()));
-        }
-        if epoch > self.card.note.epoch {
-            self.follow_epoch(cx, now, epoch);
-        }
-        if self.card.remnant.is_some() {
-            match message {
-                Consensus::Append { .. } | Consensus::Install { .. } => self.clear_card(cx),
-                Consensus::CheckIn { voter } => return self.say(cx, now, from, unknown(voter)),
-                _ => return,
-            }
-        }
-        if self.voter.is_none() {
-            let rng = self.rng(cx);
-            let voter = Voter::empty(cx.me, cx.settings.election, epoch, now.time, rng);
-            self.voter = Some(Box::new(voter));
-            self.card.note.is_founded = true;
-        }
-        if let Some(voter) = &mut self.voter {
-            voter.group.handle(from, message);
-        }
-    }
-
+    /// # Panics
+    /// If this part contradicts itself.
     pub(super) fn check_invariants(&self) {
         if let Some(voter) = &self.voter {
             voter.group.check_invariants();
         }
+        if let Some(leader) = &self.leader {
+            assert!(self.voter.is_some(), "a leader has a log");
+            leader.check_invariants();
+        }
+        self.client.check_invariants();
+        self.forwarder.check_invariants();
+        self.loader.check_invariants();
+        self.shutdown.check_invariants();
+        self.retirement.check_invariants();
+    }
+
+    fn leader_timeout(&mut self, cx: &mut Context) {
+        // Separate steps: expired leases are proposed before the watches start their reads.
+        self.with_leader(cx, Leader::handle_timeout);
+        self.with_leader(cx, Leader::expire_watches);
+        let leader = self.leader.as_mut();
+        if leader.is_some_and(|leader| leader.take_reconfigure_due(cx.now.time)) {
+            let stopping = self.shutdown.stopping(cx, self.known_voters().boards.len());
+            self.with_leader(cx, |leader, lx| leader.reconfigure(lx, stopping));
+        }
+    }
+
+    /// Retransmits, and ends the check-in. Consensus has no clock of its own.
+    fn consensus_timeout(&mut self, cx: &Context) {
+        let now = cx.now.time;
+        let is_resend_due = self.resend_at.take_if(|at| *at <= now).is_some();
+        let is_check_in_over = self.check_in_deadline.take_if(|at| *at <= now).is_some();
+        let Some(voter) = &mut self.voter else {
+            return;
+        };
+        if is_resend_due {
+            if voter.group.is_asking() {
+                let is_late = now.since(voter.started) >= CHECK_IN_OFFLINE_TIMEOUT;
+                match is_late && !voter.group.unheard().any(|id| cx.is_present(&id)) {
+                    true => voter.group.end_asking(),
+                    false => voter.group.ask([]),
+                }
+            }
+            voter.group.send_again();
+        }
+        if is_check_in_over {
+            voter.group.stop_asking();
+        }
+    }
+
+    /// Causes an election if there is no leader, by sending a read as a client would. Only a
+    /// leader expires leases and changes the voters.
+    fn ensure_leader(&mut self, cx: &mut Context) {
+        let read = Submission::internal(ReplyKind::Raw, Wish::Figures, limit::OPERATION_TIME_MAX);
+        // If the client is busy, its other requests cause the election.
+        let _ = self.submit(cx, read);
+    }
+
+    /// Only a leader refills a new or damaged log, and clients may not need one for years.
+    fn schedule_leader_check(&mut self, cx: &mut Context) {
+        if self.leader_check_at.is_none() {
+            let delay = cx.jitter_ms(LEADER_CHECK_DELAY_MS.0, LEADER_CHECK_DELAY_MS.1);
+            self.leader_check_at = Some(cx.now.time + delay);
+        }
+    }
+
+    /// Skips the check without a quorum: an election that cannot be won only wears the SD card.
+    fn leader_check_timeout(&mut self, cx: &mut Context) {
+        let is_due = self.leader_check_at.take_if(|at| *at <= cx.now.time);
+        let is_voter = is_due.is_some() && cx.ring().is_some() && self.has_vote(cx);
+        if is_voter && self.voters_view(cx).can_decide {
+            self.ensure_leader(cx);
+        }
+    }
+
+    fn schedule_reconfigure(&mut self, cx: &Context) {
+        if let Some(leader) = &mut self.leader {
+            leader.schedule_reconfigure(cx.now.time);
+        }
+    }
+
+    /// Returns the leader according to this board's own log.
+    fn current_leader(&self) -> Option<Id> {
+        self.voter.as_ref()?.group.leader()
+    }
+
+    fn is_unused(&self) -> bool {
+        self.voter.is_none() && self.client.is_idle() && !self.storage.meta.is_founded
     }
 }

@@ -1,204 +1,212 @@
-//! What follows from an input, until nothing does, and what the voters' machine wants done.
+//! The loop that runs after each input, and the flush that writes and sends for consensus.
+//!
+//! The flush is separate so that all inputs of one turn of the driver share one write.
 
 use std::time::Duration;
 
-use roundel_base::store::Batch;
-use roundel_base::time::Now;
+use roundel_wire::peer::strong::Body;
 
 use super::Strong;
-use super::lead::Lead;
-use super::voter::pack;
+use super::leader::Leader;
+use super::storage::store;
 use crate::board::context::{Context, StorePurpose, Timer};
 use crate::consensus::Event;
 
-/// The first voter waits so long for others to vote beside it.
-const COMPANY_TIME: Duration = Duration::from_secs(2);
-/// What others have not answered is sent again after this.
-const RESEND_TIME: Duration = Duration::from_millis(500);
+/// Consensus messages without an answer are sent again after this time.
+const RESEND_INTERVAL: Duration = Duration::from_millis(500);
+/// The source of this module's log lines. Users filter by it, so it does not follow the file name.
+const LOG_TARGET: &str = "roundel_proto::board::strong::turn";
 
 impl Strong {
-    /// Goes on until nothing follows from what has happened.
-    pub(super) fn work(&mut self, cx: &mut Context, now: Now) {
-        loop {
-            let has_run = self.follow(cx, now);
-            let has_led = self.follow_lead(cx, now);
-            let has_read = self.take_events(cx, now);
-            let inner = self.inbox.pop_front();
-            let is_done = inner.is_none() && !has_run && !has_led && !has_read;
-            if let Some(body) = inner {
-                let epoch = self.card.note.epoch;
-                self.take(cx, now, cx.me, epoch, body);
-            }
-            if is_done {
-                break;
+    /// Writes and sends the output of consensus. Returns whether there was anything to flush.
+    pub(in crate::board) fn flush(&mut self, cx: &mut Context) -> bool {
+        let (Some(now), Some(voter)) = (self.unflushed.take(), &mut self.voter) else {
+            return false;
+        };
+        // A poll has no time of its own: the output belongs to the input that produced it.
+        cx.now = now;
+        if let Some((ticket, writes)) = voter.poll_store() {
+            let changes = self.storage.write(writes, &mut voter.state);
+            voter.begin_store(ticket, store(cx, changes, StorePurpose::Strong(ticket)));
+        }
+        self.handle_consensus_events(cx);
+        let sends = self.voter.as_mut().map(|voter| voter.take_sends());
+        for (send, after) in sends.into_iter().flatten() {
+            if cx.is_present(&send.to) {
+                let body = self.snapshots.send(cx, send.to, send.message);
+                self.send_after(cx, send.to, body, after);
             }
         }
-        self.vote_given_up(cx, now);
-        self.pass_on(cx, now);
-        self.plan_strays(cx, now);
+        true
+    }
+
+    /// Handles the result of a write that [`Strong::flush`] started.
+    pub(in crate::board) fn handle_log_stored(
+        &mut self,
+        cx: &mut Context,
+        ticket: u64,
+        is_durable: bool,
+    ) {
+        match (&mut self.voter, is_durable) {
+            (Some(voter), true) => voter.handle_stored(ticket),
+            // The state on disk is unknown, so this board stops voting until it has reloaded it.
+            (Some(_), false) => {
+                self.step_down(cx);
+                self.voter = None;
+                self.loader.reload_later(cx.now.time);
+            }
+            (None, _) => {}
+        }
+        self.process(cx);
+    }
+
+    /// Processes the consequences of an input until there are none left, then arms the timer.
+    pub(super) fn process(&mut self, cx: &mut Context) {
+        loop {
+            let has_applied = self.apply_committed(cx);
+            let has_changed_role = self.update_role(cx);
+            let has_confirmed_reads = self.handle_consensus_events(cx);
+            match self.loopback.pop_front() {
+                Some(body) => self.dispatch(cx, cx.me, self.storage.meta.epoch, body),
+                None if has_applied || has_changed_role || has_confirmed_reads => {}
+                None => break,
+            }
+        }
+        self.finish_leave(cx);
+        self.advance_shutdown(cx);
+        if self.storage.meta.is_founded && !self.bootstrap.is_founding() {
+            self.strays.schedule(cx);
+        }
         if let Some(voter) = &self.voter {
-            self.is_dirty = Some(now);
-            let waits = voter.group.waits();
-            self.resend = match waits {
-                true => self.resend.or(Some(now.time + RESEND_TIME)),
+            self.unflushed = Some(cx.now);
+            self.resend_at = match voter.group.waits() {
+                true => self.resend_at.or(Some(cx.now.time + RESEND_INTERVAL)),
                 false => None,
             };
         }
-        self.rearm(cx);
+        self.arm_timer(cx);
     }
 
-    /// The keys follow the log.
-    pub(super) fn follow(&mut self, cx: &mut Context, now: Now) -> bool {
+    /// Drops the leader's state, and handles its unanswered requests again as a follower.
+    pub(super) fn step_down(&mut self, cx: &mut Context) {
+        if let Some(leader) = self.leader.take() {
+            for pending in leader.into_pending() {
+                self.handle_request(cx, pending);
+            }
+        }
+    }
+
+    /// Arms the board's timer for the earliest deadline of all components.
+    pub(super) fn arm_timer(&mut self, cx: &mut Context) {
+        let deadlines = [
+            self.resend_at,
+            self.check_in_deadline,
+            self.leader_check_at,
+            self.loader.due(),
+            self.leave.due(),
+            self.retirement.due(),
+            self.shutdown.due(),
+            self.recovery.due(),
+            self.strays.due(),
+            self.client.due(),
+            self.bootstrap.due(),
+            self.forwarder.due(),
+            self.leader.as_ref().and_then(Leader::due),
+        ];
+        let due = deadlines.into_iter().flatten().min();
+        if due != self.timer_at {
+            self.timer_at = due;
+            match due {
+                Some(at) => cx.rearm(at, Timer::Strong),
+                None => cx.disarm(Timer::Strong),
+            }
+        }
+    }
+
+    /// Applies committed entries to the keys. Returns whether anything happened.
+    fn apply_committed(&mut self, cx: &mut Context) -> bool {
         let Some(voter) = &mut self.voter else {
             return false;
         };
-        match voter.follow() {
-            Ok(ran) => {
-                self.acts_ran(cx, now, &ran);
-                !ran.is_empty()
+        match voter.apply_committed() {
+            Ok(applied) => {
+                let epoch = self.storage.meta.epoch;
+                self.with_leader(cx, |leader, lx| leader.handle_applied(lx, epoch, &applied));
+                !applied.is_empty()
             }
             Err(error) => {
-                tracing::debug!(%error, "this board takes no part in strong keys");
-                self.is_later = true;
-                self.lose_lead(cx, now);
+                tracing::debug!(
+                    target: LOG_TARGET,
+                    %error,
+                    "this board takes no part in strong keys"
+                );
+                self.needs_update = true;
+                self.step_down(cx);
                 self.voter = None;
                 true
             }
         }
     }
 
-    /// This board leads, or does not any longer; or another one does.
-    pub(super) fn follow_lead(&mut self, cx: &mut Context, now: Now) -> bool {
+    /// Creates or drops the [`Leader`] to match the role in consensus, and moves on the requests
+    /// that wait for a leader. Returns whether anything happened.
+    fn update_role(&mut self, cx: &mut Context) -> bool {
         let voter = self.voter.as_ref();
         let is_leading = voter.is_some_and(|voter| voter.group.is_leading());
-        match (is_leading, self.lead.is_some()) {
+        match (is_leading, self.leader.is_some()) {
             (true, false) => {
-                self.lead = Some(Lead::begin(now.time));
-                self.follow_leader(cx, now);
+                self.leader = Some(Leader::new(cx.now.time));
+                self.follow_leader_change(cx);
                 true
             }
             (false, true) => {
-                self.pass_lead(cx, now);
-                self.lose_lead(cx, now);
+                self.nominate_successor(cx);
+                self.step_down(cx);
                 true
             }
             _ => {
-                if let (Some(voter), Some(lead)) = (&self.voter, &mut self.lead)
-                    && voter.is_current()
-                {
-                    lead.terms.take_over(now.time, &voter.state);
-                }
-                self.tell_voters(cx, now);
-                self.follow_leader(cx, now) | self.take_early(cx, now)
+                self.with_leader(cx, Leader::maintain);
+                let has_changed = self.follow_leader_change(cx);
+                let is_scanning = self.adoption_scan.is_some();
+                has_changed
+                    | self.with_leader(cx, |leader, lx| leader.serve_backlog(lx, is_scanning))
             }
         }
     }
 
-    pub(super) fn lose_lead(&mut self, cx: &mut Context, now: Now) {
-        if let Some(lead) = self.lead.take() {
-            for asked in lead.into_asked() {
-                self.asked(cx, now, asked.from, asked.ask);
-            }
-        }
-    }
-
-    /// Wishes have waited until this leader knows what was decided before, and ordinary items are
-    /// here.
-    pub(super) fn take_early(&mut self, cx: &mut Context, now: Now) -> bool {
-        let (Some(voter), Some(lead)) = (&self.voter, &mut self.lead) else {
+    /// Routes the forwarded requests again if the leader has changed. Returns whether it has.
+    fn follow_leader_change(&mut self, cx: &mut Context) -> bool {
+        let Some(requests) = self.forwarder.set_leader(self.current_leader()) else {
             return false;
         };
-        if lead.early.is_empty() || !voter.is_current() || self.pause.is_begun() {
-            return false;
-        }
-        if !voter.state.has_adopted() {
-            let begins = !lead.adopting && self.scan.is_none() && lead.adopt_again.is_none();
-            if begins {
-                self.adopt(cx, None);
-            }
-            return begins;
-        }
-        // What the first voter decides alone is on one card.
-        let is_alone = voter.group.log().voters().0.now.len() < 2;
-        let is_young = now.time.since(lead.began) < COMPANY_TIME;
-        if !lead.is_ready && is_alone && is_young && self.pause.has_company(cx, now) {
-            return false;
-        }
-        lead.is_ready = true;
-        for asked in std::mem::take(&mut lead.early) {
-            self.lead_wish(cx, now, asked.from, asked.ask);
+        for pending in requests {
+            self.handle_request(cx, pending);
         }
         true
     }
 
-    pub(super) fn take_events(&mut self, cx: &mut Context, now: Now) -> bool {
-        let mut has_read = false;
+    /// Returns whether a read was confirmed.
+    fn handle_consensus_events(&mut self, cx: &mut Context) -> bool {
+        let mut has_confirmed_reads = false;
         while let Some(event) = self.voter.as_mut().and_then(|it| it.group.poll_event()) {
             match event {
-                Event::Read(number) => {
-                    self.read_confirmed(cx, now, number);
-                    has_read = true;
+                Event::Read(read) => {
+                    self.with_leader(cx, |leader, lx| leader.handle_read_confirmed(lx, read));
+                    has_confirmed_reads = true;
                 }
-                Event::Ahead(board) => self.let_lead(cx, now, board),
+                Event::Ahead(board) => {
+                    if self.forwarder.try_transfer_leadership() {
+                        self.send(cx, board, Body::Lead);
+                    }
+                }
                 Event::Lacks(board) => {
-                    let is_busy = self.parts.is_busy(now.time, &board);
-                    if let Some(voter) = self.voter.as_mut().filter(|_| !is_busy) {
-                        let state = pack(&voter.state);
-                        voter.group.install(board, state);
+                    let is_sending = self.snapshots.is_sending(cx.now.time, &board);
+                    if let Some(voter) = self.voter.as_mut().filter(|_| !is_sending) {
+                        voter.send_snapshot(board);
                     }
                 }
             }
         }
-        has_read
-    }
-
-    /// What the inputs of a turn have come to is written and sent at once. False: there is nothing.
-    pub(in crate::board) fn flush(&mut self, cx: &mut Context) -> Option<Now> {
-        let now = self.is_dirty.take()?;
-        // A poll has no time of its own: the output belongs to the input that produced it.
-        cx.now = now;
-        let voter = self.voter.as_mut()?;
-        if let Some((ticket, writes)) = voter.poll_store() {
-            let changes = self.card.write(writes, &mut voter.state);
-            let store = cx.out.store(Batch {
-                changes,
-                ..Batch::default()
-            });
-            cx.stores.insert(store, StorePurpose::Strong(ticket));
-            voter.storing(ticket, store);
-        }
-        self.take_events(cx, now);
-        let sends = self.voter.as_mut().map(|voter| voter.take_sends());
-        for (send, after) in sends.into_iter().flatten() {
-            if cx.is_present(&send.to) {
-                let body = self.wrap(cx, now, send.to, send.message);
-                self.say_after(cx, now, send.to, body, after);
-            }
-        }
-        Some(now)
-    }
-
-    /// The time of the next thing to do is that of the board's timer.
-    pub(super) fn rearm(&mut self, cx: &mut Context) {
-        let own = [
-            self.read_again,
-            self.resend,
-            self.asking_until,
-            self.review,
-            self.past.due(),
-            self.pause.due(),
-            self.recovery.due(),
-            self.strays.due(),
-        ];
-        let lead = self.lead.as_ref().and_then(Lead::due);
-        let others = [self.asks.due(), self.search.due(), self.hold.due(), lead];
-        let due = own.into_iter().chain(others).flatten().min();
-        if due != self.due {
-            self.due = due;
-            match due {
-                Some(at) => cx.rearm(at, Timer::Strong),
-                None => cx.disarm(Timer::Strong),
-            }
-        }
+        has_confirmed_reads
     }
 }

@@ -1,9 +1,9 @@
-//! Refusals that the leader decides before it proposes a request.
+//! Refusals that the leader decides on before it proposes a request.
 //!
-//! A board may send a request again, also to a later leader. If the leader only answered, such a
-//! copy could run after the client was told that nothing was written. So the refusal goes through
-//! the log under the number of the request, as a transaction with a condition that never holds: a
-//! lease that is higher than any revision. Every release applies that alike.
+//! A client may retry a request, also at a later leader. If the leader only replied, such a retry
+//! could be applied after the client was told that nothing was written. The refusal therefore goes
+//! through the log under the id of the request, as a transaction with a condition that never holds:
+//! a lease that is higher than any revision. Every release applies that in the same way.
 
 use roundel_base::strong::capacity::Limit;
 use roundel_base::strong::request::{Condition, Request, Revision, Transaction};
@@ -19,7 +19,7 @@ pub(super) enum Refusal {
 
 impl Refusal {
     /// Returns the refusal that an unmet condition stands for.
-    pub(super) fn of(unmet: &Condition) -> Option<Refusal> {
+    pub(super) fn from_condition(unmet: &Condition) -> Option<Refusal> {
         let no_room = Limit::ALL.map(Refusal::NoRoom).into_iter();
         let mut all = no_room.chain([Refusal::OutOfTurn]);
         all.find(|refusal| refusal.condition() == *unmet)

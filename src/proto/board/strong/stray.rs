@@ -20,30 +20,27 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use roundel_base::call::{CallId, Event, PageRequest, Reply, Trouble};
+use roundel_base::call::{CallError, CallId, Event, Reply, Trouble};
 use roundel_base::item::{Item, Key};
-use roundel_base::limit;
 use roundel_base::member::ClusterId;
 use roundel_base::store::{Batch, Change, META_RECONCILED};
+use roundel_base::strong::LOCKS;
 use roundel_base::strong::request::{Answer, Condition, Request, Revision, Step, Tie, Transaction};
-use roundel_base::strong::{LOCKS, PREFIX};
-use roundel_base::time::{Now, Time};
+use roundel_base::time::Time;
 use roundel_base::version::Stamp;
 use roundel_wire::peer::strong::{Told, Wish};
 
-use super::Strong;
-use super::form::Form;
-use super::tend::{INNER, take_answer};
-use crate::board::context::{Context, Notice, StorePurpose};
+use super::scan;
+use crate::board::context::{Context, StorePurpose};
 
 /// The first scan waits this long, so that boards that start together have found each other.
 const START_DELAY: Duration = Duration::from_secs(5);
 /// The delay after a failure, and while a board that may have a stray put is offline.
 const RETRY_DELAY: Duration = Duration::from_secs(30);
 /// Puts that were not adopted are listed among the board's problems for this long.
-const SHOWN_TIME: Duration = Duration::from_secs(24 * 3_600);
+const REPORT_TIME: Duration = Duration::from_secs(24 * 3_600);
 /// Keys that are named in that problem.
-const NAMED_MAX: usize = 8;
+const NAMED_KEYS_MAX: usize = 8;
 /// Keys that are remembered for it, and for which an event is raised.
 const REJECTED_MAX: usize = 1_000;
 
@@ -68,21 +65,22 @@ enum Stage {
     Done,
 }
 
-/// See the module.
+/// The reconciliation of this board's stray puts.
 #[derive(Debug, Default)]
-pub(super) struct Strays {
+pub(super) struct StrayPuts {
     stage: Stage,
     mark: Option<Mark>,
     /// This board took part in founding the voters, whose first leader adopts all earlier puts.
     expects_adoption: bool,
     /// A stray put was found, so the mark has to advance.
     has_found: bool,
-    /// The keys of the puts that were not adopted, and until when they are reported.
+    /// The keys of the puts that were not adopted.
     rejected: BTreeSet<Key>,
-    shown_until: Time,
+    /// The end of [`REPORT_TIME`].
+    report_until: Time,
 }
 
-impl Strays {
+impl StrayPuts {
     pub(super) fn due(&self) -> Option<Time> {
         match self.stage {
             Stage::Due(at) => Some(at),
@@ -90,34 +88,172 @@ impl Strays {
         }
     }
 
-    pub(super) fn is_scan(&self, call: CallId) -> bool {
-        matches!(self.stage, Stage::Scanning(scan) if scan == call)
+    /// Returns the call of the running scan.
+    pub(super) fn scan(&self) -> Option<CallId> {
+        match self.stage {
+            Stage::Scanning(call) => Some(call),
+            _ => None,
+        }
     }
 
     pub(super) fn expect_adoption(&mut self) {
         self.expects_adoption = true;
     }
 
-    /// Starts over in another ring. A scan that is under way ends first.
-    pub(super) fn restart(&mut self) {
+    /// Starts over in another ring. A running scan finishes first.
+    pub(super) fn reset(&mut self) {
         self.expects_adoption = false;
         if !matches!(self.stage, Stage::Scanning(_)) {
             self.stage = Stage::Idle;
         }
     }
 
-    pub(super) fn retry(&mut self, now: Now) {
-        self.stage = Stage::Due(now.time + RETRY_DELAY);
+    pub(super) fn retry_later(&mut self, now: Time) {
+        self.stage = Stage::Due(now + RETRY_DELAY);
     }
 
-    pub(super) fn trouble(&self, now: Now) -> Option<Trouble> {
-        (now.time < self.shown_until).then(|| {
-            let names = self.rejected.iter().take(NAMED_MAX).map(Key::to_string);
+    pub(super) fn trouble(&self, now: Time) -> Option<Trouble> {
+        (now < self.report_until).then(|| {
+            let names = self
+                .rejected
+                .iter()
+                .take(NAMED_KEYS_MAX)
+                .map(Key::to_string);
             Trouble::StrongPutsNotAdopted {
                 names: names.collect(),
                 count: self.rejected.len(),
             }
         })
+    }
+
+    /// Restores the mark from storage. One that cannot be decoded counts as missing.
+    pub(super) fn restore_mark(&mut self, bytes: &[u8]) {
+        self.mark = postcard::from_bytes(bytes).ok();
+    }
+
+    /// Schedules the scan, once. The caller knows that the ring has strong keys.
+    pub(super) fn schedule(&mut self, cx: &mut Context) {
+        if !matches!(self.stage, Stage::Idle) {
+            return;
+        }
+        self.stage = if cx.is_diskless() {
+            Stage::Done
+        } else if self.expects_adoption {
+            self.store_mark(cx);
+            Stage::Done
+        } else {
+            Stage::Due(cx.now.time + START_DELAY)
+        };
+    }
+
+    /// Starts the scan if it is due and all boards that store replicas are online.
+    pub(super) fn handle_timeout(&mut self, cx: &mut Context, is_founded: bool) {
+        if self.due().is_none_or(|at| at > cx.now.time) {
+            return;
+        }
+        if cx.ring().is_none() || !is_founded {
+            self.stage = Stage::Idle;
+        } else if cx.absent_holders().is_empty() {
+            self.stage = Stage::Scanning(scan::request_page(cx, None));
+        } else {
+            self.retry_later(cx.now.time);
+        }
+    }
+
+    /// Handles a page of the scan. Returns the next operation to submit.
+    pub(super) fn handle_page(
+        &mut self,
+        cx: &mut Context,
+        result: Result<Reply, CallError>,
+        is_founded: bool,
+    ) -> Option<Wish> {
+        match result {
+            Ok(Reply::Page {
+                mut items,
+                next,
+                degraded: false,
+                ..
+            }) if is_founded => {
+                let marked = self.marked_stamp(cx);
+                items.retain(|item| {
+                    let version = item.record.version;
+                    version.node == cx.me && Some(version.stamp) > marked
+                });
+                self.has_found |= !items.is_empty();
+                self.stage = Stage::Comparing { items, next };
+                self.compare_next(cx)
+            }
+            _ => {
+                self.retry_later(cx.now.time);
+                None
+            }
+        }
+    }
+
+    /// Handles the voters' reply to the read or the adoption of the current item. Returns the next
+    /// operation to submit.
+    pub(super) fn handle_reply(&mut self, cx: &mut Context, reply: Told) -> Option<Wish> {
+        let has_mark = self.marked_stamp(cx).is_some();
+        let Stage::Comparing { items, .. } = &mut self.stage else {
+            return None;
+        };
+        let item = items.pop()?;
+        // The key of a lock would never expire.
+        let may_adopt = has_mark && !item.key.as_str().starts_with(LOCKS);
+        match (reply, item.record.value.clone()) {
+            (Told::Value { found: None, .. }, Some(value)) if may_adopt => {
+                let key = item.key.clone();
+                items.push(item);
+                let request = Request::Transact(Transaction {
+                    conditions: vec![Condition::Version(key.clone(), None)],
+                    then: vec![Step::Put(key, value, Tie::Free)],
+                    ..Transaction::default()
+                });
+                return Some(Wish::Act(request));
+            }
+            (Told::Value { found, .. }, value) => {
+                let (found, kept) = found.unzip();
+                if found != value {
+                    self.reject(cx, item, kept);
+                }
+            }
+            (Told::Done { answer, .. }, _) => match answer {
+                Answer::Done { unmet: None, .. } => {}
+                Answer::Done {
+                    unmet: Some((_, kept)),
+                    ..
+                } => self.reject(cx, item, kept),
+                _ => self.reject(cx, item, None),
+            },
+            (Told::NoRoom(_), _) => self.reject(cx, item, None),
+            // The key had no room among the strong keys, so the put is in effect.
+            (Told::Ordinary, _) => {}
+            _ => {
+                self.retry_later(cx.now.time);
+                return None;
+            }
+        }
+        self.compare_next(cx)
+    }
+
+    /// Returns the read of the next item's strong key. At the end of a page it continues the scan.
+    fn compare_next(&mut self, cx: &mut Context) -> Option<Wish> {
+        let Stage::Comparing { items, next } = &mut self.stage else {
+            return None;
+        };
+        if let Some(item) = items.last() {
+            let (key, may_be_old) = (item.key.clone(), false);
+            return Some(Wish::Read { key, may_be_old });
+        }
+        if let Some(after) = next.take() {
+            self.stage = Stage::Scanning(scan::request_page(cx, Some(after)));
+        } else {
+            if self.has_found || self.marked_stamp(cx).is_none() {
+                self.store_mark(cx);
+            }
+            self.stage = Stage::Done;
+        }
+        None
     }
 
     fn marked_stamp(&self, cx: &Context) -> Option<Stamp> {
@@ -126,8 +262,8 @@ impl Strays {
     }
 
     /// Reports a put that is not adopted. `kept` is the version of the strong key, if it exists.
-    fn reject(&mut self, cx: &mut Context, now: Now, item: Item, kept: Option<Revision>) {
-        self.shown_until = now.time + SHOWN_TIME;
+    fn reject(&mut self, cx: &mut Context, item: Item, kept: Option<Revision>) {
+        self.report_until = cx.now.time + REPORT_TIME;
         if self.rejected.len() < REJECTED_MAX && self.rejected.insert(item.key.clone()) {
             cx.counters.count("conflicts");
             cx.out.events.push_back(Event::Conflict {
@@ -145,8 +281,8 @@ impl Strays {
         let stamp = cx.clock.high_water();
         let mark = Mark { ring, stamp };
         self.mark = Some(mark);
-        let bytes = postcard::to_allocvec(&mark).expect("a mark has a plain form");
-        let store = cx.out.store(Batch {
+        let bytes = postcard::to_allocvec(&mark).expect("a mark can be serialized");
+        let batch = Batch {
             changes: vec![Change::Meta {
                 name: META_RECONCILED,
                 value: Some(bytes.into()),
@@ -154,149 +290,7 @@ impl Strays {
             // After a rollback the other release draws its stamps above this.
             high_water: Some(stamp),
             ..Batch::default()
-        });
-        cx.stores.insert(store, StorePurpose::StrongNote);
-    }
-}
-
-impl Strong {
-    /// Restores the mark from storage. One that cannot be read counts as missing.
-    pub(in crate::board) fn restore_stray_mark(&mut self, bytes: &[u8]) {
-        self.strays.mark = postcard::from_bytes(bytes).ok();
-    }
-
-    /// Schedules the scan once this board knows that its ring has strong keys.
-    pub(super) fn plan_strays(&mut self, cx: &mut Context, now: Now) {
-        let is_founded = self.card.note.is_founded && self.search.founding.is_none();
-        if !matches!(self.strays.stage, Stage::Idle) || !is_founded {
-            return;
-        }
-        self.strays.stage = if cx.is_diskless() {
-            Stage::Done
-        } else if self.strays.expects_adoption {
-            self.strays.store_mark(cx);
-            Stage::Done
-        } else {
-            Stage::Due(now.time + START_DELAY)
         };
-    }
-
-    pub(super) fn strays_late(&mut self, cx: &mut Context, now: Now) {
-        if self.strays.due().is_none_or(|at| at > now.time) {
-            return;
-        }
-        if cx.ring().is_none() || !self.card.note.is_founded {
-            self.strays.stage = Stage::Idle;
-        } else if cx.absent_holders().is_empty() {
-            self.scan_strays(cx, None);
-        } else {
-            self.strays.retry(now);
-        }
-    }
-
-    fn scan_strays(&mut self, cx: &mut Context, after: Option<Key>) {
-        let call = CallId(INNER | cx.out.draw());
-        self.strays.stage = Stage::Scanning(call);
-        let page = PageRequest {
-            prefix: PREFIX.into(),
-            after,
-            limit: limit::PAGE_ITEMS_MAX,
-        };
-        cx.notify(Notice::Scan { call, page });
-    }
-
-    /// Handles the page of the scan, if it has arrived.
-    pub(super) fn end_stray_scan(&mut self, cx: &mut Context, now: Now) {
-        let Stage::Scanning(call) = self.strays.stage else {
-            return;
-        };
-        match take_answer(cx, call) {
-            None => return,
-            Some(Ok(Reply::Page {
-                mut items,
-                next,
-                degraded: false,
-                ..
-            })) if self.card.note.is_founded => {
-                let marked = self.strays.marked_stamp(cx);
-                items.retain(|item| {
-                    let version = item.record.version;
-                    version.node == cx.me && Some(version.stamp) > marked
-                });
-                self.strays.has_found |= !items.is_empty();
-                self.strays.stage = Stage::Comparing { items, next };
-                self.compare_next_stray(cx, now);
-            }
-            Some(_) => self.strays.retry(now),
-        }
-        self.work(cx, now);
-    }
-
-    fn compare_next_stray(&mut self, cx: &mut Context, now: Now) {
-        let Stage::Comparing { items, next } = &mut self.strays.stage else {
-            return;
-        };
-        if let Some(item) = items.last() {
-            let (key, may_be_old) = (item.key.clone(), false);
-            self.ask_about_stray(cx, now, Wish::Read { key, may_be_old });
-        } else if let Some(after) = next.take() {
-            self.scan_strays(cx, Some(after));
-        } else {
-            if self.strays.has_found || self.strays.marked_stamp(cx).is_none() {
-                self.strays.store_mark(cx);
-            }
-            self.strays.stage = Stage::Done;
-        }
-    }
-
-    fn ask_about_stray(&mut self, cx: &mut Context, now: Now, wish: Wish) {
-        let asked = self.wish(cx, now, None, Form::Stray, wish, limit::OPERATION_TIME_MAX);
-        if asked.is_err() {
-            self.strays.retry(now);
-        }
-    }
-
-    /// Handles the voters' answer to the read, or to the adoption, of the current item.
-    pub(super) fn stray_answered(&mut self, cx: &mut Context, now: Now, told: Told) {
-        let has_mark = self.strays.marked_stamp(cx).is_some();
-        let Stage::Comparing { items, .. } = &mut self.strays.stage else {
-            return;
-        };
-        let Some(item) = items.pop() else {
-            return;
-        };
-        // The key of a lock would never expire.
-        let may_adopt = has_mark && !item.key.as_str().starts_with(LOCKS);
-        match (told, item.record.value.clone()) {
-            (Told::Value { found: None, .. }, Some(value)) if may_adopt => {
-                let key = item.key.clone();
-                items.push(item);
-                let request = Request::Transact(Transaction {
-                    conditions: vec![Condition::Version(key.clone(), None)],
-                    then: vec![Step::Put(key, value, Tie::Free)],
-                    ..Transaction::default()
-                });
-                return self.ask_about_stray(cx, now, Wish::Act(request));
-            }
-            (Told::Value { found, .. }, value) => {
-                let (found, kept) = found.unzip();
-                if found != value {
-                    self.strays.reject(cx, now, item, kept);
-                }
-            }
-            (Told::Done { answer, .. }, _) => match answer {
-                Answer::Done { unmet: None, .. } => {}
-                Answer::Done {
-                    unmet: Some((_, kept)),
-                    ..
-                } => self.strays.reject(cx, now, item, kept),
-                _ => self.strays.reject(cx, now, item, None),
-            },
-            (Told::NoRoom(_), _) => self.strays.reject(cx, now, item, None),
-            // The key had no room among the strong keys, so the put is in effect.
-            (Told::Ordinary, _) => {}
-            _ => return self.strays.retry(now),
-        }
-        self.compare_next_stray(cx, now);
+        cx.store(batch, StorePurpose::StrongNote);
     }
 }

@@ -1,410 +1,381 @@
-//! What clients of this board want of the strong keys, until they have it.
+//! The client: tracks this board's requests on strong keys until they are answered or time out.
 //!
-//! Each wish has a number and goes to a voter. A voter passes it on to the leader, which says at
-//! once that it has heard. Whoever is silent is passed over: the number sees to it that nothing
-//! runs twice.
+//! Each request has a sequence number and goes to a voter, which forwards it to the leader. The
+//! leader answers it, or acknowledges it if the answer takes longer. If neither arrives in time,
+//! the request goes to another voter. Voters detect duplicates by the number, so a write is applied
+//! at most once.
+//!
+//! ```text
+//! Unsent ─a voter is known─▶ Sent ─ack─▶ Acknowledged ─reply or deadline─▶ (removed)
+//!                             ▲ ╰─no ack─╮     │ no reply
+//!                             ╰──────────┴─────╯
+//! ```
+//!
+//! Methods that may send take `targets`: the online voters, the preferred one first.
 
-use std::collections::BTreeMap;
+mod lock;
+mod operation;
+mod reply;
+
+use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use roundel_base::call::{Call, CallError, CallId, Reply, StrongReply, WriteOutcome};
+use roundel_base::call::{Call, CallError, CallId, Reply, WriteOutcome};
 use roundel_base::id::Id;
-use roundel_base::item::{Item, Record};
 use roundel_base::limit;
-use roundel_base::strong::request::{Answer, Revision, Standing};
-use roundel_base::time::{Now, Time};
-use roundel_wire::peer::strong::{Ask, Body, Told, Wish};
+use roundel_base::strong::request::{self, Request};
+use roundel_base::time::Time;
+use roundel_wire::peer::strong::{Ask, Figures, Told, Wish};
 
-use super::form::{Form, done};
-use super::{Strong, size};
-use crate::board::context::{Context, Notice, StrongPage};
+use self::lock::has_lock_queues;
+pub(super) use self::operation::{Recipient, ReplyKind, Submission, put_op, remove_op, strong_op};
+pub(super) use self::reply::{scan_page_of, write_reply};
+use super::size;
+use crate::board::context::Context;
 
-/// Nobody has heard of a wish for so long: another voter is asked.
-const UNHEARD_TIME: Duration = Duration::from_millis(600);
-/// The leader has it and is silent for so long: it is asked again, or another one.
-const SILENT_TIME: Duration = Duration::from_secs(2);
-/// Entries of a board under way. The voters remember the answers to so many.
-const ACTS_MAX: u64 = 1_000;
-/// Everything else under way.
-const READS_MAX: usize = limit::OPERATIONS_MAX;
-/// Set in the numbers of wishes that are no entries: nobody has to remember their answers.
-const READ: u64 = 1 << 63;
-/// A start has so many numbers, so that no answer is taken for one of another start.
-const START_BITS: u32 = 40;
+/// A request without an acknowledgement is sent to another voter after this time.
+const ACK_TIMEOUT: Duration = Duration::from_millis(600);
+/// An acknowledged request without a reply is sent again after this time.
+const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
+/// Write numbers from the oldest unanswered one on. Voters store this many replies for each board.
+const WRITE_WINDOW: u64 = 1_000;
+/// Requests in flight, reads and writes together.
+const IN_FLIGHT_MAX: usize = limit::OPERATIONS_MAX;
+/// Set in the numbers of requests that do not enter the log. Voters do not store their replies.
+const READ_BIT: u64 = 1 << 63;
+/// The boot count is shifted by this, so that no reply is matched to a request of another boot.
+const BOOT_SHIFT: u32 = 40;
 
+/// A message or an event from the client.
 #[derive(Debug)]
-pub(super) struct Running {
-    /// None: no client waits.
-    call: Option<CallId>,
-    form: Form,
-    ask: Ask,
-    to: Option<Id>,
-    is_sent: bool,
-    is_heard: bool,
-    retry: Time,
-    until: Time,
+pub(super) enum Output {
+    /// Send a request to a voter, which may be this board.
+    Send { to: Id, request: Box<Ask> },
+    /// No online voter is known. Call [`Client::send_unsent`] when one is.
+    DiscoverVoters,
+    /// A request is overdue, so the quorum may be lost.
+    Overdue,
+    /// A reply has arrived that needed a quorum.
+    QuorumResponded,
+    /// The key is an ordinary one in this ring, so the call has to run as such.
+    RunAsOrdinary { id: CallId, call: Box<Call> },
+    /// The reply to a request of [`ReplyKind::Stray`].
+    StrayReply(Told),
+    /// The leader's statistics, to be delivered together with this board's view of the voters.
+    Stats(Recipient, Figures),
+    /// A request has reached its deadline. The outcome is `None` for a read.
+    TimedOut(Recipient, Option<WriteOutcome>),
+    /// The final result of a request.
+    Finished(Recipient, Result<Reply, CallError>),
 }
 
-impl Running {
-    /// The leader has the wish, and may be waiting for a change.
-    fn is_watching(&self, now: Time) -> bool {
-        let waits = matches!(self.ask.wish, Wish::Watch { .. } | Wish::Queue { .. });
-        self.is_heard && self.until > now && waits
+#[derive(Debug)]
+struct InFlight {
+    recipient: Recipient,
+    /// The call to run if the key turns out to be an ordinary one.
+    fallback: Option<Box<Call>>,
+    request: Ask,
+    /// The voter of the last attempt, or `None` if no voter was known.
+    to: Option<Id>,
+    /// Some attempt was sent, so a write may have been applied.
+    was_sent: bool,
+    is_acked: bool,
+    retry_at: Time,
+    deadline: Time,
+}
+
+impl InFlight {
+    fn due(&self) -> Time {
+        self.retry_at.min(self.deadline)
     }
 
-    /// What has become of a write that nobody has answered.
-    fn outcome(&self) -> Option<WriteOutcome> {
-        let is_write = matches!(self.ask.wish, Wish::Act(_));
-        is_write.then_some(match self.is_sent {
+    /// Returns whether the leader has the request and may be holding it until something changes.
+    fn is_long_poll(&self, now: Time) -> bool {
+        let waits = matches!(self.request.wish, Wish::Watch { .. } | Wish::Queue { .. });
+        self.is_acked && self.deadline > now && waits
+    }
+
+    fn is_stale_read(&self) -> bool {
+        matches!(self.request.wish, Wish::Read { may_be_old, .. } if may_be_old)
+    }
+
+    /// Returns the outcome to report for a write that gets no reply, and `None` for a read.
+    fn write_outcome(&self) -> Option<WriteOutcome> {
+        let is_write = matches!(self.request.wish, Wish::Act(_));
+        is_write.then_some(match self.was_sent {
             true => WriteOutcome::Unknown,
             false => WriteOutcome::NotWritten,
         })
     }
-}
 
-/// Wishes under way.
-#[derive(Debug, Default)]
-pub(super) struct Asks {
-    last_act: u64,
-    last_read: u64,
-    running: BTreeMap<u64, Running>,
-    /// Calls that ordinary keys have as well, in case the ring has no others.
-    pub(super) ordinary: BTreeMap<CallId, Call>,
-}
-
-impl Asks {
-    /// The answers to all entries up to this one are here.
-    fn heard(&self) -> u64 {
-        let first = self.running.keys().next().filter(|number| **number < READ);
-        first.map_or(self.last_act, |first| first - 1)
-    }
-
-    fn begin(&mut self, start: u64) {
-        if self.last_act == 0 {
-            self.last_act = start << START_BITS & !READ;
-            self.last_read = self.last_act;
+    /// Falls back to ordinary keys, or fails with `error` if they have no such call.
+    fn into_fallback(self, error: CallError) -> Output {
+        match (self.recipient.call, self.fallback) {
+            (Some(id), Some(call)) => Output::RunAsOrdinary { id, call },
+            _ => Output::Finished(self.recipient, Err(error)),
         }
     }
-
-    /// A number for an entry of the leader's own, which waits for no answer.
-    pub(super) fn draw(&mut self, start: u64) -> (u64, u64) {
-        self.begin(start);
-        let heard = self.heard();
-        self.last_act += 1;
-        (self.last_act, heard)
-    }
-
-    pub(super) fn is_empty(&self) -> bool {
-        self.running.is_empty()
-    }
-
-    pub(super) fn due(&self) -> Option<Time> {
-        let running = self.running.values();
-        running.map(|it| it.retry.min(it.until)).min()
-    }
-
-    /// Those that wait for somebody to ask.
-    fn unsent(&self) -> Vec<u64> {
-        let running = self.running.iter();
-        let unsent = running.filter(|(_, it)| it.to.is_none());
-        unsent.map(|(number, _)| *number).collect()
-    }
 }
 
-impl Strong {
-    /// Has a wish come true, within that time.
-    pub(super) fn wish(
+/// The requests of this board that are in flight.
+#[derive(Debug, Default)]
+pub(super) struct Client {
+    /// The last number of a write, or 0 before the first request.
+    last_write: u64,
+    /// The last number of a read, without [`READ_BIT`].
+    last_read: u64,
+    /// Ordered by number, so that all writes come before all reads.
+    in_flight: BTreeMap<u64, InFlight>,
+    outputs: VecDeque<Output>,
+}
+
+impl Client {
+    /// Sends a request to a voter, and retries until it is answered or its timeout elapses.
+    ///
+    /// # Errors
+    /// If the request is too large, or too many are in flight.
+    pub(super) fn submit(
         &mut self,
-        cx: &mut Context,
-        now: Now,
-        call: Option<CallId>,
-        form: Form,
-        wish: Wish,
-        time_max: Duration,
+        cx: &Context,
+        targets: &[Id],
+        submission: Submission,
     ) -> Result<(), CallError> {
-        if let Wish::Act(request) = &wish {
+        if let Wish::Act(request) = &submission.op {
             size::check(request)?;
         }
-        let asks = &mut self.asks;
-        asks.begin(cx.settings.boot);
-        let heard = asks.heard();
-        let is_act = matches!(wish, Wish::Act(_));
-        if is_act && asks.last_act - heard >= ACTS_MAX || asks.running.len() >= READS_MAX {
+        self.init_numbers(cx.settings.boot);
+        let answered = self.answered_through();
+        let is_write = matches!(submission.op, Wish::Act(_));
+        let is_window_full = is_write && self.last_write - answered >= WRITE_WINDOW;
+        if is_window_full || self.in_flight.len() >= IN_FLIGHT_MAX {
             return Err(CallError::unavailable(
                 "the board is busy; try again in a moment",
             ));
         }
-        let number = match is_act {
+        let number = match is_write {
             true => {
-                asks.last_act += 1;
-                asks.last_act
+                self.last_write += 1;
+                self.last_write
             }
             false => {
-                asks.last_read += 1;
-                asks.last_read | READ
+                self.last_read += 1;
+                self.last_read | READ_BIT
             }
         };
-        let ask = Ask {
+        let request = Ask {
             board: cx.me,
             start: cx.settings.boot,
             number,
-            heard,
+            heard: answered,
             hops: 0,
-            wish,
+            wish: submission.op,
         };
-        let running = Running {
-            call,
-            form,
-            ask,
+        let in_flight = InFlight {
+            recipient: submission.recipient,
+            fallback: submission.fallback,
+            request,
             to: None,
-            is_sent: false,
-            is_heard: false,
-            retry: now.time + UNHEARD_TIME,
-            until: now.time + time_max,
+            was_sent: false,
+            is_acked: false,
+            retry_at: cx.now.time + ACK_TIMEOUT,
+            deadline: cx.now.time + submission.timeout,
         };
-        asks.running.insert(number, running);
-        self.send_wish(cx, now, number);
+        let replaced = self.in_flight.insert(number, in_flight);
+        assert!(
+            !is_write || replaced.is_none(),
+            "each write has its own number"
+        );
+        self.send(cx, targets, number);
         Ok(())
     }
 
-    /// Sends a wish to a voter, another one than last time if there is one. Without any it waits.
-    fn send_wish(&mut self, cx: &mut Context, now: Now, number: u64) {
-        let Some(running) = self.asks.running.get(&number) else {
+    /// Gives the next write number to a proposal of this board's leader, which needs no reply.
+    pub(super) fn number_proposal(&mut self, cx: &Context, request: Request) -> request::Call {
+        self.init_numbers(cx.settings.boot);
+        let answered = self.answered_through();
+        self.last_write += 1;
+        request::Call {
+            board: cx.me,
+            start: cx.settings.boot,
+            number: self.last_write,
+            heard: answered,
+            request,
+        }
+    }
+
+    /// Sends the requests that were waiting for a voter to be known.
+    pub(super) fn send_unsent(&mut self, cx: &Context, targets: &[Id]) {
+        self.resend_matching(cx, targets, None);
+    }
+
+    /// Resends the requests that were last sent to `board`, to another voter if there is one.
+    pub(super) fn redirect(&mut self, cx: &Context, targets: &[Id], board: &Id) {
+        self.resend_matching(cx, targets, Some(*board));
+    }
+
+    pub(super) fn handle_ack(&mut self, now: Time, number: u64) {
+        if let Some(in_flight) = self.in_flight.get_mut(&number) {
+            in_flight.is_acked = true;
+            in_flight.retry_at = now + REPLY_TIMEOUT;
+        }
+    }
+
+    /// Completes a request, or continues a wait for a lock. `leader` is reported for a write.
+    pub(super) fn handle_reply(
+        &mut self,
+        cx: &Context,
+        targets: &[Id],
+        number: u64,
+        reply: Told,
+        leader: Id,
+    ) {
+        let Some(in_flight) = self.in_flight.remove(&number) else {
             return;
         };
-        let last = running.to;
-        let to = self.whom_to_ask(cx, last);
-        let heard = self.asks.heard();
-        let Some(running) = self.asks.running.get_mut(&number) else {
-            return;
-        };
-        running.retry = now.time + UNHEARD_TIME;
-        running.is_heard = false;
-        running.to = to;
-        let Some(to) = to else {
-            return self.search(cx, now);
-        };
-        if let (Form::Lock(lock), Wish::Queue { .. }) = (&running.form, &running.ask.wish) {
-            // Less time is left than before, and a board may have been rolled back.
-            running.ask.wish = lock.wait(now, cx.has_lock_queues(), None);
+        let is_stale_read = in_flight.is_stale_read();
+        if !is_stale_read {
+            self.outputs.push_back(Output::QuorumResponded);
         }
-        running.is_sent = true;
-        running.ask.heard = heard.min(number.saturating_sub(1));
-        let body = Body::Ask(Box::new(running.ask.clone()));
-        self.say(cx, now, to, body);
-    }
-
-    /// It is known whom to ask.
-    pub(super) fn send_waiting(&mut self, cx: &mut Context, now: Now) {
-        for number in self.asks.unsent() {
-            self.send_wish(cx, now, number);
-        }
-    }
-
-    /// What was sent to a board that is gone goes to another.
-    pub(super) fn ask_others(&mut self, cx: &mut Context, now: Now, gone: &Id) {
-        let running = self.asks.running.iter();
-        let sent = running.filter(|(_, it)| it.to == Some(*gone));
-        let sent: Vec<u64> = sent.map(|(number, _)| *number).collect();
-        for number in sent {
-            self.send_wish(cx, now, number);
-        }
-    }
-
-    pub(super) fn wishes_late(&mut self, cx: &mut Context, now: Now) {
-        let running = self.asks.running.iter();
-        let due = running.filter(|(_, it)| it.retry.min(it.until) <= now.time);
-        let is_overdue = due.clone().any(|(_, it)| !it.is_watching(now.time));
-        let due: Vec<_> = due.map(|(number, it)| (*number, it.until)).collect();
-        if is_overdue {
-            self.suspect_loss(cx, now);
-        }
-        for (number, until) in due {
-            if until > now.time {
-                self.send_wish(cx, now, number);
-                continue;
-            }
-            let Some(running) = self.asks.running.remove(&number) else {
-                continue;
+        if let ReplyKind::Lock(lock) = &in_flight.recipient.kind
+            && let Some(op) = lock.next_op(&reply, cx.now, has_lock_queues(cx))
+        {
+            let next = Submission {
+                recipient: in_flight.recipient.clone(),
+                fallback: None,
+                op,
+                timeout: in_flight.deadline.since(cx.now.time),
             };
-            let error = self.why_silent(cx, running.outcome());
-            self.end(cx, now, running.call, &running.form, Err(error));
+            if let Err(error) = self.submit(cx, targets, next) {
+                self.outputs
+                    .push_back(Output::Finished(in_flight.recipient, Err(error)));
+            }
+            return;
+        }
+        self.outputs.push_back(match reply {
+            _ if matches!(in_flight.recipient.kind, ReplyKind::Stray) => Output::StrayReply(reply),
+            Told::Ordinary => in_flight.into_fallback(CallError::NotFound),
+            _ => reply::complete(cx, in_flight.recipient, reply, leader, is_stale_read),
+        });
+    }
+
+    /// Retries the requests that are overdue, and ends those that have reached their deadline.
+    pub(super) fn handle_timeout(&mut self, cx: &Context, targets: &[Id]) {
+        let now = cx.now.time;
+        let due = self.in_flight.iter().filter(|(_, it)| it.due() <= now);
+        if due.clone().any(|(_, it)| !it.is_long_poll(now)) {
+            self.outputs.push_back(Output::Overdue);
+        }
+        let due: Vec<_> = due.map(|(number, it)| (*number, it.deadline)).collect();
+        for (number, deadline) in due {
+            if deadline > now {
+                self.send(cx, targets, number);
+            } else if let Some(in_flight) = self.in_flight.remove(&number) {
+                let outcome = in_flight.write_outcome();
+                self.outputs
+                    .push_back(Output::TimedOut(in_flight.recipient, outcome));
+            }
         }
     }
 
-    /// This board has left its ring.
-    pub(super) fn give_up_wishes(&mut self, cx: &mut Context, now: Now) {
-        for (_, running) in std::mem::take(&mut self.asks.running) {
+    /// Fails all requests, because this board has left its ring.
+    pub(super) fn abort_all(&mut self) {
+        for in_flight in std::mem::take(&mut self.in_flight).into_values() {
             let reason = "this board has left its ring; bring it back with `roundel join ADDRESS`";
             let error = CallError::Unavailable {
                 reason: reason.into(),
-                outcome: running.outcome(),
+                outcome: in_flight.write_outcome(),
                 acks: 0,
                 needed: 0,
                 absent: Vec::new(),
             };
-            self.end(cx, now, running.call, &running.form, Err(error));
+            self.outputs
+                .push_back(Output::Finished(in_flight.recipient, Err(error)));
         }
     }
 
-    pub(super) fn wish_heard(&mut self, now: Now, number: u64) {
-        if let Some(running) = self.asks.running.get_mut(&number) {
-            running.is_heard = true;
-            running.retry = now.time + SILENT_TIME;
+    /// Moves all requests to ordinary keys, because a board runs a release without strong keys.
+    pub(super) fn fall_back_all(&mut self) {
+        for in_flight in std::mem::take(&mut self.in_flight).into_values() {
+            let error = CallError::Invalid(
+                "a board of this ring runs a release that knows no strong keys; update it \
+                 (`roundel nodes` shows the versions)"
+                    .into(),
+            );
+            self.outputs.push_back(in_flight.into_fallback(error));
         }
     }
 
-    /// The voters have answered.
-    pub(super) fn wish_told(&mut self, cx: &mut Context, now: Now, number: u64, told: Told) {
-        let Some(running) = self.asks.running.remove(&number) else {
+    pub(super) fn poll_output(&mut self) -> Option<Output> {
+        self.outputs.pop_front()
+    }
+
+    pub(super) fn due(&self) -> Option<Time> {
+        self.in_flight.values().map(InFlight::due).min()
+    }
+
+    pub(super) fn is_idle(&self) -> bool {
+        self.in_flight.is_empty()
+    }
+
+    pub(super) fn check_invariants(&self) {
+        assert!(
+            self.outputs.is_empty(),
+            "the client's outputs are carried out at once"
+        );
+        assert!(
+            self.in_flight.len() <= IN_FLIGHT_MAX,
+            "requests in flight are bounded"
+        );
+        assert!(
+            self.answered_through() <= self.last_write,
+            "a write in flight was numbered"
+        );
+    }
+
+    fn init_numbers(&mut self, boot: u64) {
+        if self.last_write == 0 {
+            self.last_write = boot << BOOT_SHIFT & !READ_BIT;
+            self.last_read = self.last_write;
+        }
+    }
+
+    /// Returns the number up to which no write is in flight. Voters may drop those replies.
+    fn answered_through(&self) -> u64 {
+        let oldest = self.in_flight.keys().next().filter(|it| **it < READ_BIT);
+        oldest.map_or(self.last_write, |oldest| oldest - 1)
+    }
+
+    fn resend_matching(&mut self, cx: &Context, targets: &[Id], sent_to: Option<Id>) {
+        let matching = self.in_flight.iter().filter(|(_, it)| it.to == sent_to);
+        let numbers: Vec<u64> = matching.map(|(number, _)| *number).collect();
+        for number in numbers {
+            self.send(cx, targets, number);
+        }
+    }
+
+    /// Makes one attempt, if possible at another voter than the last one.
+    fn send(&mut self, cx: &Context, targets: &[Id], number: u64) {
+        let answered = self.answered_through();
+        let Some(in_flight) = self.in_flight.get_mut(&number) else {
             return;
         };
-        if !matches!(
-            running.ask.wish,
-            Wish::Read {
-                may_be_old: true,
-                ..
-            }
-        ) {
-            self.recovery.end();
-        }
-        if let Form::Lock(wanted) = &running.form
-            && let Some(next) = wanted.next(&told, now, cx.has_lock_queues())
+        let other = targets.iter().find(|id| Some(**id) != in_flight.to);
+        in_flight.to = other.or(targets.first()).copied();
+        in_flight.retry_at = cx.now.time + ACK_TIMEOUT;
+        in_flight.is_acked = false;
+        let Some(to) = in_flight.to else {
+            return self.outputs.push_back(Output::DiscoverVoters);
+        };
+        let request = &mut in_flight.request;
+        if let (ReplyKind::Lock(lock), Wish::Queue { .. }) =
+            (&in_flight.recipient.kind, &request.wish)
         {
-            let time_max = running.until.since(now.time);
-            let form = running.form.clone();
-            let again = self.wish(cx, now, running.call, form, next, time_max);
-            if let Err(error) = again {
-                self.end(cx, now, running.call, &running.form, Err(error));
-            }
-            return;
+            // Less time is left than before, and a board may have been rolled back.
+            request.wish = lock.wait_op(cx.now, has_lock_queues(cx), None);
         }
-        if matches!(running.form, Form::Stray) {
-            return self.stray_answered(cx, now, told);
-        }
-        let is_ordinary = matches!(told, Told::Ordinary);
-        let result = self.result(cx, &running, told);
-        if !is_ordinary || !self.call_ordinary(cx, &running) {
-            self.end(cx, now, running.call, &running.form, result);
-        }
+        request.heard = answered.min(number.saturating_sub(1));
+        in_flight.was_sent = true;
+        let request = Box::new(request.clone());
+        self.outputs.push_back(Output::Send { to, request });
     }
-
-    /// Has a call answered as ordinary keys answer it, if they know such calls.
-    fn call_ordinary(&mut self, cx: &mut Context, running: &Running) -> bool {
-        let Some(id) = running.call else {
-            return false;
-        };
-        let Some(call) = self.asks.ordinary.remove(&id).map(Box::new) else {
-            return false;
-        };
-        cx.notify(Notice::Ordinary { id, call });
-        true
-    }
-
-    fn end(
-        &mut self,
-        cx: &mut Context,
-        now: Now,
-        call: Option<CallId>,
-        form: &Form,
-        result: Result<Reply, CallError>,
-    ) {
-        match form {
-            Form::Inherited => {
-                return match result {
-                    Err(CallError::Full) => self.nothing_inherited(now),
-                    result => self.inherited(cx, now, result.ok().and_then(standing_of)),
-                };
-            }
-            Form::Stray => return self.strays.retry(now),
-            Form::Scan(scan) => {
-                let page = result.ok().and_then(page_of);
-                return cx.notify(Notice::StrongPage { scan: *scan, page });
-            }
-            _ => {}
-        }
-        if let Some(call) = call {
-            self.asks.ordinary.remove(&call);
-            cx.out.answer(call, result);
-        }
-    }
-
-    /// The ring has boards of an older release, to which all keys are ordinary ones.
-    pub(super) fn hand_back(&mut self, cx: &mut Context, now: Now) {
-        for (_, running) in std::mem::take(&mut self.asks.running) {
-            if !self.call_ordinary(cx, &running) {
-                let error = CallError::Invalid(
-                    "a board of this ring runs a release that knows no strong keys; update it \
-                     (`roundel nodes` shows the versions)"
-                        .into(),
-                );
-                self.end(cx, now, running.call, &running.form, Err(error));
-            }
-        }
-    }
-
-    fn result(&self, cx: &Context, running: &Running, told: Told) -> Result<Reply, CallError> {
-        let form = &running.form;
-        let reply = match told {
-            Told::Refused(reason) => return Err(CallError::unavailable(reason)),
-            Told::NoRoom(limit) => return Err(CallError::NoRoom(limit)),
-            Told::Lease(ttl_s) => {
-                let lease = match form {
-                    Form::Renew(lease) => *lease,
-                    _ => Revision::default(),
-                };
-                let ttl_s = ttl_s.ok_or(CallError::Over(lease.0))?;
-                StrongReply::Lease { lease, ttl_s }
-            }
-            Told::Ordinary => return Err(CallError::NotFound),
-            Told::Turn => return Err(CallError::Internal("no lock was waited for".into())),
-            Told::Seen(seen) => StrongReply::Seen(seen),
-            Told::Figures(figures) => StrongReply::State(Box::new(self.view(cx, figures))),
-            Told::Value { found, copies } => {
-                let (value, revision) = found.ok_or(CallError::NotFound)?;
-                // A read that the voters confirm is the newest, however few they are.
-                let mut coverage = cx.strong_coverage(copies);
-                coverage.degraded &=
-                    matches!(running.ask.wish, Wish::Read { may_be_old, .. } if may_be_old);
-                return Ok(Reply::Value {
-                    value,
-                    version: revision.into(),
-                    coverage,
-                });
-            }
-            Told::Done { answer, copies } => {
-                return done(self.leader(cx), form, answer, cx.strong_coverage(copies));
-            }
-        };
-        Ok(Reply::Strong(reply))
-    }
-}
-
-/// Keys of an ended ring of which this one has others.
-fn standing_of(reply: Reply) -> Option<Vec<Standing>> {
-    match reply {
-        Reply::Strong(StrongReply::Done {
-            answer: Answer::Inherited(standing),
-            ..
-        }) => Some(standing),
-        _ => None,
-    }
-}
-
-/// Keys as a scan shows them.
-fn page_of(reply: Reply) -> Option<StrongPage> {
-    let Reply::Strong(StrongReply::Seen(seen)) = reply else {
-        return None;
-    };
-    let items = seen.items.into_iter().map(|(key, value, revision)| {
-        let version = revision.into();
-        let record = Record { version, value };
-        Item { key, record }
-    });
-    Some(StrongPage {
-        items: items.collect(),
-        ordinary: seen.ordinary,
-        leased: seen.leased,
-        next: seen.next,
-    })
 }

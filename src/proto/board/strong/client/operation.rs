@@ -1,75 +1,142 @@
-//! The form of a call on strong keys: the wish that it becomes, and the reply to what was decided.
+//! Translates a call into the operation that is sent to the voters.
 
 use std::time::Duration;
 
-use roundel_base::call::{CallError, Coverage, Reply, StrongCall, StrongReply};
-use roundel_base::id::Id;
+use roundel_base::call::{Call, CallError, CallId, Consistency, StrongCall};
 use roundel_base::item::{Key, Value};
-use roundel_base::strong::request::{
-    Answer, Condition, Outcome, Request, Revision, Seen, Step, Tie, Transaction,
-};
-use roundel_base::time::{Now, Time};
-use roundel_base::version::Version;
-use roundel_wire::peer::strong::{Told, Wish};
+use roundel_base::limit;
+use roundel_base::strong::request::{Request, Revision, Step, Tie, Transaction};
+use roundel_base::time::Now;
+use roundel_wire::peer::strong::Wish;
 
-use super::queue::holder_of;
-use super::refusal::Refusal;
+use super::lock::{LockRequest, has_lock_queues};
+use crate::board::context::Context;
+use crate::board::strong::size;
 
-/// How a client wants its answer.
+/// Selects how the voters' reply is presented, and to which component.
 #[derive(Clone, Debug)]
-pub(super) enum Form {
-    /// As that to a put.
+pub(in crate::board) enum ReplyKind {
+    /// Like the reply to an ordinary put.
     Put,
-    /// As that to a remove.
+    /// Like the reply to an ordinary remove.
     Remove,
-    /// As that to a get.
+    /// Like the reply to an ordinary get.
     Get,
-    /// As it is.
-    Plain,
-    /// This lease goes on.
+    /// As the voters sent it.
+    Raw,
+    /// As the renewal of this lease.
     Renew(Revision),
-    /// A lock is taken, and waited for until then.
-    Lock(Box<Lock>),
-    /// As a part of this scan.
+    /// As the lease of this lock. The call may take several requests while it waits.
+    Lock(Box<LockRequest>),
+    /// As a page for the scan with this number.
     Scan(u64),
-    /// This board's own: keys of a ring that has ended are there.
-    Inherited,
-    /// This board's own: a step in reconciling a stray put.
+    /// Internal: the result of merging the keys of a retired ring.
+    Merge,
+    /// Internal: a step in reconciling a stray put.
     Stray,
 }
 
-/// A lock that somebody wants.
+/// The receiver of a request's result.
 #[derive(Clone, Debug)]
-pub(super) struct Lock {
-    key: Key,
-    value: Value,
-    /// Identifies the client in the lock's queue.
-    holder: Id,
-    ttl_s: u32,
-    until: Time,
+pub(in crate::board) struct Recipient {
+    /// The call to answer, or `None` for a request of the board itself.
+    pub(in crate::board) call: Option<CallId>,
+    pub(in crate::board) kind: ReplyKind,
 }
 
-/// What a call wants, in which form, and how long it may wait for that beside the usual time.
-pub(super) fn wish_of(call: StrongCall, now: Now) -> (Form, Wish, Duration) {
-    let (form, wish) = match call {
+/// A request for [`Client::submit`](super::Client::submit).
+#[derive(Debug)]
+pub(in crate::board) struct Submission {
+    pub(super) recipient: Recipient,
+    /// The call to run if the key turns out to be an ordinary one.
+    pub(super) fallback: Option<Box<Call>>,
+    pub(super) op: Wish,
+    pub(super) timeout: Duration,
+}
+
+impl Submission {
+    /// Creates a request of the board itself.
+    pub(in crate::board) fn internal(kind: ReplyKind, op: Wish, timeout: Duration) -> Self {
+        Submission {
+            recipient: Recipient { call: None, kind },
+            fallback: None,
+            op,
+            timeout,
+        }
+    }
+
+    /// Creates the request for a put, get or remove.
+    pub(in crate::board) fn for_key_call(id: CallId, call: &Call) -> Result<Self, CallError> {
+        let (kind, op) = match call {
+            Call::Put { key, value, .. } => (ReplyKind::Put, put_op(key.clone(), value.clone())),
+            Call::Remove { key, .. } => (ReplyKind::Remove, remove_op(key.clone())),
+            Call::Get { key, consistency } => {
+                let may_be_old = *consistency == Consistency::One;
+                let key = key.clone();
+                (ReplyKind::Get, Wish::Read { key, may_be_old })
+            }
+            _ => return Err(CallError::Internal("no call on a key".into())),
+        };
+        Ok(Submission {
+            recipient: Recipient {
+                call: Some(id),
+                kind,
+            },
+            fallback: Some(Box::new(call.clone())),
+            op,
+            timeout: limit::OPERATION_TIME_MAX,
+        })
+    }
+
+    /// Creates the first request for a call that exists only for strong keys.
+    pub(in crate::board) fn for_strong_call(
+        cx: &Context,
+        id: CallId,
+        call: StrongCall,
+    ) -> Result<Self, CallError> {
+        let (kind, mut op, wait) = strong_op(call, cx.now);
+        if let (ReplyKind::Lock(lock), Wish::Act(request)) = (&kind, &op)
+            && !wait.is_zero()
+            && has_lock_queues(cx)
+        {
+            // The size is checked now, and not when the client's turn comes.
+            size::check(request)?;
+            op = lock.wait_op(cx.now, true, None);
+        }
+        Ok(Submission {
+            recipient: Recipient {
+                call: Some(id),
+                kind,
+            },
+            fallback: None,
+            op,
+            timeout: limit::OPERATION_TIME_MAX + wait,
+        })
+    }
+}
+
+/// Returns a call's kind of reply, its operation, and how long it may wait beyond the usual
+/// timeout.
+pub(in crate::board) fn strong_op(call: StrongCall, now: Now) -> (ReplyKind, Wish, Duration) {
+    let (kind, op) = match call {
         StrongCall::Write { conditions, step } => {
-            let form = match step {
-                Step::Remove(_) => Form::Remove,
-                Step::Put(..) | Step::Get(_) => Form::Put,
+            let kind = match step {
+                Step::Remove(_) => ReplyKind::Remove,
+                Step::Put(..) | Step::Get(_) => ReplyKind::Put,
             };
             let transaction = Transaction {
                 conditions,
                 then: vec![step],
                 ..Transaction::default()
             };
-            (form, Wish::Act(Request::Transact(transaction)))
+            (kind, Wish::Act(Request::Transact(transaction)))
         }
         StrongCall::Transact(transaction) => {
-            (Form::Plain, Wish::Act(Request::Transact(transaction)))
+            (ReplyKind::Raw, Wish::Act(Request::Transact(transaction)))
         }
-        StrongCall::End(lease) => (Form::Plain, Wish::Act(Request::End(vec![lease]))),
-        StrongCall::Renew(lease) => (Form::Renew(lease), Wish::Renew(lease)),
-        StrongCall::State => (Form::Plain, Wish::Figures),
+        StrongCall::End(lease) => (ReplyKind::Raw, Wish::Act(Request::End(vec![lease]))),
+        StrongCall::Renew(lease) => (ReplyKind::Renew(lease), Wish::Renew(lease)),
+        StrongCall::State => (ReplyKind::Raw, Wish::Figures),
         StrongCall::Watch {
             prefix,
             since,
@@ -77,13 +144,13 @@ pub(super) fn wish_of(call: StrongCall, now: Now) -> (Form, Wish, Duration) {
             wait,
         } => {
             let wait_ms = wait.as_millis() as u32;
-            let wish = Wish::Watch {
+            let op = Wish::Watch {
                 prefix,
                 since,
                 after,
                 wait_ms,
             };
-            return (Form::Plain, wish, wait);
+            return (ReplyKind::Raw, op, wait);
         }
         StrongCall::Lock {
             key,
@@ -91,192 +158,26 @@ pub(super) fn wish_of(call: StrongCall, now: Now) -> (Form, Wish, Duration) {
             ttl_s,
             wait,
         } => {
-            let (form, wish) = take_lock(key, value, ttl_s, now.time + wait);
-            return (form, wish, wait);
+            let lock = LockRequest::new(key, value, ttl_s, now.time + wait);
+            let op = lock.acquire_op();
+            return (ReplyKind::Lock(Box::new(lock)), op, wait);
         }
     };
-    (form, wish, Duration::ZERO)
+    (kind, op, Duration::ZERO)
 }
 
-pub(super) fn put(key: Key, value: Value) -> Wish {
+/// Returns the operation that puts a value without a condition or a lease.
+pub(in crate::board) fn put_op(key: Key, value: Value) -> Wish {
     Wish::Act(Request::Transact(Transaction {
         then: vec![Step::Put(key, value, Tie::Free)],
         ..Transaction::default()
     }))
 }
 
-pub(super) fn remove(key: Key) -> Wish {
+/// Returns the operation that removes a key without a condition.
+pub(in crate::board) fn remove_op(key: Key) -> Wish {
     Wish::Act(Request::Transact(Transaction {
         then: vec![Step::Remove(key)],
         ..Transaction::default()
     }))
-}
-
-/// Takes a lock, or waits for it until then.
-fn take_lock(key: Key, value: Value, ttl_s: u32, until: Time) -> (Form, Wish) {
-    let wanted = Lock {
-        key,
-        holder: holder_of(&value),
-        value,
-        ttl_s,
-        until,
-    };
-    let wish = lock(&wanted);
-    (Form::Lock(Box::new(wanted)), wish)
-}
-
-fn lock(lock: &Lock) -> Wish {
-    let key = lock.key.clone();
-    Wish::Act(Request::Transact(Transaction {
-        conditions: vec![Condition::Version(key.clone(), None)],
-        then: vec![Step::Put(key, lock.value.clone(), Tie::Granted(lock.ttl_s))],
-        ..Transaction::default()
-    }))
-}
-
-impl Lock {
-    /// The request that waits for the lock: in the leader's queue if all boards know queues, and
-    /// otherwise by watching its key from revision `since`.
-    pub(super) fn wait(&self, now: Now, has_queues: bool, since: Option<Revision>) -> Wish {
-        // Rounded up: an answer before the time is over would only be asked for again.
-        let wait_ms = self.until.since(now.time).as_micros().div_ceil(1_000) as u32;
-        match has_queues {
-            true => Wish::Queue {
-                key: self.key.clone(),
-                holder: self.holder,
-                wait_ms,
-            },
-            false => Wish::Watch {
-                prefix: self.key.as_str().to_owned(),
-                since,
-                after: None,
-                wait_ms,
-            },
-        }
-    }
-
-    /// The request that follows an answer. A lock that somebody has is waited for, and tried again
-    /// when it is free. When the time is over it is tried for the last time, which says who has it.
-    pub(super) fn next(&self, told: &Told, now: Now, has_queues: bool) -> Option<Wish> {
-        let is_late = now.time >= self.until;
-        let since = match told {
-            Told::Done {
-                answer:
-                    Answer::Done {
-                        revision,
-                        unmet: Some(_),
-                        ..
-                    },
-                ..
-            } if !is_late => *revision,
-            Told::Turn => return Some(lock(self)),
-            Told::Seen(seen) => match is_late || is_free(&self.key, seen) {
-                true => return Some(lock(self)),
-                false => seen.since,
-            },
-            _ => return None,
-        };
-        Some(self.wait(now, has_queues, Some(since)))
-    }
-}
-
-/// A lock that was taken is not any more. Others have names that begin with its own.
-fn is_free(lock: &Key, seen: &Seen) -> bool {
-    let mut items = seen.items.iter();
-    let change = items.find(|(key, ..)| key == lock);
-    change.map_or(seen.whole, |(_, value, _)| value.is_none())
-}
-
-/// The reply to a client whose entry was decided.
-pub(super) fn done(
-    leader: Id,
-    form: &Form,
-    answer: Answer,
-    coverage: Coverage,
-) -> Result<Reply, CallError> {
-    let (revision, unmet, results) = match answer {
-        Answer::Over(lease) => return Err(CallError::Over(lease.0)),
-        Answer::Full => return Err(CallError::Full),
-        Answer::Ended(_) | Answer::Inherited(_) => {
-            let answer = StrongReply::Done { answer, coverage };
-            return Ok(Reply::Strong(answer));
-        }
-        Answer::Done {
-            revision,
-            unmet,
-            results,
-        } => (revision, unmet, results),
-    };
-    let existed = matches!(results.first(), Some(Outcome::Removed(true)));
-    match form {
-        Form::Plain
-        | Form::Renew(_)
-        | Form::Inherited
-        | Form::Stray
-        | Form::Scan(_)
-        | Form::Get => {
-            let answer = Answer::Done {
-                revision,
-                unmet,
-                results,
-            };
-            Ok(Reply::Strong(StrongReply::Done { answer, coverage }))
-        }
-        Form::Put | Form::Remove => match unmet {
-            Some((condition, version)) => Err(unmet_error(condition, version)),
-            None => Ok(Reply::Written {
-                node: leader,
-                version: revision.into(),
-                existed,
-                coverage,
-            }),
-        },
-        Form::Lock(lock) => match unmet {
-            None => Ok(Reply::Strong(StrongReply::Lease {
-                lease: revision,
-                ttl_s: lock.ttl_s,
-            })),
-            Some((_, version)) => Err(CallError::Unmet {
-                reason: "another holds the lock; wait for it with `wait_s`, or try again".into(),
-                key: Some(lock.key.clone()),
-                version: version.map(Into::into),
-            }),
-        },
-    }
-}
-
-fn unmet_error(condition: Condition, version: Option<Revision>) -> CallError {
-    let version = version.map(Version::from);
-    match condition {
-        _ if Refusal::of(&condition) == Some(Refusal::OutOfTurn) => CallError::Unmet {
-            reason: "other clients wait for this lock, so nothing was written".into(),
-            key: None,
-            version: None,
-        },
-        Condition::Held(lease) => CallError::Unmet {
-            reason: format!(
-                "lease {} is over, so nothing was written; take the lock anew",
-                lease.0
-            ),
-            key: None,
-            version: None,
-        },
-        Condition::Version(key, wanted) => {
-            let reason = match (wanted, version) {
-                (_, None) => format!("{key} is not there any longer; nothing was written"),
-                (None, Some(now)) => {
-                    format!("{key} is there already, as version {now}; nothing was written")
-                }
-                (Some(_), Some(now)) => format!(
-                    "{key} was changed since, to version {now}, so nothing was written; read it, \
-                     and try again"
-                ),
-            };
-            CallError::Unmet {
-                reason,
-                key: Some(key),
-                version,
-            }
-        }
-    }
 }

@@ -1,372 +1,376 @@
-//! Who votes? This board asks the others, and if nobody has ever voted a group begins.
+//! Bootstrap: a board discovers the voters, and the ring founds a group if it never had one.
 //!
-//! Only one group may ever begin in a ring. So the board of the lowest id that is there asks all
-//! for their word, and a majority of those that keep copies has to give it. Each gives it to one
-//! board alone, and has that on its card before it says so. Two boards that ask at the same time do
-//! not see the same ring yet: the higher id makes way.
+//! ```text
+//! discovery ─a board names voters─▶ done
+//!     ╰─a majority knows none─▶ the lowest id requests grants ─a majority─▶ it is the first voter
+//! ```
+//!
+//! A ring must found only one group. The founder therefore needs grants from a majority of the
+//! boards that store replicas. Each board has one grantee at a time, and stores it before it
+//! answers. Two boards request grants at once only while they see different rings; the higher id
+//! then yields.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use roundel_base::call::Event;
 use roundel_base::id::Id;
 use roundel_base::member::Standing;
 use roundel_base::rng::RngExt;
-use roundel_base::store::Batch;
 use roundel_base::strong::capacity::Usage;
 use roundel_base::strong::request::Revision;
 use roundel_base::strong::{Ballot, End, LogId, Salvage};
-use roundel_base::time::{Now, Time};
+use roundel_base::time::Time;
 use roundel_wire::peer::strong::{Body, Voters};
 
-use super::Strong;
-use super::card::Note;
 use super::origin::first_index;
-use super::voter::Voter;
 use crate::board::context::{Context, StorePurpose};
+use crate::board::strong::Strong;
+use crate::board::strong::client::Client;
+use crate::board::strong::storage::Metadata;
 use crate::consensus::Kept;
 use crate::consensus::state::State;
 use crate::roster::absence::majority;
 
-/// Whoever has not said by then who votes is not waited for.
-const ROUND_TIME: Duration = Duration::from_millis(500);
-/// A ring with boards of an older release treats all keys alike for so long, then looks again.
-const OLDER_TIME: Duration = Duration::from_secs(2);
+/// A round of discovery waits this long for answers.
+const DISCOVERY_TIMEOUT: Duration = Duration::from_millis(500);
+/// After a release without strong keys has answered, all keys are ordinary ones for this long.
+const LEGACY_MODE_TIME: Duration = Duration::from_secs(2);
 
-/// What a board has said that knows of no group.
+/// The answer of a board that names no voters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Word {
-    Nobody,
-    /// Its release knows of no strong keys.
-    Older,
+enum NegativeAnswer {
+    NoGroup,
+    /// The board runs a release without strong keys.
+    Unsupported,
 }
 
-/// A group that begins, until the card has its log.
+/// The next step after a round of discovery that found no voters.
+#[derive(Debug)]
+enum DiscoveryResult {
+    /// A board has no strong keys, so all keys are ordinary ones.
+    UseOrdinaryKeys,
+    /// This board has the lowest id, and is to found the group.
+    Founder(Id),
+}
+
+/// The next step after an answer to a request for a grant.
+#[derive(Debug)]
+enum GrantResult {
+    /// The answer names a grantee that has since yielded. Ask again, listing those that have.
+    Retry(Vec<Id>),
+    /// A majority has granted.
+    Majority,
+}
+
+/// A new group whose log is being stored.
 #[derive(Debug)]
 pub(super) struct Founding {
-    /// The note that the card had.
-    before: Note,
-    log: (Kept, State),
-    /// None: the group is the first of its ring.
-    salvage: Option<Salvage>,
+    /// The metadata to restore if the write fails.
+    pub(super) previous_meta: Metadata,
+    pub(super) log: (Kept, State),
+    /// `None` for the first group of a ring.
+    pub(super) recovered_from: Option<Salvage>,
 }
 
-/// See the module.
+/// The voters that other boards have announced, and the progress of discovery and founding.
 #[derive(Debug, Default)]
-pub(super) struct Search {
-    /// The newest word of who votes, with its epoch.
-    pub(super) known: Option<(u16, Voters)>,
+pub(in crate::board) struct Bootstrap {
+    /// The newest announced voter set, with its epoch.
+    announced: Option<(u16, Voters)>,
     /// How full the strong keys were when the leader last reported it.
-    pub(super) usage: Usage,
-    words: BTreeMap<Id, Word>,
-    round: Option<Time>,
-    /// Boards that let this one begin a group.
-    pub(super) granted: Option<BTreeSet<Id>>,
-    pub(super) founding: Option<Founding>,
-    older_until: Time,
+    usage: Usage,
+    /// The start of the running round of discovery.
+    round_started: Option<Time>,
+    answers: BTreeMap<Id, NegativeAnswer>,
+    /// The boards that allow this one to found the group. `None` unless it is requesting grants.
+    grants: Option<BTreeSet<Id>>,
+    founding: Option<Founding>,
+    /// The end of [`LEGACY_MODE_TIME`].
+    legacy_until: Time,
 }
 
-impl Search {
-    pub(super) fn due(&self) -> Option<Time> {
-        self.round.map(|began| began + ROUND_TIME)
+impl Bootstrap {
+    pub(in crate::board) fn due(&self) -> Option<Time> {
+        self.round_started
+            .map(|started| started + DISCOVERY_TIMEOUT)
     }
 
-    /// Boards of an older release are there.
-    pub(super) fn has_older(&self, now: Time) -> bool {
-        now < self.older_until
-    }
-}
-
-impl Strong {
-    /// Whom to ask, rather another one than last time.
-    pub(super) fn whom_to_ask(&self, cx: &Context, last: Option<Id>) -> Option<Id> {
-        if self.has_vote(cx) {
-            return Some(cx.me);
-        }
-        let (_, known) = self.search.known.as_ref()?;
-        let leader = known.leader.into_iter();
-        let there = leader.chain(known.boards.iter().copied());
-        let mut there = there.filter(|id| *id != cx.me && cx.is_present(id));
-        let first = there.next()?;
-        match Some(first) == last {
-            true => there.find(|id| Some(*id) != last).or(Some(first)),
-            false => Some(first),
-        }
+    /// Returns whether discovery has recently found a board without strong keys.
+    pub(in crate::board) fn has_legacy_boards(&self, now: Time) -> bool {
+        now < self.legacy_until
     }
 
-    /// This board votes, as far as it knows: one that was struck off may not have heard the end of
-    /// that.
-    pub(super) fn has_vote(&self, cx: &Context) -> bool {
-        let votes = self.voter.as_ref().is_some_and(|voter| voter.votes());
-        votes && self.word().boards.contains(&cx.me)
+    pub(in crate::board) fn is_founding(&self) -> bool {
+        self.founding.is_some()
     }
 
-    /// This board votes, or the change that takes its vote is not decided and may need it.
-    pub(super) fn is_counted(&self, cx: &Context) -> bool {
-        let voter = self.voter.as_ref().filter(|voter| voter.votes());
-        let since = voter.map(|voter| voter.group.log().voters().1);
-        self.has_vote(cx) || since == Some(self.word().since)
+    pub(in crate::board) fn usage(&self) -> Usage {
+        self.usage
     }
 
-    /// Asks everybody who keeps copies who votes.
-    pub(super) fn search(&mut self, cx: &mut Context, now: Now) {
-        if self.search.round.is_some() || self.search.founding.is_some() {
-            return;
-        }
-        self.search.words.clear();
-        self.search.round = Some(now.time);
-        for id in cx.present_holders() {
-            self.say(cx, now, id, Body::Who);
-        }
-        self.search_ends(cx, now);
+    pub(in crate::board) fn set_usage(&mut self, usage: Usage) {
+        self.usage = usage;
     }
 
-    /// What this board knows of who votes.
-    pub(super) fn word(&self) -> Voters {
-        let own = self.voter.as_ref().map(|voter| {
-            let log = voter.group.log();
-            let (voters, since) = log.voters();
-            Voters {
-                boards: voters.now.iter().map(|voter| voter.board).collect(),
-                since,
-                leader: voter.group.leader(),
-            }
-        });
-        let own = own.filter(|own| !own.boards.is_empty());
-        let known = self.search.known.as_ref().map(|(_, known)| known.clone());
-        match (own, known) {
-            (Some(own), Some(known)) if own.since < known.since => known,
-            (own, known) => own.or(known).unwrap_or_default(),
+    /// Records that a board has no strong keys. Returns whether a round of discovery is running.
+    pub(in crate::board) fn record_legacy_board(&mut self, board: Id) -> bool {
+        if self.round_started.is_some() {
+            self.answers.insert(board, NegativeAnswer::Unsupported);
         }
+        self.round_started.is_some()
     }
 
-    pub(super) fn voters_told(
-        &mut self,
-        cx: &mut Context,
-        now: Now,
-        from: Id,
-        epoch: u16,
-        word: Voters,
-    ) {
-        if word.boards.is_empty() {
-            self.search.words.insert(from, Word::Nobody);
-            return self.search_ends(cx, now);
-        }
-        if epoch < self.card.note.epoch {
-            return;
-        }
-        let has_log = self.voter.is_some() || self.card.remnant.is_some();
-        if epoch > self.card.note.epoch && has_log {
-            self.follow_epoch(cx, now, epoch);
-        }
-        self.note_founded(cx, epoch);
-        let age = |known: &(u16, Voters)| (known.0, known.1.since);
-        let before = self.search.known.as_ref().map(age);
-        let is_newer = before < Some((epoch, word.since));
-        let has_led = self.search.known.as_ref().and_then(|(_, it)| it.leader);
-        let is_led = word.leader.is_some() && word.leader != has_led;
-        if is_newer || before == Some((epoch, word.since)) && is_led {
-            self.search.known = Some((epoch, word));
-            self.recovery.end();
-            self.ask_others(cx, now, &from);
-        }
-        self.search.granted = None;
-        // If none of them is there, the next round is begun by the time and not by this answer:
-        // each round has an answer of everybody.
-        if self.whom_to_ask(cx, None).is_some() {
-            self.search.round = None;
-            self.send_waiting(cx, now);
-        }
+    pub(super) fn announced_voters(&self) -> Option<&Voters> {
+        self.announced.as_ref().map(|(_, voters)| voters)
     }
 
-    /// A group has begun in this ring, so no other does.
-    fn note_founded(&mut self, cx: &mut Context, epoch: u16) {
-        let note = &mut self.card.note;
-        if !note.is_founded || note.epoch < epoch && self.card.head.is_none() {
-            (note.is_founded, note.epoch) = (true, epoch.max(note.epoch));
-            self.keep_note(cx, StorePurpose::StrongNote);
-        }
+    pub(super) fn forget_voters(&mut self) {
+        self.announced = None;
     }
 
-    /// The board answers that it does not know such messages.
-    pub(in crate::board) fn refused_by(&mut self, cx: &mut Context, now: Now, from: Id) {
-        if self.search.round.is_some() {
-            self.search.words.insert(from, Word::Older);
-            self.search_ends(cx, now);
-        }
-        self.take_account(cx, now, from, None);
-        // A voter that has just started need not wait for what this board remembers of it.
-        if let Some(voter) = self.voter.as_ref().filter(|it| it.group.is_asking()) {
-            let nothing = super::unknown(voter.group.voter());
-            self.take(cx, now, from, self.card.note.epoch, nothing);
-        }
-        if self
-            .lead
-            .as_ref()
-            .is_some_and(|it| !it.older.contains(&from))
-        {
-            self.tend_soon(now);
-        }
-        self.work(cx, now);
+    pub(super) fn begin_founding(&mut self, founding: Founding) {
+        self.founding = Some(founding);
     }
 
-    /// Everybody who is there has said what they know, or had the time to.
-    pub(super) fn search_ends(&mut self, cx: &mut Context, now: Now) {
-        let Some(began) = self.search.round else {
-            return;
-        };
+    pub(super) fn end_founding(&mut self) -> Option<Founding> {
+        self.founding.take()
+    }
+
+    /// Starts a round of discovery. Returns `false` if one is running, or a group is being founded.
+    fn start_round(&mut self, now: Time) -> bool {
+        let starts = self.round_started.is_none() && self.founding.is_none();
+        if starts {
+            self.answers.clear();
+            self.round_started = Some(now);
+        }
+        starts
+    }
+
+    /// Ends the round if all online boards have answered or its time is over.
+    fn finish_round(&mut self, cx: &Context, is_founded: bool) -> Option<DiscoveryResult> {
+        let started = self.round_started?;
         let others = cx.present_holders();
-        let has_said = |id: &Id| self.search.words.contains_key(id);
-        if !others.iter().all(has_said) && now.time.since(began) < ROUND_TIME {
-            return;
+        let answered = others
+            .iter()
+            .filter(|id| self.answers.contains_key(id))
+            .count();
+        if answered < others.len() && cx.now.time.since(started) < DISCOVERY_TIMEOUT {
+            return None;
         }
-        self.search.round = None;
-        let said = |id: &&Id, word| self.search.words.get(id) == Some(&word);
+        self.round_started = None;
+        if is_founded {
+            return None;
+        }
+        let gave = |id: &Id, answer| self.answers.get(id) == Some(&answer);
         let needed = majority(cx.holder_ids().len());
-        if others.iter().any(|id| said(&id, Word::Older)) {
+        if others
+            .iter()
+            .any(|id| gave(id, NegativeAnswer::Unsupported))
+        {
             // An ordinary put would be lost if voters exist, and a minority cannot rule that out.
-            let answered = others.iter().filter(|id| has_said(id)).count();
-            let answered = answered + usize::from(cx.is_holder(&cx.me));
-            if !self.card.note.is_founded && answered >= needed {
-                self.search.older_until = now.time + OLDER_TIME;
-                self.hand_back(cx, now);
+            if answered + usize::from(cx.is_holder(&cx.me)) < needed {
+                return None;
             }
-            return;
+            self.legacy_until = cx.now.time + LEGACY_MODE_TIME;
+            return Some(DiscoveryResult::UseOrdinaryKeys);
         }
-        let ready = others.iter().filter(|id| said(id, Word::Nobody)).copied();
+        let ready = others
+            .into_iter()
+            .filter(|id| gave(id, NegativeAnswer::NoGroup));
         let mut ready: BTreeSet<Id> = ready.chain([cx.me]).collect();
         ready.retain(|id| cx.standing_of(id) == Some(Standing::Member));
-        if self.card.note.is_founded || ready.len() < needed {
+        let founder = ready.first().filter(|_| ready.len() >= needed)?;
+        Some(DiscoveryResult::Founder(*founder))
+    }
+
+    /// Keeps an announcement that has a newer voter set, or another leader of the same set. Returns
+    /// whether it was kept.
+    fn update_announced(&mut self, epoch: u16, voters: Voters) -> bool {
+        let version = Some((epoch, voters.since));
+        let known = self
+            .announced
+            .as_ref()
+            .map(|(epoch, it)| (*epoch, it.since));
+        let known_leader = self.announced_voters().and_then(|it| it.leader);
+        let has_new_leader = voters.leader.is_some() && voters.leader != known_leader;
+        let is_newer = known < version || known == version && has_new_leader;
+        if is_newer {
+            self.announced = Some((epoch, voters));
+        }
+        is_newer
+    }
+
+    /// Records that the grantee of board `from` is `grantee`.
+    fn record_grant(&mut self, cx: &Context, from: Id, grantee: Id) -> Option<GrantResult> {
+        let grants = self.grants.as_mut()?;
+        if grantee != cx.me {
+            let has_yielded = grants.contains(&grantee);
+            return has_yielded.then(|| GrantResult::Retry(grants.iter().copied().collect()));
+        }
+        grants.insert(from);
+        let holders = cx.holder_ids();
+        let count = grants.iter().filter(|id| holders.contains(id)).count();
+        // This board's own grant has to be durable like all others.
+        if !grants.contains(&cx.me) || count < majority(holders.len()) {
+            return None;
+        }
+        self.grants = None;
+        Some(GrantResult::Majority)
+    }
+}
+
+/// Discovery.
+impl Strong {
+    /// Asks all boards that store replicas for the voters.
+    pub(in crate::board::strong) fn discover_voters(&mut self, cx: &mut Context) {
+        if self.bootstrap.start_round(cx.now.time) {
+            for id in cx.present_holders() {
+                self.send(cx, id, Body::Who);
+            }
+            self.finish_discovery(cx);
+        }
+    }
+
+    /// Handles an answer to discovery, an announcement of the leader, or a redirect.
+    pub(in crate::board::strong) fn handle_voters(
+        &mut self,
+        cx: &mut Context,
+        from: Id,
+        epoch: u16,
+        voters: Voters,
+    ) {
+        if voters.boards.is_empty() {
+            self.bootstrap.answers.insert(from, NegativeAnswer::NoGroup);
+            return self.finish_discovery(cx);
+        }
+        if epoch < self.storage.meta.epoch {
             return;
         }
-        match ready.first() {
-            Some(first) if *first == cx.me => self.ask_to_begin(cx, now),
-            Some(first) => self.say(cx, now, *first, Body::Found),
+        let has_log = self.voter.is_some() || self.storage.damaged_log.is_some();
+        if epoch > self.storage.meta.epoch && has_log {
+            self.enter_epoch(cx, epoch);
+        }
+        self.storage.record_group(cx, epoch);
+        if self.bootstrap.update_announced(epoch, voters) {
+            self.recovery.clear_missing();
+            self.redirect_requests(cx, &from);
+        }
+        self.bootstrap.grants = None;
+        // If all voters are offline, the next round waits for the timeout. Otherwise each of the
+        // many answers to a round would start another one.
+        if !self.request_targets(cx).is_empty() {
+            self.bootstrap.round_started = None;
+            self.with_client(cx, Client::send_unsent);
+        }
+    }
+
+    /// Acts on the round of discovery, if it is complete.
+    pub(in crate::board::strong) fn finish_discovery(&mut self, cx: &mut Context) {
+        match self
+            .bootstrap
+            .finish_round(cx, self.storage.meta.is_founded)
+        {
+            Some(DiscoveryResult::UseOrdinaryKeys) => {
+                self.with_client(cx, |client, _, _| client.fall_back_all());
+            }
+            Some(DiscoveryResult::Founder(id)) if id == cx.me => self.request_grants(cx),
+            Some(DiscoveryResult::Founder(id)) => self.send(cx, id, Body::Found),
+            None => {}
+        }
+    }
+}
+
+/// Founding.
+impl Strong {
+    /// Handles the result of storing this board's grant to itself.
+    pub(in crate::board) fn handle_grant_stored(
+        &mut self,
+        cx: &mut Context,
+        grantee: Id,
+        is_durable: bool,
+    ) {
+        match is_durable {
+            true => self.handle_grant(cx, cx.me, grantee),
+            // The next request for grants stores it again.
+            false => self.bootstrap.grants = None,
+        }
+        self.process(cx);
+    }
+
+    /// Handles a board that wants to found the group. The boards in `yielded` have granted it that.
+    pub(in crate::board::strong) fn handle_grant_request(
+        &mut self,
+        cx: &mut Context,
+        from: Id,
+        yielded: &[Id],
+    ) {
+        let is_founded = self.storage.meta.is_founded || self.bootstrap.is_founding();
+        if is_founded || self.bootstrap.announced.is_some() {
+            return self.send_known_voters(cx, from);
+        }
+        let is_released = |grantee: &Id| match *grantee == cx.me {
+            true => from < cx.me,
+            false => *grantee == from || yielded.contains(grantee) || !cx.is_holder(grantee),
+        };
+        match self.storage.meta.grantee.filter(|it| !is_released(it)) {
+            Some(grantee) => self.send(cx, from, Body::Granted(grantee)),
+            None => {
+                self.bootstrap.grants = None;
+                self.storage.meta.grantee = Some(from);
+                self.strays.expect_adoption();
+                let store = self.storage.save_meta(cx, StorePurpose::StrongNote);
+                self.send_after(cx, from, Body::Granted(from), Some(store));
+            }
+        }
+    }
+
+    pub(in crate::board::strong) fn handle_grant(
+        &mut self,
+        cx: &mut Context,
+        from: Id,
+        grantee: Id,
+    ) {
+        match self.bootstrap.record_grant(cx, from, grantee) {
+            Some(GrantResult::Retry(yielded)) => self.send(cx, from, Body::Begin { with: yielded }),
+            Some(GrantResult::Majority) => self.found_group(cx),
             None => {}
         }
     }
 
-    fn ask_to_begin(&mut self, cx: &mut Context, now: Now) {
-        if self.search.granted.is_none() {
-            self.search.granted = Some(BTreeSet::new());
-            self.card.note.granted = Some(cx.me);
+    fn request_grants(&mut self, cx: &mut Context) {
+        if self.bootstrap.grants.is_none() {
+            self.bootstrap.grants = Some(BTreeSet::new());
+            self.storage.meta.grantee = Some(cx.me);
             self.strays.expect_adoption();
-            self.keep_note(cx, StorePurpose::StrongWord(cx.me));
+            self.storage.save_meta(cx, StorePurpose::StrongWord(cx.me));
         }
         for id in cx.present_holders() {
-            self.say(cx, now, id, Body::Begin { with: Vec::new() });
+            self.send(cx, id, Body::Begin { with: Vec::new() });
         }
     }
 
-    /// Another board would begin a group. Whoever is let begin one has the lowest id, or those who
-    /// were let before have made way.
-    pub(super) fn asked_to_begin(&mut self, cx: &mut Context, now: Now, from: Id, with: &[Id]) {
-        let is_founded = self.card.note.is_founded || self.search.founding.is_some();
-        if is_founded || self.search.known.is_some() {
-            return self.say(cx, now, from, Body::Voters(self.word()));
-        }
-        let is_free = match self.card.note.granted {
-            None => true,
-            Some(other) if other == cx.me => from < cx.me,
-            Some(other) => other == from || with.contains(&other) || !cx.is_holder(&other),
-        };
-        match self.card.note.granted.filter(|_| !is_free) {
-            Some(other) => self.say(cx, now, from, Body::Granted(other)),
-            None => {
-                self.search.granted = None;
-                self.card.note.granted = Some(from);
-                self.strays.expect_adoption();
-                let store = self.keep_note(cx, StorePurpose::StrongNote);
-                self.say_after(cx, now, from, Body::Granted(from), Some(store));
-            }
-        }
-    }
-
-    pub(super) fn granted(&mut self, cx: &mut Context, now: Now, by: Id, to: Id) {
-        let Some(granted) = &mut self.search.granted else {
-            return;
-        };
-        if to != cx.me {
-            if granted.contains(&to) {
-                let with = granted.iter().copied().collect();
-                self.say(cx, now, by, Body::Begin { with });
-            }
-            return;
-        }
-        granted.insert(by);
-        let holders = cx.holder_ids();
-        let count = granted.iter().filter(|id| holders.contains(id)).count();
-        // Its own word is on its card like that of all others.
-        if granted.contains(&cx.me) && count >= majority(holders.len()) {
-            self.found(cx, now);
-        }
-    }
-
-    /// A group begins, with this board as its only voter.
-    fn found(&mut self, cx: &mut Context, now: Now) {
-        self.search.granted = None;
-        let (board, log) = (cx.me, LogId(cx.rng.random()));
+    /// Founds the group with this board as its only voter.
+    fn found_group(&mut self, cx: &mut Context) {
+        let (board, log_id) = (cx.me, LogId(cx.rng.random()));
         let ballot = Ballot { round: 1, board };
-        let place = first_index(now.wall, log);
-        let kept = Kept::sole_voter(log, End { ballot, place });
-        let epoch = self.card.note.epoch.saturating_add(1);
-        let mut state = State::new(Revision::new(epoch, place));
-        // In one commit with the log: the card has them from a ring that has ended.
-        if let Some(legacy) = self.take_left() {
-            let taken = state.inherit(legacy);
+        let index = first_index(cx.now.wall, log_id);
+        let durable = Kept::sole_voter(
+            log_id,
+            End {
+                ballot,
+                place: index,
+            },
+        );
+        let epoch = self.storage.meta.epoch.saturating_add(1);
+        let mut state = State::new(Revision::new(epoch, index));
+        // The new log replaces the retired one on disk, so its keys must be in the same write.
+        if let Some(keys) = self.retirement.take_all() {
+            let inherited = state.inherit(keys);
             assert!(
-                taken.is_some(),
+                inherited.is_some(),
                 "a new group has room for all keys of a ring"
             );
         }
-        self.begin_group(cx, epoch, kept, state, None);
-    }
-
-    /// Nobody hears of the group before the card has it: others drop the logs of earlier epochs.
-    pub(super) fn begin_group(
-        &mut self,
-        cx: &mut Context,
-        epoch: u16,
-        kept: Kept,
-        mut state: State,
-        salvage: Option<Salvage>,
-    ) {
-        let before = self.card.note.clone();
-        (self.card.note.is_founded, self.card.note.epoch) = (true, epoch);
-        let changes = self.card.begin(&kept, &mut state);
-        self.search.founding = Some(Founding {
-            before,
-            log: (kept, state),
-            salvage,
-        });
-        let store = cx.out.store(Batch {
-            changes,
-            ..Batch::default()
-        });
-        cx.stores.insert(store, StorePurpose::StrongFounded);
-    }
-
-    pub(in crate::board) fn founded(&mut self, cx: &mut Context, now: Now, is_stored: bool) {
-        let Some(founding) = self.search.founding.take() else {
-            return;
-        };
-        if !is_stored {
-            self.card.note = founding.before;
-            (self.card.head, self.is_read) = (None, false);
-            return;
-        }
-        if let Some(from) = founding.salvage {
-            let (keys, _) = founding.log.1.size();
-            cx.out.events.push_back(Event::Recovered { from, keys });
-        }
-        let epoch = self.card.note.epoch;
-        let rng = self.rng(cx);
-        let election = cx.settings.election;
-        let voter = Voter::new(cx.me, election, founding.log, epoch, [], now.time, rng);
-        self.voter = Some(Box::new(voter));
-        self.search.known = None;
-        self.stand(cx, now);
-        self.send_waiting(cx, now);
-        self.work(cx, now);
+        self.start_epoch(cx, epoch, (durable, state), None);
     }
 }

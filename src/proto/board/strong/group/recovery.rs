@@ -1,11 +1,13 @@
-//! Recovery: too many logs are lost for any board to lead, and the best one goes on in a new epoch.
+//! Recovery from a lost quorum: if too many logs are lost for any election, the best remaining log
+//! continues in a new epoch.
 //!
-//! A board whose clients get no answer asks every board for an outline of its log. Nothing follows
-//! while some log can win an election. Nothing follows either while a board is unheard that may
-//! have a log: it may be deciding elsewhere. Only the owner can vouch that such a board is off.
+//! A board whose requests are overdue asks all boards for a summary of their logs. Recovery does
+//! not start while some log can win an election. Nor does it start while a board that may have a
+//! log has not answered, because that board may be committing in another partition. Only the owner
+//! can declare such a board lost.
 //!
-//! The answers of a round are of different moments, so two rounds have to agree. The board with the
-//! best log runs them itself before it goes on: no late message begins an epoch.
+//! The reports of a round are taken at different times, so two rounds have to agree. The board with
+//! the best log runs both itself, so that no delayed message can start an epoch.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -14,303 +16,338 @@ use roundel_base::id::Id;
 use roundel_base::rng::RngExt;
 use roundel_base::strong::request::Revision;
 use roundel_base::strong::{Ballot, End, LogId, Salvage};
-use roundel_base::time::{Now, Time};
+use roundel_base::time::Time;
 use roundel_wire::peer::strong::{Account, Body, Outline};
 
-use super::Strong;
+use super::apply_whole_log;
 use super::origin::first_index;
-use super::past::apply_all;
 use crate::board::context::Context;
+use crate::board::strong::Strong;
 use crate::consensus::state::State;
 use crate::consensus::{Kept, Log, Logs};
 
-/// A board that has not answered after this is unheard.
-const ROUND_TIME: Duration = Duration::from_secs(1);
-/// Clients that wait make a board ask at most this often.
-const AGAIN_TIME: Duration = Duration::from_secs(2);
-/// Boards that are remembered as given up by the owner.
+/// A round waits this long for reports.
+const ROUND_TIMEOUT: Duration = Duration::from_secs(1);
+/// Overdue requests start a round at most this often.
+const ROUND_INTERVAL_MIN: Duration = Duration::from_secs(2);
+/// Boards that are remembered as declared lost.
 const LOST_MAX: usize = 64;
 
-/// The answers of boards, each with its epoch.
-type Accounts = BTreeMap<Id, (u16, Account)>;
+/// The report of each board, with the board's epoch.
+type Reports = BTreeMap<Id, (u16, Account)>;
 
+/// One query to all online boards.
 #[derive(Debug)]
 struct Round {
+    /// Random, so that reports for earlier rounds and boots are ignored.
     number: u64,
-    until: Time,
-    accounts: Accounts,
-    /// Boards of a release that knows no strong keys.
-    older: BTreeSet<Id>,
-    /// The answers of the round that this one has to confirm.
-    first: Option<Accounts>,
+    deadline: Time,
+    reports: Reports,
+    /// Boards that run a release without strong keys, and so have no log.
+    legacy: BTreeSet<Id>,
+    /// The reports of the first round, if this is the second.
+    first: Option<Reports>,
 }
 
+/// The conclusion from the reports of one round.
 #[derive(Debug)]
 enum Verdict {
-    /// The voters can decide.
-    Sound,
-    /// They can once this board stands for election, which no client asks it to.
-    Stand(Id),
-    /// They cannot without these boards.
-    Unheard(Vec<Id>),
-    /// They never can. The board goes on in this epoch.
-    Heir(Id, u16),
+    /// The voters can elect a leader.
+    Healthy,
+    /// This board can win an election, but gets no request that would make it campaign.
+    Electable(Id),
+    /// Recovery needs the reports of these boards.
+    Missing(Vec<Id>),
+    /// No election can be won. This board is to continue in this epoch.
+    Recover(Id, u16),
 }
 
-/// See the module.
+/// The next step after a round.
+#[derive(Debug)]
+enum Action {
+    /// Run a second round, which has to agree with these reports.
+    Confirm(Reports),
+    Send(Id, Body),
+    /// Continue in this epoch with this board's log.
+    Recover(u16),
+}
+
+/// The running round, and the boards that recovery waits for or has been told not to wait for.
 #[derive(Debug, Default)]
-pub(super) struct Recovery {
+pub(in crate::board) struct Recovery {
     round: Option<Round>,
-    again: Time,
-    /// Boards that the owner has given up for lost, by a call to this board.
+    /// Overdue requests start no round before this time.
+    next_round_at: Time,
+    /// Boards that the owner has declared lost, by a call to this board.
     lost: BTreeSet<Id>,
-    /// Boards without which the last round found no leader.
-    unheard: Vec<Id>,
+    /// Offline boards whose reports the last round needed.
+    missing: Vec<Id>,
 }
 
 impl Recovery {
-    pub(super) fn due(&self) -> Option<Time> {
-        self.round.as_ref().map(|round| round.until)
+    pub(in crate::board) fn due(&self) -> Option<Time> {
+        self.round.as_ref().map(|round| round.deadline)
     }
 
-    /// The absent boards that the strong keys wait for.
-    pub(super) fn unheard(&self) -> &[Id] {
-        &self.unheard
+    /// Returns the offline boards that block recovery.
+    pub(in crate::board) fn missing(&self) -> &[Id] {
+        &self.missing
     }
 
-    /// The voters have decided something.
-    pub(super) fn end(&mut self) {
-        self.unheard.clear();
+    /// Records that the group has made progress, so that no board is waited for.
+    pub(in crate::board) fn clear_missing(&mut self) {
+        self.missing.clear();
     }
 
-    /// This board has left the ring that it asked.
-    pub(super) fn restart(&mut self) {
-        self.round = None;
-        self.unheard.clear();
-    }
-
-    /// A board that is back is neither lost nor waited for.
-    pub(super) fn follow_roster(&mut self, cx: &Context) {
+    /// A board that has returned is neither lost nor missing.
+    pub(in crate::board) fn handle_membership_change(&mut self, cx: &Context) {
         self.lost.retain(|id| !cx.is_member(id));
-        if self.unheard.iter().any(|id| cx.is_present(id)) {
-            self.unheard.clear();
+        if self.missing.iter().any(|id| cx.is_present(id)) {
+            self.missing.clear();
+        }
+    }
+
+    /// Drops the results for a ring that this board has left.
+    pub(super) fn reset(&mut self) {
+        self.round = None;
+        self.missing.clear();
+    }
+
+    fn declare_lost(&mut self, id: &Id) {
+        if self.lost.len() >= LOST_MAX {
+            self.lost.pop_first();
+        }
+        self.lost.insert(*id);
+        self.missing.retain(|board| board != id);
+    }
+
+    /// Starts a round in place of a running one, and returns its number.
+    fn start_round(&mut self, cx: &mut Context, first: Option<Reports>) -> u64 {
+        let number = cx.rng.random();
+        self.next_round_at = cx.now.time + ROUND_INTERVAL_MIN;
+        self.round = Some(Round {
+            number,
+            deadline: cx.now.time + ROUND_TIMEOUT,
+            reports: Reports::new(),
+            legacy: BTreeSet::new(),
+            first,
+        });
+        number
+    }
+
+    fn record_report(&mut self, from: Id, report: Option<(u16, Account)>) {
+        let Some(round) = &mut self.round else {
+            return;
+        };
+        match report {
+            Some(it) if it.1.number == round.number => _ = round.reports.insert(from, it),
+            Some(_) => {}
+            None => _ = round.legacy.insert(from),
+        }
+    }
+
+    /// Ends the round if all online boards have answered or its time is over.
+    fn finish_round(&mut self, cx: &Context, known_voters: Vec<Id>) -> Option<Action> {
+        let round = self.round.take_if(|round| round.is_over(cx))?;
+        self.missing.clear();
+        let is_confirmed = round.first.as_ref().map(|first| round.agrees_with(first));
+        match (round.verdict(cx, known_voters), is_confirmed) {
+            (Verdict::Missing(mut boards), _) => {
+                boards.retain(|id| *id != cx.me && !cx.is_present(id));
+                self.missing = boards;
+                None
+            }
+            (Verdict::Healthy, _) | (_, Some(false)) => None,
+            (_, None) => Some(Action::Confirm(round.reports)),
+            (Verdict::Electable(board), _) => Some(Action::Send(board, Body::Lead)),
+            (Verdict::Recover(board, epoch), _) if board == cx.me => Some(Action::Recover(epoch)),
+            (Verdict::Recover(board, _), _) => Some(Action::Send(board, Body::Recover)),
         }
     }
 }
 
 impl Round {
-    /// Both rounds found the same logs with the same voters. A leader that decides nothing still
-    /// adds entries, so their ends do not count.
-    fn confirms(&self, first: &Accounts) -> bool {
-        fn logs(of: &Accounts) -> impl Iterator<Item = impl PartialEq> {
-            of.iter().map(|(board, (epoch, account))| {
-                let log = account.log.as_ref();
+    fn is_over(&self, cx: &Context) -> bool {
+        let has_answered = |id: &Id| self.reports.contains_key(id) || self.legacy.contains(id);
+        self.deadline <= cx.now.time || cx.present_others().iter().chain([&cx.me]).all(has_answered)
+    }
+
+    /// Returns whether both rounds found the same logs with the same voters. The ends of the logs
+    /// are not compared, because a leader that cannot commit still appends entries.
+    fn agrees_with(&self, first: &Reports) -> bool {
+        fn logs(reports: &Reports) -> impl Iterator<Item = impl PartialEq> {
+            reports.iter().map(|(board, (epoch, report))| {
+                let log = report.log.as_ref();
                 (board, epoch, log.map(|log| (log.name, &log.voters)))
             })
         }
-        logs(&self.accounts).eq(logs(first))
+        logs(&self.reports).eq(logs(first))
     }
 
     fn logs(&self, epoch: u16) -> Logs<'_> {
         let mut logs = BTreeMap::new();
-        for (board, (of, account)) in &self.accounts {
-            let log = account.log.as_ref().filter(|_| *of == epoch);
+        for (board, (its_epoch, report)) in &self.reports {
+            let log = report.log.as_ref().filter(|_| *its_epoch == epoch);
             logs.extend(log.map(|log| (*board, log)));
         }
         Logs(logs)
     }
 
-    /// `rumoured` are the voters that this board was told of.
-    fn judge(&self, cx: &Context, rumoured: Vec<Id>) -> Verdict {
-        let epochs = || self.accounts.values().map(|(epoch, _)| *epoch);
+    /// `known_voters` are waited for if no board reports a log.
+    fn verdict(&self, cx: &Context, known_voters: Vec<Id>) -> Verdict {
+        let epochs = || self.reports.values().map(|(epoch, _)| *epoch);
         let epoch = epochs().max().unwrap_or_default();
         let logs = self.logs(epoch);
         if epoch == 0 || logs.electable().any(|board| logs.votes(&board)) {
-            return Verdict::Sound;
+            return Verdict::Healthy;
         }
         if let Some(board) = logs.electable().next() {
-            return Verdict::Stand(board);
+            return Verdict::Electable(board);
         }
-        let lost = self.accounts.values().flat_map(|(_, it)| &it.lost);
+        let lost = self.reports.values().flat_map(|(_, it)| &it.lost);
         let lost: Vec<Id> = lost.copied().filter(|id| !cx.is_member(id)).collect();
         let holders = cx.holder_ids();
         let mut needed = BTreeSet::new();
-        needed.extend(holders.iter().filter(|id| !self.older.contains(id)));
+        needed.extend(holders.iter().filter(|id| !self.legacy.contains(id)));
         match logs.best() {
             Some(best) => needed.extend(logs.named_by(&best)),
             // Any board that the ring has ever had may have the only log.
-            None if rumoured.is_empty() && lost.is_empty() => {
+            None if known_voters.is_empty() && lost.is_empty() => {
                 let entries = cx.roster.iter().flat_map(|roster| roster.state().entries);
                 needed.extend(entries.map(|entry| entry.id));
             }
-            None => needed.extend(rumoured),
+            None => needed.extend(known_voters),
         }
-        needed.retain(|id: &Id| !self.accounts.contains_key(id) && !lost.contains(id));
+        needed.retain(|id: &Id| !self.reports.contains_key(id) && !lost.contains(id));
         if !needed.is_empty() {
-            return Verdict::Unheard(needed.into_iter().collect());
+            return Verdict::Missing(needed.into_iter().collect());
         }
         let bests = epochs().filter_map(|epoch| Some((epoch, self.logs(epoch).best()?)));
-        let first = holders.iter().find(|id| self.accounts.contains_key(id));
-        let heir = bests.max().map(|(_, board)| board).or(first.copied());
+        let first = holders.iter().find(|id| self.reports.contains_key(id));
+        let chosen = bests.max().map(|(_, board)| board).or(first.copied());
         let next = epoch.saturating_add(1);
-        heir.map_or(Verdict::Sound, |heir| Verdict::Heir(heir, next))
+        chosen.map_or(Verdict::Healthy, |board| Verdict::Recover(board, next))
     }
 }
 
 impl Strong {
-    /// The strong keys may wait for this board, though the roster has given it up.
-    pub(in crate::board) fn counts_on(&self, id: &Id) -> bool {
-        self.word().boards.contains(id) || self.recovery.unheard.contains(id)
+    /// Returns whether the strong keys may wait for this board, even if it is not in the roster.
+    pub(in crate::board) fn depends_on(&self, id: &Id) -> bool {
+        self.known_voters().boards.contains(id) || self.recovery.missing.contains(id)
     }
 
-    /// The owner has given a board up for lost, and so vouches that it is off.
-    pub(in crate::board) fn forget(&mut self, cx: &mut Context, now: Now, id: &Id) {
-        if self.recovery.lost.len() >= LOST_MAX {
-            self.recovery.lost.pop_first();
-        }
-        self.recovery.lost.insert(*id);
-        self.recovery.unheard.retain(|board| board != id);
-        if self.card.note.is_founded {
-            self.begin_round(cx, now, None);
-            self.want_leader(cx, now);
-            self.work(cx, now);
+    /// Records the owner's guarantee that a board is switched off for good.
+    pub(in crate::board) fn declare_lost(&mut self, cx: &mut Context, id: &Id) {
+        self.recovery.declare_lost(id);
+        if self.storage.meta.is_founded {
+            self.start_recovery_round(cx, None);
+            self.ensure_leader(cx);
+            self.process(cx);
         }
     }
 
-    /// A wish is without an answer for too long.
-    pub(super) fn suspect_loss(&mut self, cx: &mut Context, now: Now) {
-        if self.recovery.again <= now.time {
-            self.inquire(cx, now);
+    /// Handles an overdue request.
+    pub(in crate::board::strong) fn suspect_lost_quorum(&mut self, cx: &mut Context) {
+        if self.recovery.next_round_at <= cx.now.time {
+            self.query_logs(cx);
         }
     }
 
-    /// Asks for all logs, unless that is under way.
-    pub(super) fn inquire(&mut self, cx: &mut Context, now: Now) {
+    /// Starts a round, unless one is running.
+    pub(in crate::board::strong) fn query_logs(&mut self, cx: &mut Context) {
         if self.recovery.round.is_none() {
-            self.begin_round(cx, now, None);
+            self.start_recovery_round(cx, None);
         }
     }
 
-    fn begin_round(&mut self, cx: &mut Context, now: Now, first: Option<Accounts>) {
-        let number = cx.rng.random();
-        self.recovery.again = now.time + AGAIN_TIME;
-        self.recovery.round = Some(Round {
-            number,
-            until: now.time + ROUND_TIME,
-            accounts: Accounts::new(),
-            older: BTreeSet::new(),
-            first,
-        });
-        for board in cx.present_others().into_iter().chain([cx.me]) {
-            self.say(cx, now, board, Body::Inquire(number));
-        }
-    }
-
-    /// This board knows what its card has.
-    fn is_accountable(&self) -> bool {
-        self.is_read && !self.is_later && self.search.founding.is_none()
-    }
-
-    pub(super) fn give_account(&mut self, cx: &mut Context, now: Now, to: Id, number: u64) {
-        if !self.is_accountable() {
-            return self.read(cx);
+    /// Answers the query with this number, unless this board does not know what it has stored.
+    pub(in crate::board::strong) fn report_log(&mut self, cx: &mut Context, to: Id, number: u64) {
+        if !self.knows_own_log() {
+            return self.loader.start(cx);
         }
         let group = self.voter.as_ref().map(|voter| &voter.group);
-        let whole = group.map(|group| (Some(group.voter().log), group.log()));
-        let damaged = self.card.remnant.as_ref().map(|it| (None, &it.0));
-        let log = whole.or(damaged).map(|(name, log)| Outline {
+        let intact = group.map(|group| (Some(group.voter().log), group.log()));
+        let damaged = self.storage.damaged_log.as_ref().map(|it| (None, &it.0));
+        let log = intact.or(damaged).map(|(name, log)| Outline {
             name,
             end: log.end(),
             voters: log.voters().0.clone(),
         });
         let lost = self.recovery.lost.iter().copied().collect();
-        let account = Box::new(Account { number, log, lost });
-        self.say(cx, now, to, Body::Account(account));
+        self.send(
+            cx,
+            to,
+            Body::Account(Box::new(Account { number, log, lost })),
+        );
     }
 
-    /// A board has answered. None: its release knows no strong keys.
-    pub(super) fn take_account(
+    /// Handles a report with its epoch, or `None` from a release without strong keys.
+    pub(in crate::board::strong) fn handle_log_report(
         &mut self,
         cx: &mut Context,
-        now: Now,
         from: Id,
-        account: Option<(u16, Account)>,
+        report: Option<(u16, Account)>,
     ) {
-        let Some(round) = &mut self.recovery.round else {
-            return;
-        };
-        match account {
-            Some(it) if it.1.number == round.number => drop(round.accounts.insert(from, it)),
-            Some(_) => {}
-            None => drop(round.older.insert(from)),
-        }
-        self.end_round(cx, now);
+        self.recovery.record_report(from, report);
+        self.finish_recovery_round(cx);
     }
 
-    /// Acts on the answers, once all boards that are there have given one or had the time to.
-    pub(super) fn end_round(&mut self, cx: &mut Context, now: Now) {
-        let is_over = |round: &mut Round| {
-            let has_said = |id: &Id| round.accounts.contains_key(id) || round.older.contains(id);
-            round.until <= now.time || cx.present_others().iter().chain([&cx.me]).all(has_said)
-        };
-        let Some(round) = self.recovery.round.take_if(is_over) else {
-            return;
-        };
-        self.recovery.unheard.clear();
-        let is_confirmed = round.first.as_ref().map(|first| round.confirms(first));
-        match (round.judge(cx, self.word().boards), is_confirmed) {
-            (Verdict::Unheard(mut boards), _) => {
-                boards.retain(|id| *id != cx.me && !cx.is_present(id));
-                self.recovery.unheard = boards;
-            }
-            (Verdict::Sound, _) | (_, Some(false)) => {}
-            (_, None) => self.begin_round(cx, now, Some(round.accounts)),
-            (Verdict::Stand(board), _) => self.say(cx, now, board, Body::Lead),
-            (Verdict::Heir(heir, epoch), _) if heir == cx.me => self.rise(cx, now, epoch),
-            (Verdict::Heir(heir, _), _) => self.say(cx, now, heir, Body::Recover),
+    /// Acts on the round, if it is complete.
+    pub(in crate::board::strong) fn finish_recovery_round(&mut self, cx: &mut Context) {
+        match self.recovery.finish_round(cx, self.known_voters().boards) {
+            Some(Action::Confirm(first)) => self.start_recovery_round(cx, Some(first)),
+            Some(Action::Send(to, body)) => self.send(cx, to, body),
+            Some(Action::Recover(epoch)) => self.recover(cx, epoch),
+            None => {}
         }
     }
 
-    /// Goes on alone with what this board has.
-    fn rise(&mut self, cx: &mut Context, now: Now, epoch: u16) {
-        let before = self.card.note.epoch;
-        if epoch <= before || !self.is_accountable() || self.has_ended_log() {
+    fn start_recovery_round(&mut self, cx: &mut Context, first: Option<Reports>) {
+        let number = self.recovery.start_round(cx, first);
+        for board in cx.present_others().into_iter().chain([cx.me]) {
+            self.send(cx, board, Body::Inquire(number));
+        }
+    }
+
+    fn knows_own_log(&self) -> bool {
+        self.loader.is_loaded() && !self.needs_update && !self.bootstrap.is_founding()
+    }
+
+    /// Starts a new epoch from this board's log, with this board as the only voter.
+    fn recover(&mut self, cx: &mut Context, epoch: u16) {
+        let previous = self.storage.meta.epoch;
+        if epoch <= previous || !self.knows_own_log() || self.retirement.has_keys() {
             return;
         }
-        let whole = self.voter.take();
-        let whole = whole.map(|voter| (voter.group.log().clone(), voter.state));
-        let damaged = self.card.remnant.take().map(|remnant| *remnant);
-        let is_whole = whole.is_some();
-        let nothing = || (Log::default(), State::new(Revision::new(before, 0)));
-        let (entries, mut state) = whole.or(damaged).unwrap_or_else(nothing);
-        let salvage = match (entries.end().place, is_whole) {
+        let intact = self.voter.take();
+        let intact = intact.map(|voter| (voter.group.log().clone(), voter.state));
+        let damaged = self.storage.damaged_log.take().map(|log| *log);
+        let is_intact = intact.is_some();
+        let empty = || (Log::default(), State::new(Revision::new(previous, 0)));
+        let (log, mut state) = intact.or(damaged).unwrap_or_else(empty);
+        let source = match (log.end().place, is_intact) {
             (0, _) => Salvage::Nothing,
             (_, true) => Salvage::Whole,
             (_, false) => Salvage::Damaged,
         };
-        apply_all(&mut state, &entries, before);
-        self.search.known = None;
-        self.lose_lead(cx, now);
-        let (board, log) = (cx.me, LogId(cx.rng.random()));
-        let End { ballot, place } = entries.end();
-        let round = ballot.round + 1;
+        apply_whole_log(&mut state, &log, previous);
+        self.bootstrap.forget_voters();
+        self.step_down(cx);
+        let (board, log_id) = (cx.me, LogId(cx.rng.random()));
+        let round = log.end().ballot.round + 1;
         let ballot = Ballot { round, board };
-        let place = match salvage {
-            Salvage::Nothing => first_index(now.wall, log),
-            Salvage::Whole | Salvage::Damaged => place,
+        let index = match source {
+            Salvage::Nothing => first_index(cx.now.wall, log_id),
+            Salvage::Whole | Salvage::Damaged => log.end().place,
         };
-        let kept = Kept::sole_voter(log, End { ballot, place });
-        state.begin_epoch(Revision::new(epoch, place));
-        self.begin_group(cx, epoch, kept, state, Some(salvage));
-    }
-
-    /// Others have gone on in a later epoch: what this board has is void.
-    pub(super) fn follow_epoch(&mut self, cx: &mut Context, now: Now, epoch: u16) {
-        self.lose_lead(cx, now);
-        self.voter = None;
-        self.search.known = None;
-        let note = &mut self.card.note;
-        (note.epoch, note.is_founded) = (epoch, true);
-        self.clear_card(cx);
+        let durable = Kept::sole_voter(
+            log_id,
+            End {
+                ballot,
+                place: index,
+            },
+        );
+        state.begin_epoch(Revision::new(epoch, index));
+        self.start_epoch(cx, epoch, (durable, state), Some(source));
     }
 }

@@ -1,50 +1,64 @@
-//! What ends: the vote of a board that leaves, and a ring that has met another one.
+//! Retirement of a log whose ring has merged into another one.
 //!
-//! Of a ring that has ended the keys without a lease go to the ring that goes on, as far as that
-//! lacks them. Each of those who voted hands on what its card has, and keeps it until that is done.
-//! The keys there remember how late each log had ended.
+//! The surviving ring inherits the keys without a lease, unless it already has them. Each former
+//! voter offers the keys of its own log in batches. Until the last batch is accepted it keeps that
+//! log on disk, and so cannot vote. The surviving ring records where each offered log ended, which
+//! tells it whose keys are the newest.
 
 use std::time::Duration;
 
-use roundel_base::call::Event;
+use roundel_base::call::{CallError, Event, Reply, StrongReply};
 use roundel_base::id::Id;
 use roundel_base::item::{Key, Value};
 use roundel_base::member::ClusterId;
-use roundel_base::strong::Command;
-use roundel_base::strong::request::{Legacy, LegacyEnd, Request, Revision, Standing};
-use roundel_base::time::{Now, Time};
+use roundel_base::strong::request::{Answer, Legacy, LegacyEnd, Request, Revision, Standing};
+use roundel_base::time::Time;
 use roundel_wire::peer::strong::{Body, Wish};
 
-use super::Strong;
-use super::card::Note;
-use super::form::Form;
-use crate::board::context::{Context, Notice};
-use crate::consensus::Log;
-use crate::consensus::state::State;
+use super::apply_whole_log;
+use crate::board::context::Context;
+use crate::board::strong::Strong;
+use crate::board::strong::client::{ReplyKind, Submission};
+use crate::board::strong::storage::{Metadata, Voter};
 
-/// Keys that found nobody to take them are offered again after this.
-const OFFER_TIME: Duration = Duration::from_secs(5);
-/// Keys that did not fit are offered again after this.
-const FULL_TIME: Duration = Duration::from_secs(600);
-/// A board that leaves waits so long for others to vote in its place.
-const LEAVE_TIME: Duration = Duration::from_secs(3);
-/// Bytes of keys that are offered at once.
-const OFFER_BYTES: usize = 256 * 1_024;
+/// The timeout of an offer, and the delay before the first one and after a failed one.
+const OFFER_INTERVAL: Duration = Duration::from_secs(5);
+/// The delay before keys are offered again that did not fit.
+const FULL_RETRY_DELAY: Duration = Duration::from_secs(600);
+/// Bytes of keys and values in one offer.
+const BATCH_BYTES_MAX: usize = 256 * 1_024;
 
-/// What the card has of a ring that has ended.
+/// The keys of a retired log that the surviving ring has not yet accepted.
 #[derive(Debug)]
-struct Left {
+struct RetiredKeys {
     ring: ClusterId,
     end: LegacyEnd,
-    /// The keys up to this one were taken over.
+    /// All keys up to this one are accepted.
     after: Option<Key>,
-    /// The others, in their order.
+    /// The remaining keys, ascending.
     items: Vec<(Key, Value, Revision)>,
 }
 
-impl Left {
-    /// The next part, of so many bytes.
-    fn part(&self, bytes_max: usize) -> Legacy {
+impl RetiredKeys {
+    /// Returns `None` if the log has nothing to pass on.
+    fn from_log(mut voter: Voter, ring: ClusterId, epoch: u16) -> Option<Self> {
+        let log = voter.group.log();
+        apply_whole_log(&mut voter.state, log, epoch);
+        let items = voter.state.free_items();
+        let items = items.map(|(key, value, revision)| (key.clone(), value.clone(), revision));
+        let end = log.end();
+        let keys = RetiredKeys {
+            ring,
+            end: LegacyEnd { epoch, end },
+            after: None,
+            items: items.collect(),
+        };
+        // Even an empty set matters if another voter may offer keys that were removed since.
+        (!keys.items.is_empty() || log.voters().0.now.len() > 1).then_some(keys)
+    }
+
+    /// Returns the next keys, up to `bytes_max` but at least one.
+    fn batch(&self, bytes_max: usize) -> Legacy {
         let mut bytes = 0;
         let fits = |(key, value, _): &&(Key, Value, Revision)| {
             bytes += key.as_str().len() + value.bytes().len();
@@ -62,242 +76,194 @@ impl Left {
             items,
         }
     }
-}
 
-/// See the module.
-#[derive(Debug, Default)]
-pub(super) struct Past {
-    left: Option<Left>,
-    /// The part of it that is on its way ends with this key, or has all.
-    offered: Option<Option<Key>>,
-    again: Option<Time>,
-    /// The ring that goes on had no room for it.
-    is_full: bool,
-    /// It was told that this board cannot vote until then.
-    refused: Option<Id>,
-    /// This board leaves once it has no vote, and at the latest then.
-    leaves: Option<Time>,
-    /// It may.
-    may_leave: bool,
-}
-
-impl Past {
-    pub(super) fn due(&self) -> Option<Time> {
-        [self.again, self.leaves].into_iter().flatten().min()
-    }
-}
-
-/// A board that leaves its ring.
-impl Strong {
-    /// The board has handed everything over, but for its vote: without that the others may not be
-    /// able to decide. False: it may go.
-    pub(in crate::board) fn keeps_vote(&mut self, cx: &mut Context, now: Now) -> bool {
-        let is_done = std::mem::take(&mut self.past.may_leave);
-        if is_done || !self.is_counted(cx) || cx.present_holders().is_empty() {
-            return false;
-        }
-        if self.past.leaves.is_none() {
-            self.past.leaves = Some(now.time + LEAVE_TIME);
-            self.want_leader(cx, now);
-            self.tend_soon(now);
-            self.work(cx, now);
-        }
-        true
-    }
-
-    pub(super) fn vote_given_up(&mut self, cx: &mut Context, now: Now) {
-        let is_late = |until: &mut Time| *until <= now.time;
-        let has_vote = self.past.leaves.is_some() && self.is_counted(cx);
-        if self
-            .past
-            .leaves
-            .take_if(|until| !has_vote || is_late(until))
-            .is_some()
-        {
-            self.past.may_leave = true;
-            cx.notify(Notice::HandedOver);
-        }
-    }
-
-    /// It has left, in order or not: it takes part in nothing.
-    pub(in crate::board) fn left(&mut self, cx: &mut Context, now: Now) {
-        self.lead = None;
-        // Should it come back, its card is read again.
-        self.is_read &= self.voter.take().is_none();
-        self.hold = super::hold::Hold::default();
-        self.search = super::search::Search::default();
-        self.recovery.restart();
-        self.past.leaves = None;
-        self.give_up_wishes(cx, now);
-        self.work(cx, now);
-    }
-}
-
-/// Rings that meet.
-impl Strong {
-    /// The card has keys of a ring that has ended: until they are elsewhere it takes no others.
-    pub(super) fn has_ended_log(&self) -> bool {
-        self.past.left.is_some()
-    }
-
-    /// A leader wants this board to vote.
-    pub(super) fn refuse_vote(&mut self, cx: &mut Context, now: Now, leader: Id) {
-        self.past.refused = Some(leader);
-        self.say(cx, now, leader, Body::Votes(false));
-    }
-
-    /// Nothing keeps this board from voting any longer.
-    fn offer_vote(&mut self, cx: &mut Context, now: Now) {
-        if let Some(leader) = self.past.refused.take() {
-            self.say(cx, now, leader, Body::Votes(true));
-        }
-    }
-
-    /// This board belongs to another ring than the one that its card speaks of.
-    pub(super) fn meet_ring(&mut self, cx: &mut Context, now: Now) {
-        let Some(ring) = self.ring(cx).filter(|_| self.is_read) else {
-            return;
-        };
-        if self.card.note.ring != Some(ring) {
-            self.card.note = Note {
-                ring: Some(ring),
-                ..Note::default()
-            };
-            self.hold = super::hold::Hold::default();
-            self.search = super::search::Search::default();
-            self.recovery.restart();
-            self.strays.restart();
-        }
-        let Some(head) = self.card.head.as_ref().filter(|head| head.ring != ring) else {
-            return;
-        };
-        let (ended, epoch) = (head.ring, head.epoch);
-        if self.past.left.is_some() {
-            return;
-        }
-        self.lead = None;
-        let left = self.voter.take().and_then(|mut voter| {
-            // What was not decided may not come to be, but nobody else will decide it.
-            let entries = voter.group.log().clone();
-            apply_all(&mut voter.state, &entries, epoch);
-            let items = voter.state.free_items();
-            let items = items.map(|(key, value, at)| (key.clone(), value.clone(), at));
-            let left = Left {
-                ring: ended,
-                end: LegacyEnd {
-                    epoch,
-                    end: entries.end(),
-                },
-                after: None,
-                items: items.collect(),
-            };
-            // Where several have voted, another one may bring what was removed since.
-            let is_news = !left.items.is_empty() || entries.voters().0.now.len() > 1;
-            is_news.then_some(left)
-        });
-        match left {
-            None => {
-                self.clear_card(cx);
-            }
-            Some(_) => self.past.again = Some(now.time + OFFER_TIME),
-        }
-        self.past.left = left;
-    }
-
-    /// All that is left of a ring that has ended, for the group that this board begins.
-    pub(super) fn take_left(&mut self) -> Option<Legacy> {
-        (self.past.again, self.past.offered) = (None, None);
-        self.past.left.take().map(|left| left.part(usize::MAX))
-    }
-
-    pub(super) fn past_late(&mut self, cx: &mut Context, now: Now) {
-        self.vote_given_up(cx, now);
-        if self.past.again.take_if(|at| *at <= now.time).is_some() {
-            self.offer(cx, now);
-        }
-    }
-
-    fn offer(&mut self, cx: &mut Context, now: Now) {
-        let Some(left) = &self.past.left else {
-            return;
-        };
-        // Each try is written to the voters' logs: where there is no room it is one key.
-        let part = left.part(if self.past.is_full { 0 } else { OFFER_BYTES });
-        self.past.offered = Some(part.until.clone());
-        self.past.again = Some(now.time + OFFER_TIME * 2);
-        let wish = Wish::Act(Request::Inherit(part));
-        let _ = self.wish(cx, now, None, Form::Inherited, wish, OFFER_TIME);
-    }
-
-    /// The ring that goes on has no room for what was offered.
-    pub(super) fn nothing_inherited(&mut self, now: Now) {
-        self.past.offered = None;
-        // Of several keys perhaps the first fits.
-        let wait = match std::mem::replace(&mut self.past.is_full, true) {
-            true => FULL_TIME,
-            false => Duration::ZERO,
-        };
-        self.past.again = Some(now.time + wait);
-    }
-
-    /// Keys of a ring that has ended for which there is no room.
-    pub(super) fn waiting_keys(&self) -> Option<usize> {
-        let left = self.past.left.as_ref().filter(|_| self.past.is_full);
-        left.map(|left| left.items.len())
-    }
-
-    /// The ring that goes on has what was offered, but for keys of which it has others. None: it
-    /// did not answer.
-    pub(super) fn inherited(
-        &mut self,
-        cx: &mut Context,
-        now: Now,
-        standing: Option<Vec<Standing>>,
-    ) {
-        let offered = self.past.offered.take();
-        let Some(left) = &mut self.past.left else {
-            return;
-        };
-        let (Some(until), Some(standing)) = (offered, standing) else {
-            self.past.again = Some(now.time + OFFER_TIME);
-            return;
-        };
-        self.past.is_full = false;
-        for Standing { key, kept } in standing {
-            let lost = left.items.iter().find(|(name, ..)| *name == key);
-            if let Some((_, _, lost)) = lost {
+    /// Raises an event for each key of which the surviving ring has kept its own value.
+    fn report_conflicts(&self, cx: &mut Context, conflicts: Vec<Standing>) {
+        for Standing { key, kept } in conflicts {
+            if let Some((_, _, lost)) = self.items.iter().find(|(name, ..)| *name == key) {
                 let (kept, lost) = (kept.into(), (*lost).into());
                 cx.counters.count("conflicts");
-                let event = Event::Conflict { key, kept, lost };
-                cx.out.events.push_back(event);
-            }
-        }
-        match until {
-            Some(until) => {
-                left.items.retain(|(key, ..)| *key > until);
-                left.after = Some(until);
-                self.offer(cx, now);
-            }
-            None => {
-                (self.past.again, self.past.left) = (None, None);
-                self.clear_card(cx);
-                self.offer_vote(cx, now);
+                cx.out.events.push_back(Event::Conflict { key, kept, lost });
             }
         }
     }
 }
 
-/// Has the keys follow the whole log, decided or not.
-pub(super) fn apply_all(state: &mut State, log: &Log, epoch: u16) {
-    let applied = state.revision();
-    let start = log.start().end.place;
-    for (place, entry) in (start + 1..).zip(log.after(start).into_iter().flatten()) {
-        let revision = Revision::new(epoch, place);
-        if let Command::Act(call) = &entry.command
-            && revision > applied
-        {
-            // What this release cannot read it cannot hand on.
-            let _ = state.apply(revision, call);
+/// The state of a retirement after the result of an offer.
+#[derive(Debug)]
+enum Progress {
+    /// The next offer is scheduled, if any keys are left.
+    Waiting,
+    /// A batch was accepted, and the next one can be offered.
+    BatchAccepted,
+    /// The last batch was accepted.
+    Finished,
+}
+
+/// The transfer of a retired log's keys to the surviving ring.
+#[derive(Debug, Default)]
+pub(in crate::board) struct Retirement {
+    keys: Option<RetiredKeys>,
+    /// Set while an offer is in flight: its last key, or `None` if it has all remaining keys.
+    offered_until: Option<Option<Key>>,
+    offer_at: Option<Time>,
+    /// The surviving ring had no room for the last offer.
+    is_target_full: bool,
+    /// The leader that was told that this board cannot vote yet.
+    declined_leader: Option<Id>,
+}
+
+impl Retirement {
+    pub(in crate::board) fn due(&self) -> Option<Time> {
+        self.offer_at
+    }
+
+    /// Returns whether an offer is due, and clears its timer if so.
+    pub(in crate::board) fn take_due(&mut self, now: Time) -> bool {
+        self.offer_at.take_if(|at| *at <= now).is_some()
+    }
+
+    /// Returns whether a retired log is on disk. No other log can be stored meanwhile.
+    pub(in crate::board) fn has_keys(&self) -> bool {
+        self.keys.is_some()
+    }
+
+    /// Returns the number of remaining keys if the surviving ring has no room for them.
+    pub(in crate::board) fn blocked_keys(&self) -> Option<usize> {
+        let keys = self.keys.as_ref().filter(|_| self.is_target_full);
+        keys.map(|keys| keys.items.len())
+    }
+
+    /// Records the leader to notify when this board can vote again.
+    pub(in crate::board) fn decline_vote(&mut self, leader: Id) {
+        self.declined_leader = Some(leader);
+    }
+
+    pub(in crate::board) fn check_invariants(&self) {
+        assert!(
+            self.has_keys() || self.offered_until.is_none(),
+            "keys are kept until their offer is accepted"
+        );
+    }
+
+    /// Returns all remaining keys, for a group that this board founds itself.
+    pub(super) fn take_all(&mut self) -> Option<Legacy> {
+        (self.offer_at, self.offered_until) = (None, None);
+        self.keys.take().map(|keys| keys.batch(usize::MAX))
+    }
+
+    fn start(&mut self, now: Time, keys: RetiredKeys) {
+        (self.keys, self.offer_at) = (Some(keys), Some(now + OFFER_INTERVAL));
+    }
+
+    fn next_offer(&mut self, now: Time) -> Option<Legacy> {
+        // Each attempt is written to the voters' logs, so a full ring is offered a single key.
+        let bytes_max = if self.is_target_full {
+            0
+        } else {
+            BATCH_BYTES_MAX
+        };
+        let batch = self.keys.as_ref()?.batch(bytes_max);
+        self.offered_until = Some(batch.until.clone());
+        self.offer_at = Some(now + OFFER_INTERVAL * 2);
+        Some(batch)
+    }
+
+    fn handle_result(&mut self, cx: &mut Context, result: Result<Reply, CallError>) -> Progress {
+        let offered_until = self.offered_until.take();
+        if let Err(CallError::Full) = result {
+            // A single key may still fit, so the first retry is immediate.
+            let was_full = std::mem::replace(&mut self.is_target_full, true);
+            let delay = if was_full {
+                FULL_RETRY_DELAY
+            } else {
+                Duration::ZERO
+            };
+            self.offer_at = Some(cx.now.time + delay);
+            return Progress::Waiting;
         }
+        let Some(keys) = &mut self.keys else {
+            return Progress::Waiting;
+        };
+        let (Some(until), Some(conflicts)) = (offered_until, result.ok().and_then(conflicts_of))
+        else {
+            self.offer_at = Some(cx.now.time + OFFER_INTERVAL);
+            return Progress::Waiting;
+        };
+        self.is_target_full = false;
+        keys.report_conflicts(cx, conflicts);
+        let Some(until) = until else {
+            (self.offer_at, self.keys) = (None, None);
+            return Progress::Finished;
+        };
+        keys.items.retain(|(key, ..)| *key > until);
+        keys.after = Some(until);
+        Progress::BatchAccepted
+    }
+}
+
+impl Strong {
+    /// Resets the metadata and retires the log if they belong to another ring than this board does.
+    pub(in crate::board::strong) fn follow_ring(&mut self, cx: &mut Context) {
+        let Some(ring) = cx.ring().filter(|_| self.loader.is_loaded()) else {
+            return;
+        };
+        if self.storage.meta.ring != Some(ring) {
+            self.storage.meta = Metadata {
+                ring: Some(ring),
+                ..Metadata::default()
+            };
+            self.reset_ring_state();
+            self.strays.reset();
+        }
+        let header = self.storage.header.as_ref();
+        let Some(old) = header.filter(|it| it.ring != ring && !self.retirement.has_keys()) else {
+            return;
+        };
+        self.leader = None;
+        let voter = self.voter.take();
+        match voter.and_then(|voter| RetiredKeys::from_log(*voter, old.ring, old.epoch)) {
+            Some(keys) => self.retirement.start(cx.now.time, keys),
+            None => self.storage.clear(cx),
+        }
+    }
+
+    pub(in crate::board::strong) fn offer_retired_keys(&mut self, cx: &mut Context) {
+        if let Some(batch) = self.retirement.next_offer(cx.now.time) {
+            let op = Wish::Act(Request::Inherit(batch));
+            // If the client is busy, the timer of the offer causes a retry.
+            let _ = self.submit(
+                cx,
+                Submission::internal(ReplyKind::Merge, op, OFFER_INTERVAL),
+            );
+        }
+    }
+
+    pub(in crate::board::strong) fn handle_merge_result(
+        &mut self,
+        cx: &mut Context,
+        result: Result<Reply, CallError>,
+    ) {
+        match self.retirement.handle_result(cx, result) {
+            Progress::Waiting => {}
+            Progress::BatchAccepted => self.offer_retired_keys(cx),
+            Progress::Finished => {
+                self.storage.clear(cx);
+                if let Some(leader) = self.retirement.declined_leader.take() {
+                    self.send(cx, leader, Body::Votes(true));
+                }
+            }
+        }
+    }
+}
+
+/// Returns the conflicts if the reply accepts an offer.
+fn conflicts_of(reply: Reply) -> Option<Vec<Standing>> {
+    match reply {
+        Reply::Strong(StrongReply::Done {
+            answer: Answer::Inherited(conflicts),
+            ..
+        }) => Some(conflicts),
+        _ => None,
     }
 }

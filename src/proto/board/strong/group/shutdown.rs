@@ -1,158 +1,178 @@
-//! A board that stops and will be back: it passes on what the others would wait for.
+//! Graceful stop of a voter that will return, so that the others need not wait for a timeout.
 //!
-//! It tells the other voters. Of two the one that stays decides alone from then on. Of more the
-//! votes stay, and a leader has another voter lead at once. Nobody waits long for that: whoever
-//! does not answer is left to find out by itself.
+//! The board notifies the other voters. Of two voters, the remaining one becomes the only voter.
+//! In a larger group the voters stay the same, and a leader transfers its leadership. The board
+//! waits only briefly for that: if it fails, the others detect the stop as they would a crash.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use roundel_base::call::{CallId, Reply};
 use roundel_base::id::Id;
-use roundel_base::time::{Now, Time};
+use roundel_base::time::Time;
 use roundel_wire::peer::strong::Body;
 
-use super::Strong;
 use crate::board::context::Context;
+use crate::board::strong::Strong;
 
-/// The board stops after this, whatever the others have said.
-const PAUSE_TIME: Duration = Duration::from_millis(500);
-/// A board that has said that it stops is gone by then, or has stayed.
-const GONE_TIME: Duration = Duration::from_secs(5);
+/// The board stops after this time, even if the handover is not complete.
+const HANDOVER_TIMEOUT: Duration = Duration::from_millis(500);
+/// A board that has announced its stop counts as stopping for this long.
+const PEER_STOP_TIME: Duration = Duration::from_secs(5);
 
-/// This board stops.
+/// The stop of this board.
 #[derive(Debug)]
-struct Own {
-    /// It may, says the answer to this.
+struct Handover {
+    /// The call to answer when the board may stop.
     call: CallId,
-    until: Time,
-    /// It led when it was told to stop.
-    has_led: bool,
+    deadline: Time,
+    /// This board was the leader when the stop began.
+    was_leader: bool,
 }
 
-/// See the module.
+/// The boards that are about to stop, including this one.
 #[derive(Debug, Default)]
-pub(super) struct Pause {
-    own: Option<Own>,
-    /// The board that was told to lead.
-    heir: Option<Id>,
-    /// Others that stop.
-    others: BTreeMap<Id, Time>,
+pub(in crate::board) struct Shutdown {
+    handover: Option<Handover>,
+    /// The board that was asked to take over the leadership. It is asked once.
+    successor: Option<Id>,
+    /// Other boards that are stopping, each with the end of its [`PEER_STOP_TIME`].
+    peers: BTreeMap<Id, Time>,
 }
 
-impl Pause {
-    pub(super) fn due(&self) -> Option<Time> {
-        self.own.as_ref().map(|own| own.until)
+impl Shutdown {
+    pub(in crate::board) fn due(&self) -> Option<Time> {
+        self.handover.as_ref().map(|handover| handover.deadline)
     }
 
-    /// This board stops: what comes in waits for the next leader.
-    pub(super) fn is_begun(&self) -> bool {
-        self.own.is_some()
+    /// Returns whether this board is stopping. As the leader it then keeps requests for the next
+    /// one.
+    pub(in crate::board) fn is_stopping(&self) -> bool {
+        self.handover.is_some()
     }
 
-    /// Others are there that keep copies, and stay.
-    pub(super) fn has_company(&self, cx: &Context, now: Now) -> bool {
+    /// Returns whether another board that stores replicas is online and not stopping.
+    pub(in crate::board) fn has_staying_peer(&self, cx: &Context) -> bool {
         let others = cx.present_holders();
-        others.iter().any(|id| !self.has(now.time, id))
+        others
+            .iter()
+            .any(|id| !self.is_peer_stopping(cx.now.time, id))
     }
 
-    /// This other board stops.
-    fn has(&self, now: Time, id: &Id) -> bool {
-        self.others.get(id).is_some_and(|until| *until > now)
+    /// Returns the stopping boards that must not have a vote, each with the time at which that
+    /// ends. In a group of three or more voters, a stopping board keeps its vote.
+    pub(in crate::board) fn stopping(
+        &self,
+        cx: &Context,
+        voter_count: usize,
+    ) -> BTreeMap<Id, Time> {
+        if voter_count > 2 {
+            return BTreeMap::new();
+        }
+        let peers = self.peers.iter().map(|(id, until)| (*id, *until));
+        let all = peers.chain(self.due().map(|deadline| (cx.me, deadline)));
+        all.filter(|(_, until)| *until > cx.now.time).collect()
+    }
+
+    pub(in crate::board) fn check_invariants(&self) {
+        assert!(
+            self.is_stopping() || self.successor.is_none(),
+            "only a stopping board has a successor"
+        );
+    }
+
+    fn is_peer_stopping(&self, now: Time, id: &Id) -> bool {
+        self.peers.get(id).is_some_and(|until| *until > now)
+    }
+
+    fn is_staying(&self, cx: &Context, id: &Id) -> bool {
+        cx.is_present(id) && !self.is_peer_stopping(cx.now.time, id)
+    }
+
+    fn record_stopping_peer(&mut self, now: Time, id: Id) {
+        self.peers.retain(|_, until| *until > now);
+        self.peers.insert(id, now + PEER_STOP_TIME);
+    }
+
+    /// Ends the handover if it is complete or has timed out, and returns the call to answer.
+    fn try_finish(
+        &mut self,
+        now: Time,
+        is_vote_needed: bool,
+        has_other_leader: bool,
+    ) -> Option<CallId> {
+        let handover = self.handover.take_if(|handover| {
+            let is_complete = !is_vote_needed && (has_other_leader || !handover.was_leader);
+            is_complete || handover.deadline <= now
+        })?;
+        self.successor = None;
+        Some(handover.call)
     }
 }
 
 impl Strong {
-    /// This board stops in a moment. The answer says that it may.
-    pub(in crate::board) fn pause(&mut self, cx: &mut Context, now: Now, id: CallId) {
-        let others = self.staying_voters(cx, now);
-        if others.is_empty() || !self.has_vote(cx) || self.pause.is_begun() {
-            return cx.out.answer(id, Ok(Reply::Done));
+    /// Prepares the stop of this board, and answers `call` when it may stop.
+    pub(in crate::board) fn prepare_stop(&mut self, cx: &mut Context, call: CallId) {
+        let mut others = self.known_voters().boards;
+        others.retain(|id| *id != cx.me && self.shutdown.is_staying(cx, id));
+        if others.is_empty() || !self.has_vote(cx) || self.shutdown.is_stopping() {
+            return cx.out.answer(call, Ok(Reply::Done));
         }
-        self.pause.own = Some(Own {
-            call: id,
-            until: now.time + PAUSE_TIME,
-            has_led: self.lead.is_some(),
+        self.shutdown.handover = Some(Handover {
+            call,
+            deadline: cx.now.time + HANDOVER_TIMEOUT,
+            was_leader: self.leader.is_some(),
         });
         for other in others {
-            self.say(cx, now, other, Body::Pauses);
+            self.send(cx, other, Body::Pauses);
         }
-        self.tend_soon(now);
-        self.work(cx, now);
+        self.schedule_reconfigure(cx);
+        self.process(cx);
     }
 
-    /// Another board stops in a moment.
-    pub(super) fn pauses(&mut self, cx: &mut Context, now: Now, from: Id) {
-        if self.voter.as_ref().and_then(|voter| voter.group.leader()) == Some(from) {
-            // It says who leads next: a second candidate would only get in the way.
-            self.wait_to_stand(cx, now);
+    pub(in crate::board::strong) fn handle_peer_stopping(&mut self, cx: &mut Context, from: Id) {
+        if self.current_leader() == Some(from) {
+            // The leader names its successor, and a second candidate would only delay the election.
+            self.forwarder.back_off(cx);
         }
-        self.pause.others.retain(|_, until| *until > now.time);
-        self.pause.others.insert(from, now.time + GONE_TIME);
-        self.tend_soon(now);
+        self.shutdown.record_stopping_peer(cx.now.time, from);
+        self.schedule_reconfigure(cx);
     }
 
-    /// The others that vote, are there and stay.
-    fn staying_voters(&self, cx: &Context, now: Now) -> Vec<Id> {
-        let mut voters = self.word().boards;
-        voters.retain(|id| *id != cx.me && cx.is_present(id) && !self.pause.has(now.time, id));
-        voters
-    }
-
-    /// Boards that are about to stop, each with the time from which it counts as one that stays. Of
-    /// three voters and more none gives its vote up.
-    pub(super) fn stopping(&self, me: Id, now: Now) -> BTreeMap<Id, Time> {
-        if self.word().boards.len() > 2 {
-            return BTreeMap::new();
-        }
-        let others = self.pause.others.iter().map(|(id, until)| (*id, *until));
-        let own = self.pause.own.as_ref().map(|own| (me, own.until));
-        let all = others.chain(own);
-        all.filter(|(_, until)| *until > now.time).collect()
-    }
-
-    /// Does the next step of a stop. The board may once nobody needs its vote, and another one
-    /// leads if it did.
-    pub(super) fn pass_on(&mut self, cx: &mut Context, now: Now) {
-        let is_needed =
-            self.pause.is_begun() && self.word().boards.len() <= 2 && self.is_counted(cx);
-        let leader = self.voter.as_ref().and_then(|voter| voter.group.leader());
-        let is_led = leader.is_some_and(|id| id != cx.me);
-        let may_stop = |own: &mut Own| {
-            let is_done = !is_needed && (is_led || !own.has_led);
-            is_done || own.until <= now.time
-        };
-        if let Some(own) = self.pause.own.take_if(may_stop) {
-            self.pause.heir = None;
-            return cx.out.answer(own.call, Ok(Reply::Done));
-        }
-        let is_held = self.pause.own.is_none() || is_needed || self.pause.heir.is_some();
-        let Some(voter) = self.voter.as_ref().filter(|_| !is_held) else {
+    /// Takes the next step of this board's stop: first the vote is handed over, then the
+    /// leadership.
+    pub(in crate::board::strong) fn advance_shutdown(&mut self, cx: &mut Context) {
+        if !self.shutdown.is_stopping() {
             return;
-        };
-        let stays = |id: &Id| cx.is_present(id) && !self.pause.has(now.time, id);
-        if let Some(heir) = voter.group.heirs().into_iter().find(stays) {
-            self.pause.heir = Some(heir);
-            self.say(cx, now, heir, Body::Lead);
+        }
+        let is_vote_needed = self.known_voters().boards.len() <= 2 && self.counts_for_quorum(cx);
+        let has_other_leader = self.current_leader().is_some_and(|id| id != cx.me);
+        if let Some(call) = self
+            .shutdown
+            .try_finish(cx.now.time, is_vote_needed, has_other_leader)
+        {
+            return cx.out.answer(call, Ok(Reply::Done));
+        }
+        if is_vote_needed || self.shutdown.successor.is_some() {
+            return;
+        }
+        let mut caught_up = self.voter.iter().flat_map(|voter| voter.group.heirs());
+        if let Some(successor) = caught_up.find(|id| self.shutdown.is_staying(cx, id)) {
+            self.shutdown.successor = Some(successor);
+            self.send(cx, successor, Body::Lead);
         }
     }
 
-    /// This board led and has no vote any longer: the first of those who have one leads.
-    pub(super) fn pass_lead(&mut self, cx: &mut Context, now: Now) {
-        let voter = self.voter.as_ref().filter(|voter| !voter.votes());
+    /// Asks the first online voter to campaign, if this board was the leader and has removed
+    /// itself.
+    pub(in crate::board::strong) fn nominate_successor(&mut self, cx: &mut Context) {
+        let voter = self.voter.as_ref().filter(|voter| !voter.has_vote());
         let Some(voter) = voter.filter(|voter| voter.group.leader().is_none()) else {
             return;
         };
         let voters = voter.group.log().voters().0.now.iter();
-        let heir = voters.map(|it| it.board).find(|id| cx.is_present(id));
-        if let Some(heir) = heir {
-            self.say(cx, now, heir, Body::Lead);
+        if let Some(successor) = voters.map(|it| it.board).find(|id| cx.is_present(id)) {
+            self.send(cx, successor, Body::Lead);
         }
-    }
-
-    /// The leader has passed the lead on to this board.
-    pub(super) fn asked_to_lead(&mut self, cx: &mut Context, now: Now) {
-        self.may_stand(now);
-        self.stand(cx, now);
     }
 }

@@ -1,8 +1,8 @@
-//! How long leases still run, by the leader's clock.
+//! Expiry of leases, by the leader's monotonic clock alone.
 //!
-//! No other clock counts. A new leader knows of a short lease that it was granted, and of a long
-//! one how many quarters have passed. So it gives the rest, or all of it, anew: a lease may end
-//! late and never ends early.
+//! The log records that a lease was granted and, for a long one, checkpoints of how many quarters
+//! of its time have passed. A new leader restarts each lease from its last checkpoint, so a lease
+//! may expire late but never early.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -12,85 +12,103 @@ use roundel_base::time::Time;
 
 use crate::consensus::state::{State, Term};
 
-/// An entry that ends a lease is tried again after this, if it came to nothing.
-const END_TIME: Duration = Duration::from_secs(5);
+/// The expiry of a lease is proposed again after this time, if the lease still exists.
+const EXPIRY_RETRY_DELAY: Duration = Duration::from_secs(5);
 
-/// See the module.
+/// The changes to leases that the leader has to propose.
 #[derive(Debug, Default)]
-pub(super) struct Terms {
-    /// When each lease is looked at again, and how it stands by the entries of this leader.
-    running: BTreeMap<Revision, (Time, Term)>,
-    order: BTreeSet<(Time, Revision)>,
-    /// An entry is on its way that ends it.
-    ending: BTreeSet<Revision>,
-    /// Those that were granted before this leader began are among them.
-    has_old: bool,
+pub(super) struct DueLeases {
+    pub(super) expired: Vec<Revision>,
+    /// Leases, each with the number of its quarters that have passed.
+    pub(super) checkpoints: Vec<(Revision, u8)>,
 }
 
-impl Terms {
-    /// Takes over what ran before. The leader knows by now all that was decided then.
+/// One timer for each lease.
+#[derive(Debug, Default)]
+pub(super) struct LeaseTimers {
+    /// The next deadline of each lease, and its age according to this leader's proposals.
+    timers: BTreeMap<Revision, (Time, Term)>,
+    /// The same timers, ordered by deadline.
+    by_deadline: BTreeSet<(Time, Revision)>,
+    /// Leases whose expiry is proposed. They cannot be renewed.
+    expiring: BTreeSet<Revision>,
+    /// The leases of earlier leaders have timers.
+    has_taken_over: bool,
+}
+
+impl LeaseTimers {
+    /// Starts timers for the leases of earlier leaders, once. All their entries must be applied.
     pub(super) fn take_over(&mut self, now: Time, state: &State) {
-        if !std::mem::replace(&mut self.has_old, true) {
-            for (lease, term) in state.leases() {
-                self.run(now, lease, term);
+        if !std::mem::replace(&mut self.has_taken_over, true) {
+            for (lease, age) in state.leases() {
+                self.start(now, lease, age);
             }
         }
     }
 
-    /// A lease has this much of its time left.
-    pub(super) fn run(&mut self, now: Time, lease: Revision, term: Term) {
-        self.wait(now + term.step(), lease, term);
-    }
-
-    fn wait(&mut self, until: Time, lease: Revision, term: Term) {
-        if let Some((before, _)) = self.running.insert(lease, (until, term)) {
-            self.order.remove(&(before, lease));
-        }
-        self.order.insert((until, lease));
+    /// Sets the timer of a lease of this age to its next checkpoint, or to its expiry.
+    pub(super) fn start(&mut self, now: Time, lease: Revision, age: Term) {
+        self.set(now + age.step(), lease, age);
     }
 
     pub(super) fn due(&self) -> Option<Time> {
-        self.order.first().map(|(until, _)| *until)
+        self.by_deadline.first().map(|(deadline, _)| *deadline)
     }
 
-    pub(super) fn is_ending(&self, lease: &Revision) -> bool {
-        self.ending.contains(lease)
+    pub(super) fn is_expiring(&self, lease: &Revision) -> bool {
+        self.expiring.contains(lease)
     }
 
-    /// The log says, or will, that a part of its time has passed.
-    pub(super) fn has_passed(&self, lease: &Revision) -> bool {
-        let running = self.running.get(lease);
-        running.is_some_and(|(_, term)| term.passed > 0)
+    /// Returns whether the log records, or is about to, that part of the lease's time has passed.
+    pub(super) fn has_checkpoint(&self, lease: &Revision) -> bool {
+        self.timers
+            .get(lease)
+            .is_some_and(|(_, age)| age.passed > 0)
     }
 
-    /// What the log has to be told: leases that are over, and quarters of others that have passed.
-    pub(super) fn late(
-        &mut self,
-        now: Time,
-        state: &State,
-    ) -> (Vec<Revision>, Vec<(Revision, u8)>) {
-        let (mut over, mut passed) = (Vec::new(), Vec::new());
-        while let Some((until, lease)) = self.order.first().copied()
-            && until <= now
+    /// Fires the timers that are due, and drops those of leases that no longer exist.
+    pub(super) fn take_due(&mut self, now: Time, state: &State) -> DueLeases {
+        let mut due = DueLeases::default();
+        while let Some((deadline, lease)) = self.by_deadline.first().copied()
+            && deadline <= now
         {
-            self.order.pop_first();
-            let term = self.running.remove(&lease).map(|(_, term)| term);
-            let Some(term) = term.filter(|_| state.lease(lease).is_some()) else {
-                self.ending.remove(&lease);
+            self.by_deadline.pop_first();
+            let age = self.timers.remove(&lease).map(|(_, age)| age);
+            let Some(age) = age.filter(|_| state.lease(lease).is_some()) else {
+                self.expiring.remove(&lease);
                 continue;
             };
-            match term.next().filter(|_| !self.ending.contains(&lease)) {
-                Some(term) => {
-                    passed.push((lease, term.passed));
-                    self.run(now, lease, term);
+            match age.next().filter(|_| !self.expiring.contains(&lease)) {
+                Some(age) => {
+                    due.checkpoints.push((lease, age.passed));
+                    self.start(now, lease, age);
                 }
                 None => {
-                    over.push(lease);
-                    self.ending.insert(lease);
-                    self.wait(now + END_TIME, lease, term);
+                    due.expired.push(lease);
+                    self.expiring.insert(lease);
+                    self.set(now + EXPIRY_RETRY_DELAY, lease, age);
                 }
             }
         }
-        (over, passed)
+        due
+    }
+
+    pub(super) fn check_invariants(&self) {
+        assert_eq!(
+            self.timers.len(),
+            self.by_deadline.len(),
+            "each lease has one deadline"
+        );
+        assert!(
+            self.expiring.len() <= self.timers.len(),
+            "an expiry is retried until it is applied"
+        );
+    }
+
+    fn set(&mut self, deadline: Time, lease: Revision, age: Term) {
+        if let Some((previous, _)) = self.timers.insert(lease, (deadline, age)) {
+            self.by_deadline.remove(&(previous, lease));
+        }
+        self.by_deadline.insert((deadline, lease));
     }
 }

@@ -1,16 +1,16 @@
 //! The leader's queues of clients that wait for locks: first come, first served.
 //!
-//! A waiting client's board asks for a position, and repeats that every two seconds. When the lock
-//! is free, the leader tells the first waiter, whose board then sends the usual request for the
-//! lock. The leader refuses the same request from anybody else while clients wait.
+//! A waiting client's board requests a position, and repeats that every two seconds. When the lock
+//! is free, the leader notifies the first waiter, whose board then sends the usual request for the
+//! lock. While clients wait, the leader refuses that request from any other client.
 //!
 //! The queues are only in the leader's memory, and the log alone decides who holds a lock. After a
-//! change of leader the boards ask again, so that only the order is lost.
+//! change of leader the boards repeat their requests, so that only the order is lost.
 //!
 //! ```text
-//! Waiting ─the lock is free─▶ Called ─its request arrives─▶ Taking ─applied─▶ (removed)
+//! Waiting ─the lock is free─▶ Notified ─its request arrives─▶ Acquiring ─applied─▶ (removed)
 //!   ▲ │ the wait ends, or        │ no request
-//!   │ ▼ the board is silent      │
+//!   │ ▼ there is no refresh      │
 //!  Absent ◀──────────────────────╯       An absent waiter is skipped, and removed after a while.
 //! ```
 //!
@@ -23,12 +23,10 @@ use std::time::Duration;
 use roundel_base::id::Id;
 use roundel_base::item::{Key, Value};
 use roundel_base::strong::request::{Condition, Request, Step, Tie};
-use roundel_base::time::{Now, Time};
+use roundel_base::time::Time;
 use roundel_wire::peer::strong::{Told, Wish};
 
-use super::Strong;
-use super::asked::Asked;
-use crate::board::context::Context;
+use crate::board::strong::request::{PendingRequest, RequestId, holder_of};
 use crate::consensus::state::State;
 
 /// Waiters for one lock.
@@ -36,25 +34,22 @@ const WAITERS_PER_LOCK_MAX: usize = 1_024;
 /// Waiters for all locks.
 const WAITERS_MAX: usize = 4_096;
 /// A free lock is kept this long for the waiter whose turn it is.
-const TURN_TIME: Duration = Duration::from_secs(1);
+const TURN_TIMEOUT: Duration = Duration::from_secs(1);
 /// A waiter whose board has not repeated its request for this long is absent.
-const SILENCE_TIME: Duration = Duration::from_secs(5);
-/// When a call ends, later waiters are not called for this long: its client may be calling again.
-const RECALL_TIME: Duration = Duration::from_millis(500);
+const REFRESH_TIMEOUT: Duration = Duration::from_secs(5);
+/// When a call ends, later waiters are held back for this long: its client may be calling again.
+const RETRY_GRACE: Duration = Duration::from_millis(500);
 /// An absent waiter keeps its position this long, which is enough to move to another board.
-const ABSENCE_TIME: Duration = Duration::from_secs(15);
-
-/// A board and the number of one of its requests.
-type Caller = (Id, u64);
+const POSITION_TTL: Duration = Duration::from_secs(15);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Stage {
-    /// Its call ends at `until`. Its board last asked at `seen`.
-    Waiting { until: Time, seen: Time },
-    /// The waiter was told to take the lock, and has until this deadline.
-    Called(Time),
-    /// This request of its board is in the log.
-    Taking(Caller),
+    /// The call ends at `until`. Its board last repeated the request at `refreshed_at`.
+    Waiting { until: Time, refreshed_at: Time },
+    /// The waiter was told to acquire the lock, and has until this deadline.
+    Notified(Time),
+    /// This request for the lock is proposed.
+    Acquiring(RequestId),
     /// The waiter holds up later ones until `blocks`, and is removed at `until`.
     Absent { blocks: Time, until: Time },
 }
@@ -63,7 +58,7 @@ impl Stage {
     fn absent(now: Time, blocks: Duration) -> Stage {
         Stage::Absent {
             blocks: now + blocks,
-            until: now + ABSENCE_TIME,
+            until: now + POSITION_TTL,
         }
     }
 
@@ -71,12 +66,15 @@ impl Stage {
         matches!(self, Stage::Absent { .. })
     }
 
-    /// The next time after `now` at which this stage changes or stops blocking.
+    /// Returns the next time after `now` at which this stage changes or stops blocking.
     fn due(&self, now: Time) -> Option<Time> {
         match *self {
-            Stage::Waiting { until, seen } => Some(until.min(seen + SILENCE_TIME)),
-            Stage::Called(until) => Some(until),
-            Stage::Taking(_) => None,
+            Stage::Waiting {
+                until,
+                refreshed_at,
+            } => Some(until.min(refreshed_at + REFRESH_TIMEOUT)),
+            Stage::Notified(until) => Some(until),
+            Stage::Acquiring(_) => None,
             Stage::Absent { blocks, until } => Some(if blocks > now { blocks } else { until }),
         }
     }
@@ -84,16 +82,10 @@ impl Stage {
 
 #[derive(Debug)]
 struct Waiter {
-    asked: Asked,
+    pending: PendingRequest,
     /// The hash of the value that it will store.
     holder: Id,
     stage: Stage,
-}
-
-impl Waiter {
-    fn caller(&self) -> Caller {
-        (self.asked.ask.board, self.asked.ask.number)
-    }
 }
 
 /// The waiters for one lock, in the order of their arrival.
@@ -101,23 +93,25 @@ impl Waiter {
 struct Queue(VecDeque<Waiter>);
 
 impl Queue {
-    /// Ends the stages that have timed out. Adds the calls whose wait is over to `ended`.
-    fn expire(&mut self, now: Time, ended: &mut Vec<Asked>) {
-        let mut silent = None;
+    /// Ends the stages that have timed out. Adds the requests whose wait is over to `ended`.
+    fn expire(&mut self, now: Time, ended: &mut Vec<PendingRequest>) {
+        let mut unresponsive = None;
         for waiter in &mut self.0 {
             match waiter.stage {
                 Stage::Waiting { until, .. } if until <= now => {
-                    ended.push(waiter.asked.clone());
-                    waiter.stage = Stage::absent(now, RECALL_TIME);
+                    ended.push(waiter.pending.clone());
+                    waiter.stage = Stage::absent(now, RETRY_GRACE);
                 }
-                Stage::Waiting { seen, .. } if seen + SILENCE_TIME <= now => {
+                Stage::Waiting { refreshed_at, .. } if refreshed_at + REFRESH_TIMEOUT <= now => {
                     waiter.stage = Stage::absent(now, Duration::ZERO);
                 }
-                Stage::Called(until) if until <= now => silent = Some(waiter.asked.ask.board),
+                Stage::Notified(until) if until <= now => {
+                    unresponsive = Some(waiter.pending.request.board)
+                }
                 _ => {}
             }
         }
-        if let Some(board) = silent {
+        if let Some(board) = unresponsive {
             // Each of its other waiters would keep the lock idle for a turn as well.
             self.skip_board(now, &board);
         }
@@ -125,70 +119,99 @@ impl Queue {
         self.0.retain(|waiter| !is_over(waiter.stage));
     }
 
-    /// Marks the waiters of a board as absent. Those that are still there ask again.
+    /// Marks the waiters of a board as absent. Any that still wait will repeat their requests.
     fn skip_board(&mut self, now: Time, board: &Id) {
-        for waiter in self.0.iter_mut().filter(|it| it.asked.ask.board == *board) {
-            if matches!(waiter.stage, Stage::Waiting { .. } | Stage::Called(_)) {
+        for waiter in self
+            .0
+            .iter_mut()
+            .filter(|it| it.pending.request.board == *board)
+        {
+            if matches!(waiter.stage, Stage::Waiting { .. } | Stage::Notified(_)) {
                 waiter.stage = Stage::absent(now, Duration::ZERO);
             }
         }
     }
 
-    /// Calls the first waiter for a free lock, unless it is already another one's turn.
-    fn call_next(&mut self, now: Time) -> Option<Asked> {
-        let has_turn = |it: &Waiter| matches!(it.stage, Stage::Called(_) | Stage::Taking(_));
+    /// Gives the turn for a free lock to the first waiter, unless another waiter has it.
+    fn notify_next(&mut self, now: Time) -> Option<PendingRequest> {
+        let has_turn = |it: &Waiter| matches!(it.stage, Stage::Notified(_) | Stage::Acquiring(_));
         if self.0.iter().any(has_turn) {
             return None;
         }
         let is_skipped = |stage| matches!(stage, Stage::Absent { blocks, .. } if blocks <= now);
         let first = self.0.iter_mut().find(|it| !is_skipped(it.stage))?;
         (!first.stage.is_absent()).then(|| {
-            first.stage = Stage::Called(now + TURN_TIME);
-            first.asked.clone()
+            first.stage = Stage::Notified(now + TURN_TIMEOUT);
+            first.pending.clone()
         })
     }
 }
 
-/// See the module.
+/// One queue for each lock that has waiters.
 #[derive(Debug, Default)]
-pub(super) struct Queues {
+pub(super) struct LockQueues {
     /// No queue is empty.
     locks: BTreeMap<Key, Queue>,
-    /// When [`Queues::advance`] has to run next.
+    /// When [`LockQueues::advance`] has to run next.
     due: Option<Time>,
 }
 
-impl Queues {
+impl LockQueues {
     pub(super) fn due(&self) -> Option<Time> {
         self.due
     }
 
+    pub(super) fn is_empty(&self) -> bool {
+        self.locks.is_empty()
+    }
+
+    /// Marks the waiters of an offline board as absent in all queues.
+    pub(super) fn skip_board(&mut self, now: Time, board: &Id) {
+        for queue in self.locks.values_mut() {
+            queue.skip_board(now, board);
+        }
+    }
+
+    pub(super) fn check_invariants(&self) {
+        for Queue(waiters) in self.locks.values() {
+            assert!(
+                (1..=WAITERS_PER_LOCK_MAX).contains(&waiters.len()),
+                "a lock queue is bounded and not empty"
+            );
+        }
+    }
+
     /// Adds a waiter, or renews its position. Returns the reply, if there is one at once.
-    fn join(&mut self, now: Time, asked: Asked) -> Option<Told> {
+    pub(super) fn join(&mut self, now: Time, pending: PendingRequest) -> Option<Told> {
         let Wish::Queue {
             key,
             holder,
             wait_ms,
-        } = asked.ask.wish.clone()
+        } = pending.request.wish.clone()
         else {
             return None;
         };
         let until = now + Duration::from_millis(wait_ms.into());
-        let stage = Stage::Waiting { until, seen: now };
+        let stage = Stage::Waiting {
+            until,
+            refreshed_at: now,
+        };
         let waiter = Waiter {
-            asked,
+            pending,
             holder,
             stage,
         };
         let known = self.locks.get_mut(&key).and_then(|Queue(waiters)| {
-            let same = waiters.iter().position(|it| it.caller() == waiter.caller());
+            let same = waiters
+                .iter()
+                .position(|it| it.pending.id() == waiter.pending.id());
             let is_predecessor = |it: &Waiter| it.holder == holder && it.stage.is_absent();
             let position = same.or_else(|| waiters.iter().position(is_predecessor))?;
             waiters.get_mut(position)
         });
         match known {
             Some(known) => match known.stage {
-                Stage::Called(_) | Stage::Taking(_) => return Some(Told::Turn),
+                Stage::Notified(_) | Stage::Acquiring(_) => return Some(Told::Turn),
                 Stage::Waiting { .. } | Stage::Absent { .. } => *known = waiter,
             },
             None => {
@@ -220,60 +243,55 @@ impl Queues {
     }
 
     /// Returns whether a request may be proposed. It may not if it takes a lock out of turn.
-    pub(super) fn admit(&mut self, caller: Caller, request: &Request) -> bool {
+    pub(super) fn admit(&mut self, id: RequestId, request: &Request) -> bool {
         let Some((key, value)) = lock_of(request) else {
             return true;
         };
         let Some(Queue(waiters)) = self.locks.get_mut(key) else {
             return true;
         };
-        let is_called = |it: &&mut Waiter| {
-            matches!(it.stage, Stage::Called(_))
-                && it.asked.ask.board == caller.0
+        let is_notified = |it: &&mut Waiter| {
+            matches!(it.stage, Stage::Notified(_))
+                && it.pending.request.board == id.board
                 && it.holder == holder_of(value)
         };
-        if let Some(waiter) = waiters.iter_mut().find(is_called) {
-            waiter.stage = Stage::Taking(caller);
+        if let Some(waiter) = waiters.iter_mut().find(is_notified) {
+            waiter.stage = Stage::Acquiring(id);
             return true;
         }
         waiters.iter().all(|waiter| waiter.stage.is_absent())
     }
 
-    /// Updates the queues after a change of the keys, or a timeout. Returns the calls that are to
-    /// be told [`Told::Turn`].
-    fn advance(
+    /// Updates the queues after a change of the keys, or a timeout. Returns the requests to answer
+    /// with [`Told::Turn`].
+    pub(super) fn advance(
         &mut self,
         now: Time,
-        state: &State,
-        is_pending: impl Fn(Caller) -> bool,
-    ) -> Vec<Asked> {
-        let mut told = Vec::new();
+        keys: &State,
+        is_proposed: impl Fn(RequestId) -> bool,
+    ) -> Vec<PendingRequest> {
+        let mut woken = Vec::new();
         self.locks.retain(|key, queue| {
-            let has_run = |stage| matches!(stage, Stage::Taking(caller) if !is_pending(caller));
-            queue.0.retain(|waiter| !has_run(waiter.stage));
-            let is_free = state.get(key).is_none() && !state.is_ordinary(key);
+            let is_applied = |stage| matches!(stage, Stage::Acquiring(id) if !is_proposed(id));
+            queue.0.retain(|waiter| !is_applied(waiter.stage));
+            let is_free = keys.get(key).is_none() && !keys.is_ordinary(key);
             // A waiter whose time ends now still gets a lock that is free.
-            told.extend(is_free.then(|| queue.call_next(now)).flatten());
-            queue.expire(now, &mut told);
-            told.extend(is_free.then(|| queue.call_next(now)).flatten());
+            woken.extend(is_free.then(|| queue.notify_next(now)).flatten());
+            queue.expire(now, &mut woken);
+            woken.extend(is_free.then(|| queue.notify_next(now)).flatten());
             !queue.0.is_empty()
         });
         let waiters = self.locks.values().flat_map(|queue| &queue.0);
         self.due = waiters.filter_map(|waiter| waiter.stage.due(now)).min();
-        told
+        woken
     }
 
-    /// The requests that are not answered yet, in their order, for the next leader.
-    pub(super) fn into_asked(self) -> impl Iterator<Item = Asked> {
+    /// Returns the unanswered requests in their order, for the next leader.
+    pub(super) fn into_pending(self) -> impl Iterator<Item = PendingRequest> {
         let waiters = self.locks.into_values().flat_map(|queue| queue.0);
         let waiting = waiters.filter(|it| matches!(it.stage, Stage::Waiting { .. }));
-        waiting.map(|waiter| waiter.asked)
+        waiting.map(|waiter| waiter.pending)
     }
-}
-
-/// Identifies a waiter by the value that it will store in the lock.
-pub(super) fn holder_of(value: &Value) -> Id {
-    Id::of(value.bytes())
 }
 
 /// Returns the key and the value if the request is the one that takes a lock.
@@ -286,43 +304,5 @@ fn lock_of(request: &Request) -> Option<(&Key, &Value)> {
             (absent == key).then_some((key, value))
         }
         _ => None,
-    }
-}
-
-impl Strong {
-    /// Handles a request for a position, after a quorum has confirmed that this board leads.
-    pub(super) fn join_queue(&mut self, cx: &mut Context, now: Now, asked: Asked) {
-        let (from, caller) = (asked.from, (asked.ask.board, asked.ask.number));
-        let lead = self.lead.as_mut();
-        if let Some(told) = lead.and_then(|lead| lead.queues.join(now.time, asked)) {
-            self.tell(cx, now, from, caller, told);
-        }
-        self.advance_queues(cx, now);
-    }
-
-    /// Skips the waiters of a board that is offline.
-    pub(super) fn skip_waiters(&mut self, cx: &mut Context, now: Now, board: &Id) {
-        let queues = self
-            .lead
-            .iter_mut()
-            .flat_map(|it| it.queues.locks.values_mut());
-        queues.for_each(|queue| queue.skip_board(now.time, board));
-        self.advance_queues(cx, now);
-    }
-
-    /// Tells waiters that their turn has come, or that their wait is over.
-    pub(super) fn advance_queues(&mut self, cx: &mut Context, now: Now) {
-        let (Some(voter), Some(lead)) = (&self.voter, &mut self.lead) else {
-            return;
-        };
-        if lead.queues.locks.is_empty() {
-            return;
-        }
-        let mut queues = std::mem::take(&mut lead.queues);
-        let told = queues.advance(now.time, &voter.state, |caller| lead.has_act(caller));
-        lead.queues = queues;
-        for Asked { from, ask } in told {
-            self.tell(cx, now, from, (ask.board, ask.number), Told::Turn);
-        }
     }
 }

@@ -1,22 +1,16 @@
-//! The leader keeps a part of each limit free for locks, and reports how full the strong keys are.
+//! The quota of the strong keys: the leader reserves a part of each limit for locks.
 //!
-//! The limits themselves are enforced when an entry is applied, which every release must do alike.
-//! The reserve is therefore enforced before a request is proposed. Entries that are proposed and
-//! not yet applied count as well, so that a burst of puts cannot use the reserve.
+//! The limits themselves are enforced when an entry is applied, which every release must do in the
+//! same way. The reserve is therefore enforced before a request is proposed. Entries that are
+//! proposed and not yet applied count as well, so that a burst of puts cannot use the reserve.
 
 use std::collections::VecDeque;
 
-use roundel_base::call::Trouble;
-use roundel_base::id::Id;
 use roundel_base::strong::LOCKS;
 use roundel_base::strong::capacity::{Limit, Usage};
 use roundel_base::strong::request::{Answer, Request, Step, Tie, Transaction};
-use roundel_base::time::Now;
-use roundel_wire::peer::strong::Body;
 
-use super::Strong;
-use super::refusal::Refusal;
-use crate::board::context::Context;
+use crate::board::strong::refusal::Refusal;
 use crate::consensus::state::State;
 
 /// The decision about a request.
@@ -30,27 +24,28 @@ pub(super) enum Admission {
     Undecided,
 }
 
-/// See the module.
+/// The growth that proposed entries may cause, and the warnings that were reported.
 #[derive(Debug, Default)]
-pub(super) struct Room {
+pub(super) struct Quota {
     /// The log index of each entry that is not applied yet, and the most that it adds.
     pending: VecDeque<(u64, Usage)>,
     /// The sum of `pending`.
     pending_total: Usage,
-    /// The warnings that boards without a vote were last told of.
+    /// The last warning for each limit that was sent to the boards without a vote.
     reported: [Option<u64>; Limit::ALL.len()],
 }
 
-impl Room {
+impl Quota {
+    /// Decides whether a request fits. Acquiring a lock may use the reserve.
     pub(super) fn admit(&self, state: &State, request: &Request) -> Admission {
         let Request::Transact(transaction) = request else {
             return Admission::Fits(Usage::default());
         };
         let expected = state.usage().plus(self.pending_total);
         // Far from the limits no key has to be looked up.
-        let most = upper_bound(transaction);
-        if exceeded(expected, most, Limit::reserved).is_none() {
-            return Admission::Fits(most);
+        let bound = upper_bound(transaction);
+        if exceeded(expected, bound, Limit::reserved).is_none() {
+            return Admission::Fits(bound);
         }
         let steps = state.branch(transaction);
         let growth = state.growth(steps);
@@ -77,6 +72,19 @@ impl Room {
             self.pending.pop_front();
         }
     }
+
+    /// Returns whether a warning about a limit has begun, changed or ended since the last call.
+    pub(super) fn update_warnings(&mut self, usage: Usage) -> bool {
+        let warnings = Limit::ALL.map(|limit| usage.warning(limit));
+        std::mem::replace(&mut self.reported, warnings) != warnings
+    }
+
+    pub(super) fn check_invariants(&self) {
+        assert!(
+            !self.pending.is_empty() || self.pending_total == Usage::default(),
+            "only entries that are not applied count against the quota"
+        );
+    }
 }
 
 /// Returns the limit that made a request fail with this answer, if one did.
@@ -88,7 +96,7 @@ pub(super) fn limit_of(state: &State, request: &Request, answer: &Answer) -> Opt
         Answer::Done {
             unmet: Some((unmet, _)),
             ..
-        } if !transaction.conditions.contains(unmet) => match Refusal::of(unmet)? {
+        } if !transaction.conditions.contains(unmet) => match Refusal::from_condition(unmet)? {
             Refusal::NoRoom(limit) => Some(limit),
             Refusal::OutOfTurn => None,
         },
@@ -108,56 +116,19 @@ fn exceeded(used: Usage, growth: Usage, reserve: impl Fn(Limit) -> u64) -> Optio
     growing.find(is_exceeded)
 }
 
-/// The most that a transaction can add, whichever keys exist.
+/// Returns the most that a transaction can add, whichever keys exist.
 fn upper_bound(transaction: &Transaction) -> Usage {
-    let mut most = Usage::default();
+    let mut bound = Usage::default();
     for step in transaction.then.iter().chain(&transaction.otherwise) {
         if let Step::Put(key, value, tie) = step {
-            most.keys += 1;
-            most.bytes += (key.as_str().len() + value.bytes().len()) as u64;
-            most.leases |= u64::from(matches!(tie, Tie::Granted(_)));
+            bound.keys += 1;
+            bound.bytes += (key.as_str().len() + value.bytes().len()) as u64;
+            bound.leases |= u64::from(matches!(tie, Tie::Granted(_)));
         }
     }
-    most
+    bound
 }
 
 fn is_lock(steps: &[Step]) -> bool {
     matches!(steps, [Step::Put(key, _, Tie::Granted(_))] if key.as_str().starts_with(LOCKS))
-}
-
-impl Strong {
-    /// Tells the boards without a vote when a warning begins, changes or ends.
-    pub(super) fn report_usage(&mut self, cx: &mut Context, now: Now) {
-        let (Some(voter), Some(lead)) = (&self.voter, &mut self.lead) else {
-            return;
-        };
-        let usage = voter.state.usage();
-        let warnings = Limit::ALL.map(|limit| usage.warning(limit));
-        if std::mem::replace(&mut lead.room.reported, warnings) != warnings {
-            self.send_usage(cx, now, cx.present_others());
-        }
-    }
-
-    /// Sends the usage to those of `boards` that have no vote, and so do not have the keys.
-    pub(super) fn send_usage(&mut self, cx: &mut Context, now: Now, boards: Vec<Id>) {
-        let Some(usage) = self.voter.as_ref().map(|voter| voter.state.usage()) else {
-            return;
-        };
-        let voters = self.word().boards;
-        for id in boards {
-            if !voters.contains(&id) && cx.lists_current_protocol(&id) {
-                self.say(cx, now, id, Body::Usage(usage));
-            }
-        }
-    }
-
-    /// A warning for each limit that is nearly reached.
-    pub(super) fn usage_troubles(&self, cx: &Context) -> impl Iterator<Item = Trouble> + use<> {
-        let voter = self.voter.as_ref().filter(|_| self.has_vote(cx));
-        let usage = voter.map_or(self.search.usage, |voter| voter.state.usage());
-        Limit::ALL.into_iter().filter_map(move |limit| {
-            let percent = usage.warning(limit)?;
-            Some(Trouble::StrongKeysNearLimit { limit, percent })
-        })
-    }
 }

@@ -1,145 +1,188 @@
-//! The card of this board is read at the start, and again when a store has failed.
+//! Loads the log and the keys from disk: at startup, and again after a failed write.
 
 use std::time::Duration;
 
 use bytes::Bytes;
 
 use roundel_base::limit;
-use roundel_base::store::{Batch, Change, Load, Loaded, StoreError, StoreId};
-use roundel_base::time::Now;
+use roundel_base::store::{Load, Loaded, StoreError};
+use roundel_base::time::Time;
 
-use super::card::{self, Card, Reading};
-use super::voter::Voter;
-use super::{ASKING_TIME, Strong};
+use super::reader::RowReader;
+use super::{NewerLayout, Storage, Voter, store};
 use crate::board::context::{Context, LoadPurpose, StorePurpose};
-use crate::consensus::state::Damaged;
+use crate::board::strong::client::Client;
+use crate::board::strong::{CHECK_IN_TIMEOUT, Strong};
+use crate::consensus::Kept;
+use crate::consensus::state::{Damaged, State};
 
-/// A store that failed is read again after this.
-pub(super) const REREAD_TIME: Duration = Duration::from_secs(1);
+/// The delay before loading again after a failed read or write.
+const RELOAD_DELAY: Duration = Duration::from_secs(1);
+/// The source of this module's log lines. Users filter by it, so it does not follow the file name.
+const LOG_TARGET: &str = "roundel_proto::board::strong::read";
 
-impl Strong {
-    /// The store is open. A damaged one may hold the past of a log that others have a newer one of.
-    pub(in crate::board) fn begin(
-        &mut self,
-        cx: &mut Context,
-        note: Option<&Bytes>,
-        is_void: bool,
-    ) {
-        let Some(note) = note.filter(|_| cx.supports_strong_keys()) else {
-            return;
-        };
-        match Card::read(note) {
-            Err(card::Later) => self.is_later = true,
-            Ok(card) => {
-                self.card = card;
-                if is_void {
-                    let mark = self.card.void();
-                    self.store(cx, vec![mark], StorePurpose::StrongNote);
-                }
-                self.is_read = false;
-                self.read(cx);
-            }
+/// The state of a load after a page of rows.
+#[derive(Debug)]
+enum Progress {
+    /// The next page is requested, or no load is running.
+    Pending,
+    /// The read failed, and the load starts again after a delay.
+    Failed,
+    /// All rows are read, or one of them was damaged.
+    Finished(Result<Box<RowReader>, Damaged>),
+}
+
+/// Tracks whether the state on disk is known, and reads it page by page if it is not.
+#[derive(Debug, Default)]
+pub(in crate::board) struct Loader {
+    /// The state on disk is unknown. Until it is loaded this board neither votes nor reports a log.
+    is_stale: bool,
+    /// The rows so far, while a load is running.
+    reader: Option<Box<RowReader>>,
+    retry_at: Option<Time>,
+}
+
+impl Loader {
+    pub(in crate::board) fn is_loaded(&self) -> bool {
+        !self.is_stale
+    }
+
+    /// Marks the state on disk as unknown. It is loaded when it is next needed.
+    pub(in crate::board) fn invalidate(&mut self) {
+        self.is_stale = true;
+    }
+
+    /// Marks the state on disk as unknown, and schedules a load.
+    pub(in crate::board) fn reload_later(&mut self, now: Time) {
+        self.is_stale = true;
+        self.retry_at = Some(now + RELOAD_DELAY);
+    }
+
+    /// Starts a load if one is needed, and none is running or scheduled.
+    pub(in crate::board) fn start(&mut self, cx: &mut Context) {
+        if self.is_stale && self.reader.is_none() && self.retry_at.is_none() {
+            self.request_page(cx, Box::default());
         }
     }
 
-    /// Reads the card.
-    pub(super) fn read(&mut self, cx: &mut Context) {
-        if !self.is_read && self.reading.is_none() && self.read_again.is_none() {
-            self.reading = Some(Reading::default());
-            self.read_page(cx);
+    pub(in crate::board) fn handle_timeout(&mut self, cx: &mut Context) {
+        if self.retry_at.take_if(|at| *at <= cx.now.time).is_some() {
+            self.start(cx);
         }
     }
 
-    pub(super) fn read_page(&mut self, cx: &mut Context) {
-        let after = self.reading.as_ref().and_then(|it| it.after.clone());
-        let bytes_max = limit::PAGE_BYTES_MAX;
-        let load = cx.out.load(Load::Rows { after, bytes_max });
-        cx.loads.insert(load, LoadPurpose::StrongRows);
+    pub(in crate::board) fn due(&self) -> Option<Time> {
+        self.retry_at
     }
 
-    pub(in crate::board) fn rows_read(
-        &mut self,
-        cx: &mut Context,
-        now: Now,
-        result: Result<Loaded, StoreError>,
-    ) {
-        let Some(mut reading) = self.reading.take() else {
-            return;
+    pub(in crate::board) fn check_invariants(&self) {
+        assert!(
+            self.is_stale || self.reader.is_none(),
+            "a partial load is never used"
+        );
+    }
+
+    fn request_page(&mut self, cx: &mut Context, reader: Box<RowReader>) {
+        let (after, bytes_max) = (reader.last_row(), limit::PAGE_BYTES_MAX);
+        cx.load(Load::Rows { after, bytes_max }, LoadPurpose::StrongRows);
+        self.reader = Some(reader);
+    }
+
+    fn handle_page(&mut self, cx: &mut Context, result: Result<Loaded, StoreError>) -> Progress {
+        let Some(mut reader) = self.reader.take() else {
+            return Progress::Pending;
         };
         let Ok(Loaded::Rows { rows, more }) = result else {
-            self.read_again = Some(now.time + REREAD_TIME);
-            return self.rearm(cx);
+            self.reload_later(cx.now.time);
+            return Progress::Failed;
         };
-        let is_whole = reading.take(rows).is_ok();
-        if is_whole && more {
-            self.reading = Some(reading);
-            return self.read_page(cx);
+        let added = reader.add_rows(rows);
+        if added.is_ok() && more {
+            self.request_page(cx, reader);
+            return Progress::Pending;
         }
-        self.is_read = true;
-        let read = match is_whole {
-            true => reading.finish(&mut self.card),
-            false => Err(Damaged),
-        };
-        let is_old = |head: &card::Head| {
-            let note = &self.card.note;
-            note.ring == Some(head.ring) && head.epoch < note.epoch
-        };
-        // Others have gone on since in a later epoch.
-        let read = match self.card.head.as_ref().is_some_and(is_old) {
-            true => Err(Damaged),
-            false => read,
-        };
-        // A store that failed may have kept the group that began with it.
-        let note = &mut self.card.note;
-        if let Some(head) = self
-            .card
-            .head
-            .as_ref()
-            .filter(|it| note.ring == Some(it.ring))
-        {
-            (note.is_founded, note.epoch) = (true, note.epoch.max(head.epoch));
-        }
-        match read {
-            Ok(None) => {}
-            Ok(Some(log)) => {
-                let others = cx.member_ids();
-                let epoch = self.card.head.as_ref().map_or(0, |head| head.epoch);
-                let rng = self.rng(cx);
-                let election = cx.settings.election;
-                let voter = Voter::new(cx.me, election, log, epoch, others, now.time, rng);
-                self.voter = Some(Box::new(voter));
-                self.asking_until = Some(now.time + ASKING_TIME);
-                // Clients may have asked by now.
-                self.send_waiting(cx, now);
-            }
-            Err(error) => {
-                tracing::debug!(%error, "the log of the strong keys begins anew");
-                self.clear_card(cx);
-            }
-        }
-        self.work(cx, now);
+        self.is_stale = false;
+        Progress::Finished(added.map(|()| reader))
     }
+}
 
-    pub(super) fn store(
-        &self,
+impl Storage {
+    /// Reconciles the metadata with the header of the loaded log. Returns `false` if the log is
+    /// from an earlier epoch, which makes it void.
+    fn reconcile_epoch(&mut self) -> bool {
+        let meta = &mut self.meta;
+        let Some(header) = self.header.as_ref().filter(|it| meta.ring == Some(it.ring)) else {
+            return true;
+        };
+        let is_current = header.epoch >= meta.epoch;
+        // A write that reported a failure may still have stored the log of a new group.
+        (meta.is_founded, meta.epoch) = (true, meta.epoch.max(header.epoch));
+        is_current
+    }
+}
+
+impl Strong {
+    /// Restores the metadata once the store is open, and starts to load the log. A damaged store
+    /// may hold an outdated log, which must not vote.
+    pub(in crate::board) fn open(
+        &mut self,
         cx: &mut Context,
-        changes: Vec<Change>,
-        purpose: StorePurpose,
-    ) -> StoreId {
-        let store = cx.out.store(Batch {
-            changes,
-            ..Batch::default()
-        });
-        cx.stores.insert(store, purpose);
-        store
+        meta: Option<&Bytes>,
+        is_damaged: bool,
+    ) {
+        let Some(meta) = meta.filter(|_| cx.supports_strong_keys()) else {
+            return;
+        };
+        match Storage::from_meta(meta) {
+            Err(NewerLayout) => self.needs_update = true,
+            Ok(storage) => {
+                self.storage = storage;
+                if is_damaged {
+                    store(
+                        cx,
+                        vec![self.storage.mark_damaged()],
+                        StorePurpose::StrongNote,
+                    );
+                }
+                self.loader.invalidate();
+                self.loader.start(cx);
+            }
+        }
     }
 
-    pub(super) fn clear_card(&mut self, cx: &mut Context) {
-        let changes = self.card.clear();
-        self.store(cx, changes, StorePurpose::StrongNote);
+    /// Handles a page of rows from the store.
+    pub(in crate::board) fn handle_rows(
+        &mut self,
+        cx: &mut Context,
+        result: Result<Loaded, StoreError>,
+    ) {
+        let loaded = match self.loader.handle_page(cx, result) {
+            Progress::Pending => return,
+            Progress::Failed => return self.arm_timer(cx),
+            Progress::Finished(reader) => reader.and_then(|it| it.finish(&mut self.storage)),
+        };
+        let is_current = self.storage.reconcile_epoch();
+        match if is_current { loaded } else { Err(Damaged) } {
+            Ok(None) => {}
+            Ok(Some(log)) => self.restore_voter(cx, log),
+            Err(error) => {
+                tracing::debug!(
+                    target: LOG_TARGET,
+                    %error,
+                    "the log of the strong keys begins anew"
+                );
+                self.storage.clear(cx);
+            }
+        }
+        self.process(cx);
     }
 
-    pub(super) fn keep_note(&self, cx: &mut Context, purpose: StorePurpose) -> StoreId {
-        self.store(cx, vec![self.card.note()], purpose)
+    fn restore_voter(&mut self, cx: &mut Context, log: (Kept, State)) {
+        let epoch = self.storage.header.as_ref().map_or(0, |it| it.epoch);
+        let others = cx.member_ids();
+        self.voter = Some(Box::new(Voter::start(cx, log, epoch, others)));
+        self.check_in_deadline = Some(cx.now.time + CHECK_IN_TIMEOUT);
+        // Calls may have arrived during the load.
+        self.with_client(cx, Client::send_unsent);
     }
 }

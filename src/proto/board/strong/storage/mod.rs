@@ -1,16 +1,25 @@
-//! What this board's card has of the strong keys: a note, and rows.
+//! Persistent state of the strong keys: a metadata record, and rows for the log and the snapshot.
 //!
-//! The row `a` is the head of the log. Rows whose names begin with `e` are its entries, a stretch
-//! each, by the place of its first one. From there on nothing of earlier stretches counts: so the
-//! end of a log is cut off without writing a stretch again. Rows that begin with `k` are the keys
-//! up to where the log begins. A store that fails may have kept what it was given or not, so all
-//! that belongs together lies in rows, which can be read again.
+//! | Row | Content |
+//! |---|---|
+//! | `a` | the [`LogHeader`]: the vote, and the position of the snapshot |
+//! | `e` + index | a [`Segment`] of the log that starts at that index |
+//! | `k` + name | the snapshot: the keys as of the start of the log |
+//! | `v` | the mark of a damaged store |
 //!
-//! The row `v` says that the store was damaged. Its log is void: it has no vote, and is kept only
-//! until a leader sends another, in case no card has a whole one.
+//! A segment overrides earlier ones from its first index on, so truncating the log rewrites no
+//! segment. A write that fails may or may not have reached the disk. Everything that has to be
+//! consistent is therefore in rows, which can be read again.
+//!
+//! The log of a damaged store has no vote. It is kept until a leader replaces it, in case no board
+//! has an intact one.
 
+mod load;
+mod reader;
+mod segment;
 #[cfg(test)]
 mod tests;
+mod voter;
 
 use std::collections::VecDeque;
 
@@ -19,375 +28,314 @@ use serde::{Deserialize, Serialize};
 
 use roundel_base::id::Id;
 use roundel_base::member::ClusterId;
-use roundel_base::store::{Change, META_VOTE};
-use roundel_base::strong::request::Revision;
+use roundel_base::store::{Batch, Change, META_VOTE, StoreId};
 use roundel_base::strong::{Ballot, End, Entry, LogId, Snapshot};
 
-use super::stretch::Stretch;
-use crate::consensus::state::{Damaged, State};
+pub(super) use self::load::Loader;
+use self::segment::Segment;
+pub(super) use self::voter::{AppliedRequest, Voter};
+use crate::board::context::{Context, StorePurpose};
+use crate::consensus::state::State;
 use crate::consensus::{Kept, Log, Write};
 
-/// The first byte of a note. Another one is a later release's.
-const LAYOUT: u8 = 1;
-const HEAD: u8 = b'a';
-const ENTRY: u8 = b'e';
-const KEY: u8 = b'k';
-const VOID: u8 = b'v';
+/// The first byte of the metadata record. Any other value comes from a newer release.
+const LAYOUT_VERSION: u8 = 1;
+const HEADER_ROW: u8 = b'a';
+const SEGMENT_PREFIX: u8 = b'e';
+const KEY_PREFIX: u8 = b'k';
+const DAMAGE_ROW: u8 = b'v';
 
-/// What a card says of its log.
+/// The stored state of a log apart from its entries, like Raft's hard state.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Head {
+pub(super) struct LogHeader {
     pub(super) ring: ClusterId,
     pub(super) epoch: u16,
-    pub(super) name: LogId,
-    pub(super) promised: Ballot,
-    pub(super) start: Snapshot,
+    log_id: LogId,
+    /// The highest ballot that this log has voted for.
+    promised: Ballot,
+    /// The snapshot that the entries follow.
+    start: Snapshot,
 }
 
-/// What is true whether this board votes or not.
+/// The record that every board stores, whether it has a log or not.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Note {
-    /// The ring that all of this is about.
+pub(super) struct Metadata {
+    /// The ring to which the other fields refer.
     pub(super) ring: Option<ClusterId>,
+    /// The latest known epoch of its voter group, or 0 if none is known.
     pub(super) epoch: u16,
-    /// The board that may begin a group there.
-    pub(super) granted: Option<Id>,
-    /// One was begun: no other is, unless too many of its logs are lost.
+    /// The only board that this one has allowed to found the group.
+    pub(super) grantee: Option<Id>,
+    /// A group was founded. Only recovery may start another one.
     pub(super) is_founded: bool,
 }
 
-/// A card of a later release: it must not be written to.
+/// A newer release wrote the metadata, so nothing may be overwritten.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Later;
+struct NewerLayout;
 
-/// The card.
+/// Mirrors the layout on disk, and translates the writes of consensus into changes of rows.
 #[derive(Debug, Default)]
-pub(super) struct Card {
-    pub(super) note: Note,
-    pub(super) head: Option<Head>,
-    /// Where the log ends.
+pub(super) struct Storage {
+    pub(super) meta: Metadata,
+    /// `None` if no log is stored.
+    pub(super) header: Option<LogHeader>,
+    /// The position of the last stored entry.
     end: End,
-    /// The places that its stretches begin with.
-    firsts: VecDeque<u64>,
-    /// Stretches behind a gap in the log. They go with the next writes.
-    stray: Vec<u64>,
-    /// The store has opened damaged.
-    is_void: bool,
-    /// The void log, with its keys.
-    pub(super) remnant: Option<Box<(Log, State)>>,
+    /// The first index of each stored segment, ascending.
+    segments: VecDeque<u64>,
+    /// The first indexes of segments after a gap in the log. The next batch deletes them.
+    orphans: Vec<u64>,
+    /// The store was damaged when it was opened.
+    is_damaged: bool,
+    /// The log and the keys that were loaded from a damaged store. Only recovery uses them.
+    pub(super) damaged_log: Option<Box<(Log, State)>>,
 }
 
-fn entry_name(place: u64) -> Bytes {
-    let mut name = vec![ENTRY];
-    name.extend(place.to_be_bytes());
-    name.into()
-}
+impl Storage {
+    /// Writes the metadata.
+    pub(super) fn save_meta(&self, cx: &mut Context, purpose: StorePurpose) -> StoreId {
+        store(cx, vec![self.meta_change()], purpose)
+    }
 
-fn key_row((name, value): (Bytes, Option<Bytes>)) -> Change {
-    let name = [&[KEY], &name[..]].concat().into();
-    Change::Row { name, value }
-}
+    /// Records durably that the ring has a group in this epoch, so that no other one is founded.
+    pub(super) fn record_group(&mut self, cx: &mut Context, epoch: u16) {
+        let meta = &mut self.meta;
+        if !meta.is_founded || meta.epoch < epoch && self.header.is_none() {
+            (meta.is_founded, meta.epoch) = (true, epoch.max(meta.epoch));
+            self.save_meta(cx, StorePurpose::StrongNote);
+        }
+    }
 
-impl Card {
-    /// # Errors
-    /// [`Later`].
-    pub(super) fn read(bytes: &[u8]) -> Result<Self, Later> {
-        let note = match bytes.split_first() {
-            Some((&LAYOUT, rest)) => postcard::from_bytes(rest).map_err(|_| Later)?,
-            _ => return Err(Later),
+    /// Deletes the log and the keys, and writes the metadata.
+    pub(super) fn clear(&mut self, cx: &mut Context) {
+        self.reset();
+        store(
+            cx,
+            vec![Change::ClearRows, self.meta_change()],
+            StorePurpose::StrongNote,
+        );
+    }
+
+    /// Returns the changes that replace all rows by this log and these keys.
+    pub(super) fn replace(&mut self, durable: &Kept, state: &mut State) -> Vec<Change> {
+        self.set_header(
+            durable.log,
+            durable.promised,
+            durable.entries.start().clone(),
+        );
+        let start = durable.entries.start().end;
+        let mut writer = RowWriter::default();
+        self.restart_rows(start, state, &mut writer);
+        let entries = durable.entries.after(start.place).into_iter().flatten();
+        entries.for_each(|entry| self.append(entry.clone(), &mut writer));
+        let mut changes = writer.finish();
+        changes.extend([self.header_change(), self.meta_change()]);
+        changes
+    }
+
+    /// Returns the changes for a batch of consensus. `state` has all committed entries applied.
+    pub(super) fn write(&mut self, writes: Vec<Write>, state: &mut State) -> Vec<Change> {
+        let mut writer = RowWriter::default();
+        writer
+            .changes
+            .extend(self.orphans.drain(..).map(delete_segment));
+        let mut changes_header = false;
+        for write in writes {
+            changes_header |= !matches!(write, Write::Cut(_) | Write::Entry(..));
+            match write {
+                Write::Vote(log_id, promised) => {
+                    let start = self.header.take().map(|header| header.start);
+                    self.set_header(log_id, promised, start.unwrap_or_default());
+                }
+                Write::Cut(end) => self.truncate(end, &mut writer),
+                Write::Entry(index, entry) => {
+                    assert_eq!(index, self.end.place + 1, "the log has no gap");
+                    self.append(entry, &mut writer);
+                }
+                Write::Compact(start) => {
+                    self.compact(start.end.place, &mut writer);
+                    self.header.as_mut().expect("a log has a header").start = start;
+                    let rows = state.take_rows().into_iter();
+                    writer.changes.extend(rows.map(key_change));
+                }
+                Write::Begin(start, _) => {
+                    self.restart_rows(start.end, state, &mut writer);
+                    self.header.as_mut().expect("a log has a header").start = start;
+                }
+            }
+        }
+        let mut changes = writer.finish();
+        if changes_header {
+            changes.extend([self.header_change(), self.meta_change()]);
+        }
+        changes
+    }
+
+    fn from_meta(bytes: &[u8]) -> Result<Self, NewerLayout> {
+        let meta = match bytes.split_first() {
+            Some((&LAYOUT_VERSION, rest)) => postcard::from_bytes(rest).map_err(|_| NewerLayout)?,
+            _ => return Err(NewerLayout),
         };
-        Ok(Card {
-            note,
-            ..Card::default()
+        Ok(Storage {
+            meta,
+            ..Storage::default()
         })
     }
 
-    /// The note as it is to be stored.
-    pub(super) fn note(&self) -> Change {
-        let mut bytes = vec![LAYOUT];
-        bytes.extend(postcard::to_allocvec(&self.note).expect("a note has a plain form"));
+    /// Returns the row that marks the log as damaged. The store has a mark of its own, but may
+    /// clear that before the log is replaced.
+    fn mark_damaged(&mut self) -> Change {
+        self.is_damaged = true;
+        Change::Row {
+            name: Bytes::from_static(&[DAMAGE_ROW]),
+            value: Some(Bytes::from_static(&[DAMAGE_ROW])),
+        }
+    }
+
+    fn set_header(&mut self, log_id: LogId, promised: Ballot, start: Snapshot) {
+        self.header = Some(LogHeader {
+            ring: self.meta.ring.expect("a log belongs to a ring"),
+            epoch: self.meta.epoch,
+            log_id,
+            promised,
+            start,
+        });
+    }
+
+    fn meta_change(&self) -> Change {
+        let mut bytes = vec![LAYOUT_VERSION];
+        bytes.extend(postcard::to_allocvec(&self.meta).expect("metadata can be serialized"));
         Change::Meta {
             name: META_VOTE,
             value: Some(bytes.into()),
         }
     }
 
-    /// The store has opened damaged. Its own mark of that goes sooner than the log may.
-    pub(super) fn void(&mut self) -> Change {
-        self.is_void = true;
+    fn header_change(&self) -> Change {
+        let bytes = postcard::to_allocvec(&self.header).expect("a header can be serialized");
         Change::Row {
-            name: Bytes::from_static(&[VOID]),
-            value: Some(Bytes::from_static(&[VOID])),
-        }
-    }
-
-    /// A log that begins, and its keys, in the place of all that was there.
-    pub(super) fn begin(&mut self, kept: &Kept, state: &mut State) -> Vec<Change> {
-        self.head = Some(Head {
-            ring: self.note.ring.expect("a log belongs to a ring"),
-            epoch: self.note.epoch,
-            name: kept.log,
-            promised: kept.promised,
-            start: kept.entries.start().clone(),
-        });
-        let start = kept.entries.start().end;
-        let mut writing = Writing::default();
-        self.begin_rows(start, state, &mut writing);
-        let entries = kept.entries.after(start.place).into_iter().flatten();
-        entries.for_each(|entry| self.push(entry.clone(), &mut writing));
-        let mut changes = writing.end();
-        changes.extend([self.head(), self.note()]);
-        changes
-    }
-
-    fn head(&self) -> Change {
-        let bytes = postcard::to_allocvec(&self.head).expect("a head has a plain form");
-        Change::Row {
-            name: Bytes::from_static(&[HEAD]),
+            name: Bytes::from_static(&[HEADER_ROW]),
             value: Some(bytes.into()),
         }
     }
 
-    /// Nothing is left but the note.
-    pub(super) fn clear(&mut self) -> Vec<Change> {
-        self.forget();
-        vec![Change::ClearRows, self.note()]
-    }
-
-    /// All but the note.
-    fn forget(&mut self) {
-        *self = Card {
-            note: std::mem::take(&mut self.note),
-            ..Card::default()
+    /// Forgets everything but the metadata.
+    fn reset(&mut self) {
+        *self = Storage {
+            meta: std::mem::take(&mut self.meta),
+            ..Storage::default()
         };
     }
 
-    /// What a batch of the voters' machine comes to. The keys are those of the last decided entry.
-    pub(super) fn write(&mut self, writes: Vec<Write>, state: &mut State) -> Vec<Change> {
-        let mut writing = Writing::default();
-        writing.changes.extend(self.stray.drain(..).map(gone));
-        let mut has_news = false;
-        for write in writes {
-            has_news |= !matches!(write, Write::Cut(_) | Write::Entry(..));
-            match write {
-                Write::Vote(name, promised) => {
-                    let start = self.head.take().map(|head| head.start);
-                    self.head = Some(Head {
-                        ring: self.note.ring.expect("a log belongs to a ring"),
-                        epoch: self.note.epoch,
-                        name,
-                        promised,
-                        start: start.unwrap_or_default(),
-                    });
-                }
-                Write::Cut(end) => self.cut(end, &mut writing),
-                Write::Entry(place, entry) => {
-                    assert_eq!(place, self.end.place + 1, "no place is left out");
-                    self.push(entry, &mut writing);
-                }
-                Write::Compact(start) => {
-                    self.compact(start.end.place, &mut writing);
-                    self.head.as_mut().expect("a log has a head").start = start;
-                    let rows = state.take_rows().into_iter();
-                    writing.changes.extend(rows.map(key_row));
-                }
-                Write::Begin(start, _) => {
-                    self.begin_rows(start.end, state, &mut writing);
-                    self.head.as_mut().expect("a log has a head").start = start;
-                }
-            }
-        }
-        let mut changes = writing.end();
-        if has_news {
-            changes.extend([self.head(), self.note()]);
-        }
-        changes
+    /// Replaces all rows, and all earlier changes of this batch, by a snapshot at `start`.
+    fn restart_rows(&mut self, start: End, state: &mut State, writer: &mut RowWriter) {
+        (self.end, self.segments, self.orphans) = (start, VecDeque::new(), Vec::new());
+        *writer = RowWriter::default();
+        writer.changes.push(Change::ClearRows);
+        // All keys are written, so none of them is dirty afterwards.
+        state.take_rows();
+        let rows = state.rows().into_iter();
+        writer
+            .changes
+            .extend(rows.map(|(name, value)| key_change((name, Some(value)))));
     }
 
-    /// Nothing is left but the keys, and a log without entries.
-    fn begin_rows(&mut self, start: End, state: &mut State, writing: &mut Writing) {
-        (self.end, self.firsts, self.stray) = (start, VecDeque::new(), Vec::new());
-        *writing = Writing::default();
-        writing.changes.push(Change::ClearRows);
-        writing.changes.extend(all_rows(state));
-    }
-
-    fn push(&mut self, entry: Entry, writing: &mut Writing) {
-        if writing.open.as_ref().is_some_and(|(_, it)| it.is_full()) {
-            writing.close();
+    fn append(&mut self, entry: Entry, writer: &mut RowWriter) {
+        if writer.open.as_ref().is_some_and(|(_, it)| it.is_full()) {
+            writer.close_segment();
         }
-        let (_, stretch) = writing.open.get_or_insert_with(|| {
+        let (_, segment) = writer.open.get_or_insert_with(|| {
             let first = self.end.place + 1;
-            if self.firsts.back() != Some(&first) {
-                self.firsts.push_back(first);
+            if self.segments.back() != Some(&first) {
+                self.segments.push_back(first);
             }
-            (first, Stretch::after(self.end))
+            (first, Segment::after(self.end))
         });
         let ballot = entry.ballot;
-        stretch.push(self.end.ballot, entry);
+        segment.push(self.end.ballot, entry);
         self.end = End {
             ballot,
             place: self.end.place + 1,
         };
     }
 
-    /// The log ends here. An empty stretch says so, if no entries follow.
-    fn cut(&mut self, end: End, writing: &mut Writing) {
-        writing.close();
+    /// Truncates the log after `end` by starting a new segment there, which may stay empty.
+    fn truncate(&mut self, end: End, writer: &mut RowWriter) {
+        writer.close_segment();
         let first = end.place + 1;
-        let left = self.firsts.partition_point(|it| *it < first);
-        writing.changes.extend(self.firsts.drain(left..).map(gone));
-        self.firsts.push_back(first);
-        writing.open = Some((first, Stretch::after(end)));
+        let remaining = self.segments.partition_point(|it| *it < first);
+        writer
+            .changes
+            .extend(self.segments.drain(remaining..).map(delete_segment));
+        self.segments.push_back(first);
+        writer.open = Some((first, Segment::after(end)));
         self.end = end;
     }
 
-    /// Stretches go that end at this place or before.
-    fn compact(&mut self, place: u64, writing: &mut Writing) {
-        writing.close();
-        while let Some(first) = self.firsts.front().copied() {
-            let next = self.firsts.get(1).copied();
-            if next.unwrap_or(self.end.place + 1) > place + 1 {
+    /// Deletes the segments that end at or before `index`.
+    fn compact(&mut self, index: u64, writer: &mut RowWriter) {
+        writer.close_segment();
+        while let Some(first) = self.segments.front().copied() {
+            let next = self.segments.get(1).copied();
+            if next.unwrap_or(self.end.place + 1) > index + 1 {
                 break;
             }
-            self.firsts.pop_front();
-            writing.changes.push(gone(first));
+            self.segments.pop_front();
+            writer.changes.push(delete_segment(first));
         }
     }
 }
 
-/// Changes that belong together, and the stretch that takes the next entry, with its first place.
+/// Collects the changes of one batch.
 #[derive(Debug, Default)]
-struct Writing {
+struct RowWriter {
     changes: Vec<Change>,
-    open: Option<(u64, Stretch)>,
+    /// The segment that takes the next entry, with its first index.
+    open: Option<(u64, Segment)>,
 }
 
-impl Writing {
-    fn close(&mut self) {
-        if let Some((first, stretch)) = self.open.take() {
-            let value = postcard::to_allocvec(&stretch).expect("a stretch has a plain form");
+impl RowWriter {
+    fn close_segment(&mut self) {
+        if let Some((first, segment)) = self.open.take() {
+            let value = postcard::to_allocvec(&segment).expect("a segment can be serialized");
             self.changes.push(Change::Row {
-                name: entry_name(first),
+                name: segment_name(first),
                 value: Some(value.into()),
             });
         }
     }
 
-    fn end(mut self) -> Vec<Change> {
-        self.close();
+    fn finish(mut self) -> Vec<Change> {
+        self.close_segment();
         self.changes
     }
 }
 
-/// All keys. None of them waits to be written after this.
-fn all_rows(state: &mut State) -> impl Iterator<Item = Change> {
-    state.take_rows();
-    let rows = state.rows().into_iter();
-    rows.map(|(name, value)| key_row((name, Some(value))))
+/// Queues the changes as one atomic write.
+pub(super) fn store(cx: &mut Context, changes: Vec<Change>, purpose: StorePurpose) -> StoreId {
+    let batch = Batch {
+        changes,
+        ..Batch::default()
+    };
+    cx.store(batch, purpose)
 }
 
-fn gone(first: u64) -> Change {
+/// The index is big-endian, so that the store returns the segments in the order of the log.
+fn segment_name(first: u64) -> Bytes {
+    let mut name = vec![SEGMENT_PREFIX];
+    name.extend(first.to_be_bytes());
+    name.into()
+}
+
+fn delete_segment(first: u64) -> Change {
     Change::Row {
-        name: entry_name(first),
+        name: segment_name(first),
         value: None,
     }
 }
 
-/// The rows of a card, page by page.
-#[derive(Debug, Default)]
-pub(super) struct Reading {
-    head: Option<Head>,
-    stretches: VecDeque<(u64, Stretch)>,
-    keys: Vec<(Bytes, Bytes)>,
-    is_void: bool,
-    /// Where the next page begins.
-    pub(super) after: Option<Bytes>,
-}
-
-impl Reading {
-    /// # Errors
-    /// [`Damaged`] when a row is none of ours.
-    pub(super) fn take(&mut self, rows: Vec<(Bytes, Bytes)>) -> Result<(), Damaged> {
-        self.after = rows.last().map(|(name, _)| name.clone());
-        for (name, value) in rows {
-            match name.first() {
-                Some(&HEAD) => {
-                    self.head = postcard::from_bytes(&value).map_err(|_| Damaged)?;
-                }
-                Some(&ENTRY) => {
-                    let place = name[1..].try_into().map_err(|_| Damaged)?;
-                    let stretch = postcard::from_bytes(&value).map_err(|_| Damaged)?;
-                    let first = u64::from_be_bytes(place);
-                    self.stretches.push_back((first, stretch));
-                }
-                Some(&KEY) => self.keys.push((name.slice(1..), value)),
-                Some(&VOID) => self.is_void = true,
-                _ => return Err(Damaged),
-            }
-        }
-        Ok(())
-    }
-
-    /// The log and the keys. Of a log with a gap only what lies before that is left. A void log
-    /// stays with the card, as its remnant.
-    ///
-    /// # Errors
-    /// [`Damaged`] when the rows do not fit each other.
-    pub(super) fn finish(self, card: &mut Card) -> Result<Option<(Kept, State)>, Damaged> {
-        let is_void = self.is_void || card.is_void;
-        card.forget();
-        let Some(log) = self.head else {
-            return if is_void { Err(Damaged) } else { Ok(None) };
-        };
-        let start = log.start.end.place;
-        let state = State::load(Revision::new(log.epoch, start), self.keys)?;
-        let mut entries = Log::new(log.start.clone(), []);
-        let mut stretches = self.stretches;
-        while let Some((first, stretch)) = stretches.pop_front() {
-            if !join(&mut entries, first, stretch)? {
-                card.stray = [first]
-                    .into_iter()
-                    .chain(stretches.into_iter().map(|it| it.0))
-                    .collect();
-                break;
-            }
-            card.firsts.push_back(first);
-        }
-        card.end = entries.end();
-        let kept = Kept {
-            log: log.name,
-            promised: log.promised,
-            entries,
-        };
-        card.head = Some(log);
-        if is_void {
-            card.remnant = Some(Box::new((kept.entries, state)));
-            return Ok(None);
-        }
-        Ok(Some((kept, state)))
-    }
-}
-
-/// Has a stretch follow the log, in the place of what that has there. False: something is missing
-/// between them.
-fn join(log: &mut Log, first: u64, stretch: Stretch) -> Result<bool, Damaged> {
-    let before = first.checked_sub(1).ok_or(Damaged)?;
-    let (ballot, entries) = stretch.open()?;
-    // What the keys stand for may be in its first entries.
-    let start = log.start().end.place;
-    let known = start.saturating_sub(before) as usize;
-    let ballot = match known {
-        0 => Some(ballot),
-        _ => entries.get(known - 1).map(|entry| entry.ballot),
-    };
-    if ballot.is_none() || log.ballot(before.max(start)) != ballot {
-        return Ok(false);
-    }
-    log.cut(before.max(start));
-    entries
-        .into_iter()
-        .skip(known)
-        .for_each(|entry| log.push(entry));
-    Ok(true)
+fn key_change((name, value): (Bytes, Option<Bytes>)) -> Change {
+    let name = [&[KEY_PREFIX], &name[..]].concat().into();
+    Change::Row { name, value }
 }

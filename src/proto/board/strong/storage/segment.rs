@@ -1,8 +1,8 @@
-//! Entries that follow each other in the log, as one row of the card.
+//! A segment: consecutive log entries that are stored as one row.
 //!
-//! A row says once what its entries have in common: the ballot that they were made by, and the
-//! boards that ask. It begins with the ballot of the entry before it, which tells whether it
-//! follows that: entries at one place with one ballot have the same log before them.
+//! A segment stores only once what its entries share: their ballot, and the ids of the requesting
+//! boards. It starts with the ballot of the preceding entry, which shows whether it connects to a
+//! log. As in Raft, two logs with the same ballot at one index are equal up to that index.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -12,99 +12,99 @@ use roundel_base::strong::{Ballot, Command, End, Entry, Voters};
 
 use crate::consensus::state::Damaged;
 
-/// A row takes no more entries from here on: a card is read in pages.
-const BYTES_MAX: usize = 64 * 1_024;
+/// A segment of this size takes no more entries, because rows are loaded in pages.
+const SEGMENT_BYTES_MAX: usize = 64 * 1_024;
 
-/// The first bytes of a call: the board that asks.
-type Head = [u8; Id::BYTES];
+/// The first bytes of an encoded request, which are the id of its board.
+type BoardId = [u8; Id::BYTES];
 
-/// See the module.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Stretch {
-    /// Of the entry before the first.
-    before: Ballot,
-    heads: Vec<Head>,
-    lines: Vec<Line>,
-    /// What the lines take, about.
+pub(super) struct Segment {
+    /// The ballot of the entry before the first one.
+    previous: Ballot,
+    /// The distinct boards of the requests.
+    boards: Vec<BoardId>,
+    entries: Vec<StoredEntry>,
+    /// The approximate size of the entries.
     #[serde(skip)]
     bytes: usize,
 }
 
-/// An entry.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-struct Line {
-    /// None: that of the entry before.
+struct StoredEntry {
+    /// `None` if it equals the ballot of the preceding entry.
     ballot: Option<Ballot>,
-    deed: Deed,
+    command: StoredCommand,
 }
 
-/// A [`Command`].
+/// The compact form of a [`Command`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-enum Deed {
+enum StoredCommand {
     Begin,
     Voters(Voters),
-    /// The number of its head, and what follows that.
-    Act(usize, Bytes),
-    /// It is too short to have a head.
-    Short(Bytes),
+    /// The position of the request's board in `boards`, and the rest of the request.
+    Request(usize, Bytes),
+    /// A request that is too short to start with an id.
+    Raw(Bytes),
 }
 
-impl Stretch {
-    /// One without entries, after this one.
+impl Segment {
+    /// Creates an empty segment that follows the entry at `end`.
     pub(super) fn after(end: End) -> Self {
-        Stretch {
-            before: end.ballot,
-            heads: Vec::new(),
-            lines: Vec::new(),
+        Segment {
+            previous: end.ballot,
+            boards: Vec::new(),
+            entries: Vec::new(),
             bytes: 0,
         }
     }
 
     pub(super) fn is_full(&self) -> bool {
-        self.bytes >= BYTES_MAX
+        self.bytes >= SEGMENT_BYTES_MAX
     }
 
-    /// Adds an entry that follows one of this ballot.
+    /// Appends an entry. `last` is the ballot of the preceding one.
     pub(super) fn push(&mut self, last: Ballot, entry: Entry) {
-        let deed = match entry.command {
-            Command::Begin => Deed::Begin,
-            Command::Voters(voters) => Deed::Voters(voters),
+        let command = match entry.command {
+            Command::Begin => StoredCommand::Begin,
+            Command::Voters(voters) => StoredCommand::Voters(voters),
             Command::Act(call) => match call.first_chunk::<{ Id::BYTES }>() {
-                None => Deed::Short(call),
-                Some(head) => Deed::Act(self.head(head), call.slice(Id::BYTES..)),
+                None => StoredCommand::Raw(call),
+                Some(board) => StoredCommand::Request(self.intern(board), call.slice(Id::BYTES..)),
             },
         };
-        self.bytes += size_of::<Line>();
-        if let Deed::Act(_, rest) = &deed {
+        self.bytes += size_of::<StoredEntry>();
+        if let StoredCommand::Request(_, rest) = &command {
             self.bytes += rest.len();
         }
         let ballot = (entry.ballot != last).then_some(entry.ballot);
-        self.lines.push(Line { ballot, deed });
+        self.entries.push(StoredEntry { ballot, command });
     }
 
-    fn head(&mut self, head: &Head) -> usize {
-        let known = self.heads.iter().position(|it| it == head);
+    /// Returns the position of a board in `boards`, and adds it if it is new.
+    fn intern(&mut self, board: &BoardId) -> usize {
+        let known = self.boards.iter().position(|it| it == board);
         known.unwrap_or_else(|| {
-            self.heads.push(*head);
-            self.heads.len() - 1
+            self.boards.push(*board);
+            self.boards.len() - 1
         })
     }
 
-    /// The ballot of the entry before the first, and the entries.
+    /// Returns the ballot of the entry before the first one, and the entries.
     ///
     /// # Errors
-    /// [`Damaged`] when an entry has a head that is not there.
-    pub(super) fn open(self) -> Result<(Ballot, Vec<Entry>), Damaged> {
-        let mut last = self.before;
-        let entry = |line: Line| {
-            last = line.ballot.unwrap_or(last);
-            let command = match line.deed {
-                Deed::Begin => Command::Begin,
-                Deed::Voters(voters) => Command::Voters(voters),
-                Deed::Short(call) => Command::Act(call),
-                Deed::Act(head, rest) => {
-                    let head = self.heads.get(head).ok_or(Damaged)?;
-                    Command::Act([&head[..], &rest].concat().into())
+    /// [`Damaged`] if an entry refers to a board that is not listed.
+    pub(super) fn decode(self) -> Result<(Ballot, Vec<Entry>), Damaged> {
+        let mut last = self.previous;
+        let entry = |stored: StoredEntry| {
+            last = stored.ballot.unwrap_or(last);
+            let command = match stored.command {
+                StoredCommand::Begin => Command::Begin,
+                StoredCommand::Voters(voters) => Command::Voters(voters),
+                StoredCommand::Raw(call) => Command::Act(call),
+                StoredCommand::Request(position, rest) => {
+                    let board = self.boards.get(position).ok_or(Damaged)?;
+                    Command::Act([&board[..], &rest].concat().into())
                 }
             };
             Ok(Entry {
@@ -113,10 +113,10 @@ impl Stretch {
             })
         };
         let entries = self
-            .lines
+            .entries
             .into_iter()
             .map(entry)
             .collect::<Result<_, _>>()?;
-        Ok((self.before, entries))
+        Ok((self.previous, entries))
     }
 }

@@ -1,143 +1,190 @@
-//! The log of this board, which may have a vote, and the keys that follow from it.
+//! This board's replica: its consensus state machine, and the keys to which the log is applied.
 
 use std::collections::VecDeque;
 
 use bytes::Bytes;
 
 use roundel_base::id::Id;
-use roundel_base::rng::Rng;
+use roundel_base::item::Key;
+use roundel_base::rng::{Rng, RngExt, seeded};
 use roundel_base::store::StoreId;
-use roundel_base::strong::request::Revision;
+use roundel_base::strong::request::{Call, Revision};
 use roundel_base::strong::{Command, Snapshot};
 use roundel_base::time::Time;
+use roundel_wire::peer::strong::{Figures, Told};
 
+use crate::board::context::Context;
+use crate::board::strong::request::RequestId;
 use crate::consensus::state::{State, Unreadable};
 use crate::consensus::{Election, Group, Kept, Send, Write};
 
-/// Entries after which what they did is stored in their place. A key that is put again before then
-/// is written once, so a longer log spares the card. A start runs through all of it.
-const ENTRIES_MAX: u64 = 8_192;
-/// The same by what they take in memory.
-const BYTES_MAX: usize = 2 * 1_024 * 1_024;
+/// The log is compacted after this many entries. A key that is put several times before then is
+/// written once, so a longer log spares the SD card, but a start has to replay all of it.
+const LOG_ENTRIES_MAX: u64 = 8_192;
+/// The log is also compacted when it takes more memory than this.
+const LOG_BYTES_MAX: usize = 2 * 1_024 * 1_024;
 
-/// A call that has run.
+/// A client request whose log entry was applied.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Ran {
-    pub(super) board: Id,
-    pub(super) number: u64,
-    pub(super) place: u64,
+pub(in crate::board) struct AppliedRequest {
+    pub(in crate::board) id: RequestId,
+    pub(in crate::board) index: u64,
 }
 
-/// See the module.
+/// A replica of the log and the keys. It is a learner until the log gives it a vote.
 #[derive(Debug)]
-pub(super) struct Voter {
-    pub(super) group: Group,
-    pub(super) state: State,
-    /// When it was read from the card.
-    pub(super) since: Time,
+pub(in crate::board) struct Voter {
+    pub(in crate::board) group: Group,
+    pub(in crate::board) state: State,
+    /// When it was loaded or created.
+    pub(in crate::board) started: Time,
     epoch: u16,
-    /// Everything up to this place is in the keys.
+    /// The index of the last entry that is applied to `state`.
     applied: u64,
-    /// The batch that is on its way to the card. The next one waits for it: had the card only that,
-    /// the log would have a gap.
+    /// The ticket and the store of the batch that is being written. There is at most one: if only
+    /// a later batch reached the disk, the log would have a gap.
     storing: Option<(u64, StoreId)>,
-    /// The last batch that went there.
-    last: u64,
-    /// Messages that wait for a later one.
-    waiting: VecDeque<Send>,
-}
-
-/// All keys as a new voter is sent them.
-pub(super) fn pack(state: &State) -> Bytes {
-    let bytes = postcard::to_allocvec(&state.rows());
-    bytes.expect("rows have a plain form").into()
+    /// The ticket of the last batch that was handed to the store.
+    last_ticket: u64,
+    /// Messages that depend on a later batch.
+    blocked: VecDeque<Send>,
 }
 
 impl Voter {
+    /// Creates the replica of this board from a stored log. `others` are the boards of the ring.
+    pub(in crate::board) fn start(
+        cx: &mut Context,
+        log: (Kept, State),
+        epoch: u16,
+        others: impl IntoIterator<Item = Id>,
+    ) -> Self {
+        let rng = fork_rng(cx);
+        Voter::new(
+            cx.me,
+            cx.settings.election,
+            log,
+            epoch,
+            others,
+            cx.now.time,
+            rng,
+        )
+    }
+
+    /// Creates a replica with an empty log.
+    pub(in crate::board) fn empty(cx: &mut Context, epoch: u16) -> Self {
+        let mut rng = fork_rng(cx);
+        let log = (Kept::empty(&mut rng), State::new(Revision::new(epoch, 0)));
+        Voter::new(
+            cx.me,
+            cx.settings.election,
+            log,
+            epoch,
+            [],
+            cx.now.time,
+            rng,
+        )
+    }
+
     pub(super) fn new(
         me: Id,
         election: Election,
-        (kept, state): (Kept, State),
+        (durable, state): (Kept, State),
         epoch: u16,
         others: impl IntoIterator<Item = Id>,
         now: Time,
         rng: Rng,
     ) -> Self {
-        let applied = kept.entries.start().end.place;
+        let applied = durable.entries.start().end.place;
         Voter {
-            group: Group::new(me, election, kept, [], others, rng),
+            group: Group::new(me, election, durable, [], others, rng),
             state,
-            since: now,
+            started: now,
             epoch,
             applied,
             storing: None,
-            last: 0,
-            waiting: VecDeque::new(),
+            last_ticket: 0,
+            blocked: VecDeque::new(),
         }
     }
 
-    /// A board that has no log yet.
-    pub(super) fn empty(me: Id, election: Election, epoch: u16, now: Time, mut rng: Rng) -> Self {
-        let kept = Kept::empty(&mut rng);
-        let state = State::new(Revision::new(epoch, 0));
-        Voter::new(me, election, (kept, state), epoch, [], now, rng)
-    }
-
-    /// The log has a vote.
-    pub(super) fn votes(&self) -> bool {
+    /// Returns whether the log names itself as a voter, in either half of a joint configuration.
+    pub(in crate::board) fn has_vote(&self) -> bool {
         let voters = self.group.log().voters().0;
         let me = self.group.voter();
         voters.now.contains(&me) || voters.before.contains(&me)
     }
 
-    /// This board leads, and knows all that was decided before it did.
-    pub(super) fn is_current(&self) -> bool {
+    /// Returns whether this board is the leader, and has applied all entries of earlier leaders.
+    pub(in crate::board) fn is_up_to_date_leader(&self) -> bool {
         self.group.is_current() && self.applied == self.group.decided()
     }
 
-    /// Has the keys follow the log. Returns the calls that have run.
+    /// Appends a request to the log. Returns its index, or `None` if this board is not the leader.
+    pub(in crate::board) fn propose(&mut self, call: &Call) -> Option<u64> {
+        let bytes = postcard::to_allocvec(call).expect("a call can be serialized");
+        self.group.act(bytes.into())
+    }
+
+    /// Returns the reply to a read of the local keys. `replicas` voters vouch for it.
+    pub(in crate::board) fn read(&self, key: &Key, replicas: u8) -> Told {
+        if self.state.is_ordinary(key) {
+            return Told::Ordinary;
+        }
+        let found = self.state.get(key);
+        let found = found.map(|(value, revision)| (value.clone(), revision));
+        Told::Value {
+            found,
+            copies: replicas,
+        }
+    }
+
+    pub(in crate::board) fn stats(&self) -> Figures {
+        let (items, bytes) = self.state.size();
+        Figures {
+            revision: self.state.revision(),
+            items: items as u64,
+            bytes: bytes as u64,
+            leases: self.state.leases().count() as u64,
+        }
+    }
+
+    /// Sends all keys to a follower that needs entries which were compacted.
+    pub(in crate::board) fn send_snapshot(&mut self, to: Id) {
+        let bytes = postcard::to_allocvec(&self.state.rows()).expect("rows can be serialized");
+        self.group.install(to, bytes.into());
+    }
+
+    /// Applies all committed entries, and returns the client requests among them.
     ///
     /// # Errors
-    /// [`Unreadable`]: this board must not go on.
-    pub(super) fn follow(&mut self) -> Result<Vec<Ran>, Unreadable> {
-        let mut ran = Vec::new();
+    /// [`Unreadable`] if a newer release wrote an entry. This board must then stop taking part.
+    pub(in crate::board) fn apply_committed(&mut self) -> Result<Vec<AppliedRequest>, Unreadable> {
+        let mut requests = Vec::new();
         if self.group.log().start().end.place > self.applied {
-            // The keys come with the next writes.
-            return Ok(ran);
+            // A snapshot has arrived, and is installed by the next `poll_store`.
+            return Ok(requests);
         }
         while self.applied < self.group.decided() {
-            let place = self.applied + 1;
-            let entry = self.group.log().entry(place);
-            let entry = entry.expect("what is not in the keys is in the log");
-            let revision = Revision::new(self.epoch, place);
+            let index = self.applied + 1;
+            let entry = self.group.log().entry(index);
+            let entry = entry.expect("an entry is not compacted before it is applied");
+            let revision = Revision::new(self.epoch, index);
             match &entry.command {
                 Command::Act(call) => {
                     let (board, number) = self.state.apply(revision, call)?;
-                    ran.push(Ran {
-                        board,
-                        number,
-                        place,
-                    });
+                    let id = RequestId { board, number };
+                    requests.push(AppliedRequest { id, index });
                 }
                 Command::Begin | Command::Voters(_) => self.state.pass(revision),
             }
-            self.applied = place;
+            self.applied = index;
         }
-        Ok(ran)
+        Ok(requests)
     }
 
-    /// Has the keys take the place of entries once there are many. They are written at once.
-    fn compact(&mut self) {
-        let log = self.group.log();
-        let is_long = self.applied >= log.start().end.place + ENTRIES_MAX;
-        if (is_long || log.bytes() > BYTES_MAX) && self.applied == self.group.decided() {
-            self.group.compact(self.applied);
-        }
-    }
-
-    /// The next writes, unless the last ones have not returned. Keys that begin anew with them are
-    /// here.
-    pub(super) fn poll_store(&mut self) -> Option<(u64, Vec<Write>)> {
+    /// Returns the next batch of writes with its ticket, unless one is being written. A snapshot in
+    /// the batch is installed in the keys first.
+    pub(in crate::board) fn poll_store(&mut self) -> Option<(u64, Vec<Write>)> {
         self.group.replicate();
         if self.storing.is_some() {
             return None;
@@ -146,49 +193,57 @@ impl Voter {
         let (ticket, writes) = self.group.poll_store()?;
         for write in &writes {
             if let Write::Begin(snapshot, state) = write {
-                self.begin(snapshot, state);
+                self.install_snapshot(snapshot, state);
             }
         }
         Some((ticket, writes))
     }
 
-    fn begin(&mut self, snapshot: &Snapshot, state: &Bytes) {
-        let revision = Revision::new(self.epoch, snapshot.end.place);
-        let rows: Vec<(Bytes, Bytes)> = postcard::from_bytes(state).unwrap_or_default();
-        // A leader that sends something else sends nothing that is worth to be kept.
-        let state = State::load(revision, rows).unwrap_or_else(|_| State::new(revision));
-        (self.state, self.applied) = (state, snapshot.end.place);
+    /// Records that the batch with this ticket was handed to the store.
+    pub(in crate::board) fn begin_store(&mut self, ticket: u64, store: StoreId) {
+        assert!(self.storing.is_none(), "one batch is written at a time");
+        (self.storing, self.last_ticket) = (Some((ticket, store)), ticket);
     }
 
-    pub(super) fn storing(&mut self, ticket: u64, store: StoreId) {
-        (self.storing, self.last) = (Some((ticket, store)), ticket);
-    }
-
-    /// The messages that may go, each with the store that has to return first.
-    pub(super) fn take_sends(&mut self) -> Vec<(Send, Option<StoreId>)> {
-        let mut sends = std::mem::take(&mut self.waiting);
-        sends.extend(std::iter::from_fn(|| self.group.poll_send()));
-        let (late, free) = sends
-            .into_iter()
-            .partition(|send| send.after.is_some_and(|ticket| ticket > self.last));
-        self.waiting = late;
-        let free: VecDeque<Send> = free;
-        let store_of = |send: &Send| {
-            let storing = self
-                .storing
-                .filter(|(ticket, _)| send.after == Some(*ticket));
-            storing.map(|(_, store)| store)
-        };
-        free.into_iter()
-            .map(|send| {
-                let store = store_of(&send);
-                (send, store)
-            })
-            .collect()
-    }
-
-    pub(super) fn stored(&mut self, ticket: u64) {
+    pub(in crate::board) fn handle_stored(&mut self, ticket: u64) {
         self.storing = None;
         self.group.handle_stored(ticket);
     }
+
+    /// Returns the messages that can be queued, each with the store that must be durable first.
+    pub(in crate::board) fn take_sends(&mut self) -> Vec<(Send, Option<StoreId>)> {
+        let mut sends = std::mem::take(&mut self.blocked);
+        sends.extend(std::iter::from_fn(|| self.group.poll_send()));
+        let is_blocked = |send: &Send| send.after.is_some_and(|ticket| ticket > self.last_ticket);
+        let (blocked, ready): (VecDeque<_>, _) = sends.into_iter().partition(is_blocked);
+        self.blocked = blocked;
+        let with_store = |send: Send| {
+            let storing = self
+                .storing
+                .filter(|(ticket, _)| send.after == Some(*ticket));
+            (send, storing.map(|(_, store)| store))
+        };
+        ready.into_iter().map(with_store).collect()
+    }
+
+    /// Compacts a long log. The changed keys are written in the same batch.
+    fn compact(&mut self) {
+        let log = self.group.log();
+        let is_long = self.applied >= log.start().end.place + LOG_ENTRIES_MAX;
+        if (is_long || log.bytes() > LOG_BYTES_MAX) && self.applied == self.group.decided() {
+            self.group.compact(self.applied);
+        }
+    }
+
+    fn install_snapshot(&mut self, snapshot: &Snapshot, state: &Bytes) {
+        let revision = Revision::new(self.epoch, snapshot.end.place);
+        let rows: Vec<(Bytes, Bytes)> = postcard::from_bytes(state).unwrap_or_default();
+        // A snapshot that cannot be decoded counts as empty.
+        let state = State::load(revision, rows).unwrap_or_else(|_| State::new(revision));
+        (self.state, self.applied) = (state, snapshot.end.place);
+    }
+}
+
+fn fork_rng(cx: &mut Context) -> Rng {
+    seeded(cx.rng.random(), 3)
 }

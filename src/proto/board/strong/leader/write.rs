@@ -1,0 +1,164 @@
+//! Writes at the leader: proposes them, and replies when their entries are applied.
+
+use std::collections::BTreeMap;
+
+use roundel_base::id::Id;
+use roundel_base::strong::capacity::Usage;
+use roundel_base::strong::request::{Call, Request, Revision};
+use roundel_wire::peer::strong::{Ask, Told, Wish};
+
+use super::quota::{self, Admission};
+use super::{Delivery, Leader, LeaderContext, Output};
+use crate::board::strong::refusal::Refusal;
+use crate::board::strong::request::{PendingRequest, RequestId};
+use crate::board::strong::size;
+use crate::board::strong::storage::{AppliedRequest, Voter};
+use crate::consensus::state::Term;
+
+/// The refusal of a request from an earlier boot of its board.
+const RESTARTED: &str = "the board has started again since; try again";
+
+impl Leader {
+    /// Replies to the applied writes, then serves the watches, the deferred writes and the lock
+    /// queues, which all depend on the keys.
+    pub(in crate::board) fn handle_applied(
+        &mut self,
+        lx: &mut LeaderContext,
+        epoch: u16,
+        applied: &[AppliedRequest],
+    ) {
+        let Some(last) = applied.last() else {
+            return;
+        };
+        self.quota.applied(last.index);
+        let mut replies = Vec::new();
+        for request in applied {
+            self.complete(lx, epoch, request, &mut replies);
+        }
+        self.reads.trigger_watches(&lx.voter.state, &mut replies);
+        for (delivery, reply) in replies {
+            self.reply(delivery, reply);
+        }
+        for pending in std::mem::take(&mut self.deferred).into_values() {
+            self.handle_request(lx, pending);
+        }
+        self.advance_lock_queues(lx);
+        let usage = lx.voter.state.usage();
+        if self.quota.update_warnings(usage) {
+            self.outputs
+                .push_back(Output::ReportUsage(lx.cx.present_others(), usage));
+        }
+    }
+
+    pub(super) fn is_proposed(&self, id: RequestId) -> bool {
+        find_delivery(&self.proposed, id).is_some()
+    }
+
+    /// Proposes a request, or its refusal. Returns `false` if the choice between the two depends on
+    /// entries that are not yet applied.
+    pub(super) fn propose(
+        &mut self,
+        voter: &mut Voter,
+        pending: &PendingRequest,
+        request: &Request,
+    ) -> bool {
+        let refuse = |refusal: Refusal| (refusal.replace(request), Usage::default());
+        let (request, growth) = match self.quota.admit(&voter.state, request) {
+            Admission::Undecided => return false,
+            Admission::Exceeds(limit) => refuse(Refusal::NoRoom(limit)),
+            Admission::Fits(growth) => match self.lock_queues.admit(pending.id(), request) {
+                true => (request.clone(), growth),
+                false => refuse(Refusal::OutOfTurn),
+            },
+        };
+        let call = Call {
+            board: pending.request.board,
+            start: pending.request.start,
+            number: pending.request.number,
+            heard: pending.request.heard,
+            request,
+        };
+        if let Some(index) = voter.propose(&call) {
+            self.quota.proposed(index, growth);
+        }
+        true
+    }
+
+    /// Starts the timer of a lease that the entry has granted, and collects the entry's replies.
+    fn complete(
+        &mut self,
+        lx: &LeaderContext,
+        epoch: u16,
+        applied: &AppliedRequest,
+        replies: &mut Vec<(Delivery, Told)>,
+    ) {
+        let state = &lx.voter.state;
+        let revision = Revision::new(epoch, applied.index);
+        if let Some(ttl_s) = state.lease(revision) {
+            self.leases.start(lx.now(), revision, Term::new(ttl_s));
+        }
+        let is_own = applied.id.board == lx.cx.me;
+        if is_own && self.expiries.remove(&applied.id.number) {
+            let (keys, version) = (state.changed_at(revision), revision.into());
+            self.outputs
+                .push_back(Output::KeysExpired { keys, version });
+        }
+        if is_own
+            && let Some(pending) = self.renewals.remove(&applied.id.number)
+            && let Wish::Renew(lease) = pending.request.wish
+        {
+            return replies.push((Delivery::of(&pending), Told::Lease(state.lease(lease))));
+        }
+        while let Some(delivery) = find_delivery(&self.proposed, applied.id)
+            && let Some(pending) = self.proposed.remove(&delivery)
+        {
+            replies.push((
+                delivery,
+                stored_reply(lx.voter, &pending.request, applied.index),
+            ));
+        }
+    }
+}
+
+/// Returns the reply to a write that must not be proposed: it is stale, a duplicate or too large.
+pub(super) fn immediate_reply(voter: &Voter, envelope: &Ask, request: &Request) -> Option<Told> {
+    if voter.state.is_past(envelope.board, envelope.start) {
+        return Some(Told::Refused(RESTARTED.into()));
+    }
+    if voter
+        .state
+        .answer(envelope.board, envelope.number)
+        .is_some()
+    {
+        return Some(stored_reply(voter, envelope, voter.group.decided()));
+    }
+    // A board of an older release does not check the size.
+    let too_large = size::check(request).err()?;
+    Some(Told::Refused(too_large.to_string()))
+}
+
+/// Returns the first copy of a request.
+pub(super) fn find_delivery(
+    requests: &BTreeMap<Delivery, PendingRequest>,
+    id: RequestId,
+) -> Option<Delivery> {
+    let from = Id::ZERO;
+    let (first, _) = requests.range(Delivery { id, from }..).next()?;
+    (first.id == id).then_some(*first)
+}
+
+/// Returns the reply to a write that was applied at `index` or before.
+fn stored_reply(voter: &Voter, envelope: &Ask, index: u64) -> Told {
+    let Some(answer) = voter.state.answer(envelope.board, envelope.number) else {
+        return Told::Refused(RESTARTED.into());
+    };
+    if let Wish::Act(request) = &envelope.wish
+        && let Some(limit) = quota::limit_of(&voter.state, request, answer)
+    {
+        return Told::NoRoom(limit);
+    }
+    Told::Done {
+        answer: answer.clone(),
+        copies: voter.group.copies(index) as u8,
+    }
+}
