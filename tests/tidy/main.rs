@@ -129,6 +129,7 @@ fn findings(mut sources: Vec<Source>) -> Vec<String> {
     let each = |source| rules.iter().flat_map(move |rule| rule(source));
     let mut found: Vec<_> = sources.iter().flat_map(each).collect();
     found.extend(part::parts(&sources));
+    found.extend(part::strong_components(&sources));
     found.extend(rule::dead_files(&sources));
     found.extend(rule::unexplained_counters(&sources));
     found.extend(circle::circles(&sources));

@@ -16,6 +16,12 @@ const SHARED: &str = "context";
 const SMALL: &str = "call";
 /// Of the lines of all methods so many may be the board's own, in percent.
 const OWN_PERCENT_MAX: usize = 40;
+/// The part for strong keys, whose type `Strong` only connects its components.
+const STRONG: [&str; 3] = ["proto", "board", "strong"];
+/// The modules of that part that own their state, and so add no methods to `Strong`.
+const STRONG_COMPONENTS: [&str; 4] = ["client", "forward", "leader", "snapshot"];
+/// The largest share of that part's method lines that `Strong` may have, in percent.
+const STRONG_PERCENT_MAX: usize = 50;
 
 /// What breaks the cut of the board.
 pub fn parts(sources: &[Source]) -> Vec<String> {
@@ -62,6 +68,37 @@ pub fn parts(sources: &[Source]) -> Vec<String> {
     findings
 }
 
+/// Finds methods on `Strong` that belong to one of its components.
+pub fn strong_components(sources: &[Source]) -> Vec<String> {
+    let mut findings = Vec::new();
+    let (mut own, mut all) = (0, 0);
+    for source in sources {
+        let module = source.module();
+        let Some(inner) = module.strip_prefix(&STRONG.map(str::to_owned)[..]) else {
+            continue;
+        };
+        let component = inner.first();
+        let component = component.filter(|name| STRONG_COMPONENTS.contains(&name.as_str()));
+        for (name, lines, line) in impls(source) {
+            all += lines;
+            if name != "Strong" {
+                continue;
+            }
+            own += lines;
+            let finding = |name| at(source, line, format!("{name} adds methods to Strong"));
+            findings.extend(component.map(finding));
+        }
+    }
+    if own * 100 > all * STRONG_PERCENT_MAX {
+        let share = (own * 100).div_ceil(all);
+        findings.push(format!(
+            "src/proto/board/strong: {share} % of its methods' lines are on Strong; at most \
+             {STRONG_PERCENT_MAX} %: move them to a component"
+        ));
+    }
+    findings
+}
+
 /// The types that a file implements methods of, with the lines of each and where it begins.
 fn impls(source: &Source) -> Vec<(String, usize, usize)> {
     let code = &source.code;
@@ -73,6 +110,11 @@ fn impls(source: &Source) -> Vec<(String, usize, usize)> {
         let head = &code[start + "impl".len()..open];
         let is_type = |c: char| c.is_alphanumeric() || c == '_';
         let name: String = head.trim().chars().take_while(|c| is_type(*c)).collect();
+        // In the middle of a line, `impl` names the type of a parameter or of a result.
+        let before = code[..start].trim_end_matches(' ');
+        if !before.is_empty() && !before.ends_with('\n') {
+            continue;
+        }
         if source.is_test(start) || name.is_empty() || head.contains(" for ") {
             continue;
         }

@@ -340,3 +340,37 @@ fn parts_of_the_board_own_their_state_and_know_no_other() {
         "% of its methods' lines are on Board",
     );
 }
+
+#[test]
+fn components_of_strong_keys_own_their_methods() {
+    const ON_STRONG: &str = "impl Strong {\n fn f() {}\n}";
+    const ON_OTHER: &str = "impl Other {\n fn f() {}\n}";
+    let files = |call, leader, snapshot| {
+        [
+            ("proto/mod.rs", "mod board;"),
+            ("proto/board/mod.rs", "mod strong;"),
+            (
+                "proto/board/strong/mod.rs",
+                "mod call; mod leader; mod snapshot;",
+            ),
+            ("proto/board/strong/call.rs", call),
+            ("proto/board/strong/leader/mod.rs", "mod read;"),
+            ("proto/board/strong/leader/read.rs", leader),
+            ("proto/board/strong/snapshot.rs", snapshot),
+        ]
+    };
+    assert_clean(&files(ON_STRONG, ON_OTHER, ""));
+    assert_found(
+        &files(ON_OTHER, ON_STRONG, ""),
+        "leader adds methods to Strong",
+    );
+    assert_found(
+        &files(ON_OTHER, "", ON_STRONG),
+        "snapshot adds methods to Strong",
+    );
+    let larger = "impl Strong {\n fn f() {}\n fn g() {}\n}";
+    let too_much = "60 % of its methods' lines are on Strong";
+    assert_found(&files(larger, ON_OTHER, ""), too_much);
+    let returns_impl = "fn f() -> impl Sized {\n\n\n}";
+    assert_found(&files(larger, ON_OTHER, returns_impl), too_much);
+}
