@@ -11,6 +11,7 @@ use serde_json::value::{RawValue, to_raw_value};
 use roundel_base::call::{CallError, WriteOutcome};
 use roundel_base::id::Id;
 use roundel_base::item::Key;
+use roundel_base::strong::bounds::{OutOfRange, TransactionTooLarge};
 use roundel_base::version::Version;
 use roundel_wire::jsonrpc::{Code, ErrorObject, Json};
 
@@ -130,6 +131,18 @@ impl Failure {
             message: self.message.as_ref().into(),
             data: self.data.as_deref().map(Json::from_raw),
         }
+    }
+}
+
+impl From<OutOfRange> for Failure {
+    fn from(error: OutOfRange) -> Self {
+        Failure::params(error.to_string())
+    }
+}
+
+impl From<TransactionTooLarge> for Failure {
+    fn from(error: TransactionTooLarge) -> Self {
+        Failure::new(Code::TooLarge, error.to_string())
     }
 }
 

@@ -3,6 +3,7 @@
 //! A few boards, the voters, decide on strong keys in one order. Each of them keeps the log of that
 //! order. A place in the log is a number from 1 on.
 
+pub mod bounds;
 pub mod capacity;
 pub mod request;
 

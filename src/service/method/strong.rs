@@ -1,8 +1,6 @@
 //! The methods of strong keys: transactions, watches, locks. Put, get and remove are those of the
 //! bucket, with conditions.
 
-use std::time::Duration;
-
 use base64::Engine;
 use bytes::Bytes;
 use serde::{Deserialize, Deserializer, Serialize};
@@ -13,7 +11,7 @@ use crate::{Facts, Failure};
 use roundel_base::call::{Call, Reply, StrongCall, StrongReply};
 use roundel_base::id::Id;
 use roundel_base::item::{Key, Value};
-use roundel_base::limit;
+use roundel_base::strong::bounds;
 use roundel_base::strong::request::{
     Answer, Condition, Outcome as StepOutcome, Revision, Step, Tie, Transaction,
 };
@@ -21,19 +19,9 @@ use roundel_base::strong::{LOCKS, PREFIX, is_strong};
 use roundel_base::version::Version;
 use roundel_wire::jsonrpc::Code;
 
-use super::argument::{Args, revision};
+use super::argument::{Args, revision, seconds};
 use super::shape::{Content, json, misplaced};
 use super::{Method, Outcome, Param, Run, Scope, Takes, watch};
-
-/// Steps of a transaction, conditions among them.
-const STEPS_MAX: usize = 64;
-/// Seconds that a lock is taken for.
-const LOCK_TTL_S: (usize, usize) = (5, 3_600);
-const LOCK_TTL_S_USUAL: u32 = 15;
-/// Seconds that a key stays: up to thirty days.
-const TTL_S: (usize, usize) = (1, 30 * 86_400);
-/// Seconds that a lock is waited for.
-const LOCK_WAIT_S_MAX: usize = 30;
 
 /// What a put takes beside a value; remove has the first and the last.
 pub(super) const EXPECT: Param = Param::optional(
@@ -209,10 +197,10 @@ pub(super) fn put(args: &Args<'_>, key: &Key, value: &Value) -> Result<Option<Ca
         return Ok(None);
     };
     check_strong(key, name)?;
-    let ttl_s = args.number("ttl_s", TTL_S.0, TTL_S.1)?;
-    let tie = match (ttl_s, revision(args, "lease")?) {
+    let expiring = seconds(args, "ttl_s").map(Tie::with_ttl).transpose()?;
+    let tie = match (expiring, revision(args, "lease")?) {
         (None, None) => Tie::Free,
-        (Some(ttl_s), None) => Tie::Granted(ttl_s as u32),
+        (Some(tie), None) => tie,
         (None, Some(lease)) => Tie::Lease(lease),
         (Some(_), Some(_)) => {
             return Err(Failure::params(
@@ -313,10 +301,9 @@ fn read_step(step: StepText<'_>, name: &str) -> Result<Step, Failure> {
                     ));
                 }
             };
-            let tie = match (put.ttl_s, put.lease) {
-                (Some(ttl_s), None) if (TTL_S.0..=TTL_S.1).contains(&(ttl_s as usize)) => {
-                    Tie::Granted(ttl_s)
-                }
+            let expiring = put.ttl_s.map(|ttl_s| Tie::with_ttl(ttl_s.into()));
+            let tie = match (expiring, put.lease) {
+                (Some(Ok(tie)), None) => tie,
                 (None, Some(lease)) => Tie::Lease(Revision(lease)),
                 (None, None) => Tie::Free,
                 _ => {
@@ -342,30 +329,9 @@ fn transaction(args: &Args<'_>) -> Result<Transaction, Failure> {
             Ok(Condition::Version(key, version.map(Into::into)))
         }
     });
-    let transaction = Transaction {
-        conditions: conditions.collect::<Result<_, Failure>>()?,
-        then: steps(args, "then")?,
-        otherwise: steps(args, "else")?,
-    };
-    let all = transaction.then.iter().chain(&transaction.otherwise);
-    let bytes: usize = all
-        .clone()
-        .map(|step| match step {
-            Step::Put(_, value, _) => value.bytes().len(),
-            Step::Get(_) | Step::Remove(_) => 0,
-        })
-        .sum();
-    if all.count() + transaction.conditions.len() > STEPS_MAX || bytes > limit::VALUE_BYTES_MAX {
-        return Err(Failure::new(
-            Code::TooLarge,
-            format!(
-                "a transaction has {STEPS_MAX} steps and conditions and {} KiB of values at most; \
-                 split it",
-                limit::VALUE_BYTES_MAX / 1_024
-            ),
-        ));
-    }
-    Ok(transaction)
+    let conditions = conditions.collect::<Result<_, Failure>>()?;
+    let (then, otherwise) = (steps(args, "then")?, steps(args, "else")?);
+    Ok(Transaction::new(conditions, then, otherwise)?)
 }
 
 #[derive(Serialize)]
@@ -442,15 +408,15 @@ fn lock(args: &Args<'_>) -> Result<Call, Failure> {
             format!("parameter 'name': {error}; choose a shorter one"),
         )
     })?;
-    let ttl_s = args.number("ttl_s", LOCK_TTL_S.0, LOCK_TTL_S.1)?;
-    let wait_s = args.number("wait_s", 0, LOCK_WAIT_S_MAX)?.unwrap_or(0);
+    let ttl_s = bounds::lock_ttl_s(seconds(args, "ttl_s"))?;
+    let wait = bounds::lock_wait(seconds(args, "wait_s"))?;
     let value = args.raw("value");
     let value = value.map_or("null".to_owned(), |value| value.text().to_owned());
     Ok(Call::Strong(StrongCall::Lock {
         key,
         value: Value::Json(value.into()),
-        ttl_s: ttl_s.map_or(LOCK_TTL_S_USUAL, |ttl_s| ttl_s as u32),
-        wait: Duration::from_secs(wait_s as u64),
+        ttl_s,
+        wait,
     }))
 }
 

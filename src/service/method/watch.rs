@@ -1,22 +1,16 @@
 //! The arguments and the result of `watch_items`.
 
-use std::time::Duration;
-
 use serde::Serialize;
 
 use crate::{Facts, Failure};
 use roundel_base::call::{Call, Reply, StrongCall, StrongReply};
 use roundel_base::item::Key;
-use roundel_base::strong::PREFIX;
+use roundel_base::strong::{PREFIX, bounds};
 use roundel_base::version::Version;
 
 use super::Outcome;
-use super::argument::{Args, revision};
+use super::argument::{Args, revision, seconds};
 use super::shape::{Content, json, misplaced};
-
-/// Seconds that a change is waited for.
-const WAIT_S_MAX: usize = 60;
-const WAIT_S_USUAL: usize = 30;
 
 pub(super) fn call(args: &Args<'_>) -> Result<Call, Failure> {
     let prefix = args.prefix()?;
@@ -31,12 +25,12 @@ pub(super) fn call(args: &Args<'_>) -> Result<Call, Failure> {
             "a watch of one key has no further pages; leave 'after' or 'exact' out",
         ));
     }
-    let wait_s = args.number("wait_s", 0, WAIT_S_MAX)?;
+    let wait = bounds::watch_wait(seconds(args, "wait_s"))?;
     Ok(Call::Strong(StrongCall::Watch {
         prefix,
         since: revision(args, "since")?,
         after: args.key("after")?,
-        wait: Duration::from_secs(wait_s.unwrap_or(WAIT_S_USUAL) as u64),
+        wait,
     }))
 }
 
