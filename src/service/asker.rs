@@ -52,12 +52,9 @@ pub(super) struct Attempt {
 
 impl From<&Visitor> for Asker {
     fn from(visitor: &Visitor) -> Self {
-        let is_authenticated = !matches!(visitor.caller, Caller::Stranger { .. });
         Asker {
-            from: Some(visitor.from.to_canonical()),
             is_awaited: visitor.waits,
-            source: Source::new(is_authenticated, visitor.from.to_canonical()),
-            ..Asker::from(visitor.caller)
+            ..Asker::of_client(visitor.caller, visitor.from)
         }
     }
 }
@@ -86,6 +83,16 @@ impl From<Caller> for Asker {
 }
 
 impl Asker {
+    /// A client at this address that waits for its answer.
+    pub(super) fn of_client(caller: Caller, address: IpAddr) -> Self {
+        let is_authenticated = !matches!(caller, Caller::Stranger { .. });
+        Asker {
+            from: Some(address.to_canonical()),
+            source: Source::new(is_authenticated, address.to_canonical()),
+            ..Asker::from(caller)
+        }
+    }
+
     /// The timer, trigger or event of that name, which nobody waits for.
     pub(super) fn of_duty(name: &str, hops: u8, event: String) -> Self {
         Asker {

@@ -146,8 +146,22 @@ impl From<TransactionTooLarge> for Failure {
     }
 }
 
+/// Returns the JSON-RPC code of an error of the board.
+pub(crate) fn code_of(error: &CallError) -> Code {
+    match error {
+        CallError::Unavailable { .. } => Code::Unavailable,
+        CallError::NotFound | CallError::Over(_) | CallError::UnknownNode(_) => Code::NotFound,
+        CallError::Full | CallError::NoRoom(_) | CallError::TooLarge { .. } => Code::TooLarge,
+        CallError::Unmet { .. } => Code::Unmet,
+        CallError::Invalid(_) => Code::InvalidParams,
+        CallError::Internal(_) => Code::InternalError,
+    }
+}
+
 impl From<CallError> for Failure {
     fn from(error: CallError) -> Self {
+        let code = code_of(&error);
+        let advise = |advice: &str| Failure::new(code, format!("{error}; {advice}"));
         match &error {
             CallError::Unavailable {
                 reason,
@@ -156,49 +170,43 @@ impl From<CallError> for Failure {
                 needed,
                 absent,
             } => Failure::with(
-                Code::Unavailable,
+                code,
                 &Shortfall {
                     reason,
-                    outcome: outcome.map(|outcome| match outcome {
-                        WriteOutcome::NotWritten => "not_written",
-                        WriteOutcome::Unknown => "unknown",
-                    }),
+                    outcome: outcome.map(outcome_name),
                     acks: *acks,
                     needed: *needed,
                     absent,
                 },
             ),
-            CallError::NotFound => Failure::new(
-                Code::NotFound,
-                format!("{error}; list the keys with `roundel scan`"),
-            ),
-            CallError::Over(_) => Failure::new(Code::NotFound, error.to_string()),
-            CallError::Full | CallError::NoRoom(_) => {
-                Failure::new(Code::TooLarge, error.to_string())
-            }
             CallError::Unmet {
                 reason,
                 key,
                 version,
             } => Failure::with(
-                Code::Unmet,
+                code,
                 &Unmet {
                     reason,
                     key: key.as_ref(),
                     version: *version,
                 },
             ),
-            CallError::UnknownNode(_) => Failure::new(Code::NotFound, error.to_string()),
-            CallError::Invalid(reason) => Failure::params(reason),
-            CallError::TooLarge { .. } => Failure::new(
-                Code::TooLarge,
-                format!("{error}; store it in several smaller pieces"),
-            ),
-            CallError::Internal(reason) => Failure::new(
-                Code::InternalError,
-                format!("{reason}; please report this with the board's log"),
-            ),
+            CallError::NotFound => advise("list the keys with `roundel scan`"),
+            CallError::TooLarge { .. } => advise("store it in several smaller pieces"),
+            CallError::Internal(_) => advise("please report this with the board's log"),
+            CallError::Over(_)
+            | CallError::Full
+            | CallError::NoRoom(_)
+            | CallError::UnknownNode(_)
+            | CallError::Invalid(_) => Failure::new(code, error.to_string()),
         }
+    }
+}
+
+fn outcome_name(outcome: WriteOutcome) -> &'static str {
+    match outcome {
+        WriteOutcome::NotWritten => "not_written",
+        WriteOutcome::Unknown => "unknown",
     }
 }
 

@@ -8,7 +8,8 @@
 //! the request is routed.
 //!
 //! A JSON-RPC request passes `http/caller` → `http/route` → `rpc/` → `rpc/destination` (which board
-//! runs it) → `method/` (the table) → `call/`.
+//! runs it) → `method/` (the table) → `call/`. A front end for another protocol enters at
+//! [`Service::execute`] instead, with typed values.
 //!
 //! | Module | |
 //! |---|---|
@@ -16,7 +17,7 @@
 //! | `rpc/`, [`method`] | JSON-RPC documents and their destinations; the table of methods |
 //! | [`upnp`] | UPnP: its table of actions, SOAP, GENA |
 //! | [`web`], [`owner`], [`update`] | the page and its feed; its owner; updates of the image |
-//! | `call/`, [`quota`] | the steps around each call on the board; limits for each source |
+//! | [`call`], [`quota`] | the typed entry: rights, counter, audit, triggers; limits for each source |
 //! | [`program`], `registry`, `dry` | scripts; their memory; dry runs |
 //! | [`exchange`], [`address`] | requests and answers as values; addresses in them |
 //! | `visitor`, `asker` | the authenticated sender; the context of its calls |
@@ -25,7 +26,7 @@
 
 pub mod address;
 mod asker;
-mod call;
+pub mod call;
 mod dry;
 pub mod exchange;
 mod failure;
@@ -238,7 +239,7 @@ impl<B: Backend> Service<B> {
         self.board.sleep(duration)
     }
 
-    async fn overview(&self) -> Result<Box<Overview>, Failure> {
+    async fn overview(&self) -> Result<Box<Overview>, CallError> {
         match self.board.call(Call::Overview).await? {
             Reply::Overview(mut overview) => {
                 overview.health.troubles.extend(self.names_unknown());
@@ -246,9 +247,7 @@ impl<B: Backend> Service<B> {
                 overview.health.troubles.extend(unreadable);
                 Ok(overview)
             }
-            _ => Err(Failure::from(CallError::Internal(
-                "the board answered no overview".into(),
-            ))),
+            _ => Err(CallError::Internal("the board answered no overview".into())),
         }
     }
 

@@ -6,16 +6,17 @@
 
 use std::net::IpAddr;
 
+use super::error::ErrorCode;
 use roundel_base::access::{Caller, Scope};
 
 use crate::asker::Asker;
-use crate::method::{Args, Method, Outcome, Run, Verb};
+use crate::method::Method;
 use crate::program::Callee;
 use crate::relay::{Answering, Ask, Audit, EntryKind, Log, PASS};
-use crate::{Backend, Failure, Service};
+use crate::{Backend, Service};
 
 /// A call that is under way. It is also recorded if it is dropped because its client disconnects.
-pub(crate) struct Pending<'a> {
+struct Pending<'a> {
     log: &'a Log,
     /// None once it is recorded.
     call: Option<Subject>,
@@ -28,25 +29,36 @@ struct Subject {
 }
 
 impl<B: Backend> Service<B> {
-    /// Begins the record of a permitted call; none if the call is not recorded.
-    pub(crate) fn begin_audit(
+    /// Runs a permitted call of `method`, and records how it ended if the method is audited.
+    pub(crate) async fn run_audited<T, E, F>(
         &self,
         method: &Method,
-        args: &Args<'_>,
         asker: &Asker,
-    ) -> Option<Pending<'_>> {
+        is_dry: bool,
+        run: impl FnOnce() -> F,
+    ) -> Result<T, E>
+    where
+        E: ErrorCode,
+        F: Future<Output = Result<T, E>>,
+    {
         let log = &self.facts().log;
-        (log.is_on() && is_audited(method) && !is_dry(method, args, asker)).then(|| Pending {
+        let pending = (log.is_on() && is_audited(method) && !is_dry).then(|| Pending {
             log,
             call: Some(Subject::new(method, asker)),
-        })
+        });
+        let result = run().await;
+        if let Some(pending) = pending {
+            let code = result.as_ref().err().map(E::error_code);
+            Box::pin(pending.finish(code)).await;
+        }
+        result
     }
 
     /// Records that a caller may not make a call. The log limits such lines for each address.
-    pub(crate) fn audit_refusal(&self, callee: &Callee, asker: &Asker, refusal: &Failure) {
+    pub(super) fn audit_refusal(&self, callee: &Callee, asker: &Asker, code: i64) {
         let log = &self.facts().log;
         if let Some(method) = callee.built_in().filter(|it| log.is_on() && is_audited(it)) {
-            let how = format!("refused ({})", refusal.code);
+            let how = format!("refused ({code})");
             drop(Subject::new(method, asker).record(log, EntryKind::Refusal, &how));
         }
     }
@@ -54,10 +66,10 @@ impl<B: Backend> Service<B> {
 
 impl Pending<'_> {
     /// Records how the call ended.
-    pub(crate) async fn finish(mut self, outcome: &Outcome) {
-        let how = match outcome {
-            Ok(_) => "done".to_owned(),
-            Err(failure) => format!("failed ({})", failure.code),
+    async fn finish(mut self, error_code: Option<i64>) {
+        let how = match error_code {
+            None => "done".to_owned(),
+            Some(code) => format!("failed ({code})"),
         };
         if let Some(call) = self.call.take() {
             // A log that has stopped does not fail the call.
@@ -98,13 +110,6 @@ impl Subject {
         let text = format!("{method} by {who}: {how}{from}");
         log.ask(Ask::Audit(Audit { kind, source, text }))
     }
-}
-
-/// Any request can ask for a dry run, and `set_program` has a parameter of its own for it.
-fn is_dry(method: &Method, args: &Args<'_>, asker: &Asker) -> bool {
-    let has_parameter = matches!(method.run, Run::Program(Verb::SetProgram));
-    asker.dry.is_some()
-        || (has_parameter && args.raw("dry").and_then(|it| it.as_bool()) == Some(true))
 }
 
 fn is_audited(method: &Method) -> bool {

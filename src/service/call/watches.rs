@@ -15,6 +15,7 @@ use std::time::Duration;
 
 use tokio::sync::{Notify, SemaphorePermit};
 
+use super::error::ExecuteError;
 use roundel_base::call::{Call, CallError, Reply, StrongCall, StrongReply};
 use roundel_base::limit;
 use roundel_base::strong::PREFIX;
@@ -24,7 +25,7 @@ use roundel_script::Later;
 
 use crate::quota::Overload;
 use crate::race;
-use crate::{Backend, Failure, Service};
+use crate::{Backend, Service};
 
 /// The shared watch waits this long at a time. It outlives its last client by no more.
 const SHARED_WAIT: Duration = Duration::from_secs(10);
@@ -115,7 +116,7 @@ impl<B: Backend> Service<B> {
     pub(super) async fn watch(
         &self,
         watch: Watch,
-    ) -> Result<(Reply, Option<SemaphorePermit<'_>>), Failure> {
+    ) -> Result<(Reply, Option<SemaphorePermit<'_>>), ExecuteError> {
         let ask = |wait| self.board.call(call(&watch.prefix, watch.since, wait));
         let Some(ticket) = &self.ticket else {
             return Ok((ask(watch.wait).await?, None));
@@ -153,7 +154,7 @@ impl<B: Backend> Service<B> {
     pub(super) async fn watch_key(
         &self,
         mut watch: Watch,
-    ) -> Result<(Reply, Option<SemaphorePermit<'_>>), Failure> {
+    ) -> Result<(Reply, Option<SemaphorePermit<'_>>), ExecuteError> {
         let now = || (self.facts().entrance.now)().time;
         let until = now() + watch.wait;
         loop {

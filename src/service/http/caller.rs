@@ -14,7 +14,7 @@ use serde::Serialize;
 use serde_json::value::{RawValue, to_raw_value};
 use tokio::sync::watch;
 
-use roundel_base::access::{Access, Caller, Scope, granted, may};
+use roundel_base::access::{Access, Caller, Scope};
 use roundel_base::id::Id;
 use roundel_base::sync::lock;
 use roundel_base::time::Now;
@@ -283,20 +283,6 @@ impl<B: Backend> Service<B> {
             }),
             Err(error) => refuse(401, error.to_string()),
         }
-    }
-
-    /// Decides whether a caller may make a call of that scope.
-    ///
-    /// # Errors
-    /// -32002 with the next step.
-    pub(crate) fn permit(&self, caller: Caller, needed: Scope) -> Result<(), Failure> {
-        may(caller, needed, self.keys().access)
-            .map_err(|refusal| Failure::new(Code::Unauthorized, refusal.to_string()))
-    }
-
-    /// Returns the highest scope that a caller has on this board.
-    pub(crate) fn granted(&self, caller: Caller) -> Scope {
-        granted(caller, self.keys().access)
     }
 
     /// Answers with a challenge.

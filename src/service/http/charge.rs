@@ -1,18 +1,14 @@
-//! Runs a request within the limits of its source (`quota`).
-//!
-//! The request runs on a clone of the service that carries its [`Ticket`]. So every call that the
-//! request leads to is charged to the same source, also through a batch, an alias or a script.
+//! Charges an HTTP request and its answer to their source. `call/charge` holds the ticket.
 
 use std::sync::Arc;
 
 use roundel_base::access::Caller;
-use roundel_base::limit;
 
 use super::caller::Entry;
 use crate::exchange::{Answer, Fields, Request};
-use crate::method::Outcome;
-use crate::quota::{Class, Connection, Overload, Quota, RequestMemory, Source, Ticket};
-use crate::race;
+
+use crate::quota::{Connection, Overload, RequestMemory, Source, has_credentials};
+
 use crate::visitor::is_here;
 use crate::{Backend, Service};
 
@@ -30,48 +26,25 @@ pub struct Arrival {
     pub connection: Option<Arc<dyn Connection>>,
 }
 
-/// A service that charges all work to one ticket, and closes the ticket when this is dropped.
-pub(crate) struct Charged<B>(pub(crate) Service<B>);
-
-impl<B> Drop for Charged<B> {
-    fn drop(&mut self) {
-        if let Some(ticket) = &self.0.ticket {
-            ticket.close();
-        }
-    }
-}
-
 impl Entry {
     /// Returns whether the caller has shown the cluster key, a token or the owner's session.
     pub fn is_authenticated(&self) -> bool {
-        let caller = self.visitor.as_ref().map(|visitor| visitor.caller);
-        matches!(
-            caller,
-            Ok(Caller::Member | Caller::Token(_) | Caller::Owner)
-        )
+        self.caller().is_some_and(has_credentials)
+    }
+
+    fn caller(&self) -> Option<Caller> {
+        self.visitor.as_ref().ok().map(|visitor| visitor.caller)
     }
 }
 
 impl Source {
     /// The source of a request whose transport exempts only this board itself.
     pub fn of(request: &Request, entry: &Entry) -> Self {
-        Source {
-            address: request.from.ip().to_canonical(),
-            class: match (is_here(request), entry.is_authenticated()) {
-                (true, _) => Class::Exempt,
-                (false, true) => Class::Authenticated,
-                (false, false) => Class::Unauthenticated,
-            },
-        }
+        Source::new(request.from.ip(), is_here(request), entry.caller())
     }
 }
 
 impl<B: Backend> Service<B> {
-    /// The limits of this board.
-    pub fn quota(&self) -> &Quota {
-        &self.shared.quota
-    }
-
     /// As [`Service::attend`], within the limits of the request's source.
     pub async fn attend_charged(
         &self,
@@ -110,73 +83,6 @@ impl<B: Backend> Service<B> {
     pub(super) fn overloaded(&self, overload: Overload) -> Answer {
         let answer = self.refuse_with(503, &overload.to_string());
         answer.with("Retry-After", "1")
-    }
-
-    pub(super) fn charged(
-        &self,
-        source: Source,
-        request: Option<RequestMemory>,
-        connection: Option<Arc<dyn Connection>>,
-    ) -> Charged<B> {
-        let quota = self.shared.quota.clone();
-        Charged(Service {
-            board: self.board.clone(),
-            shared: self.shared.clone(),
-            ticket: Some(Ticket::new(quota, source, request, connection)),
-        })
-    }
-
-    /// The service for a request of `bytes` bytes that another board has passed on. That board has
-    /// charged its client; here the waits of all such requests count as those of one source.
-    pub(crate) fn charged_as_relayed(&self, bytes: usize) -> Charged<B> {
-        let source = Source {
-            address: [0, 0, 0, 0].into(),
-            class: Class::Unauthenticated,
-        };
-        let service = self.charged(source, None, None);
-        service.0.keep(bytes);
-        service
-    }
-
-    /// Waits for the work permit of a new request.
-    pub(super) async fn begin_work(&self, is_heavy: bool) -> Result<(), Overload> {
-        let Some(ticket) = &self.ticket else {
-            return Ok(());
-        };
-        ticket.need_permit(is_heavy);
-        let resumed = race(ticket.resume(), self.sleep(limit::OPERATION_TIME_MAX)).await;
-        resumed.ok_or(Overload::Work)
-    }
-
-    /// Waits for a heavy permit, in exchange for the light one.
-    pub(crate) async fn begin_heavy_work(&self) -> Result<(), Overload> {
-        let Some(ticket) = &self.ticket else {
-            return Ok(());
-        };
-        ticket.make_heavy()?;
-        // Without a time limit: the other requests of a batch would run without a permit.
-        ticket.resume().await;
-        Ok(())
-    }
-
-    /// Records that the request keeps `bytes` more bytes until it is answered.
-    pub(crate) fn keep(&self, bytes: usize) {
-        if let Some(ticket) = &self.ticket {
-            ticket.keep(bytes);
-        }
-    }
-
-    /// Runs a script without the request's work permit. Scripts have limits of their own, and a
-    /// slow one must not delay puts and gets.
-    pub(crate) async fn without_permit(&self, run: impl Future<Output = Outcome>) -> Outcome {
-        let Some(ticket) = &self.ticket else {
-            return run.await;
-        };
-        let pause = ticket.pause();
-        let outcome = run.await;
-        drop(pause);
-        ticket.resume().await;
-        outcome
     }
 
     /// Charges an answer, and the reply that is posted with it, until they are sent.

@@ -4,6 +4,7 @@
 //! request needs credentials and TLS, unless it comes from the board itself. The check is made for
 //! all transports when the caller is identified, so a new route is closed unless it is listed here.
 
+use crate::call::ExecuteError;
 use roundel_base::access::Caller;
 use roundel_wire::jsonrpc::{Code, Message};
 
@@ -14,11 +15,6 @@ use crate::visitor::{Refusal, is_here, is_private, refuse};
 use crate::{Backend, Failure, Service};
 
 const FEED: &str = "/presentation/events";
-const NEEDS_CREDENTIALS: &str =
-    "this ring is private; use --key FILE, or send a token or log in over https://";
-const NEEDS_TLS: &str = "this ring is private and answers only over TLS; use https://";
-const BECAME_PRIVATE: &str = "the ring became private while this request ran, so its result is \
-                              withheld; ask again with credentials over https://";
 
 impl<B: Backend> Service<B> {
     /// Checks a request against the rules of a private ring.
@@ -26,10 +22,9 @@ impl<B: Backend> Service<B> {
     /// # Errors
     /// 401 with the next step.
     pub(super) fn admit_private(&self, request: &Request, caller: Caller) -> Result<(), Refusal> {
-        match self.is_locked_for(request, caller) && !is_public(request) {
-            false => Ok(()),
-            true if matches!(caller, Caller::Stranger { .. }) => refuse(401, NEEDS_CREDENTIALS),
-            true => refuse(401, NEEDS_TLS),
+        match self.check_privacy(caller, is_private(request)) {
+            Err(denial) if !is_public(request) => refuse(401, denial.to_string()),
+            _ => Ok(()),
         }
     }
 
@@ -39,15 +34,16 @@ impl<B: Backend> Service<B> {
     /// # Errors
     /// 503, because the request may have been carried out.
     pub(super) fn admit_result(&self, request: &Request, caller: Caller) -> Result<(), Refusal> {
-        match self.admit_private(request, caller).is_ok() || sets_privacy(request, caller) {
+        let may_see = self.may_see_result(caller, is_private(request), || sets_privacy(request));
+        match may_see || is_public(request) {
             true => Ok(()),
-            false => refuse(503, BECAME_PRIVATE),
+            false => refuse(503, ExecuteError::Withheld.to_string()),
         }
     }
 
     /// Returns whether the ring is private and this caller may see only what is public.
     pub(crate) fn is_locked_for(&self, request: &Request, caller: Caller) -> bool {
-        self.is_private() && (matches!(caller, Caller::Stranger { .. }) || !is_private(request))
+        self.check_privacy(caller, is_private(request)).is_err()
     }
 
     /// Checks that a result may be posted to the caller's host, which happens without TLS.
@@ -82,10 +78,10 @@ fn is_public(request: &Request) -> bool {
 }
 
 /// Returns whether this is the very call that made the ring private. Its result holds no value.
-fn sets_privacy(request: &Request, caller: Caller) -> bool {
+fn sets_privacy(request: &Request) -> bool {
     let Ok(Message::Single(Ok(call))) = Message::parse(&request.body) else {
         return false;
     };
     let name = call.method.trim_start_matches('_');
-    caller == Caller::Member && matches!(name, "set_private" | "set-private")
+    matches!(name, "set_private" | "set-private")
 }

@@ -82,6 +82,15 @@ enum Target {
     Script(Arc<Script>),
 }
 
+impl From<&'static Method> for Callee {
+    fn from(method: &'static Method) -> Self {
+        Callee {
+            alias: None,
+            target: Target::BuiltIn(method),
+        }
+    }
+}
+
 impl Callee {
     /// What a caller must be allowed to do.
     pub(super) fn scope(&self) -> Scope {

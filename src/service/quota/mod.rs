@@ -27,6 +27,7 @@ pub use ticket::Connection;
 pub(crate) use ticket::Ticket;
 
 use pool::Pool;
+use roundel_base::access::Caller;
 use roundel_base::endpoint::IpAddr;
 use roundel_base::limit;
 use roundel_wire::jsonrpc::Code;
@@ -70,6 +71,26 @@ pub struct Source {
     pub address: IpAddr,
     /// Which limits apply.
     pub class: Class,
+}
+
+impl Source {
+    /// Classifies a sender. `is_local`: it runs on this board. `caller` is none if its credentials
+    /// were refused.
+    pub(crate) fn new(address: IpAddr, is_local: bool, caller: Option<Caller>) -> Self {
+        Source {
+            address: address.to_canonical(),
+            class: match (is_local, caller.is_some_and(has_credentials)) {
+                (true, _) => Class::Exempt,
+                (false, true) => Class::Authenticated,
+                (false, false) => Class::Unauthenticated,
+            },
+        }
+    }
+}
+
+/// Returns whether a caller belongs to [`Class::Authenticated`].
+pub(crate) fn has_credentials(caller: Caller) -> bool {
+    matches!(caller, Caller::Member | Caller::Token(_) | Caller::Owner)
 }
 
 /// Which limits apply to a source.
@@ -223,7 +244,10 @@ impl Quota {
     }
 
     /// Charges a large answer until all of it is sent or its connection has ended.
-    pub(crate) fn hold_answer(&self, source: Source, body: Bytes) -> Result<Bytes, Overload> {
+    ///
+    /// # Errors
+    /// When the memory for answers is used up.
+    pub fn hold_answer(&self, source: Source, body: Bytes) -> Result<Bytes, Overload> {
         if body.len() <= FREE_ANSWER_BYTES_MAX {
             return Ok(body);
         }

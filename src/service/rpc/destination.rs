@@ -18,6 +18,7 @@ use std::task::Poll;
 
 use bytes::Bytes;
 use serde::Serialize;
+use serde_json::json;
 use serde_json::value::{RawValue, to_raw_value};
 
 use roundel_base::access::{Caller, Scope};
@@ -32,7 +33,10 @@ use roundel_script::Later;
 use roundel_wire::jsonrpc::{Code, Dest, Json, Request, Response};
 
 use crate::asker::Asker;
+use crate::call::wait::may_wait;
+use crate::call::watches::Watch;
 use crate::method::Outcome;
+use crate::program::params_of;
 use crate::{Backend, Failure, Service, race};
 
 /// Room for the envelope of a relayed request in a frame.
@@ -119,6 +123,49 @@ impl<B: Backend> Service<B> {
         asker: Asker,
     ) -> Later<'a, Outcome> {
         Box::pin(async move { self.dispatch(&request, &asker).await })
+    }
+
+    /// Runs a request that has a `dest` or a quorum.
+    pub(super) async fn ask_other_boards(&self, request: &Request<'_>, asker: &Asker) -> Outcome {
+        let is_redirected =
+            matches!(request.dest, Dest::Node(_)) && !request.forward && !request.is_for_several();
+        let call = self
+            .waiting_call(request)
+            .filter(|(call, _)| may_wait(call) && !is_redirected);
+        let Some((call, is_exact)) = call else {
+            return self.spread(request, asker).await;
+        };
+        self.permit_request(request, asker.caller)?;
+        let Some(watch) = Watch::of(&call) else {
+            self.keep_copies(&call);
+            return self.waiting(self.spread(request, asker)).await;
+        };
+        // Every board sees the same changes. So the watch waits here, where its client is charged,
+        // and the other boards are asked once there is something to tell.
+        let mut params = json!({"prefix": watch.prefix, "since": watch.since.0, "wait_s": 0});
+        if is_exact {
+            params["exact"] = true.into();
+        }
+        let text = params.to_string();
+        self.call_waiting(call, is_exact).await?;
+        let params = Json::parse(&text).ok();
+        let request = Request {
+            params: params.map(params_of).unwrap_or_default(),
+            params_text: params,
+            ..request.clone()
+        };
+        self.spread(&request, asker).await
+    }
+
+    /// Runs a request on the boards that it names.
+    async fn spread(&self, request: &Request<'_>, asker: &Asker) -> Outcome {
+        if request.is_for_several() || request.dest == Dest::All {
+            self.begin_heavy_work().await?;
+        }
+        match request.is_for_several() {
+            true => self.several(request, asker).await,
+            false => self.dispatch(request, asker).await,
+        }
     }
 
     /// The first board that is there of those that keep a key.

@@ -23,7 +23,7 @@ use bytes::Bytes;
 use serde_json::value::RawValue;
 
 use roundel_base::access::{Caller, Scope};
-use roundel_base::call::{Call, Reply};
+
 use roundel_base::limit;
 use roundel_base::sync::lock;
 use roundel_security::rnd1::body_digest;
@@ -32,7 +32,8 @@ use roundel_wire::jsonrpc::{
 };
 
 use super::asker::Asker;
-use super::method::{Args, Method, Outcome, Run};
+use super::call::{CallOptions, check_secret};
+use super::method::{Args, Method, Outcome, Run, Verb, watches_one_key};
 use super::visitor::Visitor;
 use super::{Backend, Failure, Service};
 
@@ -191,14 +192,8 @@ impl<B: Backend> Service<B> {
     /// # Errors
     /// -32002 with the next step.
     pub(super) fn refuse_secret(&self, method: &str) -> Result<(), Failure> {
-        match self.resolve(method).and_then(|callee| callee.secret()) {
-            Some(name) => Err(Failure::new(
-                Code::Unauthorized,
-                format!(
-                    "{name} has to do with a secret, which others could read on its way; ask the \
-                     board itself, on its own machine or over https://",
-                ),
-            )),
+        match self.resolve(method) {
+            Some(callee) => Ok(check_secret(&callee)?),
             None => Ok(()),
         }
     }
@@ -428,7 +423,7 @@ impl<B: Backend> Service<B> {
         caller: Caller,
     ) -> Result<(), Failure> {
         match self.resolve(&request.method) {
-            Some(callee) => self.permit(caller, callee.scope()),
+            Some(callee) => Ok(self.permit(caller, callee.scope())?),
             None => Ok(()),
         }
     }
@@ -438,16 +433,8 @@ impl<B: Backend> Service<B> {
         let Some(callee) = self.resolve(&request.method) else {
             return Err(self.unknown_method(&request.method));
         };
-        let outcome = match self.permit(asker.caller, callee.scope()) {
-            Ok(()) => self.call_name(&callee, request, asker).await,
-            Err(refused) => {
-                self.audit_refusal(&callee, asker, &refused);
-                Err(refused)
-            }
-        };
-        let code = outcome.as_ref().err().map_or(0, |failure| failure.code);
-        roundel_telemetry::count_request(callee.label(), code);
-        outcome
+        let run = || self.call_name(&callee, request, asker);
+        self.run_authorized(&callee, asker, run).await
     }
 
     /// Binds the parameters and carries the method out.
@@ -458,12 +445,9 @@ impl<B: Backend> Service<B> {
         asker: &Asker,
     ) -> Outcome {
         let args = Args::bind(method, request)?;
-        let audit = self.begin_audit(method, &args, asker);
-        let outcome = self.run_bound(method, &args, asker).await;
-        if let Some(audit) = audit {
-            Box::pin(audit.finish(&outcome)).await;
-        }
-        outcome
+        let is_dry = is_dry(method, &args, asker);
+        let run = || self.run_bound(method, &args, asker);
+        self.run_audited(method, asker, is_dry, run).await
     }
 
     async fn run_bound(&self, method: &Method, args: &Args<'_>, asker: &Asker) -> Outcome {
@@ -473,25 +457,11 @@ impl<B: Backend> Service<B> {
             Run::Later(begin) => begin(self.facts(), args)?.await,
             Run::Board { call, result } => {
                 let call = call(args)?;
-                if matches!(call, Call::Overview) {
-                    return result(self.facts(), args, Reply::Overview(self.overview().await?));
-                }
-                if method.scope != Scope::Write || !self.has_triggers() {
-                    let reply = self.call_board(call, args).await?;
-                    return result(self.facts(), args, reply);
-                }
-                let skips_triggers = args.skips_triggers()?;
-                if skips_triggers && self.granted(asker.caller) < Scope::Admin {
-                    return Err(Failure::new(
-                        Code::Unauthorized,
-                        "only an administrator may write without firing triggers; log in as the \
-                         owner, or use --key FILE",
-                    ));
-                }
-                let reply = self.call_board(call.clone(), args).await?;
-                if !skips_triggers {
-                    self.tell_triggers(&call, &reply, asker.hops).await;
-                }
+                let options = CallOptions {
+                    skips_triggers: args.skips_triggers()?,
+                    watches_one_key: watches_one_key(&call, args),
+                };
+                let reply = self.call_board(method, call, options, asker).await?;
                 result(self.facts(), args, reply)
             }
         }
@@ -519,6 +489,13 @@ impl<B: Backend> Service<B> {
             format!("no method '{shown}' is known; {hint}"),
         )
     }
+}
+
+/// Any request can ask for a dry run, and `set_program` has a parameter of its own for it.
+fn is_dry(method: &Method, args: &Args<'_>, asker: &Asker) -> bool {
+    let has_parameter = matches!(method.run, Run::Program(Verb::SetProgram));
+    asker.dry.is_some()
+        || (has_parameter && args.raw("dry").and_then(|it| it.as_bool()) == Some(true))
 }
 
 fn requests<'m, 'a>(message: &'m Message<'a>) -> &'m [Result<Request<'a>, Invalid<'a>>] {

@@ -1,0 +1,77 @@
+//! Authorisation: the caller's scope, the rules of a private ring, and methods with secrets.
+
+use roundel_base::access::{Caller, Refusal, Scope, granted, may};
+
+use crate::program::Callee;
+use crate::{Backend, Service};
+
+/// The reason why a caller may not make a call. Nothing was done.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Denial {
+    /// The caller's scope is too small.
+    #[error(transparent)]
+    Scope(#[from] Refusal),
+    /// The ring is private, and the caller has shown no credentials.
+    #[error("this ring is private; use --key FILE, or send a token or log in over https://")]
+    NeedsCredentials,
+    /// The ring is private, and the call came in clear text.
+    #[error("this ring is private and answers only over TLS; use https://")]
+    NeedsTls,
+    /// The method of this name takes or returns a secret, and other hosts could read it.
+    #[error(
+        "{0} has to do with a secret, which others could read on its way; ask the board itself, \
+         on its own machine or over https://"
+    )]
+    Secret(&'static str),
+    /// The caller asked to skip triggers, and is no administrator.
+    #[error(
+        "only an administrator may write without firing triggers; log in as the owner, or use \
+         --key FILE"
+    )]
+    SkipsTriggers,
+}
+
+impl<B: Backend> Service<B> {
+    /// Decides whether a caller may make a call of that scope.
+    pub(crate) fn permit(&self, caller: Caller, needed: Scope) -> Result<(), Denial> {
+        Ok(may(caller, needed, self.keys().access)?)
+    }
+
+    /// Returns the highest scope that a caller has on this board.
+    pub(crate) fn granted(&self, caller: Caller) -> Scope {
+        granted(caller, self.keys().access)
+    }
+
+    /// Checks that the ring is public, or that the caller is authenticated and other hosts cannot
+    /// read the call.
+    pub(crate) fn check_privacy(
+        &self,
+        caller: Caller,
+        is_confidential: bool,
+    ) -> Result<(), Denial> {
+        match (self.is_private(), caller) {
+            (true, Caller::Stranger { .. }) => Err(Denial::NeedsCredentials),
+            (true, _) if !is_confidential => Err(Denial::NeedsTls),
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns whether a result may be sent: the ring may have become private while the call ran.
+    /// The call that made it private is exempt, because its result holds no value.
+    pub(crate) fn may_see_result(
+        &self,
+        caller: Caller,
+        is_confidential: bool,
+        sets_privacy: impl FnOnce() -> bool,
+    ) -> bool {
+        self.check_privacy(caller, is_confidential).is_ok()
+            || (caller == Caller::Member && sets_privacy())
+    }
+}
+
+/// Checks that a method neither takes nor returns a secret, for a call that other hosts can read.
+pub(crate) fn check_secret(callee: &Callee) -> Result<(), Denial> {
+    callee
+        .secret()
+        .map_or(Ok(()), |name| Err(Denial::Secret(name)))
+}

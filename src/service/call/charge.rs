@@ -1,0 +1,115 @@
+//! Runs a request within the limits of its source (`quota`).
+//!
+//! The request runs on a clone of the service that carries its [`Ticket`]. So every call that the
+//! request leads to is charged to the same source, also through a batch, an alias or a script.
+
+use std::sync::Arc;
+
+use roundel_base::call::{Call, StrongCall};
+use roundel_base::limit;
+use roundel_base::strong::request::Step;
+
+use crate::method::Outcome;
+use crate::quota::{Class, Connection, Overload, Quota, RequestMemory, Source, Ticket};
+use crate::{Backend, Service, race};
+
+/// A service that charges all work to one ticket, and closes the ticket when this is dropped.
+pub(crate) struct Charged<B>(pub(crate) Service<B>);
+
+impl<B> Drop for Charged<B> {
+    fn drop(&mut self) {
+        if let Some(ticket) = &self.0.ticket {
+            ticket.close();
+        }
+    }
+}
+
+impl<B: Backend> Service<B> {
+    /// The limits of this board.
+    pub fn quota(&self) -> &Quota {
+        &self.shared.quota
+    }
+
+    pub(crate) fn charged(
+        &self,
+        source: Source,
+        request: Option<RequestMemory>,
+        connection: Option<Arc<dyn Connection>>,
+    ) -> Charged<B> {
+        let quota = self.shared.quota.clone();
+        Charged(Service {
+            board: self.board.clone(),
+            shared: self.shared.clone(),
+            ticket: Some(Ticket::new(quota, source, request, connection)),
+        })
+    }
+
+    /// The service for a request of `bytes` bytes that another board has passed on. That board has
+    /// charged its client; here the waits of all such requests count as those of one source.
+    pub(crate) fn charged_as_relayed(&self, bytes: usize) -> Charged<B> {
+        let source = Source {
+            address: [0, 0, 0, 0].into(),
+            class: Class::Unauthenticated,
+        };
+        let service = self.charged(source, None, None);
+        service.0.keep(bytes);
+        service
+    }
+
+    /// Waits for the work permit of a new request.
+    pub(crate) async fn begin_work(&self, is_heavy: bool) -> Result<(), Overload> {
+        let Some(ticket) = &self.ticket else {
+            return Ok(());
+        };
+        ticket.need_permit(is_heavy);
+        let resumed = race(ticket.resume(), self.sleep(limit::OPERATION_TIME_MAX)).await;
+        resumed.ok_or(Overload::Work)
+    }
+
+    /// Waits for a heavy permit, in exchange for the light one.
+    pub(crate) async fn begin_heavy_work(&self) -> Result<(), Overload> {
+        let Some(ticket) = &self.ticket else {
+            return Ok(());
+        };
+        ticket.make_heavy()?;
+        // Without a time limit: the other requests of a batch would run without a permit.
+        ticket.resume().await;
+        Ok(())
+    }
+
+    /// Records that the request keeps `bytes` more bytes until it is answered.
+    pub(crate) fn keep(&self, bytes: usize) {
+        if let Some(ticket) = &self.ticket {
+            ticket.keep(bytes);
+        }
+    }
+
+    /// Runs a script without the request's work permit. Scripts have limits of their own, and a
+    /// slow one must not delay puts and gets.
+    pub(crate) async fn without_permit(&self, run: impl Future<Output = Outcome>) -> Outcome {
+        let Some(ticket) = &self.ticket else {
+            return run.await;
+        };
+        let pause = ticket.pause();
+        let outcome = run.await;
+        drop(pause);
+        ticket.resume().await;
+        outcome
+    }
+}
+
+/// Returns the bytes of the values in a call. They are charged in place of a request's text.
+pub(super) fn payload_bytes(call: &Call) -> usize {
+    match call {
+        Call::Put { value, .. }
+        | Call::Strong(
+            StrongCall::Lock { value, .. }
+            | StrongCall::Write {
+                step: Step::Put(_, value, _),
+                ..
+            },
+        ) => value.bytes().len(),
+        Call::Strong(StrongCall::Transact(transaction)) => transaction.value_bytes(),
+        _ => 0,
+    }
+}

@@ -1,0 +1,114 @@
+//! Maps a call to the built-in method that makes it. The method's entry in the table gives the
+//! call its scope, and its name in the request counter and the audit log.
+
+use roundel_base::call::{Call, StrongCall};
+use roundel_base::strong::request::Step;
+
+/// Returns the name of the method that makes this call; none if only the service itself makes it.
+pub(super) fn method_name(call: &Call) -> Option<&'static str> {
+    Some(match call {
+        Call::Put { .. } => "put",
+        Call::Get { .. } => "get",
+        Call::Remove { .. } => "remove",
+        Call::Strong(call) => return strong_method_name(call),
+        Call::ListItems(_) => "list_items",
+        Call::ScanItems(_) => "scan_items",
+        Call::FindSuccessor(_) => "find_ring_successor",
+        Call::FindPredecessor(_) => "find_ring_predecessor",
+        Call::Fingers => "get_ring_fingers",
+        Call::Stabilize => "stabilize_ring",
+        Call::InitFingers => "init_ring_fingers",
+        Call::FixFingers => "fix_ring_fingers",
+        Call::Notify { .. } => "ring_notify",
+        Call::Join { .. } => "join_ring",
+        Call::Leave(_) => "leave_ring",
+        Call::Forget { .. } => "remove_node",
+        Call::KeyState => "get_key_state",
+        Call::Accept { .. } => "accept_node",
+        Call::Refuse { .. } => "refuse_node",
+        Call::AskIn => "ask_to_join",
+        Call::MakeCode => "make_join_code",
+        Call::EnterCode { .. } => "enter_join_code",
+        Call::Confirm { .. } => "confirm_cluster",
+        Call::Rotate { without: None } => "rotate_key",
+        Call::Rotate { without: Some(_) } => "revoke_node",
+        Call::SetPrivate(_) => "set_private",
+        Call::Overview => "get_node_state",
+        Call::Pause
+        | Call::Define(_)
+        | Call::Touched { .. }
+        | Call::Wrote { .. }
+        | Call::Parallel { .. }
+        | Call::Raised { .. }
+        | Call::Ran { .. }
+        | Call::Duties
+        | Call::SetDelay { .. }
+        | Call::Delays
+        | Call::Relay { .. } => return None,
+    })
+}
+
+fn strong_method_name(call: &StrongCall) -> Option<&'static str> {
+    Some(match call {
+        StrongCall::Write { step, .. } => match step {
+            Step::Put(..) => "put",
+            Step::Remove(_) => "remove",
+            Step::Get(_) => return None,
+        },
+        StrongCall::Transact(_) => "transact",
+        StrongCall::Watch { .. } => "watch_items",
+        StrongCall::Lock { .. } => "take_lock",
+        StrongCall::Renew(_) => "renew_lease",
+        StrongCall::End(_) => "end_lease",
+        StrongCall::State => "get_strong_state",
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use roundel_base::id::Id;
+    use roundel_wire::jsonrpc::Message;
+    use serde_json::{Map, Value, json};
+
+    use super::*;
+    use crate::method::{Args, Method, Param, Run, Table, Takes};
+
+    /// Valid parameters of a method: the required ones, and a value for a put.
+    fn params(method: &Method) -> Map<String, Value> {
+        let Takes::Params(params) = method.takes else {
+            return Map::new();
+        };
+        let needed = params.iter().filter(|it| it.required || it.name == "value");
+        let example = |param: &Param| match param.name {
+            "key" | "prefix" | "name" | "value" => json!("strong/a"),
+            "then" => json!([]),
+            "lease" => json!(1),
+            _ if param.kind.contains("hex digits") => json!(Id::ZERO),
+            "code" => json!("1234-5678"),
+            "on" => json!(true),
+            _ => json!("127.0.0.1:1"),
+        };
+        needed.map(|it| (it.name.to_owned(), example(it))).collect()
+    }
+
+    #[test]
+    fn every_call_maps_back_to_the_method_that_makes_it() {
+        for method in Table::standard().methods() {
+            let Run::Board { call, .. } = method.run else {
+                continue;
+            };
+            let request =
+                json!({"jsonrpc": "2.0", "method": method.name, "params": params(method)});
+            let text = request.to_string();
+            let Ok(Message::Single(Ok(request))) = Message::parse(text.as_bytes()) else {
+                panic!("{text}");
+            };
+            let call = Args::bind(method, &request).and_then(|args| call(&args));
+            match call.unwrap_or_else(|failure| panic!("{text}: {}", failure.reason())) {
+                // All views of the state make this call.
+                Call::Overview => assert!(method.reads),
+                call => assert_eq!(method_name(&call), Some(method.name)),
+            }
+        }
+    }
+}
