@@ -10,6 +10,7 @@ use roundel_script::RunId;
 use roundel_script::queue::Source;
 
 use super::Failure;
+use super::cause::RunEvent;
 use super::dry::Dry;
 use super::visitor::Visitor;
 use roundel_wire::jsonrpc::Code;
@@ -29,8 +30,8 @@ pub(super) struct Asker {
     pub(super) waiting: Vec<Arc<str>>,
     /// Nothing is changed: what would be is noted here.
     pub(super) dry: Option<Arc<Dry>>,
-    /// JSON: why something runs that no client has called.
-    pub(super) event: Option<Arc<str>>,
+    /// The timer, trigger, route or event behind a run that no client has called.
+    pub(super) event: Option<Arc<RunEvent>>,
     /// Somebody waits for the answer.
     pub(super) is_awaited: bool,
     /// The timer, trigger or event that has led here, whose writes are counted.
@@ -94,7 +95,7 @@ impl Asker {
     }
 
     /// The timer, trigger or event of that name, which nobody waits for.
-    pub(super) fn of_duty(name: &str, hops: u8, event: String) -> Self {
+    pub(super) fn of_duty(name: &str, hops: u8, event: RunEvent) -> Self {
         Asker {
             hops,
             event: Some(event.into()),

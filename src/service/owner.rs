@@ -138,7 +138,19 @@ struct SessionView {
     fingerprint: Id,
     /// Whose the board becomes: the `first` who comes, or whoever has the code from its `card` or
     /// its `console`.
-    claimed_by: &'static str,
+    claimed_by: ClaimMethod,
+}
+
+/// How the owner claims a board.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
+enum ClaimMethod {
+    /// Without a code: the first visitor becomes the owner.
+    First,
+    /// With the code in a file on the SD card.
+    Card,
+    /// With the code that the board prints on its console.
+    Console,
 }
 
 #[derive(Deserialize)]
@@ -219,7 +231,7 @@ impl<B: Backend> Service<B> {
             "owner-code" => return self.owner_code(request, caller),
             "claim" => {
                 let Claim { code, password } = read(request, r#"{"code": …, "password": …}"#)?;
-                if code.is_none() && self.claimed_by() != "first" {
+                if code.is_none() && self.claimed_by() != ClaimMethod::First {
                     return refused(Refused::WrongCode.into());
                 }
                 Ask::Claim { code, password }
@@ -277,12 +289,14 @@ impl<B: Backend> Service<B> {
     }
 
     /// A ring that has a key is claimed by nobody who just comes by.
-    fn claimed_by(&self) -> &'static str {
+    fn claimed_by(&self) -> ClaimMethod {
         let owner = &self.facts().owner;
         match owner.has_card() {
-            true if !owner.is_claimed() && self.keys().access != Access::Keyed => "first",
-            true => "card",
-            false => "console",
+            true if !owner.is_claimed() && self.keys().access != Access::Keyed => {
+                ClaimMethod::First
+            }
+            true => ClaimMethod::Card,
+            false => ClaimMethod::Console,
         }
     }
 

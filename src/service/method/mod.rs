@@ -29,7 +29,7 @@ pub use argument::Args;
 pub use program::Verb;
 pub use roundel_base::access::Scope;
 pub(crate) use shape::standing;
-pub(crate) use state::{events, shown};
+pub(crate) use state::{View, events, shown};
 pub(crate) use watch::watches_one_key;
 
 use roundel_base::call::{Call, Reply};

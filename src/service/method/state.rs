@@ -60,14 +60,14 @@ pub(super) const METHODS: &[Method] = &[
         "{name, version, cluster, hash, addr, port, state, access, members, fingerprint, \
          medium?, clock_set, problems, image?}",
         "Shows this board.",
-        |facts, _, reply| with_overview(reply, |overview| shown("node", facts, overview)),
+        |facts, _, reply| with_overview(reply, |overview| shown(View::Node, facts, overview)),
     ),
     view(
         "get_cluster_state",
         &["get-cluster-state"],
         "{cluster: {name, id, settled, copies, points, mode, access, private?, nodes: […]}}",
         "Shows the boards of this board's cluster.",
-        |facts, _, reply| with_overview(reply, |overview| shown("cluster", facts, overview)),
+        |facts, _, reply| with_overview(reply, |overview| shown(View::Cluster, facts, overview)),
     ),
     view(
         "get_network_state",
@@ -81,7 +81,7 @@ pub(super) const METHODS: &[Method] = &[
         &["get-node-stats"],
         "{hash, name, uptime_ms, state, items, …, safe_to_unplug, problems, store, counters}",
         "Shows this board's figures and what is wrong with it.",
-        |facts, _, reply| with_overview(reply, |overview| shown("stats", facts, overview)),
+        |facts, _, reply| with_overview(reply, |overview| shown(View::Stats, facts, overview)),
     ),
     Method {
         name: "get_node_events",
@@ -108,19 +108,37 @@ pub(super) const METHODS: &[Method] = &[
     },
 ];
 
-/// What `get_node_state`, `get_cluster_state` and `get_node_stats` answer, by the middle of
-/// their names.
-///
-/// # Panics
-/// Of another name: a mistake of the caller.
-pub(crate) fn shown(name: &str, facts: &Facts, overview: &Overview) -> Outcome {
+/// A view of the board's state that both a method and the page's feed return.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum View {
+    /// The result of `get_node_state`.
+    Node,
+    /// The result of `get_cluster_state`.
+    Cluster,
+    /// The result of `get_node_stats`.
+    Stats,
+}
+
+impl View {
+    /// Returns the name of its event in the feed.
+    pub(crate) fn as_str(self) -> &'static str {
+        match self {
+            View::Node => "node",
+            View::Cluster => "cluster",
+            View::Stats => "stats",
+        }
+    }
+}
+
+/// Writes a view as JSON.
+pub(crate) fn shown(view: View, facts: &Facts, overview: &Overview) -> Outcome {
     #[derive(Serialize)]
     struct State<'a> {
         cluster: ClusterRow<'a>,
     }
     let access = facts.entrance.keys.borrow().access;
-    match name {
-        "node" => json(&NodeStateRow {
+    match view {
+        View::Node => json(&NodeStateRow {
             own: Some(OwnRow {
                 access: access.as_str(),
                 members: overview.members.len().max(1),
@@ -132,11 +150,10 @@ pub(crate) fn shown(name: &str, facts: &Facts, overview: &Overview) -> Outcome {
             }),
             ..node_state(overview)
         }),
-        "cluster" => json(&State {
+        View::Cluster => json(&State {
             cluster: ClusterRow::new(overview, access),
         }),
-        "stats" => json(&StatsRow::new(overview, facts)),
-        other => panic!("there is no view {other}"),
+        View::Stats => json(&StatsRow::new(overview, facts)),
     }
 }
 

@@ -21,32 +21,16 @@ use roundel_wire::jsonrpc::{Code, Json, Request};
 use super::Target;
 use super::book::{Job, Script};
 use super::delay::job_of;
-use super::log::End;
+use super::log::{End, RunOutcome};
 use super::route::params_of;
 use crate::asker::{Asker, Attempt};
+use crate::cause::{RunCause, RunEvent};
 use crate::method::Outcome;
 use crate::race;
 use crate::{Backend, Failure, Service};
 
 /// What runs before a board leaves has so long.
 const LEAVING_TIME: Duration = Duration::from_millis(500);
-
-fn cause_word(cause: &Cause) -> &str {
-    match cause {
-        Cause::Timer { .. } => "timer",
-        Cause::Delay { .. } => "delay",
-        Cause::Written { .. } => "written",
-        Cause::Removed { .. } => "removed",
-        Cause::Sweep { .. } => "sweep",
-        Cause::Expired { .. } => "expired",
-        Cause::Changed { change, .. } => match change {
-            Change::Written(_) => "written",
-            Change::Removed => "removed",
-            Change::Expired => "expired",
-        },
-        Cause::Event { name, .. } => name,
-    }
-}
 
 /// A value as a function sees it: bytes are given in base64.
 fn tree_of(value: &Value) -> Option<Tree> {
@@ -67,13 +51,13 @@ fn can_wait(cause: &Cause) -> bool {
 }
 
 /// The outcome and the reason that the record has.
-fn mishap_words(mishap: Mishap) -> (&'static str, String) {
-    let skipped = |reason: &str| ("skipped", reason.to_owned());
+fn mishap_words(mishap: Mishap) -> (RunOutcome, String) {
+    let skipped = |reason: &str| (RunOutcome::Skipped, reason.to_owned());
     match mishap {
         Mishap::Overlap => skipped("the run before it had not ended"),
         Mishap::Full => skipped("the trigger's queue was full"),
         Mishap::Postponed => (
-            "postponed",
+            RunOutcome::Postponed,
             "its method is paused, busy, or has used this minute's processor time, writes or \
              requests"
                 .to_owned(),
@@ -81,13 +65,13 @@ fn mishap_words(mishap: Mishap) -> (&'static str, String) {
         Mishap::Circle => skipped("8 runs have led to this one: they set off each other"),
         Mishap::Minority => skipped("it needs most of the boards, and too few are there"),
         Mishap::Interrupted(id) => (
-            "interrupted",
+            RunOutcome::Interrupted,
             format!("board {} had begun it, and is gone", id.short()),
         ),
         Mishap::Split(id) => {
             let id = id.short();
             (
-                "split",
+                RunOutcome::Split,
                 format!("it ran here while board {id} was cut off, and maybe there too"),
             )
         }
@@ -100,6 +84,11 @@ fn account(job: &Job) -> &str {
         true => delay::PREFIX,
         false => &job.name,
     }
+}
+
+/// Returns the name that the owner gave a timer, trigger or delay.
+fn public_name(job: &Job) -> &str {
+    job.name.strip_prefix(delay::PREFIX).unwrap_or(&job.name)
 }
 
 /// A run of a script was not begun.
@@ -119,9 +108,9 @@ impl<B: Backend> Service<B> {
     }
 
     async fn due(&self, occasion: &Occasion) -> Ended {
-        let cause = cause_word(&occasion.cause);
         let skip = |reason: &str| {
             let log = &self.desk().log;
+            let cause = RunCause::from(&occasion.cause);
             log.skip(self.now(), &occasion.name, cause, reason);
             Ended::Refused
         };
@@ -174,9 +163,14 @@ impl<B: Backend> Service<B> {
             can_wait: can_wait(&occasion.cause),
             ..Attempt::default()
         });
+        let run_event = RunEvent {
+            cause: RunCause::from(&occasion.cause),
+            via: Some(public_name(job).to_owned()),
+            json: event.to_string(),
+        };
         let asker = Asker {
             attempt: Some(attempt.clone()),
-            ..Asker::of_duty(account(job), occasion.hops, event.to_string())
+            ..Asker::of_duty(account(job), occasion.hops, run_event)
         };
         // A run of a script has a record of its own.
         let (is_script, began) = (self.script_of(job).is_some(), self.now());
@@ -195,7 +189,7 @@ impl<B: Backend> Service<B> {
         let is_recorded = is_script && outcome.as_ref().err().is_none_or(is_of_code);
         if !is_recorded {
             let log = &self.desk().log;
-            let number = log.begin(began, &job.name, cause_word(&occasion.cause), None);
+            let number = log.begin(began, &job.name, RunCause::from(&occasion.cause), None);
             log.end(
                 self.now(),
                 number,
@@ -213,10 +207,10 @@ impl<B: Backend> Service<B> {
         let book = self.book();
         let job = book.as_ref().and_then(|it| it.jobs.get(&*incident.name));
         let cause = match job.map(|job| (&job.event, &job.prefix)) {
-            Some((Some(event), _)) => event,
-            Some((_, Some(_))) => "written",
-            _ if incident.name.starts_with(delay::PREFIX) => "delay",
-            _ => "timer",
+            Some((Some(event), _)) => RunCause::Event(event.clone()),
+            Some((_, Some(_))) => RunCause::Written,
+            _ if incident.name.starts_with(delay::PREFIX) => RunCause::Delay,
+            _ => RunCause::Timer,
         };
         let (outcome, reason) = mishap_words(incident.mishap);
         let log = &self.desk().log;
@@ -276,8 +270,8 @@ impl<B: Backend> Service<B> {
 
     /// What a function is told of its cause.
     async fn event(&self, job: &Job, occasion: &Occasion) -> Tree {
-        let name = job.name.strip_prefix(delay::PREFIX).unwrap_or(&job.name);
-        let mut event = json!({"cause": cause_word(&occasion.cause), "name": name});
+        let name = public_name(job);
+        let mut event = json!({"cause": RunCause::from(&occasion.cause), "name": name});
         if let Some((key, version)) = occasion.cause.key() {
             event["key"] = key.as_str().into();
             event["version"] = version.to_string().into();
@@ -369,13 +363,19 @@ impl<B: Backend> Service<B> {
             hops,
         };
         let _ = self.board.call(raised).await;
-        let mut asker = Asker::of_duty(event, hops, told.to_string());
+        let cause = RunCause::Event(event.to_owned());
+        let run_event = RunEvent {
+            cause: cause.clone(),
+            via: None,
+            json: told.to_string(),
+        };
+        let mut asker = Asker::of_duty(event, hops, run_event);
         asker.source = source.unwrap_or(asker.source);
         let result = RawValue::from_string(told.to_string());
         let result = result.expect("a tree is written as JSON");
         if let Err(failure) = self.follow_routes(event, None, result, &asker).await {
             let log = &self.desk().log;
-            log.skip(self.now(), event, event, &failure.reason());
+            log.skip(self.now(), event, cause, &failure.reason());
         }
     }
 

@@ -13,6 +13,8 @@ use roundel_base::sync::lock;
 use roundel_base::time::{Now, Time, UNSET_BELOW_MS};
 use roundel_script::line_bytes;
 
+use crate::cause::RunCause;
+
 /// Characters of a reason that the record keeps.
 const REASON_CHARS: usize = 400;
 /// Last runs that are kept: a timer has one of its method, and one of its own when it is skipped.
@@ -26,7 +28,7 @@ pub struct Run {
     /// The definition; `job` for code that was posted.
     pub name: String,
     /// Why it began: `call`, `route`, `timer`, `written`, `removed`, `sweep` or an event.
-    pub cause: String,
+    pub(crate) cause: RunCause,
     /// The timer, trigger or route that has called it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub via: Option<String>,
@@ -37,7 +39,7 @@ pub struct Run {
     /// Processor time.
     pub cpu_ms: u64,
     /// `runs`, `done`, `failed`, `skipped` (it was not begun), `interrupted` or `split`.
-    pub outcome: &'static str,
+    pub outcome: RunOutcome,
     /// Why it failed or was skipped.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
@@ -55,6 +57,27 @@ impl Run {
     fn is_like(&self, other: &Run) -> bool {
         self.name == other.name && self.via == other.via
     }
+}
+
+/// The state of a run in the record.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub enum RunOutcome {
+    /// The run has not ended yet.
+    #[serde(rename = "runs")]
+    Running,
+    /// The run succeeded.
+    Done,
+    /// The run ended with an error.
+    Failed,
+    /// The run was due and was not started.
+    Skipped,
+    /// The run could not start yet and will be attempted again.
+    Postponed,
+    /// The board that started the run went offline.
+    Interrupted,
+    /// The run took place during a partition, possibly on both sides.
+    Split,
 }
 
 /// A line that a run has printed.
@@ -96,13 +119,14 @@ impl Log {
     }
 
     /// A run begins. Returns its number.
-    pub(super) fn begin(&self, now: Now, name: &str, cause: &str, via: Option<String>) -> u64 {
-        self.kept().add(now, name, (cause, via), "runs", None)
+    pub(super) fn begin(&self, now: Now, name: &str, cause: RunCause, via: Option<String>) -> u64 {
+        self.kept()
+            .add(now, name, (cause, via), RunOutcome::Running, None)
     }
 
     /// A run that was due was not begun.
-    pub(super) fn skip(&self, now: Now, name: &str, cause: &str, reason: &str) {
-        self.note(now, name, (cause, None), "skipped", reason);
+    pub(super) fn skip(&self, now: Now, name: &str, cause: RunCause, reason: &str) {
+        self.note(now, name, (cause, None), RunOutcome::Skipped, reason);
     }
 
     /// Something else became of a run that was due, by that cause and via that definition.
@@ -110,8 +134,8 @@ impl Log {
         &self,
         now: Now,
         name: &str,
-        why: (&str, Option<String>),
-        outcome: &'static str,
+        why: (RunCause, Option<String>),
+        outcome: RunOutcome,
         reason: &str,
     ) {
         let reason = Some(reason.chars().take(REASON_CHARS).collect());
@@ -135,8 +159,8 @@ impl Log {
         run.cpu_ms = end.cpu.as_millis() as u64;
         run.wrote = end.wrote;
         run.outcome = match end.failed {
-            Some(_) => "failed",
-            None => "done",
+            Some(_) => RunOutcome::Failed,
+            None => RunOutcome::Done,
         };
         let reason = end.failed.as_ref();
         run.reason = reason.map(|reason| reason.chars().take(REASON_CHARS).collect());
@@ -199,8 +223,8 @@ impl Kept {
         &mut self,
         now: Now,
         name: &str,
-        (cause, via): (&str, Option<String>),
-        outcome: &'static str,
+        (cause, via): (RunCause, Option<String>),
+        outcome: RunOutcome,
         reason: Option<String>,
     ) -> u64 {
         self.noted += 1;
@@ -212,7 +236,7 @@ impl Kept {
         self.runs.push_back(Run {
             number: self.noted,
             name: name.to_owned(),
-            cause: cause.to_owned(),
+            cause,
             via,
             time_ms: Some(now.wall.0).filter(|ms| *ms >= UNSET_BELOW_MS),
             ms: None,
@@ -233,9 +257,9 @@ mod tests {
     #[test]
     fn a_run_is_told_with_its_lines_and_its_end() {
         let log = Log::default();
-        let first = log.begin(Now::default(), "wake", "timer", None);
+        let first = log.begin(Now::default(), "wake", RunCause::Timer, None);
         log.print(first, "good morning".into());
-        let other = log.begin(Now::default(), "other", "call", None);
+        let other = log.begin(Now::default(), "other", RunCause::Call, None);
         let failed = Some("no lamp".to_owned());
         let end = End {
             failed,
@@ -246,9 +270,25 @@ mod tests {
         assert_eq!((runs.len(), lines.len(), next), (1, 1, other));
         assert_eq!(
             (runs[0].outcome, runs[0].reason.as_deref()),
-            ("failed", Some("no lamp"))
+            (RunOutcome::Failed, Some("no lamp"))
         );
         assert!(log.after(None, other).0.is_empty());
+    }
+
+    #[test]
+    fn outcomes_keep_their_json_names() {
+        use RunOutcome::{Done, Failed, Interrupted, Postponed, Running, Skipped, Split};
+        let all = [
+            Running,
+            Done,
+            Failed,
+            Skipped,
+            Postponed,
+            Interrupted,
+            Split,
+        ];
+        let names = r#"["runs","done","failed","skipped","postponed","interrupted","split"]"#;
+        assert_eq!(serde_json::to_string(&all).unwrap(), names);
     }
 
     #[test]
@@ -256,7 +296,7 @@ mod tests {
         for length in [0, 1, 1_024] {
             let log = Log::default();
             for _ in 0..2 * limit::SCRIPT_RUNS_KEPT_MAX {
-                let run = log.begin(Now::default(), "chatty", "call", None);
+                let run = log.begin(Now::default(), "chatty", RunCause::Call, None);
                 (0..64).for_each(|_| log.print(run, "x".repeat(length)));
             }
             let kept = log.kept();
@@ -271,12 +311,17 @@ mod tests {
     #[test]
     fn the_last_run_of_a_timer_outlasts_any_number_of_others() {
         let log = Log::default();
-        let woken = log.begin(Now::default(), "wake", "timer", Some("morning".into()));
+        let woken = log.begin(
+            Now::default(),
+            "wake",
+            RunCause::Timer,
+            Some("morning".into()),
+        );
         for _ in 0..1_000 {
-            log.begin(Now::default(), "wake", "call", None);
+            log.begin(Now::default(), "wake", RunCause::Call, None);
         }
         log.end(Now::default(), woken, End::default());
-        assert_eq!(log.last("morning").unwrap().outcome, "done");
+        assert_eq!(log.last("morning").unwrap().outcome, RunOutcome::Done);
         assert_eq!(log.after(Some("morning"), 0).0.len(), 1);
         let lasts = lasts(log.after(None, 0).0);
         assert_eq!(

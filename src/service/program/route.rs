@@ -13,6 +13,7 @@ use roundel_wire::jsonrpc::{Json, Params, Request};
 use super::book::Route;
 use super::define::Way;
 use crate::asker::Asker;
+use crate::cause::{RunCause, RunEvent};
 use crate::method::Outcome;
 use crate::{Backend, Service};
 
@@ -50,7 +51,7 @@ impl<B: Backend> Service<B> {
                 Err(failure) if route.is_event() => {
                     let reason = failure.reason();
                     let log = &self.desk().log;
-                    log.skip(self.now(), &route.name, "route", &reason);
+                    log.skip(self.now(), &route.name, RunCause::Route, &reason);
                 }
                 Err(failure) => return Err(failure),
             }
@@ -83,10 +84,14 @@ impl<B: Backend> Service<B> {
             forward: true,
             ..Request::default()
         };
-        let event = serde_json::json!({"cause": "route", "name": &*route.name}).to_string();
+        let event = || RunEvent {
+            cause: RunCause::Route,
+            via: Some(route.name.to_string()),
+            json: serde_json::json!({"cause": RunCause::Route, "name": &*route.name}).to_string(),
+        };
         let asker = Asker {
             hops: asker.next_hop()?,
-            event: Some(asker.event.clone().unwrap_or_else(|| event.into())),
+            event: Some(asker.event.clone().unwrap_or_else(|| event().into())),
             ..asker.clone()
         };
         self.dispatch_boxed(request, asker).await.map(Some)

@@ -18,10 +18,11 @@ use roundel_wire::jsonrpc::{Code, Json};
 use super::book::Script;
 use super::define::function;
 use super::host::Host;
-use super::log::End;
+use super::log::{End, RunOutcome};
 use super::running::Running;
 use super::turn::{Need, Turn};
 use crate::asker::Asker;
+use crate::cause::RunCause;
 use crate::method::Outcome;
 use crate::race;
 use crate::{Backend, Failure, Service};
@@ -218,21 +219,29 @@ impl<B: Backend> Service<B> {
             true => work.time_max.min(limit::SCRIPT_TIME_WAITED_MAX),
             false => work.time_max,
         };
-        let told = asker.event.as_deref().and_then(cause_of);
-        let (cause, via) = told.unwrap_or_else(|| ("call".to_owned(), None));
+        let (cause, via) = match &asker.event {
+            Some(event) => (event.cause.clone(), event.via.clone()),
+            None => (RunCause::Call, None),
+        };
         let admitted = self.admit(&work, &asker, &account, time_max).await;
         let turn = admitted.inspect_err(|failure| {
             // Whoever calls is told; of what runs by itself the record tells.
             if asker.duty.is_some() && !asker.is_repeated() {
                 let log = &self.desk().log;
-                let why = (cause.as_str(), via.clone());
-                log.note(self.now(), &work.name, why, "skipped", &failure.reason());
+                let why = (cause.clone(), via.clone());
+                log.note(
+                    self.now(),
+                    &work.name,
+                    why,
+                    RunOutcome::Skipped,
+                    &failure.reason(),
+                );
             }
         })?;
         let began = self.now();
-        let number = self.desk().log.begin(began, &work.name, &cause, via);
+        let number = self.desk().log.begin(began, &work.name, cause, via);
         let event = match &asker.event {
-            Some(event) => event.to_string(),
+            Some(event) => event.json.clone(),
             None => called(&work.name),
         };
         let running = Arc::new(Running {
@@ -297,19 +306,9 @@ impl<B: Backend> Service<B> {
 fn called(name: &str) -> String {
     #[derive(Serialize)]
     struct Called<'a> {
-        cause: &'a str,
+        cause: RunCause,
         name: &'a str,
     }
-    let cause = "call";
+    let cause = RunCause::Call;
     serde_json::to_string(&Called { cause, name }).unwrap_or_default()
-}
-
-/// The cause that an event names, and its timer, trigger or route.
-fn cause_of(event: &str) -> Option<(String, Option<String>)> {
-    let members = Json::parse(event).ok()?.members()?;
-    let text = |wanted: &str| {
-        let (_, value) = members.iter().find(|(name, _)| name == wanted)?;
-        Some(value.as_string()?.into_owned())
-    };
-    Some((text("cause")?, text("name")))
 }

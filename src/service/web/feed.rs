@@ -20,7 +20,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::sync::{Notify, mpsc};
 
-use crate::method::{Outcome, shown};
+use crate::method::{Outcome, View, shown};
 use crate::race;
 use crate::{Backend, Service};
 use roundel_base::call::{Event, MemberView, Overview, VotersView};
@@ -173,7 +173,11 @@ impl<B: Backend> Service<B> {
     pub async fn listen(&self, source: IpAddr) -> Option<Subscription> {
         let mut text = format!("retry: {RETRY_MS}\n\n");
         if let Some(overview) = self.overview_soon().await {
-            self.tell(&mut text, &["node", "cluster", "stats"], &overview);
+            self.tell(
+                &mut text,
+                &[View::Node, View::Cluster, View::Stats],
+                &overview,
+            );
         }
         let event = self.tell_events(&mut text, 0).unwrap_or_default();
         self.shared.feed.subscribe(source, text.into(), event)
@@ -219,10 +223,10 @@ impl<B: Backend> Service<B> {
             let ring = Some(ring_of(&overview));
             if ring != told.ring || told.looks.is_multiple_of(LOOKS_PER_CLUSTER) {
                 told.ring = ring;
-                self.tell(&mut text, &["cluster"], &overview);
+                self.tell(&mut text, &[View::Cluster], &overview);
             }
             if told.looks.is_multiple_of(LOOKS_PER_STATS) {
-                self.tell(&mut text, &["node", "stats"], &overview);
+                self.tell(&mut text, &[View::Node, View::Stats], &overview);
             }
         }
         if let Some(number) = self.tell_events(&mut text, told.event) {
@@ -231,9 +235,9 @@ impl<B: Backend> Service<B> {
         text.into()
     }
 
-    fn tell(&self, text: &mut String, names: &[&str], overview: &Overview) {
-        for name in names {
-            write_message(text, name, shown(name, self.facts(), overview));
+    fn tell(&self, text: &mut String, views: &[View], overview: &Overview) {
+        for &view in views {
+            write_message(text, view.as_str(), shown(view, self.facts(), overview));
         }
     }
 
