@@ -20,11 +20,11 @@ use tokio::time::Instant;
 use super::datadir::write_atomically;
 use roundel_base::endpoint::IpAddr;
 use roundel_base::limit;
-use roundel_base::owner::Credential;
+use roundel_base::owner::{Credential, Refused};
 use roundel_base::sync::lock;
 use roundel_base::text::without_mark;
 use roundel_base::time::Time;
-use roundel_proto::owner::{CODE_BYTES, Code, Owner, Refused, TOKEN_BYTES, Token, check_length};
+use roundel_proto::owner::{CODE_BYTES, Code, Owner, TOKEN_BYTES, Token, check_length};
 use roundel_security::password::{self, PasswordError, SALT_BYTES};
 use roundel_service::owner::{Ask, Begun, Desk, DeskError};
 

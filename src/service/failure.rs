@@ -149,11 +149,11 @@ impl From<TransactionTooLarge> for Failure {
 /// Returns the JSON-RPC code of an error of the board.
 pub(crate) fn code_of(error: &CallError) -> Code {
     match error {
-        CallError::Unavailable { .. } => Code::Unavailable,
+        CallError::Unavailable { .. } | CallError::NotServed { .. } => Code::Unavailable,
         CallError::NotFound | CallError::Over(_) | CallError::UnknownNode(_) => Code::NotFound,
         CallError::Full | CallError::NoRoom(_) | CallError::TooLarge { .. } => Code::TooLarge,
         CallError::Unmet { .. } => Code::Unmet,
-        CallError::Invalid(_) => Code::InvalidParams,
+        CallError::Invalid(_) | CallError::Rejected(_) => Code::InvalidParams,
         CallError::Internal(_) => Code::InternalError,
     }
 }
@@ -179,6 +179,16 @@ impl From<CallError> for Failure {
                     absent,
                 },
             ),
+            CallError::NotServed { reason, outcome } => Failure::with(
+                code,
+                &Shortfall {
+                    reason: &reason.to_string(),
+                    outcome: outcome.map(outcome_name),
+                    acks: 0,
+                    needed: 0,
+                    absent: &[],
+                },
+            ),
             CallError::Unmet {
                 reason,
                 key,
@@ -198,7 +208,8 @@ impl From<CallError> for Failure {
             | CallError::Full
             | CallError::NoRoom(_)
             | CallError::UnknownNode(_)
-            | CallError::Invalid(_) => Failure::new(code, error.to_string()),
+            | CallError::Invalid(_)
+            | CallError::Rejected(_) => Failure::new(code, error.to_string()),
         }
     }
 }
@@ -233,6 +244,19 @@ mod tests {
                 "acks": 1, "needed": 2, "absent": [absent.to_string()],
             })
         );
+    }
+
+    #[test]
+    fn typed_reasons_are_answered_like_reasons_in_text() {
+        use roundel_base::call::{Rejection, Unavailability};
+        let answer = |error: CallError| {
+            let failure = Failure::from(error);
+            (failure.code, failure.data.unwrap().get().to_owned())
+        };
+        let busy = CallError::unavailable("the board is busy; try again in a moment");
+        assert_eq!(answer(Unavailability::Busy.into()), answer(busy));
+        let member = CallError::Invalid("this board belongs to the ring already".into());
+        assert_eq!(answer(Rejection::AlreadyMember.into()), answer(member));
     }
 
     #[test]

@@ -32,8 +32,9 @@ use super::{Backend, Service};
 use roundel_base::access::{Access, Caller, Scope};
 use roundel_base::endpoint::IpAddr;
 use roundel_base::id::Id;
+use roundel_base::owner::Refused;
 use roundel_base::text::without_mark;
-use roundel_proto::owner::{Refused, Token};
+use roundel_proto::owner::Token;
 use roundel_security::password::PasswordError;
 
 /// What whoever keeps the credential is asked; each counts as an attempt of its source.

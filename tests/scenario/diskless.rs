@@ -116,10 +116,12 @@ fn operations_go_on_when_a_holder_is_absent() {
     // Two of three are gone: no quorum, and a board without copies does not make one.
     world.kill(2);
     world.converge(&[0, 3], SECOND * 5);
-    assert!(matches!(
-        world.put(3, "refused", "v"),
-        Err(CallError::Unavailable { .. })
-    ));
+    assert!(
+        world
+            .put(3, "refused", "v")
+            .as_ref()
+            .is_err_and(CallError::is_unavailable)
+    );
     world.start(1);
     world.start(2);
     world.converge(&all(4), SECOND * 10);
@@ -205,7 +207,8 @@ fn two_diskless_boards_and_their_only_holder_away_strike_nobody_off() {
     let id = world.nodes[0].id;
     let refused = world.ask(1, Call::Forget { id });
     assert!(
-        matches!(&refused, Err(CallError::Invalid(reason)) if reason.contains("no other board")),
+        matches!(&refused, Err(CallError::Rejected(reason))
+            if reason.to_string().contains("no other board")),
         "{refused:?}"
     );
     world.start(0);
@@ -397,7 +400,7 @@ fn ring_of_mode_partial_takes_no_diskless_board_and_says_so() {
     let sponsor = world.nodes[0].endpoint;
     let refused = world.ask(2, Call::Join { sponsor });
     assert!(
-        matches!(&refused, Err(CallError::Unavailable { .. })),
+        refused.as_ref().is_err_and(CallError::is_unavailable),
         "{refused:?}"
     );
 }

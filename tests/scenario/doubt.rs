@@ -76,7 +76,7 @@ fn nobody_believes_a_board_in_doubt_while_it_meets_nobody() {
     for i in [0, 1, 2] {
         let answer = world.get(2, &format!("k{i}"));
         assert!(
-            matches!(answer, Err(CallError::Unavailable { .. })),
+            answer.as_ref().is_err_and(CallError::is_unavailable),
             "k{i}: {answer:?}"
         );
     }
@@ -143,7 +143,7 @@ fn founder_whose_log_ends_before_the_others_came_answers_nobody_alone() {
     world.run_for(SECOND * 30);
     for key in ["early", "late"] {
         let answer = world.get(0, key);
-        let is_refused = matches!(answer, Err(CallError::Unavailable { .. }));
+        let is_refused = answer.as_ref().is_err_and(CallError::is_unavailable);
         assert!(is_refused, "{key}: {answer:?}");
     }
     // The same after another start.
@@ -208,7 +208,7 @@ fn emptied_board_has_no_vote_before_it_has_heard_of_everybody() {
     assert_eq!(world.counter(2, "stores_emptied"), 1);
     let absent = world.get(2, "never written");
     assert!(
-        matches!(absent, Err(CallError::Unavailable { .. })),
+        absent.as_ref().is_err_and(CallError::is_unavailable),
         "what board 1 may hold decides, not an emptied board: {absent:?}"
     );
     world.kill(2);
@@ -216,7 +216,7 @@ fn emptied_board_has_no_vote_before_it_has_heard_of_everybody() {
     world.run_for(SECOND * 5);
     let absent = world.get(2, "never written");
     assert!(
-        matches!(absent, Err(CallError::Unavailable { .. })),
+        absent.as_ref().is_err_and(CallError::is_unavailable),
         "nor after another start: {absent:?}"
     );
     world.start(1);

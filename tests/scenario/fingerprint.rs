@@ -196,9 +196,10 @@ fn confirming_leaves_out_whoever_paired_and_went() {
     let seen = Some(shown(&mut world, &[0, 1]));
     let other = Digits::of(&[3; 32]);
     let refused = world.ask(0, Call::Confirm { seen: Some(other) });
-    let Err(CallError::Invalid(text)) = refused else {
+    let Err(CallError::Rejected(reason)) = refused else {
         panic!("{refused:?}");
     };
+    let text = reason.to_string();
     assert!(text.contains("over 2 boards"), "{text}");
     let Ok(Reply::Keys(keys)) = world.ask(0, Call::Confirm { seen }) else {
         panic!("it is confirmed");
@@ -245,9 +246,10 @@ fn a_board_that_comes_in_while_the_owner_confirms_is_counted_first() {
     world.start(2);
     world.run_for(SECOND * 5);
     let refused = world.reply(call);
-    let Some(Err(CallError::Invalid(text))) = refused else {
+    let Some(Err(CallError::Rejected(reason))) = refused else {
         panic!("{refused:?}");
     };
+    let text = reason.to_string();
     assert!(text.contains("compare the fingerprint again"), "{text}");
     assert!(!world.board(0).keys().is_confirmed());
     world.lag.clear();

@@ -356,7 +356,7 @@ fn rings_merge_while_boards_of_both_leave() {
                     left += 1;
                 }
                 // Rings that are merging may have nobody who can take over: it is a member again.
-                Some(Err(CallError::Unavailable { .. })) => {}
+                Some(Err(CallError::Unavailable { .. } | CallError::NotServed { .. })) => {}
                 other => panic!("{leave_after_ms} ms after the heal: {other:?}"),
             }
         }
@@ -487,7 +487,9 @@ fn leaving_at_once_answers_whoever_waits_for_an_orderly_leave() {
     world.run_for(SECOND);
     assert!(matches!(
         world.reply(orderly),
-        Some(Err(CallError::Unavailable { .. }))
+        Some(Err(
+            CallError::Unavailable { .. } | CallError::NotServed { .. }
+        ))
     ));
     let health = world.overview(1).health;
     assert_eq!(

@@ -299,7 +299,10 @@ fn a_revoked_board_is_out_at_once_and_cannot_come_back() {
     assert!(is_one_ring(&mut world, &[0, 1, 2]));
     // Nobody lets it in by mistake, and a restart of the others forgets nothing.
     let refused = world.ask(0, Call::Accept { id: stolen });
-    assert!(matches!(refused, Err(CallError::Invalid(_))), "{refused:?}");
+    assert!(
+        matches!(refused, Err(CallError::Rejected(_))),
+        "{refused:?}"
+    );
     for index in 0..3 {
         assert!(
             world.nodes[index]

@@ -87,19 +87,23 @@ fn a_moment_is_no_absence_and_who_prefers_a_refusal_gets_it() {
     let mut world = formed();
     world.kill(1);
     world.run_for(SECOND);
-    assert!(matches!(
-        world.put(0, "new", "v"),
-        Err(CallError::Unavailable { .. })
-    ));
+    assert!(
+        world
+            .put(0, "new", "v")
+            .as_ref()
+            .is_err_and(CallError::is_unavailable)
+    );
     let mut world = World::new(2);
     world.refuses_alone = true;
     world.start_all();
     world.converge(&[0, 1], SECOND * 4);
     world.kill(1);
     world.run_for(SECOND * 20);
-    assert!(matches!(
-        world.put(0, "new", "v"),
-        Err(CallError::Unavailable { .. })
-    ));
+    assert!(
+        world
+            .put(0, "new", "v")
+            .as_ref()
+            .is_err_and(CallError::is_unavailable)
+    );
     assert!(!has_one_copy(&mut world));
 }

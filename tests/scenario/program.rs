@@ -140,7 +140,7 @@ fn a_definition_that_is_not_on_the_medium_is_refused_and_told_to_nobody() {
     world.nodes[1].full = true;
     let refused = define(&mut world, 1, "wake", Some("1"));
     assert!(
-        matches!(refused, Err(CallError::Unavailable { .. })),
+        refused.as_ref().is_err_and(CallError::is_unavailable),
         "{refused:?}"
     );
     world.run_for(SECOND * 15);

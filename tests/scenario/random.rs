@@ -92,11 +92,17 @@ impl Campaign {
                     possible: Vec::new(),
                 }
             }
-            Err(CallError::Unavailable {
-                outcome: Some(WriteOutcome::Unknown),
-                ..
-            }) => model.possible.push(value),
-            Err(CallError::Unavailable { .. }) => {}
+            Err(
+                CallError::Unavailable {
+                    outcome: Some(WriteOutcome::Unknown),
+                    ..
+                }
+                | CallError::NotServed {
+                    outcome: Some(WriteOutcome::Unknown),
+                    ..
+                },
+            ) => model.possible.push(value),
+            Err(CallError::Unavailable { .. } | CallError::NotServed { .. }) => {}
             Err(error) => return Err(format!("a write fails with {error:?}")),
         }
         Ok(())
@@ -117,7 +123,7 @@ impl Campaign {
             ),
             Ok(other) => return Err(format!("a get is answered by {other:?}")),
             Err(CallError::NotFound) => None,
-            Err(CallError::Unavailable { .. }) => return Ok(()),
+            Err(CallError::Unavailable { .. } | CallError::NotServed { .. }) => return Ok(()),
             Err(error) => return Err(format!("a get fails with {error:?}")),
         };
         let model = self.models.entry(key.to_owned()).or_default();

@@ -91,7 +91,7 @@ fn wait(world: &mut World, call: CallId) -> Option<Result<Reply, CallError>> {
 fn is_denied_or(result: &Result<String, CallError>, value: &str) -> bool {
     match result {
         Ok(found) => *found == format!("{value:?}"),
-        Err(error) => matches!(error, CallError::Unavailable { .. }),
+        Err(error) => error.is_unavailable(),
     }
 }
 
@@ -355,7 +355,9 @@ fn removal_found_half_done_is_finished_before_it_is_confirmed() {
             assert!(
                 matches!(
                     after,
-                    Err(CallError::NotFound | CallError::Unavailable { .. })
+                    Err(CallError::NotFound
+                        | CallError::Unavailable { .. }
+                        | CallError::NotServed { .. })
                 ),
                 "{key}: removed, then {after:?} at {at}"
             );

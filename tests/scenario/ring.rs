@@ -13,7 +13,7 @@ use roundel_base::member::{Contact, Entry, Life, Standing};
 use roundel_wire::peer::{Message, RingCall, RosterState};
 
 fn is_unavailable(result: &Result<String, CallError>) -> bool {
-    matches!(result, Err(CallError::Unavailable { .. }))
+    result.as_ref().is_err_and(CallError::is_unavailable)
 }
 
 #[test]
@@ -371,7 +371,7 @@ fn present_board_cannot_be_forgotten() {
     let id = world.nodes[1].id;
     assert!(matches!(
         world.ask(0, Call::Forget { id }),
-        Err(CallError::Invalid(_))
+        Err(CallError::Rejected(_))
     ));
 }
 
@@ -405,10 +405,16 @@ fn full_medium_refuses_and_the_other_copies_carry_on() {
     world.put(0, "k", "v").unwrap();
     world.nodes[1].full = true;
     match world.put(0, "k", "w") {
-        Err(CallError::Unavailable {
-            outcome: Some(WriteOutcome::Unknown),
-            ..
-        }) => {}
+        Err(
+            CallError::Unavailable {
+                outcome: Some(WriteOutcome::Unknown),
+                ..
+            }
+            | CallError::NotServed {
+                outcome: Some(WriteOutcome::Unknown),
+                ..
+            },
+        ) => {}
         other => panic!("{other:?}"),
     }
 }

@@ -70,7 +70,7 @@ pub fn vote(world: &mut World, at: usize, boards: &[usize]) {
 }
 
 fn is_unavailable<T>(result: &Result<T, CallError>) -> bool {
-    matches!(result, Err(CallError::Unavailable { .. }))
+    result.as_ref().is_err_and(CallError::is_unavailable)
 }
 
 #[test]

@@ -231,7 +231,9 @@ fn rest(world: &mut World) {
         wait(world, until, |world| {
             match script::read_all(world, key)? {
                 // A copy that has just started may still be catching up.
-                Err(error @ CallError::Unavailable { .. }) => Err(format!("{error:?}")),
+                Err(error @ (CallError::Unavailable { .. } | CallError::NotServed { .. })) => {
+                    Err(format!("{error:?}"))
+                }
                 answer => {
                     answered.set(Some(answer));
                     Ok(())

@@ -187,7 +187,7 @@ impl Lockers {
         let lock = wish.lock;
         let has = self.clients[index].has;
         match (wish.want, answer) {
-            (_, Err(CallError::Unavailable { .. })) => {}
+            (_, Err(CallError::Unavailable { .. } | CallError::NotServed { .. })) => {}
             (Want::Take, Ok(Reply::Strong(StrongReply::Lease { lease, ttl_s }))) => {
                 self.taken[lock] = now;
                 self.clients[index].has = Some(self.holds.len());

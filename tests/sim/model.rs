@@ -286,7 +286,7 @@ impl Model {
                 operation.fate = Fate::Nothing;
                 self.check_nothing(id)
             }
-            Err(CallError::Unavailable { outcome, .. }) => {
+            Err(CallError::Unavailable { outcome, .. } | CallError::NotServed { outcome, .. }) => {
                 operation.fate = match outcome {
                     Some(WriteOutcome::Unknown) => Fate::Unknown,
                     Some(WriteOutcome::NotWritten) | None => Fate::NotWritten,

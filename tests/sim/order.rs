@@ -301,6 +301,9 @@ fn was_never_done(error: &CallError) -> bool {
         CallError::Unavailable {
             outcome: None | Some(WriteOutcome::NotWritten),
             ..
+        } | CallError::NotServed {
+            outcome: None | Some(WriteOutcome::NotWritten),
+            ..
         }
     )
 }
@@ -330,7 +333,7 @@ fn told(act: &Act, keys: &[Key], result: Result<Reply, CallError>) -> Option<Tol
             let (unmet, fates) = (Some(0), Vec::new());
             Some((Saw { unmet, fates }, Vec::new()))
         }
-        Err(CallError::Unavailable { .. }) => None,
+        Err(CallError::Unavailable { .. } | CallError::NotServed { .. }) => None,
         other => panic!("{act:?} is answered by {other:?}"),
     }
 }

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use roundel_base::call::{Call, CallError, CallId, Reply, Trouble};
+use roundel_base::call::{Call, CallError, CallId, Rejection, Reply, Trouble};
 use roundel_base::item::Key;
 use roundel_base::strong::Election::{Paxos, Raft};
 use roundel_base::time::Time;
@@ -221,7 +221,7 @@ fn follow_advice(world: &mut World) -> bool {
         if boards.flat_map(|it| &it.running).all(|it| it.departed) {
             let answer = world.ask(node, Call::Forget { id }, PATIENCE);
             world.tell(|| format!("{node} is told to forget {id:?}: {answer:?}"));
-            if matches!(answer, Some(Err(CallError::Invalid(why))) if why.contains("a new ring")) {
+            if let Some(Err(CallError::Rejected(Rejection::LastReplica(_)))) = answer {
                 return false;
             }
         }

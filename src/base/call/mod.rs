@@ -8,6 +8,7 @@
 mod bucket;
 mod event;
 mod health;
+mod refusal;
 mod ring;
 mod strong;
 mod trouble;
@@ -19,6 +20,7 @@ use bytes::Bytes;
 pub use bucket::{Consistency, Coverage, PageRequest, WriteOutcome};
 pub use event::Event;
 pub use health::{EVERY_ITEM, Health, Overview};
+pub use refusal::{JoinFailure, Rejection, Unavailability};
 pub use ring::{Finger, GivingUp, LeaveMode, MemberView, NodeRef, NodeState, Target};
 pub use strong::{StrongCall, StrongReply, StrongView, VotersView};
 pub use trouble::{Risk, Trouble};
@@ -390,9 +392,30 @@ pub enum CallError {
         remedy = .0.remedy()
     )]
     NoRoom(Limit),
+    /// The board cannot serve the call in its current state. [`CallError::Unavailable`] is the same
+    /// with a reason in text, such as one that another board has sent.
+    #[error("{reason}")]
+    NotServed {
+        /// The state that prevents it.
+        reason: Unavailability,
+        /// For a write that was already under way: whether it may have taken effect.
+        outcome: Option<WriteOutcome>,
+    },
+    /// The call is not valid for this board or its ring. [`CallError::Invalid`] is the same with a
+    /// reason in text.
+    #[error(transparent)]
+    Rejected(#[from] Rejection),
 }
 
 impl CallError {
+    /// Returns whether the call may succeed later or on another board.
+    pub fn is_unavailable(&self) -> bool {
+        matches!(
+            self,
+            CallError::Unavailable { .. } | CallError::NotServed { .. }
+        )
+    }
+
     /// An [`CallError::Unavailable`] before anything was asked or written.
     pub fn unavailable(reason: impl Into<String>) -> Self {
         CallError::Unavailable {

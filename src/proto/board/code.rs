@@ -15,7 +15,7 @@ use super::outbox::{LinkId, Route, Transmit};
 use super::{Board, Phase, Timer};
 use crate::keyring::Admission;
 use crate::keyring::code::{Proof, Step, Verdict};
-use roundel_base::call::{CallError, CallId, Reply};
+use roundel_base::call::{CallError, CallId, Rejection, Reply, Unavailability};
 use roundel_base::code::JoinCode;
 use roundel_base::endpoint::SocketAddr;
 use roundel_base::id::Id;
@@ -54,19 +54,15 @@ struct Entering {
     judged: Option<Time>,
 }
 
-fn invalid<T>(text: impl Into<String>) -> Result<T, CallError> {
-    Err(CallError::Invalid(text.into()))
-}
-
 impl Board {
     /// The owner has this member make a code.
     pub(super) fn make_code(&mut self) -> Result<Reply, CallError> {
         self.cx.check_ring()?;
         if self.keys.is_open() {
-            return invalid("this cluster is open: every board may join without a code");
+            return Err(Rejection::OpenClusterNeedsNoCode.into());
         }
         if self.keys.codes.is_entered() {
-            return invalid("a code is being tried on this board; wait until that has ended");
+            return Err(Rejection::CodeInProgress.into());
         }
         let code = JoinCode::draw(&mut self.cx.rng);
         self.keys.codes.make(self.cx.now.time, code.clone());
@@ -85,32 +81,18 @@ impl Board {
         code: JoinCode,
     ) -> Result<Option<Reply>, CallError> {
         if self.keys.is_open() {
-            return invalid(
-                "this board is open, a code is of a ring with a key: take `open = true` out of \
-                 its configuration and restart it",
-            );
+            return Err(Rejection::OpenBoardTakesNoCode.into());
         }
         if self.keys.is_confirmed() {
-            return invalid(
-                "this board holds a key that its owner gave or confirmed, and takes no other by a \
-                 code; `roundel key export` on a board of the ring and `roundel key import` here \
-                 replace it",
-            );
+            return Err(Rejection::KeyConfirmed.into());
         }
         if !self.cx.is_alone() {
-            return invalid(format!(
-                "this board is in a ring of {} boards; a code lets in a board that is alone",
-                self.cx.member_ids().len()
-            ));
+            return Err(Rejection::CodeNeedsSingleBoard(self.cx.member_ids().len()).into());
         }
         if !matches!(self.cx.phase, Phase::Alone | Phase::Joined) {
-            return Err(CallError::unavailable(
-                "this board is starting, or has left; `roundel status` says more",
-            ));
+            return Err(Unavailability::NotReadyForCode.into());
         }
-        self.stop_trying(Err(CallError::unavailable(
-            "another code was entered meanwhile; wait for that one",
-        )));
+        self.stop_trying(Err(Unavailability::CodeSuperseded.into()));
         self.keys.codes.enter(code);
         self.join_code.entering = Some(Entering {
             call,
@@ -249,10 +231,7 @@ impl Board {
         if !self.cx.is_alone() {
             let reply = match proved {
                 true => Ok(self.key_state()),
-                false => invalid(
-                    "this board came into a ring by itself before the code was proved; `roundel \
-                     nodes` shows which",
-                ),
+                false => Err(Rejection::JoinedWithoutCode.into()),
             };
             self.stop_trying(reply);
         } else if over {
@@ -295,42 +274,17 @@ impl Board {
 
     /// What a person is told whose code has not let this board in.
     fn why_not_in(&self, proved: bool) -> CallError {
-        const ANOTHER: &str = "make another with `roundel key code` on a board of the ring";
-        let cluster = &self.cx.settings.cluster_name;
-        let heard = self.join_code.heard.len();
-        let text = match self.keys.codes.verdict() {
-            _ if proved => {
-                return CallError::unavailable(
-                    "the code was right, and the ring has not taken this board in yet; `roundel \
-                     status` says how far it is",
-                );
-            }
-            Some(Verdict::Wrong { left: Some(0) }) => {
-                format!("the code is wrong, and its attempts are used up; {ANOTHER}")
-            }
-            Some(Verdict::Wrong { left: Some(left) }) => format!(
-                "the code is wrong, attempts left: {left}; compare it with what was shown, or \
-                 {ANOTHER}"
-            ),
-            Some(Verdict::Wrong { left: None }) => format!(
-                "a board had a code, did not take this one and did not say why; compare it with \
-                 what was shown, or {ANOTHER}"
-            ),
-            Some(Verdict::UsedUp) => format!("the code is used up or void; {ANOTHER}"),
-            None if heard == 0 => {
-                return CallError::unavailable(format!(
-                    "no board of cluster '{cluster}' was heard; `roundel doctor` says what this \
-                     board hears"
-                ));
-            }
-            None => {
-                return CallError::unavailable(format!(
-                    "of {heard} boards heard of cluster '{cluster}' none has a join code that \
-                     holds: it is void after ten minutes, five attempts or one board; {ANOTHER}"
-                ));
-            }
-        };
-        CallError::Invalid(text)
+        let cluster = self.cx.settings.cluster_name.clone();
+        let boards = self.join_code.heard.len();
+        match self.keys.codes.verdict() {
+            _ if proved => Unavailability::AdmissionPending.into(),
+            Some(Verdict::Wrong { left: Some(0) }) => Rejection::CodeAttemptsExhausted.into(),
+            Some(Verdict::Wrong { left: Some(left) }) => Rejection::WrongCode(left.into()).into(),
+            Some(Verdict::Wrong { left: None }) => Rejection::CodeDeclined.into(),
+            Some(Verdict::UsedUp) => Rejection::CodeExpired.into(),
+            None if boards == 0 => Unavailability::NoBoardDiscovered(cluster).into(),
+            None => Unavailability::NoBoardHasCode { cluster, boards }.into(),
+        }
     }
 
     /// Between whom a link's code is proved, and how its other side came to be there.

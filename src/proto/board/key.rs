@@ -19,7 +19,7 @@ use crate::keyring::{Admission, Giver, Kept, Keys, hint_mac};
 use crate::session::SessionError;
 use crate::session::datagram::{Datagrams, Party};
 use crate::session::link::LinkKeys;
-use roundel_base::call::{CallError, CallId, Reply};
+use roundel_base::call::{CallError, CallId, Reply, Unavailability};
 use roundel_base::endpoint::SocketAddr;
 use roundel_base::hint::{Hint, HintMac};
 use roundel_base::id::Id;
@@ -125,10 +125,7 @@ impl Board {
     pub(super) fn stored_key_state(&self) -> Result<Reply, CallError> {
         match self.key_store.problem() {
             None => Ok(self.key_state()),
-            Some(problem) => Err(CallError::unavailable(format!(
-                "it is in force, but this board could not keep it and forgets it at its next \
-                 start: {problem}; put that right and ask again"
-            ))),
+            Some(problem) => Err(Unavailability::KeyringNotStored(problem.to_string()).into()),
         }
     }
 

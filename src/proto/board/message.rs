@@ -5,7 +5,7 @@ use super::Board;
 use super::call::{Ended, RELAYED_BYTES_MAX};
 use super::context::{CallPurpose, Held, Notice};
 use super::link::is_of_use;
-use roundel_base::call::{CallError, CallId, PageRequest, Reply};
+use roundel_base::call::{CallError, CallId, PageRequest, Reply, Unavailability};
 use roundel_base::endpoint::SocketAddr;
 use roundel_base::id::Id;
 use roundel_base::item::Key;
@@ -304,10 +304,8 @@ impl Board {
                     .answer(call, Err(CallError::unavailable(reason)));
             }
             (CallPurpose::Relay(call), _) => {
-                let reason = format!("board {} does not answer; try again", from.short());
-                self.cx
-                    .out
-                    .answer(call, Err(CallError::unavailable(reason)));
+                let reason = Unavailability::NoAnswer(from);
+                self.cx.out.answer(call, Err(reason.into()));
             }
             (CallPurpose::Walk { scan }, reply) => self.walked(from, scan, reply),
             (CallPurpose::Ask(ask), reply) => self.told(ask, reply),
@@ -452,7 +450,7 @@ impl Board {
         }
         if self.cx.is_member(&dest) && !self.cx.is_present(&dest) {
             let name = self.cx.name_of(&dest);
-            return Err(CallError::unavailable(format!("board {name} is absent")));
+            return Err(Unavailability::BoardOffline(name).into());
         }
         self.ring_call(&dest, RingCall::Relay(request), CallPurpose::Relay(call));
         Ok(None)

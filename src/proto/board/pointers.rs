@@ -7,7 +7,7 @@
 
 use super::Board;
 use crate::ring::structure::Row;
-use roundel_base::call::{CallError, Finger, NodeRef, Reply, Target};
+use roundel_base::call::{CallError, Finger, NodeRef, Rejection, Reply, Target, Unavailability};
 use roundel_base::endpoint::SocketAddr;
 use roundel_base::id::Id;
 use roundel_base::limit;
@@ -58,10 +58,7 @@ impl Board {
             Some(Target::Id(id)) if successor => (pointers.successor_of(&id), Vec::new()),
             Some(Target::Id(id)) => (pointers.predecessor_of(&id), Vec::new()),
             Some(Target::Key(key)) => {
-                let view = self
-                    .cx
-                    .view()
-                    .ok_or_else(|| CallError::unavailable("no ring yet"))?;
+                let view = self.cx.view().ok_or(Unavailability::NoRoster)?;
                 let copies = view.copy_sets(&key.point()).target().to_vec();
                 let owner = copies[0];
                 let node = if successor {
@@ -163,9 +160,7 @@ impl Board {
         self.cx.check_ring()?;
         let rows = self.rows();
         if rows.is_empty() {
-            return Err(CallError::unavailable(
-                "this board is alone and has no fingers",
-            ));
+            return Err(Unavailability::NoFingers.into());
         }
         let row = rows[self.finger_next as usize % rows.len()];
         self.finger_next = self.finger_next.wrapping_add(1);
@@ -185,9 +180,7 @@ impl Board {
             .chain(learnt)
             .find(|contact| contact.endpoint == node);
         let Some(known) = known else {
-            return Err(CallError::Invalid(format!(
-                "no board of this ring is at {node}; list the boards with `roundel nodes`"
-            )));
+            return Err(Rejection::UnknownAddress(node).into());
         };
         if self.cx.is_partial() && known.id != self.cx.me {
             let notify = roundel_base::pointer::Request::Notify;

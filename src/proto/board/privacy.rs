@@ -14,7 +14,7 @@ use std::time::Duration;
 use super::outbox::LinkId;
 use super::{Board, Timer};
 use crate::session::VERSION_ENCRYPTED;
-use roundel_base::call::{CallError, CallId, Reply, Trouble};
+use roundel_base::call::{CallError, CallId, Rejection, Reply, Trouble};
 use roundel_base::endpoint::Name;
 use roundel_base::id::Id;
 use roundel_base::keys::Privacy;
@@ -58,7 +58,7 @@ impl Board {
     ) -> Result<Option<Reply>, CallError> {
         self.cx.check_ring()?;
         if let Some(reason) = self.why_not_private().filter(|_| is_on) {
-            return Err(CallError::Invalid(reason));
+            return Err(reason.into());
         }
         if self.keys.is_open() {
             return Ok(Some(self.key_state()));
@@ -77,26 +77,19 @@ impl Board {
         Ok(None)
     }
 
-    fn why_not_private(&self) -> Option<String> {
+    fn why_not_private(&self) -> Option<Rejection> {
         let outdated: Vec<String> = self.outdated().iter().map(Name::to_string).collect();
-        let reason = if self.keys.is_open() {
-            "an open ring has no cluster key, so it cannot be private; remove `open = true` from \
-             the configuration and restart the boards"
+        if self.keys.is_open() {
+            Some(Rejection::PrivacyNeedsKey)
         } else if !self.keys.is_confirmed() {
-            "this ring still trusts the LAN; run `roundel key confirm` first"
+            Some(Rejection::PrivacyNeedsConfirmation)
         } else if self.cx.is_partial() {
-            "in mode partial no board can check that all others encrypt their links; use a ring in \
-             mode full"
+            Some(Rejection::PrivacyNeedsFullMode)
         } else if !outdated.is_empty() {
-            return Some(format!(
-                "a private ring needs encrypted links, and the older software on {} has none; \
-                 update or remove these boards first",
-                outdated.join(", ")
-            ));
+            Some(Rejection::PrivacyNeedsUpdate(outdated))
         } else {
-            return None;
-        };
-        Some(reason.to_owned())
+            None
+        }
     }
 
     /// Names of the members, online or not, whose software last ran without protocol 5.

@@ -19,7 +19,7 @@ use std::time::Duration;
 
 use super::{Board, LinkId, Phase, Timer};
 use roundel_base::access::Access;
-use roundel_base::call::{CallError, CallId, Reply};
+use roundel_base::call::{CallError, CallId, Rejection, Reply, Unavailability};
 use roundel_base::id::Id;
 use roundel_base::keys::{AskingView, Digits, KeyName, KeyView};
 use roundel_base::member::{Entry, Standing};
@@ -52,18 +52,6 @@ enum Purpose {
     Revokes,
     /// Pairing ends, for these members; others may know any other key.
     Confirms(Vec<Id>),
-}
-
-fn invalid(text: &str) -> CallError {
-    CallError::Invalid(text.to_owned())
-}
-
-fn under_way() -> CallError {
-    CallError::unavailable("another rotation is under way; try again in a few seconds")
-}
-
-fn overtaken() -> CallError {
-    CallError::unavailable("another board replaced the key meanwhile; ask again")
 }
 
 fn name(key: &ClusterKey) -> KeyName {
@@ -107,13 +95,10 @@ impl Board {
     /// The owner lets a board in that asks, or will.
     pub(super) fn accept(&mut self, id: Id) -> Result<Reply, CallError> {
         if self.keys.is_open() {
-            return Err(invalid("this cluster is open: every board may join"));
+            return Err(Rejection::OpenClusterAcceptsAll.into());
         }
         if self.keys.is_revoked(&id) {
-            return Err(invalid(
-                "this board was revoked, and its key may be known; give it a new identity: stop \
-                 it, move its data directory away and start it",
-            ));
+            return Err(Rejection::BoardRevoked.into());
         }
         if self
             .cx
@@ -121,7 +106,7 @@ impl Board {
             .as_ref()
             .is_some_and(|roster| roster.has(&id))
         {
-            return Err(invalid("this board belongs to the ring already"));
+            return Err(Rejection::AlreadyMember.into());
         }
         if let Some(endpoint) = self.keys.accept(id) {
             self.links.open_link(&mut self.cx, endpoint, Some(id));
@@ -132,16 +117,10 @@ impl Board {
     /// The owner wants this board in another ring, whose owner lets it in there.
     pub(super) fn ask_in(&mut self, call: CallId) -> Result<Option<Reply>, CallError> {
         if self.cx.member_ids().len() > 1 {
-            return Err(invalid(
-                "this board is in a ring with others; one of them that is to go elsewhere leaves \
-                 first: `roundel leave` on it",
-            ));
+            return Err(Rejection::NotAlone.into());
         }
         if self.keys.is_open() || self.keys.is_given() {
-            return Err(invalid(
-                "this board's key came from a file; give it that of the other ring: `roundel key \
-                 import`",
-            ));
+            return Err(Rejection::KeyFromFile.into());
         }
         self.keys.give_up();
         self.keys_changed();
@@ -160,7 +139,7 @@ impl Board {
         seen: Option<Digits>,
     ) -> Result<Option<Reply>, CallError> {
         if self.keys.is_open() {
-            return Err(invalid("this cluster is open: it has no key to confirm"));
+            return Err(Rejection::NoKeyToConfirm.into());
         }
         if self.keys.is_confirmed() {
             self.answer_once_kept(call);
@@ -168,15 +147,14 @@ impl Board {
         }
         let shown = self.fingerprint_view().digits();
         if seen.is_some_and(|seen| shown != Some(seen)) {
-            return Err(CallError::Invalid(format!(
-                "the fingerprint has changed: it is {}, over {} boards; compare it on every board \
-                 again",
-                shown.map_or("not drawn yet".to_owned(), |digits| digits.to_string()),
-                self.cx.member_ids().len(),
-            )));
+            return Err(Rejection::FingerprintChanged {
+                digits: shown,
+                boards: self.cx.member_ids().len(),
+            }
+            .into());
         }
         if self.rotation.is_some() {
-            return Err(under_way());
+            return Err(Unavailability::RotationInProgress.into());
         }
         if self.cx.phase != Phase::Joined {
             // Nobody else is in its ring.
@@ -199,15 +177,13 @@ impl Board {
     ) -> Result<Option<Reply>, CallError> {
         self.cx.check_ring()?;
         if self.keys.is_open() {
-            return Err(invalid("this cluster is open: it has no key to replace"));
+            return Err(Rejection::NoKeyToRotate.into());
         }
         if self.rotation.is_some() {
-            return Err(under_way());
+            return Err(Unavailability::RotationInProgress.into());
         }
         if revoked == Some(self.cx.me) {
-            return Err(invalid(
-                "a board cannot revoke itself: ask another board to, or let it leave",
-            ));
+            return Err(Rejection::RevokesItself.into());
         }
         if let Some(id) = revoked {
             self.strike(id);
@@ -377,14 +353,19 @@ impl Board {
         let newest = keyring.next.as_ref().unwrap_or(&keyring.current);
         let is_renewed = matches!(rotation.purpose, Purpose::Renews);
         if !is_renewed && newest.kid() != rotation.kid {
-            return self.cx.out.answer(rotation.call, Err(overtaken()));
+            return self.cx.out.answer(
+                rotation.call,
+                Err(Unavailability::RotationSuperseded.into()),
+            );
         }
         if let Purpose::Confirms(members) = rotation.purpose {
             if self.cx.member_ids() != members {
                 // Whoever came in would be given the key, and nobody has counted it. The next
                 // key is left as when this board stops halfway.
-                let text = "boards came or went meanwhile; compare the fingerprint again";
-                return self.cx.out.answer(rotation.call, Err(invalid(text)));
+                return self
+                    .cx
+                    .out
+                    .answer(rotation.call, Err(Rejection::MembersChanged.into()));
             }
             self.keys.confirm();
         }

@@ -18,7 +18,7 @@ use super::CallPurpose;
 use super::walk::Walk;
 use super::{Board, Phase, Timer};
 use crate::ring::partial::{Event, Found, Partial};
-use roundel_base::call::{CallError, CallId, Finger, Reply, Target};
+use roundel_base::call::{CallError, CallId, Finger, Reply, Target, Unavailability};
 use roundel_base::endpoint::SocketAddr;
 use roundel_base::id::Id;
 use roundel_base::item::Key;
@@ -366,9 +366,11 @@ impl Board {
     }
 
     fn want_lookup(&mut self, point: Id, wanted: Wanted) -> Result<(), CallError> {
-        let number = self.routing.ring.find(point).ok_or_else(|| {
-            CallError::unavailable("this board is finding its place in the ring; try again")
-        })?;
+        let number = self
+            .routing
+            .ring
+            .find(point)
+            .ok_or(Unavailability::NoSuccessorYet)?;
         self.routing.wanted.insert(number, wanted);
         Ok(())
     }
@@ -389,10 +391,9 @@ impl Board {
                     .owner_found(&mut self.cx, operation, found.map(|found| found.owner));
             }
             (Wanted::Found { call, .. } | Wanted::Finger { call, .. }, None) => {
-                let reason = "too few boards on the way answer; try again in a second";
                 self.cx
                     .out
-                    .answer(call, Err(CallError::unavailable(reason)));
+                    .answer(call, Err(Unavailability::LookupFailed.into()));
             }
             (Wanted::Finger { call, index, start }, Some(found)) => {
                 let node = self.pointer_ref(&found.owner);

@@ -3,7 +3,7 @@
 //! `full` allows is too large to be scanned.
 
 use super::{Board, CallPurpose};
-use roundel_base::call::{CallError, CallId, PageRequest, Reply};
+use roundel_base::call::{CallError, CallId, PageRequest, Reply, Unavailability};
 use roundel_base::id::Id;
 use roundel_base::limit;
 use roundel_base::pointer;
@@ -64,13 +64,11 @@ impl Board {
             Some(last) if last == self.cx.me => self.end_walk(id),
             _ => {
                 let reason = match too_many {
-                    true => "the ring has too many boards to be scanned; list them one by one",
-                    false => "no successor answers; try again in a second",
+                    true => Unavailability::TooManyToScan,
+                    false => Unavailability::NoSuccessorAnswers,
                 };
                 if let Some(walk) = self.routing.walks.remove(&id) {
-                    self.cx
-                        .out
-                        .answer(walk.call, Err(CallError::unavailable(reason)));
+                    self.cx.out.answer(walk.call, Err(reason.into()));
                 }
             }
         }

@@ -31,7 +31,9 @@ use super::context::{
 use crate::placement::CopySets;
 use crate::replication::read::{self, Read};
 use crate::replication::write::{self, Ask, Write};
-use roundel_base::call::{CallError, CallId, Consistency, Coverage, Reply, WriteOutcome};
+use roundel_base::call::{
+    CallError, CallId, Consistency, Coverage, Rejection, Reply, Unavailability, WriteOutcome,
+};
 use roundel_base::id::Id;
 use roundel_base::item::{Head, Item, Key, Record, Value};
 use roundel_base::limit;
@@ -182,7 +184,7 @@ impl Bucket {
         consistency: Consistency,
     ) -> Result<Option<Reply>, CallError> {
         let Some(value) = value else {
-            return Err(CallError::Invalid("a put needs a value".into()));
+            return Err(Rejection::MissingValue.into());
         };
         let got = value.bytes().len();
         if got > limit::VALUE_BYTES_MAX {
@@ -225,9 +227,7 @@ impl Bucket {
     ) -> Result<Option<Reply>, CallError> {
         cx.check_ring()?;
         if self.operations.running.len() >= limit::OPERATIONS_MAX {
-            return Err(CallError::unavailable(
-                "the board is busy; try again in a moment",
-            ));
+            return Err(Unavailability::Busy.into());
         }
         cx.pace.note_client(cx.now.time);
         self.launch(cx, call, goal, key, consistency);

@@ -31,7 +31,7 @@ use crate::ring::Pointers;
 use crate::ring::structure::Structure;
 use crate::roster::Roster;
 use pace::Pace;
-use roundel_base::call::{CallError, CallId};
+use roundel_base::call::{CallError, CallId, Unavailability};
 use roundel_base::endpoint::{Name, SocketAddr};
 use roundel_base::id::Id;
 use roundel_base::item::Key;
@@ -439,23 +439,15 @@ impl Context {
         self.check_store()?;
         match self.phase {
             Phase::Joined => Ok(()),
-            Phase::Departed => Err(CallError::unavailable(
-                "this board has left its ring; bring it back with `roundel join ADDRESS`",
-            )),
-            _ => Err(CallError::unavailable(
-                "this board is in no ring yet; it is looking for others, try again in a second",
-            )),
+            Phase::Departed => Err(Unavailability::Left.into()),
+            _ => Err(Unavailability::Searching.into()),
         }
     }
 
     pub(in crate::board) fn check_store(&self) -> Result<(), CallError> {
         match &self.phase {
-            Phase::Starting => Err(CallError::unavailable(
-                "the board is starting; try again in a second",
-            )),
-            Phase::Failed(reason) => Err(CallError::unavailable(format!(
-                "the store cannot be used: {reason}; see `roundel status`"
-            ))),
+            Phase::Starting => Err(Unavailability::Starting.into()),
+            Phase::Failed(reason) => Err(Unavailability::StoreFailed(reason.clone()).into()),
             _ => Ok(()),
         }
     }

@@ -15,7 +15,7 @@
 //! In mode `partial` it is refused: pointers and neighbourhoods take every board for a holder.
 
 use super::*;
-use roundel_base::call::{MemberView, Trouble};
+use roundel_base::call::{MemberView, Trouble, Unavailability};
 
 impl Member {
     /// Tells a board that belongs to nothing that it need not wait for this one to found: asking
@@ -74,7 +74,7 @@ impl Member {
     ) -> Result<Option<Reply>, CallError> {
         let mine = cx.roster_entry(&cx.me);
         let Some(mine) = mine.cloned() else {
-            return Err(CallError::unavailable("no ring yet"));
+            return Err(Unavailability::NoRoster.into());
         };
         cx.leaving = Leaving::HandingOver(call);
         cx.notify(Notice::LeavesWithNothing);

@@ -1,6 +1,7 @@
 //! Joining: asking a member, being admitted, adopting its roster, and catching up until counted on.
 
 use super::*;
+use roundel_base::call::{JoinFailure, Unavailability};
 
 /// A board whose place was taken asks there again after this, milliseconds.
 const ASK_AGAIN_MS: (u64, u64) = (200, 500);
@@ -381,10 +382,7 @@ impl Member {
             self.membership.clone_probe = None;
         }
         if self.membership.join_address == Some(remote) {
-            self.join_failed(
-                cx,
-                "no board answers there, or it has another key (`roundel key --help`)",
-            );
+            self.join_failed(cx, JoinFailure::Unreachable);
         }
         let known = cx.roster_contact(&cx.me);
         let elsewhere = known.filter(|it| it.endpoint != cx.settings.endpoint);
@@ -396,15 +394,16 @@ impl Member {
     }
 
     /// A call to join comes to nothing.
-    pub(in crate::board) fn join_failed(&mut self, cx: &mut Context, why: &str) {
+    pub(in crate::board) fn join_failed(&mut self, cx: &mut Context, cause: JoinFailure) {
         let address = self.membership.join_address.take();
         if let (Some(address), Some(call)) = (address, self.membership.join_call.take()) {
-            let cluster = &cx.settings.cluster_name;
-            let reason = format!(
-                "no ring of cluster '{cluster}' can be joined at {address}: {why}; check the \
-                 address and the cluster's name"
-            );
-            cx.out.answer(call, Err(CallError::unavailable(reason)));
+            let cluster = cx.settings.cluster_name.clone();
+            let reason = Unavailability::JoinFailed {
+                cluster,
+                address,
+                cause,
+            };
+            cx.out.answer(call, Err(reason.into()));
         }
     }
 
@@ -435,9 +434,7 @@ impl Member {
             return Ok(None);
         }
         if self.membership.join_call.is_some() {
-            return Err(CallError::unavailable(
-                "another join is under way; try again",
-            ));
+            return Err(Unavailability::JoinInProgress.into());
         }
         self.membership.join_call = Some(call);
         self.membership.join_address = Some(sponsor);
@@ -468,7 +465,7 @@ impl Member {
             self.membership.join_until = cx.now.time + JOIN_TIME_MAX;
             cx.rearm(cx.now.time + CONSIDER_PERIOD, Timer::Consider);
         } else if cx.now.time >= self.membership.join_until {
-            self.join_failed(cx, "the board there belongs to no ring that can be joined");
+            self.join_failed(cx, JoinFailure::NoRing);
         } else {
             if let Some(there) = cx.peer_at(&address).filter(|_| cx.is_partial()) {
                 // Its place may be far from here, so that no roster has both.

@@ -1,6 +1,7 @@
 //! Leaving in order or at once, and striking an absent board from the roster.
 
 use super::*;
+use roundel_base::call::{Rejection, Unavailability};
 
 impl Member {
     /// The board is told to stop: it leaves in order, until then at most.
@@ -21,15 +22,13 @@ impl Member {
     ) -> Result<Option<Reply>, CallError> {
         cx.check_ring()?;
         if cx.leaving != Leaving::No {
-            return Err(CallError::unavailable("this board is leaving already"));
+            return Err(Unavailability::LeaveInProgress.into());
         }
         if cx.is_diskless() {
             return self.leave_with_nothing(cx, call);
         }
         if !cx.has_takers() {
-            return Err(CallError::unavailable(
-                "no other board is there to take over; there is `roundel leave --immediate`",
-            ));
+            return Err(Unavailability::NoBoardToTakeOver.into());
         }
         cx.leaving = Leaving::HandingOver(call);
         if call.is_some() {
@@ -122,8 +121,8 @@ impl Member {
         }
         let reason = self.why_not_left(cx);
         match call {
-            Some(call) => cx.out.answer(call, Err(CallError::unavailable(reason))),
-            None => tracing::debug!(reason, "stopping without having left"),
+            Some(call) => cx.out.answer(call, Err(reason.into())),
+            None => tracing::debug!(reason = reason.to_string(), "stopping without having left"),
         }
         if self.membership.stopping {
             cx.out.events.push_back(Event::Departed);
@@ -145,23 +144,16 @@ impl Member {
         self.change_entry(cx, back);
     }
 
-    fn why_not_left(&self, cx: &Context) -> String {
+    fn why_not_left(&self, cx: &Context) -> Unavailability {
         let absent: Vec<String> = cx
             .absent_holders()
             .iter()
             .map(|id| cx.name_of(id))
             .collect();
-        if absent.is_empty() {
-            return "not everything was taken over in time; this board stays a member: see \
-                    `roundel status`"
-                .to_owned();
+        match absent.is_empty() {
+            true => Unavailability::HandoverTimedOut,
+            false => Unavailability::HandoverBlocked(absent),
         }
-        format!(
-            "absent boards cannot confirm what they are to take over, so this board stays a \
-             member. Absent: {}. Wait for them, strike them off with \
-             `roundel nodes --forget ID`, or go without handing over: `roundel leave --immediate`",
-            absent.join(", ")
-        )
     }
 
     pub(in crate::board) fn leave_immediately(
@@ -170,8 +162,8 @@ impl Member {
     ) -> Result<Reply, CallError> {
         cx.check_ring()?;
         if let Leaving::HandingOver(Some(call)) = cx.leaving {
-            let reason = "this board was told to leave at once meanwhile";
-            cx.out.answer(call, Err(CallError::unavailable(reason)));
+            cx.out
+                .answer(call, Err(Unavailability::LeftImmediately.into()));
         }
         cx.leaving = Leaving::No;
         if self.membership.stopping {
@@ -200,20 +192,10 @@ impl Member {
             return Err(CallError::UnknownNode(*id));
         };
         if cx.is_present(id) {
-            let hint = "it is alive; make it leave with `roundel leave --node ITS-ADDRESS`";
-            return Err(CallError::Invalid(format!(
-                "board {} cannot be forgotten: {hint}",
-                id.short()
-            )));
+            return Err(Rejection::BoardOnline(*id).into());
         }
         if self.is_last_word(cx, &entry) {
-            return Err(CallError::Invalid(format!(
-                "board {} cannot be forgotten: no other board has the data of this ring; plug it \
-                 in again. If it is lost for good, begin a new ring: stop the boards that are \
-                 left, move their data directories away (a board without a data partition loses \
-                 power instead) and start them",
-                id.short()
-            )));
+            return Err(Rejection::LastReplica(*id).into());
         }
         self.change_entry(
             cx,

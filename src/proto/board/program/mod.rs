@@ -22,7 +22,7 @@ use bytes::Bytes;
 
 use super::context::{Context, Phase, StorePurpose, Timer};
 use crate::program::Definitions;
-use roundel_base::call::{CallError, CallId, Reply, Trouble};
+use roundel_base::call::{CallError, CallId, Rejection, Reply, Trouble, Unavailability};
 use roundel_base::id::Id;
 use roundel_base::limit;
 use roundel_base::program::{Definition, Program, Shelf, Slot};
@@ -105,16 +105,10 @@ impl Keeper {
     ) -> Result<(), CallError> {
         cx.check_ring()?;
         if cx.is_partial() {
-            return Err(CallError::Invalid(
-                "this ring runs in mode partial, where no board knows all others, so it takes no \
-                 program; set up a ring in mode full for that"
-                    .into(),
-            ));
+            return Err(Rejection::ProgramNeedsFullMode.into());
         }
         if self.wants.len() >= limit::DEFINES_WAITING_MAX {
-            return Err(CallError::unavailable(
-                "other changes of the program are waiting; try again in a second",
-            ));
+            return Err(Unavailability::ProgramBusy.into());
         }
         self.wants.push_back(Want::Define(call, changes));
         self.ask_unknown(cx);
@@ -151,10 +145,7 @@ impl Keeper {
         for call in storing.calls {
             let result = match is_durable {
                 true => Ok(Reply::Done),
-                false => Err(CallError::unavailable(
-                    "this board could not write the program to its medium, so nothing has \
-                     changed; see `roundel status`, or define it at another board",
-                )),
+                false => Err(Unavailability::ProgramNotStored.into()),
             };
             cx.out.answer(call, result);
         }
@@ -272,9 +263,6 @@ impl Keeper {
         }
         let mut there = self.older.iter().filter(|id| cx.is_present(id));
         let name = cx.name_of(there.next()?);
-        Some(CallError::Invalid(format!(
-            "board {name} runs an older release, which cannot keep a program; update it, or take \
-             it out of the ring, and try again"
-        )))
+        Some(Rejection::ProgramNeedsUpdate(name).into())
     }
 }

@@ -1,0 +1,314 @@
+//! The reasons for which a board refuses a call, each with its message.
+//!
+//! A front end matches on the reason to choose its status code. The message says what is wrong and
+//! what to do. It is the reason's `Display`, because the board also writes it to its log and sends
+//! it to other boards.
+
+use super::CallError;
+use crate::endpoint::{Name, SocketAddr};
+use crate::id::Id;
+use crate::keys::Digits;
+
+const ANOTHER_CODE: &str = "make another with `roundel key code` on a board of the ring";
+
+/// The reason why a board cannot serve a valid call in its current state.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Unavailability {
+    /// Too many operations are running on this board.
+    #[error("the board is busy; try again in a moment")]
+    Busy,
+    /// The store is not open yet.
+    #[error("the board is starting; try again in a second")]
+    Starting,
+    /// The store could not be opened, for this reason.
+    #[error("the store cannot be used: {0}; see `roundel status`")]
+    StoreFailed(String),
+    /// The board is still looking for a ring.
+    #[error("this board is in no ring yet; it is looking for others, try again in a second")]
+    Searching,
+    /// The board has no roster yet.
+    #[error("no ring yet")]
+    NoRoster,
+    /// The board has left its ring.
+    #[error("this board has left its ring; bring it back with `roundel join ADDRESS`")]
+    Left,
+    /// The board is alone, so its finger table is empty.
+    #[error("this board is alone and has no fingers")]
+    NoFingers,
+    /// The board cannot route lookups yet (mode partial).
+    #[error("this board is finding its place in the ring; try again")]
+    NoSuccessorYet,
+    /// Too few boards on the path of a lookup answered.
+    #[error("too few boards on the way answer; try again in a second")]
+    LookupFailed,
+    /// The ring is too large for a scan (mode partial).
+    #[error("the ring has too many boards to be scanned; list them one by one")]
+    TooManyToScan,
+    /// A scan found no successor that answers.
+    #[error("no successor answers; try again in a second")]
+    NoSuccessorAnswers,
+    /// The board of this name, to which a request was to be forwarded, is offline.
+    #[error("board {0} is absent")]
+    BoardOffline(String),
+    /// The board with this id did not answer a forwarded request.
+    #[error("board {} does not answer; try again", .0.short())]
+    NoAnswer(Id),
+    /// Another call to join is running.
+    #[error("another join is under way; try again")]
+    JoinInProgress,
+    /// No ring could be joined at an address.
+    #[error(
+        "no ring of cluster '{cluster}' can be joined at {address}: {cause}; check the address \
+         and the cluster's name"
+    )]
+    JoinFailed {
+        /// The cluster name of this board.
+        cluster: Name,
+        /// The address that was tried.
+        address: SocketAddr,
+        /// The step that failed.
+        cause: JoinFailure,
+    },
+    /// The board is already leaving.
+    #[error("this board is leaving already")]
+    LeaveInProgress,
+    /// No other board is online to take over the items of this one.
+    #[error("no other board is there to take over; there is `roundel leave --immediate`")]
+    NoBoardToTakeOver,
+    /// An immediate leave replaced the orderly one.
+    #[error("this board was told to leave at once meanwhile")]
+    LeftImmediately,
+    /// The items of this board were not handed over in time.
+    #[error(
+        "not everything was taken over in time; this board stays a member: see `roundel status`"
+    )]
+    HandoverTimedOut,
+    /// The boards of these names are offline and cannot confirm the handover.
+    #[error(
+        "absent boards cannot confirm what they are to take over, so this board stays a member. \
+         Absent: {}. Wait for them, strike them off with `roundel nodes --forget ID`, or go \
+         without handing over: `roundel leave --immediate`",
+        .0.join(", ")
+    )]
+    HandoverBlocked(Vec<String>),
+    /// The keyring was changed in memory, and could not be stored for this reason.
+    #[error(
+        "it is in force, but this board could not keep it and forgets it at its next start: {0}; \
+         put that right and ask again"
+    )]
+    KeyringNotStored(String),
+    /// Another rotation of the cluster key is running.
+    #[error("another rotation is under way; try again in a few seconds")]
+    RotationInProgress,
+    /// Another board replaced the cluster key during this rotation.
+    #[error("another board replaced the key meanwhile; ask again")]
+    RotationSuperseded,
+    /// The board is starting or has left, so it cannot try a join code.
+    #[error("this board is starting, or has left; `roundel status` says more")]
+    NotReadyForCode,
+    /// Another join code replaced this one.
+    #[error("another code was entered meanwhile; wait for that one")]
+    CodeSuperseded,
+    /// The join code was correct, and the ring has not admitted this board yet.
+    #[error(
+        "the code was right, and the ring has not taken this board in yet; `roundel status` says \
+         how far it is"
+    )]
+    AdmissionPending,
+    /// No board with this cluster name was discovered.
+    #[error("no board of cluster '{0}' was heard; `roundel doctor` says what this board hears")]
+    NoBoardDiscovered(Name),
+    /// None of the discovered boards has a valid join code.
+    #[error(
+        "of {boards} boards heard of cluster '{cluster}' none has a join code that holds: it is \
+         void after ten minutes, five attempts or one board; {ANOTHER_CODE}"
+    )]
+    NoBoardHasCode {
+        /// The cluster name.
+        cluster: Name,
+        /// The number of discovered boards.
+        boards: usize,
+    },
+    /// Too many changes of the program are queued.
+    #[error("other changes of the program are waiting; try again in a second")]
+    ProgramBusy,
+    /// The program could not be stored, so it is unchanged.
+    #[error(
+        "this board could not write the program to its medium, so nothing has changed; see \
+         `roundel status`, or define it at another board"
+    )]
+    ProgramNotStored,
+}
+
+/// The cause of [`Unavailability::JoinFailed`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum JoinFailure {
+    /// No link to the address could be established.
+    #[error("no board answers there, or it has another key (`roundel key --help`)")]
+    Unreachable,
+    /// The board at the address is in no ring that can be joined.
+    #[error("the board there belongs to no ring that can be joined")]
+    NoRing,
+}
+
+/// The reason why a call is not valid for this board or its ring. Repeating it does not help.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Rejection {
+    /// The board with this id is online, so it must leave instead of being removed.
+    #[error(
+        "board {} cannot be forgotten: it is alive; make it leave with `roundel leave --node \
+         ITS-ADDRESS`",
+        .0.short()
+    )]
+    BoardOnline(Id),
+    /// The board with this id holds the only replica of the data, so it cannot be removed.
+    #[error(
+        "board {} cannot be forgotten: no other board has the data of this ring; plug it in \
+         again. If it is lost for good, begin a new ring: stop the boards that are left, move \
+         their data directories away (a board without a data partition loses power instead) and \
+         start them",
+        .0.short()
+    )]
+    LastReplica(Id),
+    /// No board of the ring has this address.
+    #[error("no board of this ring is at {0}; list the boards with `roundel nodes`")]
+    UnknownAddress(SocketAddr),
+    /// A put has no value.
+    #[error("a put needs a value")]
+    MissingValue,
+    /// An open cluster needs no approval of boards.
+    #[error("this cluster is open: every board may join")]
+    OpenClusterAcceptsAll,
+    /// An open cluster has no cluster key to confirm.
+    #[error("this cluster is open: it has no key to confirm")]
+    NoKeyToConfirm,
+    /// An open cluster has no cluster key to rotate.
+    #[error("this cluster is open: it has no key to replace")]
+    NoKeyToRotate,
+    /// A revoked board cannot be accepted again.
+    #[error(
+        "this board was revoked, and its key may be known; give it a new identity: stop it, move \
+         its data directory away and start it"
+    )]
+    BoardRevoked,
+    /// The board to accept is already a member.
+    #[error("this board belongs to the ring already")]
+    AlreadyMember,
+    /// A board cannot revoke itself.
+    #[error("a board cannot revoke itself: ask another board to, or let it leave")]
+    RevokesItself,
+    /// Only a board that is alone can ask to join another ring.
+    #[error(
+        "this board is in a ring with others; one of them that is to go elsewhere leaves first: \
+         `roundel leave` on it"
+    )]
+    NotAlone,
+    /// The cluster key was configured, so pairing cannot replace it.
+    #[error(
+        "this board's key came from a file; give it that of the other ring: `roundel key import`"
+    )]
+    KeyFromFile,
+    /// The fingerprint differs from the one that the owner compared.
+    #[error(
+        "the fingerprint has changed: it is {}, over {boards} boards; compare it on every board \
+         again",
+        .digits.map_or("not drawn yet".to_owned(), |digits| digits.to_string())
+    )]
+    FingerprintChanged {
+        /// The current fingerprint; none if it is not computed yet.
+        digits: Option<Digits>,
+        /// The number of members.
+        boards: usize,
+    },
+    /// The members changed while the fingerprint was being confirmed.
+    #[error("boards came or went meanwhile; compare the fingerprint again")]
+    MembersChanged,
+    /// An open cluster makes no join codes.
+    #[error("this cluster is open: every board may join without a code")]
+    OpenClusterNeedsNoCode,
+    /// This board is trying a join code, so it cannot make one.
+    #[error("a code is being tried on this board; wait until that has ended")]
+    CodeInProgress,
+    /// An open board cannot join a ring that has a cluster key.
+    #[error(
+        "this board is open, a code is of a ring with a key: take `open = true` out of its \
+         configuration and restart it"
+    )]
+    OpenBoardTakesNoCode,
+    /// A join code cannot replace a configured or confirmed cluster key.
+    #[error(
+        "this board holds a key that its owner gave or confirmed, and takes no other by a code; \
+         `roundel key export` on a board of the ring and `roundel key import` here replace it"
+    )]
+    KeyConfirmed,
+    /// A join code admits only a board that is alone; its ring has this many boards.
+    #[error("this board is in a ring of {0} boards; a code lets in a board that is alone")]
+    CodeNeedsSingleBoard(usize),
+    /// The board joined a ring before its join code was verified.
+    #[error(
+        "this board came into a ring by itself before the code was proved; `roundel nodes` shows \
+         which"
+    )]
+    JoinedWithoutCode,
+    /// The join code is wrong, and no attempts are left.
+    #[error("the code is wrong, and its attempts are used up; {ANOTHER_CODE}")]
+    CodeAttemptsExhausted,
+    /// The join code is wrong, and this many attempts are left.
+    #[error(
+        "the code is wrong, attempts left: {0}; compare it with what was shown, or \
+         {ANOTHER_CODE}"
+    )]
+    WrongCode(u32),
+    /// A board declined the join code without a reason.
+    #[error(
+        "a board had a code, did not take this one and did not say why; compare it with what was \
+         shown, or {ANOTHER_CODE}"
+    )]
+    CodeDeclined,
+    /// The join code was already used, or has expired.
+    #[error("the code is used up or void; {ANOTHER_CODE}")]
+    CodeExpired,
+    /// An open ring cannot be private.
+    #[error(
+        "an open ring has no cluster key, so it cannot be private; remove `open = true` from the \
+         configuration and restart the boards"
+    )]
+    PrivacyNeedsKey,
+    /// A ring cannot be private before its cluster key is confirmed.
+    #[error("this ring still trusts the LAN; run `roundel key confirm` first")]
+    PrivacyNeedsConfirmation,
+    /// A ring in mode partial cannot be private.
+    #[error(
+        "in mode partial no board can check that all others encrypt their links; use a ring in \
+         mode full"
+    )]
+    PrivacyNeedsFullMode,
+    /// The boards of these names cannot encrypt their links.
+    #[error(
+        "a private ring needs encrypted links, and the older software on {} has none; update or \
+         remove these boards first",
+        .0.join(", ")
+    )]
+    PrivacyNeedsUpdate(Vec<String>),
+    /// A ring in mode partial has no program.
+    #[error(
+        "this ring runs in mode partial, where no board knows all others, so it takes no \
+         program; set up a ring in mode full for that"
+    )]
+    ProgramNeedsFullMode,
+    /// The board of this name runs a release without programs.
+    #[error(
+        "board {0} runs an older release, which cannot keep a program; update it, or take it out \
+         of the ring, and try again"
+    )]
+    ProgramNeedsUpdate(String),
+}
+
+impl From<Unavailability> for CallError {
+    fn from(reason: Unavailability) -> Self {
+        CallError::NotServed {
+            reason,
+            outcome: None,
+        }
+    }
+}
