@@ -6,6 +6,7 @@ mod access;
 mod chord;
 mod destination;
 mod discovery;
+mod execute;
 mod fake;
 mod http;
 mod httpu;
