@@ -401,13 +401,7 @@ fn a_backup_is_saved_and_restored() {
         let browser = Browser::start();
         browser.open(&ring.board(0).page());
         browser.wait("who may write", WRITES);
-        browser.run(
-            "const make = URL.createObjectURL;
-             URL.createObjectURL = (blob) => {
-                blob.text().then((text) => { window.saved = text; });
-                return make.call(URL, blob);
-             }",
-        );
+        browser.capture_downloads();
         browser.click("#backup-save");
         browser.wait("the file", "window.saved !== undefined");
         assert_eq!(

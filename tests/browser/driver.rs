@@ -124,6 +124,17 @@ impl Browser {
         )
     }
 
+    /// Makes the page store the text of each download in `window.saved`.
+    pub fn capture_downloads(&self) {
+        self.run(
+            "const make = URL.createObjectURL;
+             URL.createObjectURL = (blob) => {
+                blob.text().then((text) => { window.saved = text; });
+                return make.call(URL, blob);
+             }",
+        );
+    }
+
     /// Waits until an expression is true; answers how long that took.
     pub fn wait(&self, what: &str, expression: &str) -> Duration {
         let (_, took) = until_timed(what, DEADLINE, || {

@@ -107,13 +107,7 @@ fn the_first_hour_of_an_owner_with_a_phone() {
             }
         });
 
-        browser.run(
-            "const make = URL.createObjectURL;
-             URL.createObjectURL = (blob) => {
-                blob.text().then((text) => { window.saved = text; });
-                return make.call(URL, blob);
-             }",
-        );
+        browser.capture_downloads();
         browser.click("#backup-save");
         browser.wait("a backup", "window.saved?.split('\\n').length === 5");
         let across = browser.run("return document.documentElement.scrollWidth");

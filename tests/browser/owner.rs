@@ -237,12 +237,18 @@ fn the_owner_of_one_board_is_that_of_all_and_confirms_the_ring() {
     });
 }
 
+/// A claimed board with a cluster key, and a second board that requests to join it.
+fn claimed_ring_with_newcomer() -> Ring {
+    let mut ring = Ring::reached_by("lo", "attic", Some(KEY));
+    claim_here(&mut ring);
+    ring.add("newcomer");
+    ring
+}
+
 #[test]
 fn a_board_that_asks_is_let_in_from_the_page() {
     exclusive(|| {
-        let mut ring = Ring::reached_by("lo", "attic", Some(KEY));
-        claim_here(&mut ring);
-        ring.add("newcomer");
+        let mut ring = claimed_ring_with_newcomer();
         let browser = Browser::start();
         browser.open(&ring.board(0).page());
         let asks = "document.getElementById('banner').innerText.includes('newcomer asks')";
@@ -263,9 +269,7 @@ fn a_board_that_asks_is_let_in_from_the_page() {
 #[test]
 fn a_board_that_asks_is_refused_from_the_page() {
     exclusive(|| {
-        let mut ring = Ring::reached_by("lo", "attic", Some(KEY));
-        claim_here(&mut ring);
-        ring.add("newcomer");
+        let mut ring = claimed_ring_with_newcomer();
         let browser = Browser::start();
         browser.open(&ring.board(0).page());
         let asks = "document.getElementById('banner').innerText.includes('newcomer asks')";
@@ -287,9 +291,7 @@ fn a_board_that_asks_is_refused_from_the_page() {
 #[test]
 fn a_code_that_the_page_makes_lets_the_board_in_that_it_is_entered_on() {
     exclusive(|| {
-        let mut ring = Ring::reached_by("lo", "attic", Some(KEY));
-        claim_here(&mut ring);
-        ring.add("newcomer");
+        let mut ring = claimed_ring_with_newcomer();
         let browser = Browser::start();
         browser.open(&ring.board(0).page());
         let told = "document.getElementById('banner').innerText";

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use nix::sched::{CloneFlags, unshare};
 use roundel::wire::mdns::{Asked, Data, Kind, Message, Record};
-use roundel_test_support::lab::node::{Node, Start};
+use roundel_test_support::lab::node::Node;
 use roundel_test_support::lab::{Board, Lab};
 use roundel_test_support::wait;
 
@@ -15,19 +15,8 @@ use crate::ROUNDEL;
 use crate::client::{Listening, installed, script};
 
 const GROUP: Ipv4Addr = Ipv4Addr::new(224, 0, 0, 251);
+const SETTINGS: &str = "mdns = true\n";
 const DEADLINE: Duration = Duration::from_secs(40);
-
-fn start_board<'lab>(lab: &'lab Lab, at: usize, name: &str) -> Node<'lab> {
-    let path = lab.directory().join(format!("{name}.toml"));
-    std::fs::write(path, "mdns = true\n").expect("the lab's directory is there");
-    let start = Start {
-        name: name.to_owned(),
-        ..Start::on(at)
-    };
-    let mut node = Node::exec(lab, at, start);
-    node.wait_ready();
-    node
-}
 
 /// Sets the host name of the programs that start on a host from now on, and starts Avahi there.
 fn start_avahi(lab: &Lab, at: usize, host: &'static str) -> Listening {
@@ -119,9 +108,9 @@ fn a_second_board_of_the_same_name_takes_the_next_one() {
     let rule = "add table ip t; add chain ip t c { type filter hook input priority 0; }; \
                 add rule ip t c udp sport 5353 ip ttl != 255 drop";
     assert_eq!(phone.output("nft", &[rule]), "");
-    let _first = start_board(&lab, 0, "kitchen");
+    let _first = Node::start_configured(&lab, 0, "kitchen", SETTINGS);
     expect_names(phone, "kitchen", "kitchen", lab.board(0));
-    let second = start_board(&lab, 1, "kitchen");
+    let second = Node::start_configured(&lab, 1, "kitchen", SETTINGS);
     expect_names(phone, "kitchen-2", "kitchen (2)", lab.board(1));
     expect_names(phone, "kitchen", "kitchen", lab.board(0));
     assert_eq!(page_status(phone, &second, "kitchen-2.local"), "200");
@@ -149,10 +138,10 @@ fn a_second_board_of_the_same_name_takes_the_next_one() {
 fn of_a_board_and_avahi_the_first_keeps_its_names() {
     let lab = Lab::new(ROUNDEL, "cp-avahi", 5);
     let phone = lab.board(4);
-    let _attic = start_board(&lab, 0, "attic");
+    let _attic = Node::start_configured(&lab, 0, "attic", SETTINGS);
     let _avahi = start_avahi(&lab, 1, "kitchen");
     expect_names(phone, "attic", "attic", lab.board(0));
-    let _kitchen = start_board(&lab, 2, "kitchen");
+    let _kitchen = Node::start_configured(&lab, 2, "kitchen", SETTINGS);
     let _later_avahi = start_avahi(&lab, 3, "attic");
     expect_names(phone, "kitchen-2", "kitchen (2)", lab.board(2));
     expect_names(phone, "attic-2", "attic #2", lab.board(3));

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use roundel_test_support::lab::Lab;
-use roundel_test_support::lab::node::{Node, Start};
+use roundel_test_support::lab::node::Node;
 use roundel_test_support::wait;
 use serde_json::{Value, json};
 
@@ -12,19 +12,6 @@ use crate::client::{Listening, installed, script};
 
 /// Longer than any of these conversations takes.
 const SECONDS: &str = "40";
-
-/// A board of that name, with this configuration.
-fn board<'lab>(lab: &'lab Lab, at: usize, name: &str, settings: &str) -> Node<'lab> {
-    let path = lab.directory().join(format!("{name}.toml"));
-    std::fs::write(path, settings).expect("the lab's directory is there");
-    let start = Start {
-        name: name.to_owned(),
-        ..Start::on(at)
-    };
-    let mut node = Node::exec(lab, at, start);
-    node.wait_ready();
-    node
-}
 
 fn peer(lab: &Lab, at: usize, name: &str, more: &[&str]) -> Listening {
     let script = script("zre.py");
@@ -48,7 +35,7 @@ fn heard(peer: &Listening, what: &str, fits: impl Fn(&Value) -> bool) -> Value {
 #[test]
 fn boards_and_pyre_peers_whisper_and_shout() {
     let lab = Lab::new(ROUNDEL, "cp-zre", 3);
-    let mut node = board(&lab, 0, "kitchen", "[zre]\non = true\n");
+    let mut node = Node::start_configured(&lab, 0, "kitchen", "[zre]\non = true\n");
     let ask = r#"{"do":"get","data":{"key":"nothing"}}"#;
     let alpha = peer(&lab, 1, "alpha", &["--ask", ask]);
     let beta = peer(&lab, 2, "beta", &[]);
@@ -108,7 +95,7 @@ fn boards_and_pyre_peers_whisper_and_shout() {
 #[test]
 fn peer_that_holds_elections_and_crashes_is_answered_at_each_start() {
     let lab = Lab::new(ROUNDEL, "cp-zre-crash", 2);
-    let node = board(&lab, 0, "kitchen", "[zre]\non = true\n");
+    let node = Node::start_configured(&lab, 0, "kitchen", "[zre]\non = true\n");
     let (script, to) = (script("zre_crash.py"), format!("tcp://{}", node.endpoint()));
     for start in 0..3 {
         let said = (lab.board(1)).output(&installed("venv/bin/python"), &[&script, &to]);
@@ -122,7 +109,7 @@ fn peer_that_holds_elections_and_crashes_is_answered_at_each_start() {
 #[test]
 fn server_of_once_tells_peers_of_each_other() {
     let lab = Lab::new(ROUNDEL, "cp-once", 3);
-    let _node = board(&lab, 0, "server", "[zre]\nserver = true\n");
+    let _node = Node::start_configured(&lab, 0, "server", "[zre]\nserver = true\n");
     let first = peer(&lab, 1, "first", &["--port", "5671"]);
     heard(&first, "the server", |it| {
         it["event"] == "ENTER" && it["name"] == "server"
@@ -145,14 +132,15 @@ fn server_of_once_tells_peers_of_each_other() {
 #[test]
 fn bridges_of_once_join_two_networks() {
     let lab = Lab::new(ROUNDEL, "cp-bridge", 5);
-    let server = board(&lab, 0, "server", "cluster = \"s\"\n[zre]\nserver = true\n");
+    let server =
+        Node::start_configured(&lab, 0, "server", "cluster = \"s\"\n[zre]\nserver = true\n");
     let at = server.endpoint().ip();
     let bridge = |port: u16| {
         format!("[zre]\non = true\nport = {port}\njoin = [\"{at}\"]\ncarry = [\"chat\"]\n")
     };
     let _bridges = [
-        board(&lab, 1, "west", &bridge(5_680)),
-        board(&lab, 2, "east", &bridge(5_690)),
+        Node::start_configured(&lab, 1, "west", &bridge(5_680)),
+        Node::start_configured(&lab, 2, "east", &bridge(5_690)),
     ];
     let east = peer(&lab, 4, "beta", &["--port", "5690", "--group", "chat"]);
     heard(&east, "its bridge", |it| {

@@ -6,6 +6,7 @@
 use roundel::base::limit;
 use roundel::security::key::ClusterKey;
 use roundel::service::method::{Method, Param, Table, Takes};
+use roundel_test_support::client;
 use roundel_test_support::namespace::alone;
 use roundel_test_support::wait::until;
 use serde_json::{Map, Value, json};
@@ -115,7 +116,7 @@ fn values(param: &Param) -> Vec<Value> {
 }
 
 fn request(method: &Method, params: &Map<String, Value>) -> String {
-    json!({"jsonrpc": "2.0", "id": 1, "method": method.name, "params": params}).to_string()
+    client::request(method.name, json!(params)).to_string()
 }
 
 /// The requests for one method.

@@ -4,8 +4,10 @@ use roundel::security::key::ClusterKey;
 use roundel_test_support::client::Client;
 use roundel_test_support::daemon::Daemon;
 use roundel_test_support::namespace::alone;
+use roundel_test_support::process;
 use serde_json::{Value, json};
 
+use crate::ROUNDEL;
 use crate::process::start_board;
 
 /// Runs a test against a board whose ring has a key.
@@ -33,6 +35,16 @@ pub fn rpc(client: Client, request: &Value) -> Value {
 
 pub fn job(board: &Daemon, code: &str) -> Result<Value, Value> {
     board.call("post_job", json!({"code": code, "timeout": 300}))
+}
+
+/// What `roundel script` prints.
+pub fn script(board: &Daemon, words: &[&str]) -> String {
+    let mut command = process::command(ROUNDEL);
+    command.arg("script").args(words);
+    let output = command.args(["--node", &board.at.to_string()]).output();
+    let output = output.expect("it is the program");
+    assert!(output.status.success(), "{words:?}: {output:?}");
+    String::from_utf8(output.stdout).expect("it prints text")
 }
 
 pub fn code(error: &Value) -> i64 {

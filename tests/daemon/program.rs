@@ -11,7 +11,7 @@ use roundel_test_support::wait::until;
 use serde_json::{Value, json};
 
 use crate::ROUNDEL;
-use crate::keyed::{job, keyed, reason};
+use crate::keyed::{job, keyed, reason, script};
 use crate::process::{DEADLINE, start_board};
 
 /// Defines a method by the body of its function.
@@ -20,16 +20,6 @@ fn method(board: &Daemon, name: &str, body: &str) {
     board
         .call("set_method", json!({"name": name, "code": code}))
         .unwrap();
-}
-
-/// What `roundel script` prints.
-fn script(board: &Daemon, words: &[&str]) -> String {
-    let mut command = process::command(ROUNDEL);
-    command.arg("script").args(words);
-    let output = command.args(["--node", &board.at.to_string()]).output();
-    let output = output.expect("it is the program");
-    assert!(output.status.success(), "{words:?}: {output:?}");
-    String::from_utf8(output.stdout).expect("it prints text")
 }
 
 fn runs(board: &Daemon, name: &str) -> Vec<Value> {

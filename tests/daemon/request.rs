@@ -1,7 +1,7 @@
 //! Requests that are refused, each with a JSON body, a code and a sentence that helps.
 
 use base64::Engine;
-use roundel_test_support::client::Answer;
+use roundel_test_support::client::{self, Answer};
 use roundel_test_support::daemon::Daemon;
 use roundel_test_support::namespace::alone;
 use serde_json::{Value, json};
@@ -28,7 +28,7 @@ fn assert_refused(answer: &Answer, status: u16, code: i64, hint: &str) {
 }
 
 fn request(method: &str, params: &Value) -> Vec<u8> {
-    let request = json!({"jsonrpc": "2.0", "id": 1, "method": method, "params": params});
+    let request = client::request(method, params.clone());
     request.to_string().into_bytes()
 }
 

@@ -8,7 +8,7 @@ use nix::unistd::Pid;
 use roundel::base::access::Scope;
 use roundel::security::key::ClusterKey;
 use roundel::security::token::Token;
-use roundel_test_support::client::Client;
+use roundel_test_support::client::{self, Client};
 use roundel_test_support::daemon::Daemon;
 use roundel_test_support::namespace::{self, alone};
 use roundel_test_support::wait::until;
@@ -514,7 +514,7 @@ fn a_thiefs_token_plants_nothing() {
         let host = format!("Host: {}", board.at);
         let fields = [&host, "Content-Type: application/json", &shown];
         let ask = |method: &str, params: Value| {
-            let request = json!({"jsonrpc": "2.0", "id": 1, "method": method, "params": params});
+            let request = client::request(method, params);
             let body = request.to_string();
             board
                 .client()

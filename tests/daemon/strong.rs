@@ -3,7 +3,7 @@
 use std::io::{Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpStream};
 
-use roundel_test_support::process;
+use roundel_test_support::{client, process};
 use serde_json::{Value, json};
 
 use crate::ROUNDEL;
@@ -98,7 +98,7 @@ fn a_backup_made_under_a_lock_restores_no_lock_and_keys_that_expire() {
 /// Sends a call that waits for the lock, and leaves its answer unread.
 fn begin_to_wait(at: SocketAddr) -> TcpStream {
     let params = json!({"name": "a", "ttl_s": 3_600, "wait_s": 30});
-    let body = json!({"jsonrpc": "2.0", "id": 1, "method": "take_lock", "params": params});
+    let body = client::request("take_lock", params);
     let body = body.to_string();
     let request = format!(
         "POST /rpc HTTP/1.1\r\nHost: {at}\r\nContent-Type: application/json\r\n\

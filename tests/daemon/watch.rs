@@ -5,7 +5,7 @@ use std::process::Stdio;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use roundel_test_support::client::Client;
+use roundel_test_support::client::{self, Client};
 use roundel_test_support::daemon::Daemon;
 use roundel_test_support::process;
 use serde_json::{Value, json};
@@ -46,7 +46,7 @@ fn longer_names_neither_appear_in_an_exact_watch_nor_end_its_wait() {
         assert!(keys(&quiet).is_empty() && began.elapsed() > Duration::from_millis(900));
 
         params["wait_s"] = 30.into();
-        let plain = json!({"jsonrpc": "2.0", "id": 1, "method": "watch_items", "params": params});
+        let plain = client::request("watch_items", params.clone());
         let mut everywhere = plain.clone();
         everywhere["dest"] = "*".into();
         let at = board.at;

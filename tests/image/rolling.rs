@@ -13,6 +13,7 @@ use serde_json::{Value, json};
 
 use crate::boot::{self, Dhcp};
 use crate::guest::Guest;
+use crate::update::assert_slot;
 use crate::{ROUNDEL, update};
 
 /// Each of two boards is sent the update, restarts, and is in the ring for a minute.
@@ -116,10 +117,7 @@ fn a_rolling_update_has_one_board_restart_at_a_time() {
     assert_eq!(code, Some(0), "{said}");
     for guest in &guests {
         let image = image(guest);
-        assert_eq!(
-            (&image["slot"], &image["trial"]),
-            (&json!("b"), &json!(false))
-        );
+        assert_slot(&image, "b", false);
         assert_eq!(guest.get("kept").expect("it is there"), "here");
     }
 }

@@ -169,6 +169,13 @@ pub fn image(guest: &Guest<'_>) -> Value {
     guest.call("get_node_state", json!({})).expect("it answers")["image"].clone()
 }
 
+/// Asserts the active slot in a result of [`image`], and whether that slot is on trial.
+#[track_caller]
+pub fn assert_slot(image: &Value, slot: &str, is_trial: bool) {
+    let found = (&image["slot"], &image["trial"]);
+    assert_eq!(found, (&json!(slot), &json!(is_trial)));
+}
+
 /// Checks the image in a folder, as its owner would: exit code and what it said.
 fn verify(folder: &Path) -> (Option<i32>, String) {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
@@ -291,18 +298,12 @@ fn a_good_update_is_kept_and_every_other_leaves_the_board_as_it_was() {
     guest.wait_restart(RESTART_TIME_MAX);
     let mut guest = bench.start();
     let trial = image(&guest);
-    assert_eq!(
-        (&trial["slot"], &trial["trial"]),
-        (&json!("b"), &json!(true))
-    );
+    assert_slot(&trial, "b", true);
     let (code, said) = told.recv().expect("it ends");
     assert_eq!(code, Some(0), "{said}");
     assert!(said.contains("found good"), "{said}");
     let after = image(&guest);
-    assert_eq!(
-        (&after["slot"], &after["trial"]),
-        (&json!("b"), &json!(false))
-    );
+    assert_slot(&after, "b", false);
     assert_eq!(guest.get("kept").expect("it is there"), "here");
 
     // One that panics as soon as it starts.
@@ -319,10 +320,7 @@ fn a_good_update_is_kept_and_every_other_leaves_the_board_as_it_was() {
     assert_eq!(code, Some(1), "{said}");
     assert!(said.contains("fell back"), "{said}");
     let after = image(&guest);
-    assert_eq!(
-        (&after["slot"], &after["trial"]),
-        (&json!("b"), &json!(false))
-    );
+    assert_slot(&after, "b", false);
     assert_eq!(guest.get("kept").expect("it is there"), "here");
     println!("{after}");
 }
@@ -343,10 +341,7 @@ fn an_update_whose_program_ends_again_and_again_is_given_up() {
     let (code, said) = told.recv().expect("it ends");
     assert_eq!(code, Some(1), "{said}");
     let after = image(&guest);
-    assert_eq!(
-        (&after["slot"], &after["trial"]),
-        (&json!("a"), &json!(false))
-    );
+    assert_slot(&after, "a", false);
     let last = &after["last_update"];
     assert_eq!(last["outcome"], "back", "{last}");
     assert_eq!(last["reason"], "roundel ended again and again", "{last}");

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use crate::driver::World;
-use crate::{SECOND, all, formed};
+use crate::{SECOND, admit_outsider, all, formed, pair_and_outsider};
 use roundel_base::call::{Call, Reply, StrongCall};
 use roundel_base::item::{Key, Value};
 use roundel_base::program::delay::Delay;
@@ -247,11 +247,7 @@ fn an_expired_key_runs_its_trigger_once_also_when_the_log_is_replayed() {
 
 #[test]
 fn a_board_that_is_let_in_brings_no_delay_along() {
-    let mut world = World::new(3);
-    world.key = None;
-    world.partition(&[&[0, 1], &[2]]);
-    world.start_all();
-    world.run_for(SECOND * 4);
+    let mut world = pair_and_outsider();
     for (at, name) in [(0, "ours"), (2, "planted")] {
         let delay = Some(Box::new(Delay {
             duration_ms: 86_400_000,
@@ -261,13 +257,7 @@ fn a_board_that_is_let_in_brings_no_delay_along() {
         let name = name.to_owned();
         world.ask(at, Call::SetDelay { name, delay }).unwrap();
     }
-    world.ask(0, Call::Confirm { seen: None }).unwrap();
-    world.run_for(roundel_base::limit::PAIRING_TIME);
-    let id = world.nodes[2].id;
-    world.ask(0, Call::Accept { id }).unwrap();
-    world.heal();
-    world.announce(2);
-    world.converge(&all(3), SECOND * 60);
+    admit_outsider(&mut world);
     for _ in 0..2 {
         world.run_for(SECOND * 15);
         for at in all(3) {

@@ -41,7 +41,8 @@ mod way;
 
 use std::time::Duration;
 
-use roundel_base::call::Trouble;
+use roundel_base::call::{Call, Trouble};
+use roundel_base::limit;
 
 use crate::driver::World;
 
@@ -58,6 +59,27 @@ fn formed(count: usize) -> World {
     world.start_all();
     world.converge(&all(count), SECOND * 4);
     world
+}
+
+/// Boards 0 and 1 as one ring and board 2 as another, cut off from them. None was given a key.
+fn pair_and_outsider() -> World {
+    let mut world = World::new(3);
+    world.key = None;
+    world.partition(&[&[0, 1], &[2]]);
+    world.start_all();
+    world.run_for(SECOND * 4);
+    world
+}
+
+/// Confirms the ring of [`pair_and_outsider`], admits board 2 and waits until it has joined.
+fn admit_outsider(world: &mut World) {
+    world.ask(0, Call::Confirm { seen: None }).unwrap();
+    world.run_for(limit::PAIRING_TIME);
+    let id = world.nodes[2].id;
+    world.ask(0, Call::Accept { id }).unwrap();
+    world.heal();
+    world.announce(2);
+    world.converge(&all(3), SECOND * 60);
 }
 
 /// What a board finds wrong with itself and its ring.

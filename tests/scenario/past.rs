@@ -29,6 +29,22 @@ fn together(world: &mut World) -> Duration {
     took
 }
 
+/// Asserts that every board has the new value of `kept` and none of `gone`.
+fn assert_nothing_came_back(world: &mut World, count: usize) {
+    for at in 0..count {
+        assert_eq!(
+            world.get(at, "gone"),
+            Err(CallError::NotFound),
+            "{count}, at {at}"
+        );
+        assert_eq!(
+            world.get(at, "kept"),
+            Ok("\"new\"".to_owned()),
+            "{count}, at {at}"
+        );
+    }
+}
+
 #[test]
 fn a_card_put_back_from_a_copy_brings_no_removed_key_back() {
     for count in [2, 3, 5] {
@@ -46,18 +62,7 @@ fn a_card_put_back_from_a_copy_brings_no_removed_key_back() {
         world.nodes[1].medium = copy;
         world.start(1);
         together(&mut world);
-        for at in 0..count {
-            assert_eq!(
-                world.get(at, "gone"),
-                Err(CallError::NotFound),
-                "{count}, at {at}"
-            );
-            assert_eq!(
-                world.get(at, "kept"),
-                Ok("\"new\"".to_owned()),
-                "{count}, at {at}"
-            );
-        }
+        assert_nothing_came_back(&mut world, count);
         assert_eq!(world.copies_of("kept"), count.min(3));
         assert!(!world.is_marked(1), "the mark goes once it is filled");
         assert!(world.overview(0).health.filling.is_empty());
@@ -78,18 +83,7 @@ fn a_card_put_back_as_it_was_in_this_very_start_brings_nothing_back() {
         world.nodes[1].medium = copy;
         world.start(1);
         together(&mut world);
-        for at in 0..count {
-            assert_eq!(
-                world.get(at, "gone"),
-                Err(CallError::NotFound),
-                "{count}, at {at}"
-            );
-            assert_eq!(
-                world.get(at, "kept"),
-                Ok("\"new\"".to_owned()),
-                "{count}, at {at}"
-            );
-        }
+        assert_nothing_came_back(&mut world, count);
     }
 }
 

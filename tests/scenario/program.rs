@@ -2,9 +2,8 @@
 //! not come back, and boards that are let in bring none along.
 
 use crate::driver::World;
-use crate::{SECOND, all, formed, troubles};
+use crate::{SECOND, admit_outsider, all, formed, pair_and_outsider, troubles};
 use roundel_base::call::{Call, CallError, Reply, Trouble};
-use roundel_base::limit;
 use roundel_base::member::RingMode;
 use roundel_base::program::{Author, By, Definition, Kind, Shelf, Slot};
 use roundel_wire::peer::Message;
@@ -102,21 +101,11 @@ fn programs_of_rings_that_meet_become_one() {
 
 #[test]
 fn a_board_that_is_let_in_brings_no_program_along() {
-    let mut world = World::new(3);
-    world.key = None;
-    world.partition(&[&[0, 1], &[2]]);
-    world.start_all();
-    world.run_for(SECOND * 4);
+    let mut world = pair_and_outsider();
     for (at, name) in [(0, "ours"), (2, "planted")] {
         define(&mut world, at, name, Some("1")).unwrap();
     }
-    world.ask(0, Call::Confirm { seen: None }).unwrap();
-    world.run_for(limit::PAIRING_TIME);
-    let id = world.nodes[2].id;
-    world.ask(0, Call::Accept { id }).unwrap();
-    world.heal();
-    world.announce(2);
-    world.converge(&all(3), SECOND * 60);
+    admit_outsider(&mut world);
     world.run_for(SECOND * 15);
     assert!(all_know(&world, &all(3), &[("ours", "1")]));
     world.kill(2);

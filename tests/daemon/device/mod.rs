@@ -15,11 +15,10 @@ use std::sync::{Arc, Mutex};
 use std::thread;
 
 use roundel_test_support::daemon::Daemon;
-use roundel_test_support::process;
 use serde_json::{Value, json};
 use socket2::{Domain, Socket, Type};
 
-use crate::ROUNDEL;
+use crate::keyed::script;
 use crate::keyed::{code, keyed, reason, rpc};
 
 const USN: &str = "uuid:5e5a3e00-0000-4000-8000-000000000001";
@@ -98,15 +97,6 @@ fn answer_searches(url: &str, host: &str, answers: impl Fn() -> bool + Send + 's
 fn request(board: &Daemon, device: &str, options: Value) -> Result<Value, Value> {
     let code = format!("ring.request('{device}', {options})");
     board.call("post_job", json!({"code": code, "timeout": 5_000}))
-}
-
-fn script(board: &Daemon, words: &[&str]) -> String {
-    let mut command = process::command(ROUNDEL);
-    command.arg("script").args(words);
-    let output = command.args(["--node", &board.at.to_string()]).output();
-    let output = output.expect("it is the program");
-    assert!(output.status.success(), "{words:?}: {output:?}");
-    String::from_utf8(output.stdout).expect("it prints text")
 }
 
 #[test]

@@ -78,6 +78,19 @@ impl<'a> Node<'a> {
         node
     }
 
+    /// Like [`Node::start`], with a name and the text of a configuration file.
+    pub fn start_configured(lab: &'a Lab, board: usize, name: &str, settings: &str) -> Self {
+        let path = lab.directory().join(format!("{name}.toml"));
+        std::fs::write(path, settings).expect("the lab's directory is there");
+        let start = Start {
+            name: name.to_owned(),
+            ..Start::on(board)
+        };
+        let mut node = Node::exec(lab, board, start);
+        node.wait_ready();
+        node
+    }
+
     /// Starts a process. It dies with the lab. A file NAME.toml in the lab's directory is its
     /// configuration.
     pub fn exec(lab: &'a Lab, board: usize, start: Start) -> Self {
