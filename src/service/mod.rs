@@ -18,7 +18,7 @@
 //! | [`upnp`] | UPnP: its table of actions, SOAP, GENA |
 //! | [`web`], [`owner`], [`update`] | the page and its feed; its owner; updates of the image |
 //! | [`call`], [`quota`] | the typed entry: rights, counter, audit, triggers; limits for each source |
-//! | [`program`], `cause`, `registry`, `dry` | scripts; why they run; their memory; dry runs |
+//! | [`program`], `cause`, `registry`, `dry` | scripts: their causes, memory and dry runs |
 //! | [`exchange`], [`address`] | requests and answers as values; addresses in them |
 //! | `visitor`, `asker` | the authenticated sender; the context of its calls |
 //! | `failure`, `words` | errors as JSON-RPC codes; messages for people |

@@ -295,6 +295,7 @@ fn a_counter_that_nobody_explains_is_caught() {
     let table = "pub const ALL: [&str; 1] = [(\"syncs\", \"Comparisons.\").0];";
     let counts = |name| format!("pub fn f(w: &mut W) {{ w.count(\"{name}\"); }}");
     let found = plant(&[
+        ("service/mod.rs", "mod http;"),
         ("service/http/mod.rs", "mod metrics;"),
         ("service/http/metrics.rs", table),
         ("proto/mod.rs", &counts("syncs")),
@@ -302,6 +303,7 @@ fn a_counter_that_nobody_explains_is_caught() {
     assert!(found.iter().all(|it| !it.contains("does not explain")));
     assert_found(
         &[
+            ("service/mod.rs", "mod http;"),
             ("service/http/mod.rs", "mod metrics;"),
             ("service/http/metrics.rs", table),
             ("proto/mod.rs", &counts("stray")),
