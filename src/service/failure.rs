@@ -8,7 +8,7 @@ use std::borrow::Cow;
 use serde::Serialize;
 use serde_json::value::{RawValue, to_raw_value};
 
-use roundel_base::call::{CallError, WriteOutcome};
+use roundel_base::call::{CallError, Unavailability, WriteOutcome};
 use roundel_base::id::Id;
 use roundel_base::item::Key;
 use roundel_base::strong::bounds::{OutOfRange, TransactionTooLarge};
@@ -179,16 +179,22 @@ impl From<CallError> for Failure {
                     absent,
                 },
             ),
-            CallError::NotServed { reason, outcome } => Failure::with(
-                code,
-                &Shortfall {
+            CallError::NotServed { reason, outcome } => {
+                let (needed, absent) = match reason {
+                    Unavailability::NoQuorum(timeout) => {
+                        (timeout.needed, timeout.offline.as_slice())
+                    }
+                    _ => (0, [].as_slice()),
+                };
+                let shortfall = Shortfall {
                     reason: &reason.to_string(),
                     outcome: outcome.map(outcome_name),
                     acks: 0,
-                    needed: 0,
-                    absent: &[],
-                },
-            ),
+                    needed,
+                    absent,
+                };
+                Failure::with(code, &shortfall)
+            }
             CallError::Unmet {
                 reason,
                 key,
@@ -248,7 +254,7 @@ mod tests {
 
     #[test]
     fn typed_reasons_are_answered_like_reasons_in_text() {
-        use roundel_base::call::{Rejection, Unavailability};
+        use roundel_base::call::Rejection;
         let answer = |error: CallError| {
             let failure = Failure::from(error);
             (failure.code, failure.data.unwrap().get().to_owned())

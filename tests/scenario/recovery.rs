@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use roundel_base::call::{Call, CallError, Consistency, Event, LeaveMode, Reply, Trouble};
+use roundel_base::call::{
+    Call, CallError, Consistency, Event, LeaveMode, Reply, Trouble, Unavailability,
+};
 use roundel_base::strong::{Election, Salvage};
 
 use super::strong::{key, put_begun, vote, voters};
@@ -112,12 +114,15 @@ fn an_absent_board_that_may_have_newer_keys_is_named_and_waited_for() {
         damage(&mut world, boards[1]);
         world.start(boards[1]);
         world.run_for(SECOND * 20);
-        let Err(CallError::Unavailable { reason, absent, .. }) = world.get(boards[2], "strong/a")
+        let Err(CallError::NotServed {
+            reason: Unavailability::NoQuorum(reason),
+            ..
+        }) = world.get(boards[2], "strong/a")
         else {
             panic!("one log of three decides");
         };
-        assert_eq!(absent, [world.nodes[boards[0]].id]);
-        assert!(reason.contains("--forget"), "{reason}");
+        assert_eq!(reason.offline, [world.nodes[boards[0]].id]);
+        assert!(reason.to_string().contains("--forget"), "{reason}");
         let is_told = |world: &mut World| {
             let troubles = troubles(world, boards[2]);
             troubles

@@ -67,14 +67,11 @@ fn assert_put_is_refused(world: &mut World, spare: usize) {
     world.start(spare);
     world.run_for(SECOND * 10);
     let put = world.put(spare, "strong/a", "2");
-    let Err(CallError::Unavailable {
-        reason, outcome, ..
-    }) = put
-    else {
+    let Err(CallError::NotServed { reason, outcome }) = put else {
         panic!("{put:?}");
     };
     assert_eq!(outcome, Some(WriteOutcome::NotWritten));
-    assert!(reason.contains("Update"), "{reason}");
+    assert!(reason.to_string().contains("Update"), "{reason}");
     let offline = (0..count).filter(|it| ![old, spare].contains(it));
     offline.for_each(|board| world.start(board));
     world.converge(&all(count), SECOND * 20);

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use roundel_base::call::{Call, CallError, CallId, Rejection, Reply, Trouble};
+use roundel_base::call::{Call, CallError, CallId, Rejection, Reply, Trouble, Unavailability};
 use roundel_base::item::Key;
 use roundel_base::strong::Election::{Paxos, Raft};
 use roundel_base::time::Time;
@@ -212,11 +212,15 @@ fn follow_advice(world: &mut World) -> bool {
         key: Key::new("strong/owner").expect("a key"),
         consistency: Default::default(),
     };
-    let Some(Err(CallError::Unavailable { reason, absent, .. })) = world.ask(node, get, PATIENCE)
+    let Some(Err(CallError::NotServed {
+        reason: Unavailability::NoQuorum(timeout),
+        ..
+    })) = world.ask(node, get, PATIENCE)
     else {
         return true;
     };
-    for id in absent.into_iter().filter(|_| reason.contains("--forget")) {
+    let advises_removal = timeout.to_string().contains("--forget");
+    for id in timeout.offline.into_iter().filter(|_| advises_removal) {
         let boards = world.nodes.iter().filter(|it| it.card.id() == id);
         if boards.flat_map(|it| &it.running).all(|it| it.departed) {
             let answer = world.ask(node, Call::Forget { id }, PATIENCE);

@@ -8,6 +8,7 @@
 mod bucket;
 mod event;
 mod health;
+mod quorum;
 mod refusal;
 mod ring;
 mod strong;
@@ -20,6 +21,7 @@ use bytes::Bytes;
 pub use bucket::{Consistency, Coverage, PageRequest, WriteOutcome};
 pub use event::Event;
 pub use health::{EVERY_ITEM, Health, Overview};
+pub use quorum::{QuorumTimeout, QuorumTimeoutCause};
 pub use refusal::{JoinFailure, Rejection, Unavailability};
 pub use ring::{Finger, GivingUp, LeaveMode, MemberView, NodeRef, NodeState, Target};
 pub use strong::{StrongCall, StrongReply, StrongView, VotersView};

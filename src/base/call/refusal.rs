@@ -4,7 +4,7 @@
 //! what to do. It is the reason's `Display`, because the board also writes it to its log and sends
 //! it to other boards.
 
-use super::CallError;
+use super::{CallError, QuorumTimeout};
 use crate::endpoint::{Name, SocketAddr};
 use crate::id::Id;
 use crate::keys::Digits;
@@ -138,6 +138,12 @@ pub enum Unavailability {
          `roundel status`, or define it at another board"
     )]
     ProgramNotStored,
+    /// A later release wrote the stored strong keys, and this one cannot read them.
+    #[error("a later release has kept strong keys on this board's card; update this board")]
+    StrongKeysTooNew,
+    /// The voters did not answer a call on strong keys in time.
+    #[error("{0}")]
+    NoQuorum(Box<QuorumTimeout>),
 }
 
 /// The cause of [`Unavailability::JoinFailed`].
@@ -302,6 +308,15 @@ pub enum Rejection {
          of the ring, and try again"
     )]
     ProgramNeedsUpdate(String),
+    /// A ring in mode partial has no strong keys.
+    #[error("a ring in mode \"partial\" has no strong keys; found one with ring_mode = \"full\"")]
+    StrongKeysNeedFullMode,
+    /// A board of the ring runs a release without strong keys.
+    #[error(
+        "a board of this ring runs a release that knows no strong keys; update it (`roundel \
+         nodes` shows the versions)"
+    )]
+    StrongKeysNeedUpdate,
 }
 
 impl From<Unavailability> for CallError {

@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use roundel_base::call::{Call, CallError, CallId, PageRequest, StrongCall};
+use roundel_base::call::{
+    Call, CallError, CallId, PageRequest, Rejection, StrongCall, Unavailability,
+};
 use roundel_base::strong::PREFIX;
 use roundel_wire::peer::strong::Wish;
 
@@ -39,10 +41,7 @@ impl Strong {
         self.check_available(cx)?;
         self.follow_ring(cx);
         if cx.is_partial() {
-            return Err(CallError::Invalid(
-                "a ring in mode \"partial\" has no strong keys; found one with ring_mode = \"full\""
-                    .into(),
-            ));
+            return Err(Rejection::StrongKeysNeedFullMode.into());
         }
         match call {
             // Without a quorum the request would only time out, so the local state is reported.
@@ -96,9 +95,7 @@ impl Strong {
     fn check_available(&self, cx: &Context) -> Result<(), CallError> {
         cx.check_ring()?;
         match self.needs_update {
-            true => Err(CallError::unavailable(
-                "a later release has kept strong keys on this board's card; update this board",
-            )),
+            true => Err(Unavailability::StrongKeysTooNew.into()),
             false => Ok(()),
         }
     }

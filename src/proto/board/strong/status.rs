@@ -1,7 +1,8 @@
 //! The status of the strong keys as users see it: the voters, problems, and why a call timed out.
 
 use roundel_base::call::{
-    CallError, Reply, StrongReply, StrongView, Trouble, VotersView, WriteOutcome,
+    CallError, QuorumTimeout, QuorumTimeoutCause, Reply, StrongReply, StrongView, Trouble,
+    Unavailability, VotersView, WriteOutcome,
 };
 use roundel_base::id::Id;
 use roundel_base::item::Key;
@@ -114,48 +115,27 @@ pub(super) fn timeout_error(
             (view.needed, view.absent, online)
         }
     };
-    let names = names_of(cx, &absent).join(", ");
-    let advice = "bring it back, or strike it off with `roundel nodes --forget ID` if it is \
-                  lost for good";
-    let mut reason = match (view.voters.len(), view.can_decide) {
-        _ if view.lacks_logs => format!(
-            "too few of the boards that are there have the strong keys, and another may have \
-             newer ones. Absent: {names}; {advice}"
-        ),
-        (0, _) if is_founded && !absent.is_empty() => {
-            format!("no board that decides on strong keys is online. Absent: {names}; {advice}")
-        }
-        (0, _) if online < needed => format!(
-            "nobody decides on strong keys yet: that begins once {needed} of the boards that \
-             keep copies are there, and {online} are. Absent: {names}; {advice}"
-        ),
+    let cause = match (view.voters.len(), view.can_decide) {
+        _ if view.lacks_logs => QuorumTimeoutCause::LogsOffline,
+        (0, _) if is_founded && !absent.is_empty() => QuorumTimeoutCause::AllVotersOffline,
+        (0, _) if online < needed => QuorumTimeoutCause::TooFewToBootstrap { online },
         // One of the offline boards may hold the grants to found a group.
-        (0, _) if !absent.is_empty() => format!(
-            "the boards have not agreed on who decides on strong keys, and may be waiting for \
-             another. Absent: {names}; {advice}"
-        ),
-        (0, _) => "the boards are agreeing on who decides on strong keys; try again".into(),
-        (_, true) => "the boards that decide on strong keys did not answer; try again".into(),
-        (2, false) => format!(
-            "of the two boards that decide on strong keys the one with the casting vote is \
-             absent: {names}; {advice}"
-        ),
-        (voters, false) => format!(
-            "{online} of the {voters} boards that decide on strong keys are there, and {needed} \
-             have to be. Absent: {names}; {advice}"
-        ),
+        (0, _) if !absent.is_empty() => QuorumTimeoutCause::BootstrapBlocked,
+        (0, _) => QuorumTimeoutCause::Bootstrapping,
+        (_, true) => QuorumTimeoutCause::NoAnswer,
+        (2, false) => QuorumTimeoutCause::CastingVoteOffline,
+        (voters, false) => QuorumTimeoutCause::TooFewVoters { online, voters },
     };
-    let legacy = legacy_boards(cx);
-    if !legacy.is_empty() {
-        let names = names_of(cx, &legacy).join(", ");
-        reason += &format!(". Update {names}: a release without strong keys runs there");
-    }
-    CallError::Unavailable {
-        reason,
-        outcome,
-        acks: 0,
+    let timeout = QuorumTimeout {
+        cause,
         needed,
-        absent,
+        offline_names: names_of(cx, &absent),
+        offline: absent,
+        outdated_names: names_of(cx, &legacy_boards(cx)),
+    };
+    CallError::NotServed {
+        reason: Unavailability::NoQuorum(Box::new(timeout)),
+        outcome,
     }
 }
 

@@ -20,7 +20,7 @@ mod reply;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use roundel_base::call::{Call, CallError, CallId, Reply, WriteOutcome};
+use roundel_base::call::{Call, CallError, CallId, Rejection, Reply, Unavailability, WriteOutcome};
 use roundel_base::id::Id;
 use roundel_base::limit;
 use roundel_base::strong::request::{self, Request};
@@ -148,9 +148,7 @@ impl Client {
         let is_write = matches!(submission.op, Wish::Act(_));
         let is_window_full = is_write && self.last_write - answered >= WRITE_WINDOW;
         if is_window_full || self.in_flight.len() >= IN_FLIGHT_MAX {
-            return Err(CallError::unavailable(
-                "the board is busy; try again in a moment",
-            ));
+            return Err(Unavailability::Busy.into());
         }
         let number = match is_write {
             true => {
@@ -280,13 +278,9 @@ impl Client {
     /// Fails all requests, because this board has left its ring.
     pub(super) fn abort_all(&mut self) {
         for in_flight in std::mem::take(&mut self.in_flight).into_values() {
-            let reason = "this board has left its ring; bring it back with `roundel join ADDRESS`";
-            let error = CallError::Unavailable {
-                reason: reason.into(),
+            let error = CallError::NotServed {
+                reason: Unavailability::Left,
                 outcome: in_flight.write_outcome(),
-                acks: 0,
-                needed: 0,
-                absent: Vec::new(),
             };
             self.outputs
                 .push_back(Output::Finished(in_flight.recipient, Err(error)));
@@ -296,11 +290,7 @@ impl Client {
     /// Moves all requests to ordinary keys, because a board runs a release without strong keys.
     pub(super) fn fall_back_all(&mut self) {
         for in_flight in std::mem::take(&mut self.in_flight).into_values() {
-            let error = CallError::Invalid(
-                "a board of this ring runs a release that knows no strong keys; update it \
-                 (`roundel nodes` shows the versions)"
-                    .into(),
-            );
+            let error = CallError::from(Rejection::StrongKeysNeedUpdate);
             self.outputs.push_back(in_flight.into_fallback(error));
         }
     }
