@@ -17,7 +17,7 @@
 //! | `rpc/`, [`method`] | JSON-RPC documents and their destinations; the table of methods |
 //! | [`upnp`] | UPnP: its table of actions, SOAP, GENA |
 //! | [`web`], [`owner`], [`update`] | the page and its feed; its owner; updates of the image |
-//! | [`call`], [`quota`] | the typed entry: rights, counter, audit, triggers; limits for each source |
+//! | [`call`], [`quota`] | the typed entry: rights, counter, audit, triggers; limits per source |
 //! | [`program`], `cause`, `registry`, `dry` | scripts: their causes, memory and dry runs |
 //! | [`exchange`], [`address`] | requests and answers as values; addresses in them |
 //! | `visitor`, `asker` | the authenticated sender; the context of its calls |
