@@ -192,7 +192,7 @@ impl State {
             },
             Call::Forget { id } if self.members.iter().any(|m| m.id == *id) => Reply::Done,
             Call::Forget { id } => return Err(CallError::UnknownNode(*id)),
-            Call::Define(_) => Reply::Done,
+            Call::Define(_) | Call::Touched { .. } => Reply::Done,
             Call::MakeCode => Reply::Code {
                 code: "1234-5678".parse().unwrap(),
                 view: CodeView {
