@@ -354,8 +354,8 @@ fn leave_while_another_board_is_absent_is_refused_soon_and_says_why() {
     world.kill(2);
     world.run_for(SECOND * 5);
     match world.ask_within(1, Call::Leave(LeaveMode::Orderly), SECOND * 5) {
-        Err(CallError::Unavailable { reason, .. }) => {
-            assert!(reason.contains("board2"), "{reason}")
+        Err(CallError::NotServed { reason, .. }) => {
+            assert!(reason.to_string().contains("board2"), "{reason}")
         }
         other => panic!("{other:?}"),
     }
