@@ -21,9 +21,7 @@ pub(super) const ZONE: &str = "zone";
 /// A method in JavaScript.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Script {
-    #[serde(with = "shared")]
     pub(super) name: Arc<str>,
-    #[serde(with = "shared")]
     pub(super) code: Arc<str>,
     /// Milliseconds that a run has.
     pub(super) timeout: u64,
@@ -45,7 +43,6 @@ pub(super) struct Script {
 /// A timer or a trigger.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Job {
-    #[serde(with = "shared")]
     pub(super) name: Arc<str>,
     /// Milliseconds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -109,7 +106,6 @@ impl Job {
 /// What runs after something else.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Route {
-    #[serde(with = "shared")]
     pub(super) name: Arc<str>,
     pub(super) src: String,
     /// `[cluster.][node.]method`.
@@ -139,7 +135,6 @@ impl Route {
 /// Another name of a method.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Alias {
-    #[serde(with = "shared")]
     pub(super) name: Arc<str>,
     pub(super) method: String,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -152,7 +147,6 @@ pub(super) struct Alias {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Device {
     /// Its name.
-    #[serde(with = "shared")]
     pub name: Arc<str>,
     /// Where it listens.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -283,21 +277,6 @@ fn is_zero(value: &u64) -> bool {
 
 fn is_false(value: &bool) -> bool {
     !value
-}
-
-/// Text that many share.
-mod shared {
-    use std::sync::Arc;
-
-    use serde::{Deserialize, Deserializer, Serializer};
-
-    pub(super) fn serialize<S: Serializer>(text: &Arc<str>, to: S) -> Result<S::Ok, S::Error> {
-        to.serialize_str(text)
-    }
-
-    pub(super) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Arc<str>, D::Error> {
-        String::deserialize(from).map(Into::into)
-    }
 }
 
 #[cfg(test)]
