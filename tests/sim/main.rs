@@ -67,15 +67,15 @@ use crate::world::World;
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// Seeds of a campaign; a debug build is slow.
-const SEEDS: usize = if cfg!(debug_assertions) { 100 } else { 1_000 };
+const SEEDS: usize = if cfg!(debug_assertions) { 16 } else { 1_000 };
 const SEEDS_LONG: usize = 30_000;
 /// Seeds within which a mutant is caught.
 const MUTANT_SEEDS: u64 = 2_000;
 /// Seeds under which thirty boards form a ring, and the longest that may take.
-const FORMING_SEEDS: u64 = 20;
+const FORMING_SEEDS: u64 = if cfg!(debug_assertions) { 1 } else { 20 };
 const FORMING_TIME_MAX: Duration = Duration::from_secs(10);
 /// Seeds each scenario is played under.
-const SCENARIO_SEEDS: u64 = 5;
+const SCENARIO_SEEDS: u64 = if cfg!(debug_assertions) { 1 } else { 5 };
 /// Fresh seeds that may fail in a run: one in several thousand finds something, which is printed to
 /// be looked into, and no change is to be refused by the luck of the draw. None may in a long
 /// campaign.
@@ -243,22 +243,22 @@ fn the_same_seed_gives_the_same_trace() {
     }
 }
 
+/// Runs the seed `ROUNDEL_SEED` and prints every event, or runs seed 0 quietly.
 #[test]
 fn replay() {
-    let Some(seed) = number("ROUNDEL_SEED") else {
-        return;
-    };
+    let seed = number("ROUNDEL_SEED");
+    let (seed, verbose) = (seed.unwrap_or(0), seed.is_some());
     let is_set = |name| std::env::var_os(name).is_some();
     let outcome = match (is_set("ROUNDEL_KEYED"), is_set("ROUNDEL_COPIED")) {
-        (true, _) => campaign::run_keyed(seed, true),
-        (_, true) => campaign::run_copied(seed, Mutant::None, true),
-        _ if is_set("ROUNDEL_PAIR") => campaign::run_pair(seed, Mutant::None, true),
-        _ if is_set("ROUNDEL_PROGRAM") => program::run(seed, Mutant::None, true),
+        (true, _) => campaign::run_keyed(seed, verbose),
+        (_, true) => campaign::run_copied(seed, Mutant::None, verbose),
+        _ if is_set("ROUNDEL_PAIR") => campaign::run_pair(seed, Mutant::None, verbose),
+        _ if is_set("ROUNDEL_PROGRAM") => program::run(seed, Mutant::None, verbose),
         _ if is_set("ROUNDEL_STRONG") => {
             let name = std::env::var("ROUNDEL_STRONG").unwrap_or_default();
-            strong_run(&name)(seed, Mutant::None, true)
+            strong_run(&name)(seed, Mutant::None, verbose)
         }
-        _ => campaign::run(seed, Mutant::None, true),
+        _ => campaign::run(seed, Mutant::None, verbose),
     };
     println!(
         "seed {seed}: {} steps, trace {:016x}",
@@ -325,6 +325,7 @@ fn forming(seed: u64) -> Duration {
 /// worlds drew what befalls keys, and is played without; a `pair` is a home of two boards, and in a
 /// `strong` one clients use strong keys, or `transactions` or `locks`.
 #[test]
+#[cfg_attr(debug_assertions, ignore = "slow in a debug build: ./tests/run sim")]
 fn kept_seeds_stay_found() {
     let mut count = 0;
     for entry in std::fs::read_dir(folder("seed")).unwrap() {
@@ -375,6 +376,7 @@ fn catch_in(run: campaign::Run, mutant: Mutant) {
 /// What decides on strong keys has tests that break its rules one by one. These are the lies of a
 /// driver and a card.
 #[test]
+#[cfg_attr(debug_assertions, ignore = "slow in a debug build: ./tests/run sim")]
 fn mutants_of_strong_keys_are_caught() {
     for mutant in [
         Mutant::SyncSkipped,
@@ -386,6 +388,7 @@ fn mutants_of_strong_keys_are_caught() {
 }
 
 #[test]
+#[cfg_attr(debug_assertions, ignore = "slow in a debug build: ./tests/run sim")]
 fn mutants_of_leases_are_caught() {
     for mutant in [
         Mutant::LeasesForgotten,
@@ -397,41 +400,49 @@ fn mutants_of_leases_are_caught() {
 }
 
 #[test]
+#[cfg_attr(debug_assertions, ignore = "slow in a debug build: ./tests/run sim")]
 fn mutant_that_skips_the_sync_is_caught() {
     catch(Mutant::SyncSkipped);
 }
 
 #[test]
+#[cfg_attr(debug_assertions, ignore = "slow in a debug build: ./tests/run sim")]
 fn mutant_that_skips_the_quorum_is_caught() {
     catch(Mutant::QuorumSkipped);
 }
 
 #[test]
+#[cfg_attr(debug_assertions, ignore = "slow in a debug build: ./tests/run sim")]
 fn mutant_that_orders_by_wall_clock_is_caught() {
     catch(Mutant::WallClock);
 }
 
 #[test]
+#[cfg_attr(debug_assertions, ignore = "slow in a debug build: ./tests/run sim")]
 fn mutant_that_runs_duplicates_is_caught() {
     catch(Mutant::Duplicates);
 }
 
 #[test]
+#[cfg_attr(debug_assertions, ignore = "slow in a debug build: ./tests/run sim")]
 fn mutant_that_drops_tombstones_early_is_caught() {
     catch(Mutant::TombstonesDropped);
 }
 
 #[test]
+#[cfg_attr(debug_assertions, ignore = "slow in a debug build: ./tests/run sim")]
 fn mutant_that_skips_the_keyring_is_caught() {
     catch(Mutant::KeyringSkipped);
 }
 
 #[test]
+#[cfg_attr(debug_assertions, ignore = "slow in a debug build: ./tests/run sim")]
 fn mutant_that_forgets_revocations_is_caught() {
     catch(Mutant::RevocationsForgotten);
 }
 
 #[test]
+#[cfg_attr(debug_assertions, ignore = "slow in a debug build: ./tests/run sim")]
 fn mutant_that_places_by_liveness_is_caught() {
     catch(Mutant::PlacementByLiveness);
 }
