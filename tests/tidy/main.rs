@@ -4,11 +4,13 @@
 
 mod circle;
 mod layer;
+mod layout;
 mod lexer;
 mod part;
 mod planted;
 mod rule;
 mod security;
+mod wording;
 
 use std::fs;
 use std::path::Path;
@@ -125,6 +127,7 @@ fn findings(mut sources: Vec<Source>) -> Vec<String> {
         rule::unwrap,
         rule::purity,
         layer::imports,
+        wording::vague_items,
     ];
     let each = |source| rules.iter().flat_map(move |rule| rule(source));
     let mut found: Vec<_> = sources.iter().flat_map(each).collect();
@@ -175,7 +178,9 @@ fn sources_are_tidy() {
     let document = root.join("docs/SECURITY.md");
     let document = fs::read_to_string(document).expect("SECURITY.md is there");
     let promises = security::tables(&document, &sources);
-    let mut found = findings(sources);
+    let mut found = layout::layout(&sources);
+    found.extend(wording::vague_openings(&sources));
+    found.extend(findings(sources));
     found.extend(promises);
     assert!(
         found.is_empty(),
@@ -201,7 +206,7 @@ fn every_test_is_a_target() {
     let mut count = 0;
     for name in listed("tests") {
         if root.join("tests").join(&name).join("main.rs").exists() {
-            let is_target = own.contains(&format!("{{ name = \"{name}\" }}"))
+            let is_target = own.contains(&format!("{{ name = \"{name}\""))
                 || layers.contains(&format!("\"../../tests/{name}/main.rs\""));
             assert!(is_target, "no Cargo.toml has the test {name}");
             count += 1;
