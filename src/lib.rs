@@ -46,7 +46,7 @@
 //! - An **input** never fails. The board counts, answers or drops a wrong one.
 //! - **Outputs** wait in queues. After any input the driver drains `poll_store`, `poll_load`,
 //!   `poll_link`, `poll_transmit` (each through `seal` as it goes), `poll_keyring`, `poll_reply`,
-//!   `poll_relayed`, `poll_event`, `poll_program`, `poll_due` and `poll_incident`, then sleeps
+//!   `poll_relayed`, `poll_event`, `poll_program`, `poll_due` and `poll_misfire`, then sleeps
 //!   until `poll_timeout`.
 //! - **Persist before send.** A [`Transmit`](proto::board::Transmit) says in `after` which store it
 //!   must follow; the driver holds it until that store has returned and drops it if that failed.

@@ -1,15 +1,16 @@
-//! The `roundel` program: hands the arguments to [`roundel::cli`] and exits with its code.
+//! The `roundel` executable: passes its arguments to [`roundel::cli`] and exits with the resulting
+//! code.
 //!
-//! A board starts it for scripts, too; then it is a worker and nothing else.
+//! A board also starts this executable to run scripts. It then acts only as a worker.
 
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
     roundel::runtime::worker::inside::serve_if_asked();
-    // A board that is wrong about itself stops, in builds that unwind as well.
-    let told = std::panic::take_hook();
-    std::panic::set_hook(Box::new(move |facts| {
-        told(facts);
+    // A panic means a broken invariant, so abort the process even in builds that unwind.
+    let previous_hook = std::panic::take_hook();
+    std::panic::set_hook(Box::new(move |info| {
+        previous_hook(info);
         std::process::abort();
     }));
     roundel::cli::main(std::env::args_os())

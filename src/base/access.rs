@@ -1,29 +1,29 @@
-//! Who may do what: scopes, callers, the access state of a cluster, and the one function that
-//! decides.
+//! Authorisation: scopes, callers, the access mode of a ring, and the one function that decides.
 //!
-//! Values only: who a caller is, the service finds out (`service/caller.rs`); which scope a call
-//! needs, its table says.
+//! This module has only the values. The service identifies the caller (`service/caller.rs`), and
+//! its method table gives the scope that a call needs.
 //!
 //! | caller | keyed | provisional | open |
 //! |---|---|---|---|
 //! | a process on the board itself | as configured, else admin | the same | the same |
-//! | member: whoever proves the cluster's key | admin | admin | admin |
-//! | the owner, at the page | admin | admin | admin |
+//! | a member (proves the cluster key) | admin | admin | admin |
+//! | the owner, on the web page | admin | admin | admin |
 //! | a token | its scope | its scope | its scope |
-//! | a script | what its run may | the same | the same |
-//! | passed on by a member | the scope the member found | the same | the same |
-//! | a stranger on a link of the board | read | write | write |
-//! | a stranger from elsewhere | read | read | write |
+//! | a script | the scope of its run | the same | the same |
+//! | forwarded by a member | the scope that the member found | the same | the same |
+//! | unauthenticated, on a local link | read | write | write |
+//! | unauthenticated, from elsewhere | read | read | write |
 
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// What a call needs, and what a caller is granted; each contains the ones before it.
+/// A level of permission, required by a call or granted to a caller. Each scope includes the ones
+/// before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Scope {
-    /// Look.
+    /// Read items and state.
     Read,
     /// Change items.
     Write,
@@ -32,10 +32,10 @@ pub enum Scope {
 }
 
 impl Scope {
-    /// Every scope, the smallest first.
+    /// All scopes, the smallest first.
     pub const ALL: [Scope; 3] = [Scope::Read, Scope::Write, Scope::Admin];
 
-    /// The word of the configuration, the command line and relayed requests.
+    /// The scope's name in the configuration, on the command line and in forwarded requests.
     pub const fn as_str(self) -> &'static str {
         match self {
             Scope::Read => "read",
@@ -44,7 +44,7 @@ impl Scope {
         }
     }
 
-    /// The scope that word means.
+    /// Parses the name that [`Scope::as_str`] returns.
     pub fn from_word(word: &str) -> Option<Self> {
         Scope::ALL.into_iter().find(|scope| scope.as_str() == word)
     }
@@ -56,19 +56,19 @@ impl fmt::Display for Scope {
     }
 }
 
-/// How far a cluster keeps strangers out.
+/// The access mode of a ring, which decides what unauthenticated clients may do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Access {
-    /// It has a key that came from a file or that its owner confirmed.
+    /// The cluster key came from a file or was confirmed by the owner.
     Keyed,
-    /// Its boards paired by themselves and nobody has confirmed it: it trusts the LAN.
+    /// The boards paired automatically and the owner has not confirmed the key. The LAN is trusted.
     Provisional,
-    /// Its configuration says `open = true`: there is no key.
+    /// The configuration has `open = true`, and there is no cluster key.
     Open,
 }
 
 impl Access {
-    /// The word in states and figures.
+    /// The mode's name in status and statistics.
     pub const fn as_str(self) -> &'static str {
         match self {
             Access::Keyed => "keyed",
@@ -78,70 +78,70 @@ impl Access {
     }
 }
 
-/// Who asks.
+/// The identity of a caller, as far as authorisation needs it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Caller {
-    /// A process on this board, with what the configuration grants it.
+    /// A process on this board, with the scope that the configuration grants.
     Loopback(Scope),
-    /// It proved the cluster's key.
+    /// A caller that proved possession of the cluster key.
     Member,
-    /// It came with a token of that scope.
+    /// A caller with a token of this scope.
     Token(Scope),
-    /// The owner, logged in at the page.
+    /// The owner, logged in on the web page.
     Owner,
-    /// A member passes the call on, of a caller with that scope.
+    /// A member that forwards the call of a client with this scope.
     Relayed(Scope),
-    /// A script on this board, whose run may do so much.
+    /// A script on this board, whose run has this scope.
     Script(Scope),
-    /// It proved nothing.
+    /// An unauthenticated client.
     Stranger {
-        /// Its address is on one of this board's links.
+        /// The client's address is on one of this board's network links.
         on_link: bool,
     },
 }
 
-/// Why a call is refused, and what to do.
+/// The reason why a call is refused. Each message also gives the remedy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
-    /// A stranger in a keyed cluster.
+    /// The client is unauthenticated and the ring is keyed.
     #[error("this needs the cluster's key; use --key FILE or a token, or ask on the board itself")]
     Stranger,
-    /// A stranger in a cluster that trusts its LAN, which it may not do with this call.
+    /// The client is unauthenticated, and the call needs more than a ring grants to a trusted LAN.
     #[error("this needs more than the LAN's trust; ask on the board itself, or use --key FILE")]
     Trust,
-    /// A stranger beyond this board's links, in a cluster that trusts its LAN.
+    /// The client is unauthenticated and outside the LAN that the ring trusts.
     #[error("only this board's LAN is trusted; ask from there, or use --key FILE")]
     Distant,
-    /// Known, but granted less.
+    /// The caller is authenticated, but its scope is too small.
     #[error(
         "this needs the scope '{needed}', the caller has '{granted}'; use another token or key"
     )]
     Scope {
-        /// What the call needs.
+        /// The scope that the call needs.
         needed: Scope,
-        /// What the caller has.
+        /// The scope of the caller.
         granted: Scope,
     },
-    /// A script that wants more than its run may.
+    /// A script made a call that exceeds the scope of its run.
     #[error(
         "this needs the scope '{needed}', and this run of a script has '{granted}'; a script may \
          do what its caller may, or its 'grant', and never 'admin'"
     )]
     Script {
-        /// What the call needs.
+        /// The scope that the call needs.
         needed: Scope,
-        /// What the run has.
+        /// The scope of the run.
         granted: Scope,
     },
-    /// A process on this board, which the configuration limits.
+    /// The caller is a local process, and the configuration limits its scope.
     #[error("`loopback = \"{granted}\"` allows no more on this board; use --key FILE or a token")]
     Loopback {
-        /// What the configuration grants.
+        /// The scope that the configuration grants.
         granted: Scope,
     },
 }
 
-/// What a caller is granted at most.
+/// Returns the highest scope that a caller has.
 pub const fn granted(caller: Caller, access: Access) -> Scope {
     match (caller, access) {
         (Caller::Member | Caller::Owner, _) => Scope::Admin,
@@ -158,10 +158,10 @@ pub const fn granted(caller: Caller, access: Access) -> Scope {
     }
 }
 
-/// Decides whether a caller may make a call of that scope.
+/// Checks whether a caller may make a call that needs this scope.
 ///
 /// # Errors
-/// [`Refusal`], with the next step.
+/// [`Refusal`], whose message gives the remedy.
 pub fn may(caller: Caller, needed: Scope, access: Access) -> Result<(), Refusal> {
     let granted = granted(caller, access);
     if needed <= granted {
@@ -181,9 +181,9 @@ pub fn may(caller: Caller, needed: Scope, access: Access) -> Result<(), Refusal>
 mod tests {
     use super::*;
 
-    /// Each caller with what it may in each of the three states.
+    /// Checks the scope of each caller in each of the three access modes.
     #[test]
-    fn every_caller_may_what_the_table_says() {
+    fn granted_scopes_match_the_table() {
         use Scope::{Admin, Read, Write};
         let table = [
             (Caller::Loopback(Admin), [Admin, Admin, Admin]),
@@ -202,30 +202,30 @@ mod tests {
         ];
         let states = [Access::Keyed, Access::Provisional, Access::Open];
         for (caller, grants) in table {
-            for (access, most) in states.into_iter().zip(grants) {
-                assert_eq!(granted(caller, access), most, "{caller:?} {access:?}");
+            for (access, highest) in states.into_iter().zip(grants) {
+                assert_eq!(granted(caller, access), highest, "{caller:?} {access:?}");
                 for needed in Scope::ALL {
                     let decided = may(caller, needed, access);
-                    assert_eq!(decided.is_ok(), needed <= most, "{caller:?} {access:?}");
+                    assert_eq!(decided.is_ok(), needed <= highest, "{caller:?} {access:?}");
                 }
             }
         }
     }
 
     #[test]
-    fn every_refusal_says_what_to_do_in_one_short_sentence() {
-        let strangers = [true, false].map(|on_link| Caller::Stranger { on_link });
+    fn refusals_give_a_remedy_in_one_short_sentence() {
+        let unauthenticated = [true, false].map(|on_link| Caller::Stranger { on_link });
         let others = [Caller::Loopback(Scope::Read), Caller::Token(Scope::Read)];
-        for caller in strangers.into_iter().chain(others) {
+        for caller in unauthenticated.into_iter().chain(others) {
             for access in [Access::Keyed, Access::Provisional, Access::Open] {
-                let said = may(caller, Scope::Admin, access).unwrap_err().to_string();
-                assert!(said.contains("; ") && said.len() <= 100, "{said}");
+                let message = may(caller, Scope::Admin, access).unwrap_err().to_string();
+                assert!(message.contains("; ") && message.len() <= 100, "{message}");
             }
         }
     }
 
     #[test]
-    fn words_of_scopes_are_read_back() {
+    fn scope_names_round_trip() {
         for scope in Scope::ALL {
             assert_eq!(Scope::from_word(scope.as_str()), Some(scope));
         }

@@ -1,9 +1,10 @@
-//! Cells: the ring cut into 65,536 equal parts, the grain of placement and of comparisons.
+//! Cells: the 65,536 equal parts of the ring, the unit of placement and of anti-entropy.
 //!
-//! A key lies at the start of its cell, so that all keys of a cell have the same copies whatever
-//! the roster: copies can compare cells by one digest each (`base/tree.rs`), and no digest has to
-//! be computed anew when a board joins or leaves. Each cell is far smaller than what one point of
-//! a board covers (131,072 points share the 65,536 cells in the largest ring of mode `full`).
+//! A key is placed at the start of its cell, so all keys of a cell have the same replicas under any
+//! roster. Replicas can therefore compare a cell by one digest (`base/tree.rs`), and no digest has
+//! to be recomputed when a board joins or leaves. A cell is normally far smaller than the range
+//! that one point of a board covers (in the largest ring of mode `full`, 131,072 points share the
+//! 65,536 cells).
 
 use std::fmt;
 
@@ -11,44 +12,44 @@ use serde::{Deserialize, Serialize};
 
 use super::id::Id;
 
-/// One part of the ring: the first two bytes of a point.
+/// One part of the ring, identified by the first two bytes of its points.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub struct Cell(pub u16);
 
 impl Cell {
-    /// Cells of the ring.
+    /// The number of cells in the ring.
     pub const COUNT: usize = 1 << 16;
 
-    /// The cell a point of the ring lies in.
+    /// Returns the cell that contains a point.
     pub fn of(point: &Id) -> Self {
         let bytes = point.as_bytes();
         Cell(u16::from_be_bytes([bytes[0], bytes[1]]))
     }
 
-    /// Its lowest point.
+    /// Returns the lowest point of the cell.
     pub fn start(self) -> Id {
         let mut bytes = [0; Id::BYTES];
         bytes[..2].copy_from_slice(&self.0.to_be_bytes());
         Id::from_bytes(bytes)
     }
 
-    /// Which of the 256 blocks of 256 cells it is in.
+    /// Returns the number of the cell's block. There are 256 blocks of 256 cells.
     pub fn block(self) -> u8 {
         (self.0 >> 8) as u8
     }
 }
 
-/// A set of cells: one bit each.
+/// A set of cells, stored as a bitmap.
 #[derive(Clone, PartialEq, Eq)]
 pub struct CellSet(Box<[u64; Cell::COUNT / 64]>);
 
 impl CellSet {
-    /// No cell.
+    /// Creates an empty set.
     pub fn empty() -> Self {
         CellSet(Box::new([0; Cell::COUNT / 64]))
     }
 
-    /// Every cell.
+    /// Creates the set of all cells.
     pub fn full() -> Self {
         CellSet(Box::new([u64::MAX; Cell::COUNT / 64]))
     }
@@ -67,22 +68,22 @@ impl CellSet {
         }
     }
 
-    /// Takes a cell out.
+    /// Removes a cell.
     pub fn remove(&mut self, cell: Cell) {
         self.0[usize::from(cell.0 / 64)] &= !(1 << (cell.0 % 64));
     }
 
-    /// The cell is in it.
+    /// Whether the set contains the cell.
     pub fn contains(&self, cell: Cell) -> bool {
         self.0[usize::from(cell.0 / 64)] & (1 << (cell.0 % 64)) != 0
     }
 
-    /// No cell is in it.
+    /// Whether the set is empty.
     pub fn is_empty(&self) -> bool {
         self.0.iter().all(|word| *word == 0)
     }
 
-    /// How many cells are in it.
+    /// The number of cells in the set.
     pub fn len(&self) -> usize {
         self.0.iter().map(|word| word.count_ones() as usize).sum()
     }
@@ -94,7 +95,7 @@ impl CellSet {
         }
     }
 
-    /// Its cells, ascending.
+    /// Iterates over the cells in ascending order.
     pub fn iter(&self) -> impl Iterator<Item = Cell> + '_ {
         self.0.iter().enumerate().flat_map(|(index, word)| {
             let mut left = *word;
@@ -140,7 +141,7 @@ mod tests {
         }
 
         #[test]
-        fn run_is_every_cell_of_it(ends: (u16, u16), near in 0u16..200) {
+        fn insert_run_adds_every_cell_of_the_range(ends: (u16, u16), near in 0u16..200) {
             for (first, last) in [ends, (ends.0, ends.0.saturating_add(near))] {
                 let (first, last) = (first.min(last), first.max(last));
                 let mut set = CellSet::empty();
@@ -150,7 +151,7 @@ mod tests {
         }
 
         #[test]
-        fn set_holds_what_was_put_in(
+        fn set_contains_the_inserted_cells(
             cells in proptest::collection::btree_set(any::<u16>(), 0..50),
         ) {
             let set: CellSet = cells.iter().copied().map(Cell).collect();

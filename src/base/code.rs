@@ -1,7 +1,7 @@
-//! A one-time code for joining: eight digits that a person carries from a member to a new board.
+//! A one-time join code: eight digits that a person reads from a member and enters on a new board.
 //!
-//! Wiped when dropped and printed by [`JoinCode::text`] alone. How it is used up is
-//! `proto/keyring/code`; how it is proved without being told, `security/spake2`.
+//! A code is zeroed when dropped, and only [`JoinCode::text`] prints it. `proto/keyring/code`
+//! tracks its use, and `security/spake2` proves knowledge of it without revealing it.
 
 use std::fmt;
 use std::str::FromStr;
@@ -10,29 +10,29 @@ use zeroize::{Zeroize, ZeroizeOnDrop};
 
 use super::rng::{Rng, RngExt};
 
-/// Digits of a code.
+/// The number of digits in a code.
 const DIGITS: usize = 8;
 
-/// A code.
+/// A one-time join code, as ASCII digits.
 #[derive(Clone, PartialEq, Eq, Zeroize, ZeroizeOnDrop)]
 pub struct JoinCode([u8; DIGITS]);
 
-/// Why text is no code; whoever wrote it is to blame.
+/// The reason why a text is not a join code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum JoinCodeError {
-    /// Something else than digits, blanks and hyphens.
+    /// The text has a character other than digits, spaces and hyphens.
     #[error("a join code has nothing but digits, like 1234-5678; `roundel key code` makes one")]
     Character,
     /// Too few or too many digits.
     #[error("a join code has {DIGITS} digits, like 1234-5678, and this has {got}")]
     Length {
-        /// Digits read.
+        /// The number of digits found.
         got: usize,
     },
 }
 
 impl JoinCode {
-    /// Draws a code; each is as likely as any other.
+    /// Generates a uniformly random code.
     pub fn draw(rng: &mut Rng) -> Self {
         JoinCode(std::array::from_fn(|_| b'0' + rng.random_range(0..10)))
     }
@@ -42,7 +42,7 @@ impl JoinCode {
         &self.0
     }
 
-    /// As it is shown: `1234-5678`.
+    /// Formats the code for display: `1234-5678`.
     pub fn text(&self) -> String {
         let (first, second) = self.0.split_at(DIGITS / 2);
         let written =
@@ -54,7 +54,7 @@ impl JoinCode {
 impl FromStr for JoinCode {
     type Err = JoinCodeError;
 
-    /// Reads a code as people write it, in whatever grouping.
+    /// Parses a code whose digits may be grouped in any way.
     fn from_str(text: &str) -> Result<Self, JoinCodeError> {
         let mut code = JoinCode([0; DIGITS]);
         let mut got = 0;
@@ -88,7 +88,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn code_is_read_as_people_write_it_and_never_printed() {
+    fn code_parses_in_any_grouping_and_is_hidden_from_debug() {
         for written in ["12345678", "1234-5678", " 12 34 56 78 ", "1234 - 5678"] {
             let code: JoinCode = written.parse().unwrap();
             assert_eq!(code.text(), "1234-5678");
@@ -97,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_code_is_refused_with_the_reason() {
+    fn invalid_code_is_refused_with_the_reason() {
         let refused = |text: &str| text.parse::<JoinCode>().unwrap_err();
         assert_eq!(refused(""), JoinCodeError::Length { got: 0 });
         assert_eq!(refused("1234567"), JoinCodeError::Length { got: 7 });
@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn codes_are_drawn_over_the_whole_range() {
+    fn generated_codes_cover_the_whole_range() {
         let mut rng = super::super::rng::seeded([1; 32], 0);
         let mut seen = [[false; 10]; DIGITS];
         for _ in 0..500 {

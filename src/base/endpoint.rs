@@ -1,4 +1,4 @@
-//! Where a board can be reached, and the names people give to boards and clusters.
+//! Network addresses of boards, and the names of boards and clusters.
 
 use std::fmt;
 use std::str::FromStr;
@@ -15,7 +15,7 @@ use super::limit;
 pub struct Name(String);
 
 impl Name {
-    /// The text.
+    /// Returns the name as a string.
     pub fn as_str(&self) -> &str {
         &self.0
     }
@@ -27,7 +27,7 @@ impl fmt::Display for Name {
     }
 }
 
-/// Why a text is not a name.
+/// The reason why a text is not a valid name.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum NameError {
     /// Empty, or longer than 63 bytes.

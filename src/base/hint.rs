@@ -1,4 +1,5 @@
-//! What discovery tells the ring: a hint, believed by nobody until a signed hello confirms it.
+//! Discovery hints: reports of other boards, which are untrusted until a signed hello confirms
+//! them.
 
 use std::fmt;
 use std::str::FromStr;
@@ -6,10 +7,10 @@ use std::str::FromStr;
 use super::endpoint::{Name, SocketAddr};
 use super::id::Id;
 
-/// Something of our kind was heard on the LAN.
+/// An SSDP announcement of a roundel board, received on the LAN.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Hint {
-    /// The HTTP address its LOCATION names; always the datagram's own source address.
+    /// The HTTP address in its LOCATION header. This is always the datagram's own source address.
     pub endpoint: SocketAddr,
     /// `CLUSTER.ROUNDEL.ORG`.
     pub cluster: Name,
@@ -17,14 +18,14 @@ pub struct Hint {
     pub node: Id,
     /// `BOOT.ROUNDEL.ORG`, when given.
     pub boot: Option<u64>,
-    /// `HINT.ROUNDEL.ORG`, when given: who may be passed over early, and nothing more.
+    /// `HINT.ROUNDEL.ORG`, when given. It serves only to skip some boards early.
     pub mac: Option<HintMac>,
-    /// What it said.
+    /// Whether the board announced its presence or its departure.
     pub kind: HintKind,
 }
 
-/// What a board says of its key in an announcement: a MAC over its id and cluster, cut to half.
-/// It can be repeated by anybody who heard it. Text: 32 hex digits.
+/// The MAC in an announcement, which indicates the sender's cluster key. It covers the board's id
+/// and cluster and is truncated to half. Any receiver can replay it. Text form: 32 hex digits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct HintMac(pub [u8; 16]);
 
@@ -34,7 +35,7 @@ impl fmt::Display for HintMac {
     }
 }
 
-/// Text is no [`HintMac`].
+/// The text is not a valid [`HintMac`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("expected 32 hex digits")]
 pub struct HintMacError;
@@ -56,10 +57,11 @@ impl FromStr for HintMac {
     }
 }
 
-/// Whether it came or said farewell (which is forgeable: the ring probes, it never evicts on it).
+/// The kind of an announcement. A byebye can be forged, so the ring only probes the board and never
+/// evicts it for that.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum HintKind {
-    /// NOTIFY alive, update, or an answer to a search.
+    /// NOTIFY alive, NOTIFY update, or a response to a search.
     Alive,
     /// NOTIFY byebye.
     ByeBye,

@@ -1,7 +1,7 @@
 //! A point of the ring: 256 bits, compared as raw bytes, wrapping at 2^256.
 //!
-//! Boards, keys and the points a board is placed at are all [`Id`]s. This module has the
-//! arithmetic Chord needs (Chord 2001 §4) and nothing else; who owns what is `proto/placement`.
+//! Boards, keys and the points at which a board is placed are all [`Id`]s. This module has only the
+//! arithmetic that Chord needs (Chord 2001 §4). `proto/placement` assigns keys to boards.
 
 use std::cmp::Ordering;
 use std::fmt;
@@ -10,7 +10,7 @@ use std::str::FromStr;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
-/// The namespace of every UDN this product makes (UUID version 5), fixed for good.
+/// The namespace of every UDN that roundel generates (UUID version 5). It must never change.
 const UDN_NAMESPACE: uuid::Uuid = uuid::uuid!("6f1d3c5e-8a1b-4c70-9d52-726f756e6465");
 
 /// A point of the ring: 32 raw bytes, big-endian, text form 64 lower-case hex digits.
@@ -18,14 +18,14 @@ const UDN_NAMESPACE: uuid::Uuid = uuid::uuid!("6f1d3c5e-8a1b-4c70-9d52-726f756e6
 pub struct Id([u8; Id::BYTES]);
 
 impl Id {
-    /// Bytes of an id.
+    /// The length of an id in bytes.
     pub const BYTES: usize = 32;
-    /// Bits of an id: Chord's m.
+    /// The length of an id in bits: Chord's m.
     pub const BITS: u32 = 256;
     /// The lowest point of the ring.
     pub const ZERO: Id = Id([0; Id::BYTES]);
 
-    /// Takes the raw bytes as they are.
+    /// Creates an id from raw bytes, without hashing.
     pub const fn from_bytes(bytes: [u8; Id::BYTES]) -> Self {
         Id(bytes)
     }
@@ -49,7 +49,7 @@ impl Id {
         &self.0
     }
 
-    /// The first eight bytes as a number, and the others.
+    /// Splits the id into its first eight bytes, as a number, and the rest.
     fn split(&self) -> (u64, &[u8]) {
         let (first, rest) = self.0.split_first_chunk().expect("an id has 32 bytes");
         (u64::from_be_bytes(*first), rest)
@@ -60,8 +60,8 @@ impl Id {
         self.digits(&mut [0; 2 * Id::BYTES])[..8].to_owned()
     }
 
-    /// Writes the text form into `buffer`: answers list hundreds of ids, and formatting each byte
-    /// for itself took most of their time.
+    /// Writes the text form into `buffer`. Replies list hundreds of ids, and formatting each byte
+    /// separately would dominate their time.
     fn digits<'b>(&self, buffer: &'b mut [u8; 2 * Id::BYTES]) -> &'b str {
         const DIGITS: &[u8; 16] = b"0123456789abcdef";
         for (pair, byte) in buffer.chunks_exact_mut(2).zip(self.0) {
@@ -132,8 +132,8 @@ impl PartialOrd for Id {
     }
 }
 
-/// As raw bytes. Points differ in their first eight bytes nearly always, and those compare as one
-/// number: circles of thousands of points are sorted and searched.
+/// Compares the raw bytes. Points nearly always differ in their first eight bytes, which are
+/// compared as one number, because circles of thousands of points are sorted and searched.
 impl Ord for Id {
     fn cmp(&self, other: &Id) -> Ordering {
         let ((a, a_rest), (b, b_rest)) = (self.split(), other.split());
@@ -153,7 +153,7 @@ impl fmt::Debug for Id {
     }
 }
 
-/// Why a text is not an id; the peer or the person who wrote it is to blame.
+/// The text is not a valid id.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
     "an id is 64 hex digits; got {got_length} characters{}",
@@ -164,10 +164,10 @@ pub struct ParseIdError {
     bad: Option<char>,
 }
 
-/// What no hex digit is worth.
+/// Marks a byte that is not a hex digit in `VALUES`.
 const NO_DIGIT: u8 = 0xff;
 
-/// The worth of a hex digit of either case.
+/// Maps each byte to its value as a hex digit of either case.
 const VALUES: [u8; 256] = {
     let mut table = [NO_DIGIT; 256];
     let mut value = 0;
@@ -186,7 +186,7 @@ fn value_of(digit: u8) -> u8 {
 impl FromStr for Id {
     type Err = ParseIdError;
 
-    /// Reads 64 hex digits of either case.
+    /// Parses 64 hex digits of either case.
     fn from_str(text: &str) -> Result<Self, ParseIdError> {
         let refused = || ParseIdError {
             got_length: text.chars().count(),
@@ -254,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn bad_text_says_what_was_wrong() {
+    fn parse_error_describes_the_problem() {
         assert!(
             "12".parse::<Id>()
                 .unwrap_err()
@@ -279,7 +279,7 @@ mod tests {
         }
 
         #[test]
-        fn text_form_is_read_back_in_either_case(bytes: [u8; 32]) {
+        fn text_form_round_trips_in_either_case(bytes: [u8; 32]) {
             let id = Id(bytes);
             prop_assert_eq!(id.to_string().parse::<Id>().unwrap(), id);
             prop_assert_eq!(id.to_string().to_uppercase().parse::<Id>().unwrap(), id);

@@ -12,7 +12,8 @@ use super::version::Version;
 
 /// A key: UTF-8, 1 to 1,024 bytes.
 ///
-/// Its cell is computed once: whoever routes, answers or copies an operation asks for it again.
+/// The key's cell is computed once, because routing, serving and replicating an operation all need
+/// it.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct Key {
@@ -21,7 +22,7 @@ pub struct Key {
 }
 
 impl Key {
-    /// Checks the length.
+    /// Creates a key after checking its length.
     ///
     /// # Errors
     /// [`KeyError`] when it is empty or too long.
@@ -35,27 +36,27 @@ impl Key {
         })
     }
 
-    /// The text.
+    /// Returns the key as a string.
     pub fn as_str(&self) -> &str {
         &self.text
     }
 
-    /// Where the key lies on the ring: the start of its cell.
+    /// Returns the key's position on the ring: the start of its cell.
     pub fn point(&self) -> Id {
         self.cell().start()
     }
 
-    /// The cell the SHA-256 of its bytes lies in.
+    /// Returns the cell that contains the SHA-256 of the key.
     pub fn cell(&self) -> Cell {
         self.cell
     }
 }
 
-/// A key of no bytes or of too many.
+/// The key is empty or too long.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("a key has 1 to {max} bytes of UTF-8; got {got}", max = limit::KEY_BYTES_MAX)]
 pub struct KeyError {
-    /// Its length in bytes.
+    /// The key's length in bytes.
     pub got: usize,
 }
 
@@ -94,7 +95,7 @@ pub enum Value {
 }
 
 impl Value {
-    /// Its bytes, of either kind.
+    /// Returns the bytes of the value, whether JSON or binary.
     pub fn bytes(&self) -> &Bytes {
         match self {
             Value::Json(bytes) | Value::Binary(bytes) => bytes,
@@ -102,28 +103,28 @@ impl Value {
     }
 }
 
-/// What is stored under a key: a version and a value, or a tombstone.
+/// The data stored under a key: a version, and a value or a tombstone.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Record {
-    /// Which write this is.
+    /// The version of the write.
     pub version: Version,
-    /// The value; none is a tombstone: the key was removed.
+    /// The value, or `None` for a tombstone, which marks a removed key.
     pub value: Option<Value>,
 }
 
-/// What is to be known of a record without reading its value.
+/// The metadata of a record, available without reading a large value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Head {
-    /// Which write this is.
+    /// The version of the write.
     pub version: Version,
-    /// Bytes of the value; none: the key was removed.
+    /// The size of the value in bytes, or `None` if the key was removed.
     pub size: Option<usize>,
-    /// The value, if it is small enough to come along.
+    /// The value, if it is small enough to be included.
     pub value: Option<Value>,
 }
 
 impl Head {
-    /// That of a record; a value of up to `whole_max` bytes comes along.
+    /// Creates the head of a record. A value of up to `whole_max` bytes is included.
     pub fn of(record: &Record, whole_max: usize) -> Self {
         let size = record.value.as_ref().map(|value| value.bytes().len());
         Head {
@@ -133,7 +134,8 @@ impl Head {
         }
     }
 
-    /// The record for one who only asks whether there is a value: that has no bytes.
+    /// Converts to a record with an empty value, for callers that only check whether a value
+    /// exists.
     pub fn into_bare(self) -> Record {
         Record {
             version: self.version,
@@ -145,14 +147,14 @@ impl Head {
 /// A record with its key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Item {
-    /// The key.
+    /// The item's key.
     pub key: Key,
-    /// What is under it.
+    /// The record stored under the key.
     pub record: Record,
 }
 
 impl Item {
-    /// Bytes of the key and the value.
+    /// The size of the key and the value in bytes.
     pub fn bytes(&self) -> usize {
         let value = self.record.value.as_ref();
         self.key.as_str().len() + value.map_or(0, |value| value.bytes().len())

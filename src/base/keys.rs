@@ -1,4 +1,4 @@
-//! What can be told of a cluster's keys: names and figures, never a key.
+//! Public information about a ring's cluster keys: ids and status, never the key material.
 
 use std::fmt;
 use std::time::Duration;
@@ -9,38 +9,39 @@ use super::access::Access;
 use super::endpoint::{Name, SocketAddr};
 use super::id::Id;
 
-/// A key, named.
+/// Identifies a cluster key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KeyName {
-    /// 16 hex digits, which only this key has.
+    /// The key id: 16 hex digits, unique to this key.
     pub kid: String,
-    /// Counts the cluster's keys.
+    /// The sequence number of the key within its cluster.
     pub epoch: u32,
 }
 
-/// A board that would come in and holds no key of the cluster.
+/// A board that requests to join and has no cluster key of this ring.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct AskingView {
-    /// Its id.
+pub struct JoinRequestView {
+    /// The board's id.
     pub id: Id,
-    /// What it calls itself.
+    /// The name that the board reports.
     pub name: Name,
-    /// Where it is.
+    /// The board's address.
     pub endpoint: SocketAddr,
-    /// It last asked so long ago.
+    /// The time since its last request.
     pub ago: Duration,
 }
 
-/// A one-time code that a board made, but for the code.
+/// The status of a one-time code that this board generated, without the code itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CodeView {
-    /// It is void after this.
+    /// The time until the code expires.
     pub left: Duration,
-    /// Attempts that are left; 0: it is used up.
+    /// The remaining attempts; 0 if the code is used up.
     pub attempts: u8,
 }
 
-/// Six digits that the boards of a ring show alike when nobody stands between them.
+/// A six-digit fingerprint. All boards of a ring show the same one unless there is a man in the
+/// middle.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Digits(u32);
 
@@ -51,36 +52,38 @@ impl Digits {
         Digits((u64::from_be_bytes(*first) % 1_000_000) as u32)
     }
 
-    /// Six digits, with or without gaps; none: the text is something else.
+    /// Parses six digits, ignoring whitespace. Returns `None` for any other text.
     pub fn parse(text: &str) -> Option<Self> {
         let digits: String = text.split_whitespace().collect();
         let six = digits.len() == 6 && digits.bytes().all(|byte| byte.is_ascii_digit());
         six.then(|| digits.parse().ok().map(Digits)).flatten()
     }
 
-    /// Without the gap, for programs: `123456`.
+    /// Formats the digits without a space, for programs: `123456`.
     pub fn plain(self) -> String {
         format!("{:06}", self.0)
     }
 }
 
-/// As people read them: `123 456`.
+/// Formats the digits for people: `123 456`.
 impl fmt::Display for Digits {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:03} {:03}", self.0 / 1_000, self.0 % 1_000)
     }
 }
 
-/// How a ring stands with its fingerprint.
+/// The status of a ring's fingerprint.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Fingerprint {
-    /// It needs none: its owner has given or confirmed its key, it is open, or it has one board.
+    /// No fingerprint is needed: the owner supplied or confirmed the key, the ring is open, or it
+    /// has one board.
     Unneeded,
-    /// It has none, for this reason.
+    /// No fingerprint is available, for this reason.
     Unavailable(&'static str),
-    /// These boards are waited for, by what they are called; empty: it is about to be drawn.
+    /// Waiting for the boards with these names. If the list is empty, the fingerprint is about to
+    /// be computed.
     Waiting(Vec<String>),
-    /// Every board shows these.
+    /// Every board shows these digits.
     Complete(Digits),
 }
 
@@ -93,7 +96,7 @@ impl Fingerprint {
         }
     }
 
-    /// Why there are none though they are needed.
+    /// Explains why a fingerprint that is needed is missing.
     pub fn note(&self) -> Option<String> {
         match self {
             Fingerprint::Unneeded | Fingerprint::Complete(_) => None,
@@ -116,41 +119,45 @@ pub struct Privacy {
     pub is_on: bool,
 }
 
-/// How a board stands with its keys.
+/// The status of a board's cluster keys.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KeyView {
-    /// How far the cluster keeps strangers out.
+    /// The access mode of the ring.
     pub access: Access,
     /// The ring is private.
     pub is_private: bool,
-    /// What is signed with.
+    /// The key that is used for signing.
     pub current: KeyName,
-    /// What it replaced and is accepted still.
+    /// The key before the current one, while it is still accepted.
     pub previous: Option<KeyName>,
-    /// What will replace it.
+    /// The key that will replace the current one.
     pub next: Option<KeyName>,
-    /// What is left of the pairing window.
+    /// The remaining time of the pairing window.
     pub window: Duration,
-    /// Boards of the ring, this one counted.
+    /// The number of boards in the ring, including this one.
     pub members: usize,
-    /// What all of them show.
+    /// The fingerprint that all members show.
     pub fingerprint: Fingerprint,
-    /// Boards that would come in.
-    pub asking: Vec<AskingView>,
-    /// The one-time code that this board made, while it is valid or known to be used up.
+    /// Boards that request to join.
+    pub asking: Vec<JoinRequestView>,
+    /// The one-time code that this board generated, while it is valid or known to be used up.
     pub code: Option<CodeView>,
-    /// Boards that are not let in again.
+    /// Boards that are never admitted again.
     pub revoked: Vec<Id>,
     /// Boards that have not yet acknowledged the next key, or a change of [`Privacy`].
     pub waiting: Vec<Id>,
 }
+
+// Released names, kept for programs that use them.
+#[doc(hidden)]
+pub use self::JoinRequestView as AskingView;
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
-    fn digits_are_read_back_as_they_are_shown() {
+    fn digits_round_trip() {
         let mut hash = [0; 32];
         for number in [0u64, 7, 999_999, 1_000_000, 12_345_678, u64::MAX] {
             hash[..8].copy_from_slice(&number.to_be_bytes());

@@ -1,7 +1,7 @@
-//! Boards as the ring knows them: who belongs ([`Entry`]), how to reach it ([`Contact`]), and
-//! the cluster both belong to.
+//! Membership types: roster entries ([`Entry`]), addresses of boards ([`Contact`]), and the
+//! parameters of their cluster.
 //!
-//! The rules by which two boards' knowledge is joined are `proto/roster`.
+//! `proto/roster` has the rules for merging the rosters of two boards.
 
 use std::cmp::Ordering;
 use std::fmt;
@@ -13,38 +13,41 @@ use super::endpoint::{Name, SocketAddr};
 use super::id::Id;
 use super::limit;
 
-/// How a board stands to the ring. The order is the order in which it may change within one
-/// generation; it is not that of the variants, whose places are their encoding on flash and wire.
+/// The membership state of a board. Within one generation it only increases, in the order of `Ord`.
+/// That differs from the order of the variants, which is their encoding on disk and on the wire.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Standing {
-    /// It is fetching its ranges: written to, not yet counted on.
+    /// The board is fetching its ranges. It receives writes but is not relied on yet.
     Joining,
-    /// It holds its ranges.
+    /// The board stores its ranges.
     Member,
-    /// It is handing its ranges over: still counted on, together with those who take over.
+    /// The board is handing off its ranges. It is still relied on, together with the boards that
+    /// take over.
     Leaving,
-    /// It left.
+    /// The board has left.
     Left,
-    /// It was given up, or forgotten by hand.
+    /// The board was removed, by a vote or manually.
     Forgotten,
-    /// It belongs, but has nothing to keep copies on: it is never counted on, and ends as `Left`.
+    /// The board is a member without storage for replicas. It is never relied on, and ends as
+    /// `Left`.
     Diskless,
 }
 
 impl Standing {
-    /// It holds a place in the roster (present or absent).
+    /// Whether the board is a member of the ring, online or offline.
     pub fn belongs(self) -> bool {
         self < Standing::Left
     }
 
-    /// It belongs and holds copies, or is about to: it counts in quorums and majorities.
-    pub fn holds(self) -> bool {
+    /// Whether the board is a member that stores replicas, or is about to. Only these count in
+    /// quorums and majorities.
+    pub fn is_storage_member(self) -> bool {
         self.belongs() && self != Standing::Diskless
     }
 
-    /// What a board of this standing becomes when it is struck off. One that held nothing takes
-    /// nothing with it, so nobody has to look for copies.
-    pub fn struck_off(self) -> Standing {
+    /// Returns the state that a board has after it is removed. A diskless board becomes `Left`: no
+    /// data is lost with it, so no replicas have to be restored.
+    pub fn after_removal(self) -> Standing {
         match self {
             Standing::Diskless => Standing::Left,
             _ => Standing::Forgotten,
@@ -75,37 +78,38 @@ impl PartialOrd for Standing {
     }
 }
 
-/// One board's line in the roster.
+/// One board's entry in the roster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Entry {
     /// SHA-256 of the public key.
     pub id: Id,
-    /// Rises each time the board joins anew.
+    /// Incremented each time the board rejoins.
     pub generation: u32,
-    /// Where it stands in this generation.
+    /// The membership state in this generation.
     pub standing: Standing,
 }
 
-/// Where a board was last known to be; the newest (boot, renewal) wins.
+/// The last known address of a board. The contact with the highest (boot, renewal) wins.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Contact {
-    /// Whose.
+    /// The board's id.
     pub id: Id,
-    /// What people call it.
+    /// The board's name.
     pub name: Name,
-    /// Durable count of its starts.
+    /// The persisted count of the board's starts.
     pub boot: u64,
-    /// Drawn at that start: sessions of datagrams hang on it.
-    pub life: Life,
-    /// In-memory count within a start: refutes a suspicion, marks a new address.
+    /// The random id of that start. Datagram sessions are bound to it.
+    pub life: IncarnationId,
+    /// An in-memory counter within one start, incremented to refute a suspicion or to announce a
+    /// new address.
     pub renewal: u32,
-    /// Its HTTP, HTTPU and frame address.
+    /// The board's address for HTTP, HTTPU and frames.
     pub endpoint: SocketAddr,
-    /// Its software version; at most [`limit::VERSION_BYTES_MAX`]. From protocol 5 on, the version
+    /// The software version; at most [`limit::VERSION_BYTES_MAX`]. From protocol 5 on, the version
     /// is followed by [`Contact::PROTOCOLS_MARK`] and protocol numbers separated by dots, as in
     /// `0.1.0+p5`. Older boards store and forward this text, so every board knows the protocols of
     /// members that are offline or that it has no link to.
-    #[serde(deserialize_with = "read_version")]
+    #[serde(deserialize_with = "deserialize_version")]
     pub version: String,
 }
 
@@ -126,8 +130,9 @@ impl Contact {
     }
 }
 
-/// Others keep it and tell it on: without a bound one board could fill everybody's roster.
-fn read_version<'de, D: Deserializer<'de>>(from: D) -> Result<String, D::Error> {
+/// Deserialises a version and checks its length. Other boards store and gossip it, so without a
+/// limit one board could fill every roster.
+fn deserialize_version<'de, D: Deserializer<'de>>(from: D) -> Result<String, D::Error> {
     let version = String::deserialize(from)?;
     match version.len() <= limit::VERSION_BYTES_MAX {
         true => Ok(version),
@@ -135,7 +140,7 @@ fn read_version<'de, D: Deserializer<'de>>(from: D) -> Result<String, D::Error> 
     }
 }
 
-/// A cluster's random id, drawn by its founder; text: 32 hex digits.
+/// A cluster's random id, generated by its founder. Text form: 32 hex digits.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct ClusterId(pub [u8; 16]);
 
@@ -156,12 +161,12 @@ impl fmt::Debug for ClusterId {
 pub enum RingMode {
     /// Every board knows the whole roster; up to 1,024 boards.
     Full,
-    /// Classical Chord: a board knows its neighbourhood and asks its way further.
+    /// Classical Chord: a board knows its neighbours and finds other boards by lookups.
     Partial,
 }
 
 impl RingMode {
-    /// As it is written in configurations and shown to people.
+    /// The mode's name in configurations and output.
     pub fn as_str(self) -> &'static str {
         match self {
             RingMode::Full => "full",
@@ -169,14 +174,14 @@ impl RingMode {
         }
     }
 
-    /// Reads what [`RingMode::as_str`] writes.
+    /// Parses the name that [`RingMode::as_str`] returns.
     pub fn from_word(word: &str) -> Option<Self> {
         [RingMode::Full, RingMode::Partial]
             .into_iter()
             .find(|mode| mode.as_str() == word)
     }
 
-    /// Points a board has on the ring.
+    /// The number of points (virtual nodes) that a board has on the ring.
     pub fn points(self) -> u32 {
         match self {
             RingMode::Full => limit::POINTS_PER_BOARD,
@@ -185,43 +190,60 @@ impl RingMode {
     }
 }
 
-/// What the founder settled for good.
+/// The parameters of a cluster. Its founder sets them, and they never change.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Cluster {
-    /// Random, drawn at founding.
+    /// A random id, generated when the cluster is founded.
     pub id: ClusterId,
-    /// Only boards of one name meet.
+    /// The cluster name. Only boards with the same one connect.
     pub name: Name,
-    /// N: copies of an item.
+    /// N: the number of replicas of an item.
     pub copies: u8,
-    /// Points a board has on the ring.
+    /// The number of points (virtual nodes) that a board has on the ring.
     pub points: u32,
     /// How the ring is computed.
     pub mode: RingMode,
 }
 
-/// The identity of a running board, ordered: a newer start or renewal wins.
+/// The identity of a running board. A later start or renewal supersedes an earlier one.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Incarnation {
-    /// Whose.
+    /// The board's id.
     pub id: Id,
-    /// Durable count of its starts.
+    /// The persisted count of the board's starts.
     pub boot: u64,
-    /// In-memory count within a start.
+    /// An in-memory counter within one start.
     pub renewal: u32,
 }
 
-/// Random for each start: two boards with one id and different lives are a cloned card.
+/// A random id for each start of a board. Two running boards with the same board id and different
+/// incarnation ids have cloned SD cards.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Life(pub [u8; 16]);
+pub struct IncarnationId(pub [u8; 16]);
 
-impl fmt::Debug for Life {
+impl fmt::Debug for IncarnationId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0[..4]
             .iter()
             .try_for_each(|byte| write!(f, "{byte:02x}"))
     }
 }
+
+// Released names, kept for programs that use them.
+impl Standing {
+    #[doc(hidden)]
+    pub fn holds(self) -> bool {
+        self.is_storage_member()
+    }
+
+    #[doc(hidden)]
+    pub fn struck_off(self) -> Standing {
+        self.after_removal()
+    }
+}
+
+#[doc(hidden)]
+pub use self::IncarnationId as Life;
 
 #[cfg(test)]
 mod tests {
@@ -237,17 +259,17 @@ mod tests {
     ];
 
     #[test]
-    fn standings_move_up_in_one_order_and_hold_below_diskless() {
+    fn standings_are_ordered_and_only_those_below_diskless_store() {
         assert!(IN_ORDER.is_sorted_by(|a, b| a < b));
-        let holds = IN_ORDER.map(Standing::holds);
-        assert_eq!(holds, [true, true, true, false, false, false]);
+        let is_storage_member = IN_ORDER.map(Standing::is_storage_member);
+        assert_eq!(is_storage_member, [true, true, true, false, false, false]);
         let belongs = IN_ORDER.map(Standing::belongs);
         assert_eq!(belongs, [true, true, true, true, false, false]);
-        assert!(IN_ORDER.iter().all(|it| !it.struck_off().belongs()));
+        assert!(IN_ORDER.iter().all(|it| !it.after_removal().belongs()));
     }
 
     #[test]
-    fn standings_on_flash_keep_their_bytes() {
+    fn standings_keep_their_encoding() {
         let bytes = IN_ORDER.map(|standing| postcard::to_allocvec(&standing).unwrap());
         assert_eq!(bytes, [[0], [1], [2], [5], [3], [4]]);
         let read = |byte: u8| postcard::from_bytes::<Standing>(&[byte]).unwrap();

@@ -1,4 +1,4 @@
-//! L0: plain values that every layer may name.
+//! L0: plain value types that every layer may use.
 //!
 //! Nothing here owns a socket, a file, a clock or a random source, and nothing here imports
 //! another layer.

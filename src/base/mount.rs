@@ -8,27 +8,26 @@ use std::path::Path;
 
 use serde::Serialize;
 
-/// A directory and the mount that it lies on.
+/// A directory and the mount that contains it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Mount {
-    /// The directory.
+    /// The directory's path.
     pub path: String,
-    /// The device, like `/dev/sda1`. A file system without a device has a word of the kernel's
-    /// here.
+    /// The device, like `/dev/sda1`. For a file system without a device, the kernel's placeholder.
     pub device: String,
-    /// Its kind: `ext4`, `tmpfs`.
+    /// The file system type, like `ext4` or `tmpfs`.
     pub file_system: String,
 }
 
 impl Mount {
-    /// Finds the mount of `real`, an absolute path without links, which is shown as `path`. None
-    /// when no mount has it.
+    /// Finds the mount of `real`, an absolute path without symbolic links, which is shown as
+    /// `path`. Returns `None` if no mount contains it.
     ///
     /// A mount hides earlier ones at the same mount point and below it.
     pub fn find(path: &Path, real: &Path, mounts: &str) -> Option<Self> {
         let (_, device, file_system) = mounts
             .lines()
-            .filter_map(mount)
+            .filter_map(parse_line)
             .rfind(|(at, _, _)| real.starts_with(Path::new(OsStr::from_bytes(at))))?;
         Some(Mount {
             path: path.display().to_string(),
@@ -38,19 +37,19 @@ impl Mount {
     }
 }
 
-/// Mount point, source and kind of a line: `36 35 98:0 /root /at rw,noatime master:1 - ext4
-/// /dev/root rw`. None when the line has another form.
-fn mount(line: &str) -> Option<(Vec<u8>, Vec<u8>, &str)> {
+/// Parses the mount point, source and type from a line like `36 35 98:0 /root /at rw,noatime
+/// master:1 - ext4 /dev/root rw`. Returns `None` if the line has another form.
+fn parse_line(line: &str) -> Option<(Vec<u8>, Vec<u8>, &str)> {
     let (before, after) = line.split_once(" - ")?;
     let at = before.split(' ').nth(4)?;
     let mut words = after.split(' ');
     let file_system = words.next()?;
-    Some((plain(at), plain(words.next()?), file_system))
+    Some((unescape(at), unescape(words.next()?), file_system))
 }
 
-/// Decodes a field: the kernel writes blanks, tabs, line ends and backslashes as `\040` and the
-/// like.
-fn plain(text: &str) -> Vec<u8> {
+/// Decodes a field. The kernel escapes spaces, tabs, newlines and backslashes in octal, as in
+/// `\040`.
+fn unescape(text: &str) -> Vec<u8> {
     let mut parts = text.split('\\');
     let mut bytes = parts.next().unwrap_or_default().as_bytes().to_vec();
     for part in parts {
@@ -92,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn the_innermost_mount_has_a_directory() {
+    fn directory_belongs_to_the_innermost_mount() {
         assert_eq!(at("/data/roundel/store"), on("/dev/sda1", "ext4"));
         assert_eq!(at("/data/roundel"), on("/dev/vda4", "ext4"));
         assert_eq!(at("/database"), on("/dev/vda2", "squashfs"));
@@ -114,7 +113,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn any_list_of_mounts_is_read_without_a_panic(text: String, path: String) {
+        fn arbitrary_mount_list_never_panics(text: String, path: String) {
             let path = Path::new(&path);
             let _ = Mount::find(path, path, &text);
             let _ = Mount::find(path, path, &format!("1 2 3 4 {text} - {text} {text}"));

@@ -1,22 +1,21 @@
-//! The owner's credential as it is kept and passed between boards: a hash, and which of two is
-//! newer.
+//! The owner's credential as it is stored and replicated: a password hash with a version.
 
 use serde::{Deserialize, Serialize};
 
 use super::limit;
 
-/// What the owner's password is checked against. The hash is a secret all the same: whoever has it
-/// can try passwords at leisure.
+/// The hash against which the owner's password is checked. It is still a secret, because it allows
+/// offline guessing.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Credential {
-    /// Rises with each change of the password; equal versions are told apart by the text.
+    /// Incremented with each password change. Ties are broken by comparing `phc`.
     pub version: u64,
     /// The password's hash with its parameters and salt, as a PHC string.
     pub phc: String,
 }
 
 impl Credential {
-    /// No longer than any hash is.
+    /// Whether the hash is within the length limit.
     pub fn is_bounded(&self) -> bool {
         self.phc.len() <= limit::OWNER_HASH_BYTES_MAX
     }

@@ -1,65 +1,65 @@
-//! What boards of a ring in mode `partial` ask each other. Each request has one reply; a board
-//! that does not answer in time counts as dead for the one who asked, for this one question.
+//! Chord requests and replies between the boards of a ring in mode `partial`. Each request has one
+//! reply. If it times out, the sender treats the other board as dead for that request only.
 
 use serde::{Deserialize, Serialize};
 
 use super::id::Id;
 
-/// Names a question until its reply.
+/// Matches a reply to its request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct AskId(pub u64);
+pub struct QueryId(pub u64);
 
-/// A question of one board to another.
+/// A Chord request from one board to another.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Request {
-    /// Are you there?
+    /// Checks that the receiver is alive.
     Ping,
-    /// Your pointers, please.
+    /// Requests the receiver's predecessor and successors.
     State,
-    /// Where does a lookup of this point go on from you?
+    /// Requests the next step of a lookup of this point.
     Step(Id),
-    /// Are you the successor of this point?
+    /// Checks whether the receiver is the successor of this point.
     Confirm(Id),
-    /// The asker takes itself for your predecessor.
+    /// The sender believes that it is the receiver's predecessor.
     Notify,
-    /// The asker leaves in an orderly manner; these were its pointers.
+    /// The sender is leaving gracefully and passes on its pointers.
     Leaving {
-        /// Its predecessor.
+        /// The sender's predecessor.
         predecessor: Option<Id>,
-        /// Its successors, nearest first.
+        /// The sender's successors, nearest first.
         successors: Vec<Id>,
     },
 }
 
-/// The answer to a question.
+/// The reply to a [`Request`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Reply {
-    /// Done, or: here.
+    /// Acknowledges the request.
     Ok,
-    /// The asked board belongs to no ring.
+    /// The replying board belongs to no ring.
     NotMember,
-    /// The asked board's pointers.
+    /// The replying board's pointers.
     State {
-        /// Its predecessor, if it knows one.
+        /// The predecessor, if known.
         predecessor: Option<Id>,
-        /// Its successors, nearest first.
+        /// The successors, nearest first.
         successors: Vec<Id>,
     },
-    /// How a lookup goes on.
+    /// The next step of a lookup.
     Step {
-        /// Successors of the asked board at or after the point, nearest first.
+        /// Successors of the replying board at or after the point, nearest first.
         owners: Vec<Id>,
-        /// Boards strictly between the asked one and the point, nearest to the point first.
+        /// Boards strictly between the replying board and the point, nearest to the point first.
         closer: Vec<Id>,
     },
-    /// The asked board is the point's successor; this is its predecessor.
+    /// The replying board is the point's successor. Carries its predecessor.
     Mine(Option<Id>),
-    /// A board between the point and the asked board: it is nearer.
+    /// This board is between the point and the replying board, so it is a nearer successor.
     Earlier(Id),
 }
 
 impl Reply {
-    /// The boards it names.
+    /// Iterates over the boards that the reply mentions.
     pub fn boards(&self) -> Box<dyn Iterator<Item = &Id> + '_> {
         match self {
             Reply::Ok | Reply::NotMember => Box::new(std::iter::empty()),
@@ -73,3 +73,7 @@ impl Reply {
         }
     }
 }
+
+// Released names, kept for programs that use them.
+#[doc(hidden)]
+pub use self::QueryId as AskId;

@@ -1,7 +1,8 @@
-//! What is wrong with what a board was given at its start, though it started.
+//! Startup problems: errors in a board's configuration or environment that did not prevent it from
+//! starting.
 //!
-//! Problems of the running board (a card that fills, a board that is absent) are not these: they
-//! come and go, these stay until the next start.
+//! These remain until the next start. Transient problems of the running board, such as a full disk
+//! or an offline member, are reported separately.
 
 use std::fmt;
 
@@ -9,35 +10,37 @@ use serde::Serialize;
 
 use super::limit;
 
-/// Something an owner is to put right before the board is started again.
+/// A problem that the owner should fix before the board is restarted.
 ///
-/// It is shown to whoever may read the board's state, so it never repeats what a key file holds.
+/// Anybody who may read the board's status can see it, so it never quotes the contents of a key
+/// file.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Problem {
-    /// The file it is in, as its path was given; none: it is in no file.
+    /// The path of the affected file as it was given, or `None` if no file is involved.
     pub file: Option<String>,
-    /// Counted from 1; none: the whole file, or unknown.
+    /// The line, counted from 1. `None` if it is unknown or the whole file is affected.
     pub line: Option<usize>,
-    /// What is wrong, in words.
+    /// A description of the problem.
     pub reason: String,
-    /// What to do about it, in words; may be empty.
+    /// A description of the fix; may be empty.
     pub remedy: String,
 }
 
 impl Problem {
-    /// A problem of a file, or of a line of it.
+    /// Creates a problem of a file, or of one of its lines.
     pub fn of_file(file: &str, line: Option<usize>, reason: &str, remedy: &str) -> Self {
         Problem {
-            file: Some(readable(file)),
+            file: Some(sanitize(file)),
             line,
-            reason: readable(reason),
-            remedy: readable(remedy),
+            reason: sanitize(reason),
+            remedy: sanitize(remedy),
         }
     }
 
-    /// A line as start scripts write it, `REASON; REMEDY` or only `REASON`. None: it is blank.
+    /// Parses a line that a start script wrote: `REASON; REMEDY` or only `REASON`. Returns `None`
+    /// for a blank line.
     pub fn from_line(line: &str) -> Option<Self> {
-        let line = readable(line.trim());
+        let line = sanitize(line.trim());
         let (reason, remedy) = line.split_once("; ").unwrap_or((&line, ""));
         (!reason.is_empty()).then(|| Problem {
             file: None,
@@ -63,8 +66,9 @@ impl fmt::Display for Problem {
     }
 }
 
-/// One line of at most [`limit::PROBLEM_CHARS_MAX`] characters, none of which moves a cursor.
-fn readable(text: &str) -> String {
+/// Truncates text to one line of [`limit::PROBLEM_CHARS_MAX`] characters and replaces control
+/// characters.
+fn sanitize(text: &str) -> String {
     let printable = |c: char| if c.is_control() { ' ' } else { c };
     let mut chars = text.chars();
     let mut short: String = (chars.by_ref().take(limit::PROBLEM_CHARS_MAX))
@@ -81,14 +85,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn problem_is_spoken_with_its_place_and_its_remedy() {
+    fn problem_displays_its_location_and_remedy() {
         let of = |line| Problem::of_file("a.toml", line, "this is wrong", "mend it").to_string();
         assert_eq!(of(Some(3)), "a.toml, line 3: this is wrong; mend it");
         assert_eq!(of(None), "a.toml: this is wrong; mend it");
     }
 
     #[test]
-    fn line_of_a_script_is_a_reason_and_a_remedy() {
+    fn script_line_splits_into_reason_and_remedy() {
         let problem = Problem::from_line("data: damaged; write it; anew\n").unwrap();
         assert_eq!((problem.file.clone(), problem.line), (None, None));
         assert_eq!(problem.reason, "data: damaged");
@@ -99,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn problem_is_short_and_moves_no_cursor() {
+    fn problem_is_truncated_and_has_no_control_characters() {
         let long = format!("\u{1b}[2Ja\n{}", "x".repeat(4 * limit::PROBLEM_CHARS_MAX));
         let problem = Problem::of_file(&long, None, &long, &long);
         for text in [

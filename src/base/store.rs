@@ -1,8 +1,8 @@
-//! The contract between the machines and the flash store.
+//! The contract between the state machines and the persistent store.
 //!
-//! The machines emit [`Load`]s and [`Batch`]es. The driver hands them to the store (`runtime/store`
-//! on a board, a simulated disk in tests) and brings the answers back. The store holds items (key →
-//! [`Record`]), metas (short name → bytes) and rows (bytes → bytes, in the order of their names).
+//! The machines emit [`Load`]s and [`Batch`]es. The driver passes them to the store
+//! (`runtime/store` on a board, a simulated disk in tests) and returns the results. The store holds
+//! items (key → [`Record`]), metas (short name → bytes) and rows (bytes → bytes, sorted by name).
 
 use bytes::Bytes;
 
@@ -11,138 +11,139 @@ use super::item::{Head, Item, Key, Record};
 use super::tree::Tree;
 use super::version::{Stamp, Version};
 
-/// Names one load until its answer has come back.
+/// Identifies a load until its result has returned.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct LoadId(pub u64);
 
-/// Names one batch until its answer has come back.
+/// Identifies a batch until its result has returned.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct StoreId(pub u64);
 
 /// Meta name of the roster.
 pub const META_ROSTER: &str = "roster";
-/// Meta name of what this board's card has of the strong keys, beside the rows.
+/// Meta name of this board's consensus state for the strong keys, apart from the rows.
 pub const META_VOTE: &str = "vote";
-/// Meta name of the stamp up to which this board's ordinary puts below `strong/` were reconciled.
+/// Meta name of the timestamp up to which this board's ordinary puts below `strong/` were
+/// reconciled.
 pub const META_RECONCILED: &str = "reconciled";
 /// Meta name of the ring's program.
 pub const META_PROGRAM: &str = "program";
-/// Meta name of how far long timers are.
+/// Meta name of the progress of long timers.
 pub const META_DUTY: &str = "duty";
-/// Meta name of the mark of a damaged store. The store sets it when it opens and valid groups lay
-/// behind the point where its log could be read to: what it holds then is its past. A torn last
-/// group is no damage. Whoever uses the store removes the mark.
+/// Meta name of the marker of a damaged store. The store sets it on opening if valid commit groups
+/// follow the point up to which its log is readable; its contents are then rolled back. A torn last
+/// group is not damage. The store's user removes the marker.
 pub const META_DAMAGE: &str = "damage";
-/// Meta name of the note, without bytes, that others keep copies too. The store keeps it apart from
-/// its log: a damaged log may have ended when the board was still alone.
+/// Meta name of an empty marker which records that other boards store replicas too. It is stored
+/// outside the log, because a damaged log may end at a time when the board was still alone.
 pub const META_OTHERS: &str = "others";
-/// The mark of a store that lacks some of what it should hold, and holds nothing that is out of
-/// date: a table could not be read, or it was emptied.
+/// The damage marker of a store that lacks data but holds nothing stale: a table could not be read,
+/// or the store was emptied.
 pub const DAMAGE_EMPTIED: &[u8] = b"emptied";
 
-/// A read.
+/// A read request to the store.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Load {
     /// One item.
     Item(Key),
-    /// What one item is, without its value.
+    /// The metadata of one item, without its value.
     Head(Key),
     /// Items in key order, tombstones included, strictly after `after`, whose key starts with
-    /// `prefix` and that are among `which`. The page ends at `items_max` items or before it would
-    /// pass `bytes_max` bytes of keys and values (but holds at least one item).
+    /// `prefix` and that match `which`. The page ends at `items_max` items or before it would
+    /// exceed `bytes_max` bytes of keys and values, but holds at least one item.
     Page {
-        /// Start after this key; none: from the first.
+        /// Start after this key, or at the first key if `None`.
         after: Option<Key>,
         /// Every key starts with this; may be empty.
         prefix: String,
-        /// Only these items.
-        which: Which,
-        /// At most so many items.
+        /// The filter that items must match.
+        which: ItemFilter,
+        /// The maximum number of items.
         items_max: usize,
-        /// At most so many bytes.
+        /// The maximum number of bytes.
         bytes_max: usize,
     },
     /// The same as [`Load::Page`] without large values.
     Heads {
-        /// Start after this key; none: from the first.
+        /// Start after this key, or at the first key if `None`.
         after: Option<Key>,
         /// Every key starts with this; may be empty.
         prefix: String,
-        /// Only these items.
-        which: Which,
-        /// At most so many items.
+        /// The filter that items must match.
+        which: ItemFilter,
+        /// The maximum number of items.
         items_max: usize,
-        /// Values of up to so many bytes come along.
+        /// Values of up to this many bytes are included.
         whole_max: usize,
     },
     /// The hash tree over every item, tombstones included.
     Tree,
-    /// Rows in the order of their names. The page ends before it would pass `bytes_max` bytes, but
-    /// holds at least one row.
+    /// Rows sorted by name. The page ends before it would exceed `bytes_max` bytes, but holds at
+    /// least one row.
     Rows {
-        /// Start after this name; none: from the first.
+        /// Start after this name, or at the first row if `None`.
         after: Option<Bytes>,
-        /// At most so many bytes.
+        /// The maximum number of bytes.
         bytes_max: usize,
     },
 }
 
-/// Which items of a page are wanted.
+/// Selects the items of a page.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Which {
-    /// All.
+pub enum ItemFilter {
+    /// All items.
     All,
-    /// Those whose keys lie in these cells.
+    /// Items whose keys are in these cells.
     Cells(CellSet),
-    /// Tombstones.
+    /// Only tombstones.
     Tombstones,
 }
 
-impl Which {
-    /// An item with this key, a tombstone or not, is wanted.
+impl ItemFilter {
+    /// Whether an item with this key matches the filter.
     pub fn wants(&self, key: &Key, is_tombstone: bool) -> bool {
         match self {
-            Which::All => true,
-            Which::Cells(cells) => cells.contains(key.cell()),
-            Which::Tombstones => is_tombstone,
+            ItemFilter::All => true,
+            ItemFilter::Cells(cells) => cells.contains(key.cell()),
+            ItemFilter::Tombstones => is_tombstone,
         }
     }
 }
 
-/// The answer to a [`Load`].
+/// The result of a [`Load`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Loaded {
-    /// To [`Load::Item`]: what is under the key.
+    /// For [`Load::Item`]: the record under the key.
     Item(Option<Record>),
-    /// To [`Load::Head`]: that of what is under the key.
+    /// For [`Load::Head`]: the metadata of the record under the key.
     Head(Option<Head>),
-    /// To [`Load::Page`]: the items, and where to go on. A page of few wanted items among many
-    /// ends early, perhaps without any.
+    /// For [`Load::Page`]: the items and a cursor. If few items match the filter, the page ends
+    /// early and may be empty.
     Page {
-        /// In key order.
+        /// The items in key order.
         items: Vec<Item>,
-        /// There may be more after this key; none: that was all.
+        /// More items may follow this key. `None` on the last page.
         next: Option<Key>,
     },
-    /// To [`Load::Heads`]: as [`Loaded::Page`].
+    /// For [`Load::Heads`]: like [`Loaded::Page`].
     Heads {
-        /// In key order.
+        /// The heads in key order.
         heads: Vec<(Key, Head)>,
-        /// There may be more after this key; none: that was all.
+        /// More items may follow this key. `None` on the last page.
         next: Option<Key>,
     },
-    /// To [`Load::Tree`].
+    /// For [`Load::Tree`].
     Tree {
-        /// A snapshot that has every batch answered before, and none that is not durable.
+        /// A snapshot that includes every batch acknowledged before, and none that is not durable.
         tree: Tree,
-        /// Keys that were removed and not collected.
+        /// The number of tombstones that have not been collected.
         tombstones: u64,
     },
-    /// To [`Load::Rows`].
+    /// For [`Load::Rows`].
     Rows {
-        /// Names and bytes.
+        /// The names and contents of the rows.
         rows: Vec<(Bytes, Bytes)>,
-        /// There are more after the last one.
+        /// Whether more rows follow the last one.
         more: bool,
     },
 }
@@ -153,25 +154,25 @@ pub enum Change {
     /// Stores the record unless the store holds one of an equal or newer version. Atomic with the
     /// comparison.
     Merge(Item),
-    /// Drops the key's record for good (no tombstone) if its version is still the one given.
+    /// Deletes the key's record without leaving a tombstone, if it still has the given version.
     Drop {
-        /// Whose record.
+        /// The key of the record.
         key: Key,
-        /// Only this version.
+        /// The version that the record must have.
         version: Version,
     },
-    /// Sets (or with none removes) a named meta value.
+    /// Sets or removes a named meta value.
     Meta {
         /// Short ASCII name.
         name: &'static str,
-        /// Its bytes.
+        /// The new value, or `None` to remove it.
         value: Option<Bytes>,
     },
-    /// Sets a row, or with none removes it, whatever was there.
+    /// Sets or removes a row unconditionally.
     Row {
-        /// Its name.
+        /// The row's name.
         name: Bytes,
-        /// Its bytes.
+        /// The new value, or `None` to remove the row.
         value: Option<Bytes>,
     },
     /// Removes all rows.
@@ -181,19 +182,19 @@ pub enum Change {
 /// Changes that become durable together, with the hybrid clock's high-water mark.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Batch {
-    /// In order.
+    /// The changes, applied in order.
     pub changes: Vec<Change>,
-    /// The highest stamp drawn or seen; kept in the same commit, restored at start.
+    /// The highest timestamp issued or seen. It is stored in the same commit and restored at start.
     pub high_water: Option<Stamp>,
-    /// Nobody waits for it: the store may give it
-    /// [`COMMIT_WAIT_MAX`](super::limit::COMMIT_WAIT_MAX) to find company for its sync.
+    /// Defer the sync: the store may delay the fsync by
+    /// [`COMMIT_WAIT_MAX`](super::limit::COMMIT_WAIT_MAX), to share it with other batches.
     pub patient: bool,
 }
 
-/// What became of one [`Change`].
+/// The result of one [`Change`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// It is durable and is the newest (or was there already with the same version).
+    /// The change is durable and is the newest version, or the same version was already stored.
     Stored,
     /// The store held this newer version and kept it.
     Newer(Version),
@@ -205,15 +206,15 @@ pub enum StoreError {
     /// Refused before anything was written: too little free space.
     #[error("the medium is nearly full: {free_bytes} bytes free, {needed_bytes} needed")]
     Full {
-        /// What is free.
+        /// The bytes that are free.
         free_bytes: u64,
-        /// What must be.
+        /// The bytes that must be free.
         needed_bytes: u64,
     },
     /// Refused before anything was written: the store is not open, is read-only, or absent.
     #[error("the store takes no writes: {0}")]
     ReadOnly(String),
-    /// The store is not open yet, or has no medium; nothing was read or written.
+    /// The store is not open yet, or has no disk; nothing was read or written.
     #[error("the store is not open: {0}")]
     Closed(String),
     /// The commit failed part-way: whether it is durable is unknown.
@@ -225,8 +226,12 @@ pub enum StoreError {
 }
 
 impl StoreError {
-    /// Nothing was written for certain.
+    /// Whether it is certain that nothing was written.
     pub fn is_clean(&self) -> bool {
         !matches!(self, StoreError::Indeterminate(_))
     }
 }
+
+// Released names, kept for programs that use them.
+#[doc(hidden)]
+pub use self::ItemFilter as Which;

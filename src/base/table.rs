@@ -1,155 +1,155 @@
-//! A small ordered map: a line for each board, say.
+//! A small ordered map, for example with one entry per board.
 //!
-//! The lines lie in one sorted vector. Up to some thousands of them this is as quick as a B-tree
-//! and takes less memory; and it is a tenth of the code, which is there for each type of line.
-//! What comes and goes with each request belongs in a `BTreeMap`.
+//! The entries are stored in one sorted vector. Up to a few thousand entries this is as fast as a
+//! B-tree and takes less memory. It also needs a tenth of the machine code, which is generated for
+//! each entry type. Use a `BTreeMap` for data that changes with each request.
 
 use std::borrow::Borrow;
 use std::fmt;
 use std::ops::{Bound, Index, RangeBounds};
 
-/// All lines in order.
-type Lines<'a, K, V> = std::iter::Map<std::slice::Iter<'a, (K, V)>, fn(&(K, V)) -> (&K, &V)>;
+/// An iterator over all entries in key order.
+type Iter<'a, K, V> = std::iter::Map<std::slice::Iter<'a, (K, V)>, fn(&(K, V)) -> (&K, &V)>;
 
-/// Lines in the order of their keys.
+/// A map whose entries are sorted by key.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Table<K, V>(Vec<(K, V)>);
 
 impl<K: Ord, V> Table<K, V> {
-    /// An empty one.
+    /// Creates an empty table.
     pub const fn new() -> Self {
         Table(Vec::new())
     }
 
-    /// Where a key is, or would be.
-    fn place<Q: Ord + ?Sized>(&self, key: &Q) -> Result<usize, usize>
+    /// Returns the index of a key, or the index at which it would be inserted.
+    fn position<Q: Ord + ?Sized>(&self, key: &Q) -> Result<usize, usize>
     where
         K: Borrow<Q>,
     {
         self.0.binary_search_by(|(it, _)| it.borrow().cmp(key))
     }
 
-    /// A line's value.
+    /// Returns the value of a key.
     pub fn get<Q: Ord + ?Sized>(&self, key: &Q) -> Option<&V>
     where
         K: Borrow<Q>,
     {
-        let place = self.place(key).ok()?;
-        Some(&self.0[place].1)
+        let position = self.position(key).ok()?;
+        Some(&self.0[position].1)
     }
 
-    /// A line's value, to change it.
+    /// Returns a mutable reference to the value of a key.
     pub fn get_mut<Q: Ord + ?Sized>(&mut self, key: &Q) -> Option<&mut V>
     where
         K: Borrow<Q>,
     {
-        let place = self.place(key).ok()?;
-        Some(&mut self.0[place].1)
+        let position = self.position(key).ok()?;
+        Some(&mut self.0[position].1)
     }
 
-    /// There is a line with this key.
+    /// Whether the table contains the key.
     pub fn contains_key<Q: Ord + ?Sized>(&self, key: &Q) -> bool
     where
         K: Borrow<Q>,
     {
-        self.place(key).is_ok()
+        self.position(key).is_ok()
     }
 
-    /// Puts a line in and returns the value that it had before.
+    /// Inserts an entry and returns the key's previous value.
     pub fn insert(&mut self, key: K, value: V) -> Option<V> {
-        match self.place(&key) {
-            Ok(place) => Some(std::mem::replace(&mut self.0[place].1, value)),
-            Err(place) => {
-                self.0.insert(place, (key, value));
+        match self.position(&key) {
+            Ok(position) => Some(std::mem::replace(&mut self.0[position].1, value)),
+            Err(position) => {
+                self.0.insert(position, (key, value));
                 None
             }
         }
     }
 
-    /// A line that may have to be put in.
+    /// Returns the key's entry, for inserting a value if there is none.
     pub fn entry(&mut self, key: K) -> Entry<'_, K, V> {
         Entry { table: self, key }
     }
 
-    /// Takes a line out.
+    /// Removes an entry and returns its value.
     pub fn remove<Q: Ord + ?Sized>(&mut self, key: &Q) -> Option<V>
     where
         K: Borrow<Q>,
     {
-        let place = self.place(key).ok()?;
-        Some(self.0.remove(place).1)
+        let position = self.position(key).ok()?;
+        Some(self.0.remove(position).1)
     }
 
-    /// Takes the first line out.
+    /// Removes and returns the first entry.
     pub fn pop_first(&mut self) -> Option<(K, V)> {
         (!self.is_empty()).then(|| self.0.remove(0))
     }
 
-    /// Keeps the first lines, so many at most.
+    /// Keeps at most the first `count` entries.
     pub fn truncate(&mut self, count: usize) {
         self.0.truncate(count);
     }
 
-    /// Keeps the lines of which this is true.
+    /// Keeps the entries for which `keep` returns true.
     pub fn retain(&mut self, mut keep: impl FnMut(&K, &mut V) -> bool) {
         self.0.retain_mut(|(key, value)| keep(key, value));
     }
 
-    /// Takes all lines out.
+    /// Removes all entries.
     pub fn clear(&mut self) {
         self.0.clear();
     }
 
-    /// How many lines there are.
+    /// The number of entries.
     pub fn len(&self) -> usize {
         self.0.len()
     }
 
-    /// There is no line.
+    /// Whether the table is empty.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// All lines in order.
+    /// Iterates over the entries in key order.
     pub fn iter(&self) -> impl DoubleEndedIterator<Item = (&K, &V)> + ExactSizeIterator + Clone {
         self.0.iter().map(|(key, value)| (key, value))
     }
 
-    /// All lines in order, to change their values.
+    /// Iterates over the entries in key order, with mutable values.
     pub fn iter_mut(&mut self) -> impl DoubleEndedIterator<Item = (&K, &mut V)> {
         self.0.iter_mut().map(|(key, value)| (&*key, value))
     }
 
-    /// All keys in order.
+    /// Iterates over the keys in order.
     pub fn keys(&self) -> impl DoubleEndedIterator<Item = &K> + ExactSizeIterator + Clone {
         self.0.iter().map(|(key, _)| key)
     }
 
-    /// All keys in order, without the values.
+    /// Consumes the table and returns its keys in order.
     pub fn into_keys(self) -> impl Iterator<Item = K> {
         self.0.into_iter().map(|(key, _)| key)
     }
 
-    /// All values in the order of their keys, without these.
+    /// Consumes the table and returns its values in key order.
     pub fn into_values(self) -> impl Iterator<Item = V> {
         self.0.into_iter().map(|(_, value)| value)
     }
 
-    /// All values in the order of their keys.
+    /// Iterates over the values in key order.
     pub fn values(&self) -> impl DoubleEndedIterator<Item = &V> + ExactSizeIterator + Clone {
         self.0.iter().map(|(_, value)| value)
     }
 
-    /// All values, to change them.
+    /// Iterates mutably over the values.
     pub fn values_mut(&mut self) -> impl DoubleEndedIterator<Item = &mut V> {
         self.0.iter_mut().map(|(_, value)| value)
     }
 
-    /// The lines whose keys are in a range.
+    /// Iterates over the entries whose keys are in a range.
     pub fn range(&self, range: impl RangeBounds<K>) -> impl DoubleEndedIterator<Item = (&K, &V)> {
-        let before = |key: &K, also: bool| match self.place(key) {
-            Ok(place) => place + usize::from(also),
-            Err(place) => place,
+        let before = |key: &K, inclusive: bool| match self.position(key) {
+            Ok(position) => position + usize::from(inclusive),
+            Err(position) => position,
         };
         let start = match range.start_bound() {
             Bound::Included(key) => before(key, false),
@@ -167,7 +167,7 @@ impl<K: Ord, V> Table<K, V> {
     }
 }
 
-/// A line that may have to be put in.
+/// An entry of a [`Table`] that may be vacant.
 #[derive(Debug)]
 pub struct Entry<'a, K, V> {
     table: &'a mut Table<K, V>,
@@ -175,23 +175,23 @@ pub struct Entry<'a, K, V> {
 }
 
 impl<'a, K: Ord, V> Entry<'a, K, V> {
-    /// Its value, which is this one if there was no such line.
+    /// Returns the value, after inserting the result of `value` if the entry is vacant.
     pub fn or_insert_with(self, value: impl FnOnce() -> V) -> &'a mut V {
-        let lines = &mut self.table.0;
-        let place = lines.binary_search_by(|(it, _)| it.cmp(&self.key));
-        let place = place.unwrap_or_else(|place| {
-            lines.insert(place, (self.key, value()));
-            place
+        let entries = &mut self.table.0;
+        let position = entries.binary_search_by(|(it, _)| it.cmp(&self.key));
+        let position = position.unwrap_or_else(|position| {
+            entries.insert(position, (self.key, value()));
+            position
         });
-        &mut lines[place].1
+        &mut entries[position].1
     }
 
-    /// Its value, which is this one if there was no such line.
+    /// Returns the value, after inserting `value` if the entry is vacant.
     pub fn or_insert(self, value: V) -> &'a mut V {
         self.or_insert_with(|| value)
     }
 
-    /// Its value, which is the default if there was no such line.
+    /// Returns the value, after inserting the default if the entry is vacant.
     pub fn or_default(self) -> &'a mut V
     where
         V: Default,
@@ -208,8 +208,8 @@ impl<K, V> Default for Table<K, V> {
 
 impl<K: fmt::Debug, V: fmt::Debug> fmt::Debug for Table<K, V> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let lines = self.0.iter().map(|(key, value)| (key, value));
-        f.debug_map().entries(lines).finish()
+        let entries = self.0.iter().map(|(key, value)| (key, value));
+        f.debug_map().entries(entries).finish()
     }
 }
 
@@ -221,11 +221,11 @@ impl<K: Ord, V> Index<&K> for Table<K, V> {
     }
 }
 
-/// Of lines with the same key the last one counts.
+/// If several entries have the same key, the last one wins.
 impl<K: Ord, V> Extend<(K, V)> for Table<K, V> {
-    fn extend<T: IntoIterator<Item = (K, V)>>(&mut self, lines: T) {
-        for (key, value) in lines {
-            // Mostly they come in order.
+    fn extend<T: IntoIterator<Item = (K, V)>>(&mut self, entries: T) {
+        for (key, value) in entries {
+            // Entries usually arrive in order.
             match self.0.last() {
                 Some((last, _)) if *last >= key => {
                     self.insert(key, value);
@@ -237,16 +237,16 @@ impl<K: Ord, V> Extend<(K, V)> for Table<K, V> {
 }
 
 impl<K: Ord, V> FromIterator<(K, V)> for Table<K, V> {
-    fn from_iter<T: IntoIterator<Item = (K, V)>>(lines: T) -> Self {
+    fn from_iter<T: IntoIterator<Item = (K, V)>>(entries: T) -> Self {
         let mut table = Table::new();
-        table.extend(lines);
+        table.extend(entries);
         table
     }
 }
 
 impl<K: Ord, V, const N: usize> From<[(K, V); N]> for Table<K, V> {
-    fn from(lines: [(K, V); N]) -> Self {
-        lines.into_iter().collect()
+    fn from(entries: [(K, V); N]) -> Self {
+        entries.into_iter().collect()
     }
 }
 
@@ -261,7 +261,7 @@ impl<K, V> IntoIterator for Table<K, V> {
 
 impl<'a, K, V> IntoIterator for &'a Table<K, V> {
     type Item = (&'a K, &'a V);
-    type IntoIter = Lines<'a, K, V>;
+    type IntoIter = Iter<'a, K, V>;
 
     fn into_iter(self) -> Self::IntoIter {
         self.0.iter().map(|(key, value)| (key, value))
@@ -276,7 +276,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn it_is_an_ordered_map(
+        fn table_behaves_like_btree_map(
             steps in prop::collection::vec((0_u8..6, 0_u8..12, any::<u16>()), 0..60),
             (from, to) in (0_u8..13, 0_u8..13),
         ) {
@@ -290,9 +290,9 @@ mod tests {
                         prop_assert_eq!(found, *map.entry(key).or_insert(value));
                     }
                     4 => {
-                        let lines = [(key, value), (key / 2, value)];
-                        table.extend(lines);
-                        map.extend(lines);
+                        let entries = [(key, value), (key / 2, value)];
+                        table.extend(entries);
+                        map.extend(entries);
                     }
                     _ => {
                         table.retain(|it, _| it % 5 != key % 5);

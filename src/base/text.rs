@@ -1,31 +1,31 @@
-//! Text as people save it: a byte-order mark means nothing, and another encoding is named.
+//! Decodes text files saved by editors: ignores a byte-order mark and reports other encodings.
 
-/// What some editors put before the first character.
-const MARK: &[u8] = b"\xef\xbb\xbf";
+/// The UTF-8 byte-order mark, which some editors write before the first character.
+const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
 
-/// Why bytes are no text; whoever saved them can save them otherwise.
+/// The reason why bytes are not UTF-8 text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TextError {
     /// Two bytes a character, as Notepad's "Unicode" and PowerShell's `>` write.
     #[error("it is saved as UTF-16; save it as UTF-8")]
     Utf16,
-    /// Some other encoding.
+    /// Another encoding, detected by an invalid UTF-8 sequence.
     #[error("line {line} has a character that is not UTF-8; save it as UTF-8")]
     Line {
-        /// Counted from 1.
+        /// The line, counted from 1.
         line: usize,
     },
 }
 
-/// The bytes after a byte-order mark, if there is one.
+/// Strips a leading byte-order mark, if there is one.
 pub fn without_mark(bytes: &[u8]) -> &[u8] {
-    bytes.strip_prefix(MARK).unwrap_or(bytes)
+    bytes.strip_prefix(BYTE_ORDER_MARK).unwrap_or(bytes)
 }
 
-/// The text without its byte-order mark.
+/// Decodes UTF-8 text and strips its byte-order mark.
 ///
 /// # Errors
-/// [`TextError`], with what to do.
+/// [`TextError`], whose message gives the remedy.
 pub fn read(bytes: &[u8]) -> Result<&str, TextError> {
     if is_utf16(bytes) {
         return Err(TextError::Utf16);
@@ -38,7 +38,7 @@ pub fn read(bytes: &[u8]) -> Result<&str, TextError> {
     })
 }
 
-/// By its mark, or by the zero byte that half of the first characters then have.
+/// Detects UTF-16 by its byte-order mark, or by the zero bytes in its first two characters.
 pub fn is_utf16(bytes: &[u8]) -> bool {
     match bytes {
         [0xff, 0xfe, ..] | [0xfe, 0xff, ..] => true,
@@ -54,7 +54,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_mark_means_nothing() {
+    fn byte_order_mark_is_ignored() {
         assert_eq!(read(b"\xef\xbb\xbfname = 1"), Ok("name = 1"));
         assert_eq!(read(b"name = 1"), Ok("name = 1"));
         assert_eq!(read(b""), Ok(""));
@@ -62,7 +62,7 @@ mod tests {
     }
 
     #[test]
-    fn another_encoding_is_named() {
+    fn other_encodings_are_reported() {
         let wide = |text: &str, to: fn(u16) -> [u8; 2]| -> Vec<u8> {
             text.encode_utf16().flat_map(to).collect()
         };

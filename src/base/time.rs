@@ -1,6 +1,6 @@
 //! Time as the machines see it: a monotonic count and a wall clock that may be wrong.
 //!
-//! Nothing here reads a clock; the driver does and hands the values in.
+//! Nothing here reads a clock; the driver does and passes the values in.
 
 use std::fmt;
 use std::ops::{Add, Sub};
@@ -9,7 +9,7 @@ use std::time::Duration;
 /// 2026-01-01: no board runs this software earlier, so a clock before it has not been set.
 pub const UNSET_BELOW_MS: u64 = 1_767_225_600_000;
 
-/// A monotonic moment: microseconds since the driver started.
+/// A monotonic instant: microseconds since the driver started.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Time(pub u64);
 
@@ -17,7 +17,7 @@ impl Time {
     /// The driver's start.
     pub const ZERO: Time = Time(0);
 
-    /// How long after `earlier` this is; zero when it is not after.
+    /// Returns the time elapsed since `earlier`, or zero if this instant is not later.
     pub fn since(self, earlier: Time) -> Duration {
         Duration::from_micros(self.0.saturating_sub(earlier.0))
     }
@@ -40,7 +40,7 @@ impl Sub<Time> for Time {
     }
 }
 
-/// The wall clock, milliseconds since 1970. Boards have no battery: it may say 1970 or 2038.
+/// The wall clock, in milliseconds since 1970. Boards have no battery, so it may show 1970 or 2038.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct WallTime(pub u64);
 
@@ -66,12 +66,12 @@ impl fmt::Display for WallTime {
     }
 }
 
-/// Both clocks at one moment; what every `handle_*` of a machine is given.
+/// Both clocks at one instant. Every `handle_*` method of a machine receives this.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Now {
-    /// Monotonic.
+    /// The monotonic time.
     pub time: Time,
-    /// Wall clock.
+    /// The wall-clock time.
     pub wall: WallTime,
 }
 

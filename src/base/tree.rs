@@ -1,4 +1,5 @@
-//! The hash tree over what a board holds: two copies find what differs without listing it.
+//! The hash tree over a board's items, with which two replicas find their differences without
+//! listing all keys.
 //!
 //! ```text
 //! root   SHA-256(0x01 ‖ level 0 ‖ (block number ‖ block digest)…)   over blocks with items
@@ -7,12 +8,12 @@
 //! item   SHA-256(0x00 ‖ key length u32be ‖ key ‖ stamp u64be ‖ node id), its first 128 bits
 //! ```
 //!
-//! It is over state: the order in which items came does not show. A cell is a sum (an incremental
-//! multiset hash: Bellare and Micciancio 1997, AdHASH), so a put moves one cell's sixteen bytes
-//! and reads nothing else; these the store keeps on flash in the put's own commit. Blocks and root
-//! are hashed when they are asked for, over those cells only that both boards should hold: which
-//! those are changes with the roster, and no digest on flash does. A version names its value, so
-//! the value itself is not hashed; the medium's own checksums answer for it.
+//! The tree depends only on the state, not on the order in which items arrived. A cell is a sum (an
+//! incremental multiset hash: Bellare and Micciancio 1997, AdHASH), so a put updates the sixteen
+//! bytes of one cell and reads nothing else. The store persists them in the put's own commit.
+//! Blocks and root are hashed on demand, over only the cells that both boards should hold. That set
+//! changes with the roster, but no stored digest does. A version identifies its value, so the value
+//! itself is not hashed; the storage's own checksums protect it.
 //!
 //! Sums give no protection from a member that forges items; members are trusted (SECURITY).
 
@@ -32,7 +33,7 @@ const CELLS_PER_BLOCK: usize = 256;
 /// Digest of a block or of the root.
 pub type NodeDigest = [u8; 32];
 
-/// The digest of one item; what a cell is the sum of.
+/// Returns the digest of one item. A cell's digest is the sum of these.
 pub fn item_digest(key: &Key, version: Version) -> u128 {
     let mut hash = Sha256::new();
     hash.update([ITEM]);
@@ -44,8 +45,8 @@ pub fn item_digest(key: &Key, version: Version) -> u128 {
     u128::from_be_bytes(digest[..16].try_into().expect("sixteen bytes of a digest"))
 }
 
-/// The tree: 65,536 cells in blocks that are made when first used. A clone is a snapshot and
-/// shares its blocks.
+/// The hash tree: 65,536 cells in blocks that are allocated on first use. A clone is a snapshot
+/// that shares the blocks.
 #[derive(Clone, Default)]
 pub struct Tree {
     blocks: Vec<Option<Arc<[u128; CELLS_PER_BLOCK]>>>,
@@ -53,7 +54,7 @@ pub struct Tree {
 }
 
 impl Tree {
-    /// A cell's digest; 0 when nothing is in it.
+    /// Returns a cell's digest; 0 if the cell is empty.
     pub fn cell(&self, cell: Cell) -> u128 {
         let block = self.blocks.get(usize::from(cell.block()));
         block
@@ -81,8 +82,7 @@ impl Tree {
         Arc::make_mut(cells)[usize::from(cell.0 & 0xff)] = digest;
     }
 
-    /// Puts an item in, and takes out the version of it that was there before. Returns the cell
-    /// it lies in.
+    /// Replaces the version `before` of a key by `after`. Returns the key's cell.
     pub fn replace(&mut self, key: &Key, before: Option<Version>, after: Option<Version>) -> Cell {
         let cell = key.cell();
         let digest = |version| item_digest(key, version);
@@ -94,8 +94,8 @@ impl Tree {
         cell
     }
 
-    /// The digest of a block over those of its cells that are in `cells` and hold items; none
-    /// when there are none.
+    /// Returns the digest of a block over its non-empty cells that are in `cells`, or `None` if
+    /// there are none.
     pub fn block(&self, block: u8, cells: &CellSet) -> Option<NodeDigest> {
         let sums = self.blocks.get(usize::from(block))?.as_ref()?;
         let mut hash = None;
@@ -117,7 +117,7 @@ impl Tree {
             .collect()
     }
 
-    /// The root over `cells`, from [`Tree::blocks`] of them.
+    /// Computes the root digest from the result of [`Tree::blocks`].
     pub fn root(blocks: &[(u8, NodeDigest)]) -> NodeDigest {
         let mut hash = Sha256::new_with_prefix([NODE, 0]);
         for (block, digest) in blocks {
@@ -176,7 +176,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn tree_tells_state_and_not_the_way_there(
+        fn tree_is_independent_of_write_order(
             writes in proptest::collection::vec((0u8..20, 1u64..50), 0..60),
         ) {
             let mut newest = std::collections::BTreeMap::<u8, u64>::new();
@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn differing_cell_shows_in_its_block_and_in_the_root_alone() {
+    fn differing_cell_changes_only_its_block_and_the_root() {
         let mut one = Tree::default();
         for number in 0..=255 {
             one.replace(&key(number), None, Some(version(1)));

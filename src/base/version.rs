@@ -1,7 +1,7 @@
-//! Versions of items: a hybrid-logical-clock stamp and the board that drew it.
+//! Versions of items: a hybrid-logical-clock timestamp and the board that issued it.
 //!
-//! A version orders writes by cause and breaks ties by board id, so any two writes are ordered
-//! the same way everywhere. Advancing the clock is `proto/clock/hybrid.rs`.
+//! Versions order writes causally and break ties by board id, so every board orders any two writes
+//! the same way. `proto/clock/hybrid.rs` advances the clock.
 
 use std::fmt;
 use std::str::FromStr;
@@ -10,14 +10,15 @@ use serde::{Deserialize, Serialize};
 
 use super::id::{Id, ParseIdError};
 
-/// A hybrid stamp: 48 bits of milliseconds since 1970 ‖ 16 bits of counter (HLC, Kulkarni 2014).
+/// A hybrid timestamp: 48 bits of milliseconds since 1970 ‖ 16 bits of counter (HLC, Kulkarni
+/// 2014).
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
 pub struct Stamp(pub u64);
 
 impl Stamp {
-    /// Joins milliseconds since 1970 (the low 48 bits count) and a counter.
+    /// Combines milliseconds since 1970 (only the low 48 bits are used) and a counter.
     pub const fn new(wall_ms: u64, counter: u16) -> Self {
         Stamp(wall_ms << 16 | counter as u64)
     }
@@ -32,18 +33,19 @@ impl Stamp {
         self.0 as u16
     }
 
-    /// The next stamp: counter + 1, carrying into the milliseconds.
+    /// The next timestamp: counter + 1, carrying into the milliseconds.
     pub const fn next(self) -> Self {
         Stamp(self.0.saturating_add(1))
     }
 }
 
-/// The version of an item; text `hhhhhhhhhhhhhhhh-<64 hex id>`, since numbers pass 2^53.
+/// The version of an item. Its text form is `hhhhhhhhhhhhhhhh-<64 hex id>`, since the timestamp
+/// exceeds 2^53.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Version {
-    /// When, by cause.
+    /// The causal timestamp of the write.
     pub stamp: Stamp,
-    /// The board that drew the stamp; breaks ties.
+    /// The board that issued the timestamp; breaks ties.
     pub node: Id,
 }
 
@@ -119,7 +121,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn text_and_binary_forms_are_read_back(stamp: u64, node: [u8; 32]) {
+        fn text_and_binary_forms_round_trip(stamp: u64, node: [u8; 32]) {
             let version = Version { stamp: Stamp(stamp), node: Id::from_bytes(node) };
             prop_assert_eq!(version.to_string().parse::<Version>().unwrap(), version);
             let bytes = postcard::to_allocvec(&version).unwrap();
@@ -136,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_without_a_board_are_refused() {
+    fn version_without_a_board_id_is_refused() {
         assert!("0000000000000001".parse::<Version>().is_err());
         assert!("+000000000000001-".parse::<Version>().is_err());
     }

@@ -1,4 +1,5 @@
-//! The lines that `export --all` and the page write around the items of a backup.
+//! The header and trailer lines that `export --all` and the web page write around the items of a
+//! backup.
 //!
 //! ```text
 //! {"backup":1,"created":"…","omitted":["…"],"program":{…}}
@@ -11,16 +12,16 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
-/// The format that this release writes and reads.
+/// The format version that this release writes and reads.
 pub(crate) const FORMAT: u32 = 1;
 
-/// The parameters of `set_program`. Values stay as they are written, in the same order.
+/// The parameters of `set_program`. Values keep their text and order.
 pub(crate) type Program = BTreeMap<String, Box<RawValue>>;
 
-/// The first line.
+/// The first line of a backup.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Header {
-    /// The format.
+    /// The format version.
     pub(crate) backup: u32,
     /// The time of the export, in UTC.
     #[serde(default)]
@@ -33,16 +34,16 @@ pub(crate) struct Header {
     pub(crate) program: Program,
 }
 
-/// The last line.
+/// The last line of a backup.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Trailer {
     /// The number of items.
     pub(crate) end: u64,
-    /// Every board answered.
+    /// Whether every board replied during the export.
     pub(crate) complete: bool,
 }
 
-/// The entries of one list of a program. Anything else is an empty list.
+/// Returns the entries of one list of a program. A missing or non-array member counts as empty.
 pub(crate) fn entries<'a>(program: &'a Program, list: &str) -> Vec<&'a RawValue> {
     let list = program
         .get(list)
@@ -50,8 +51,8 @@ pub(crate) fn entries<'a>(program: &'a Program, list: &str) -> Vec<&'a RawValue>
     list.and_then(Result::ok).unwrap_or_default()
 }
 
-/// The number of definitions in a program.
-pub(crate) fn definitions(program: &Program) -> usize {
+/// Returns the number of definitions in a program.
+pub(crate) fn definition_count(program: &Program) -> usize {
     program
         .keys()
         .map(|list| entries(program, list).len())

@@ -1,4 +1,4 @@
-//! `roundel call`: any JSON-RPC method, for what has no verb of its own.
+//! `roundel call`: calls any JSON-RPC method, including those without a verb of their own.
 
 use std::io::Write;
 
@@ -43,10 +43,10 @@ pub struct Args {
     pub(super) client: ClientArgs,
 }
 
-/// Calls the method and prints its result as it came.
+/// Calls the method and prints its result unchanged.
 ///
 /// # Errors
-/// [`Failure`] of usage for parameters that are not JSON; of the target or the call.
+/// A usage error if the parameters are not JSON. Also fails if no board is found or the call fails.
 pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
     let next = "put JSON into single quotes for the shell: '{\"key\": \"lamp\"}'";
     let params: Box<RawValue> = serde_json::from_str(&args.params)

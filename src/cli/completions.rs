@@ -1,4 +1,4 @@
-//! `roundel completions`: what a shell needs to complete our verbs and flags.
+//! `roundel completions`: prints a shell completion script for the verbs and flags.
 
 use std::collections::BTreeSet;
 use std::io::Write;
@@ -18,10 +18,10 @@ pub struct Args {
     shell: clap_complete::Shell,
 }
 
-/// Prints the completions.
+/// Prints the completion script.
 ///
 /// # Errors
-/// [`Failure`] of writing.
+/// Fails if the output cannot be written.
 pub fn run(args: &Args, out: &mut Out) -> Result<(), Failure> {
     Ok(out.write_all(script(args.shell).as_bytes())?)
 }
@@ -32,7 +32,7 @@ fn script(shell: clap_complete::Shell) -> String {
     clap_complete::generate(shell, &mut command, "roundel", &mut script);
     let mut script = String::from_utf8_lossy(&script).into_owned();
     if shell == clap_complete::Shell::Zsh {
-        // What follows an unescaped colon is run as a command.
+        // zsh runs the text after an unescaped colon as a command.
         for name in names_with_a_colon(&command) {
             let escaped = name.replace(':', "\\:");
             script = script.replace(&format!(":{name}:"), &format!(":{escaped}:"));
@@ -46,10 +46,10 @@ fn names_with_a_colon(command: &clap::Command) -> BTreeSet<String> {
         .get_arguments()
         .filter_map(clap::Arg::get_value_names);
     let names = names.flatten().map(|name| name.to_string());
-    let below = command.get_subcommands().flat_map(names_with_a_colon);
+    let nested = command.get_subcommands().flat_map(names_with_a_colon);
     names
         .filter(|name| name.contains(':'))
-        .chain(below)
+        .chain(nested)
         .collect()
 }
 
@@ -58,11 +58,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn zsh_is_told_no_command_that_does_not_exist() {
+    fn zsh_script_escapes_colons_in_value_names() {
         let script = script(clap_complete::Shell::Zsh);
-        let of_node = script.lines().filter(|line| line.contains("--node=["));
-        assert!(of_node.clone().count() > 5);
-        for line in of_node {
+        let node_lines = script.lines().filter(|line| line.contains("--node=["));
+        assert!(node_lines.clone().count() > 5);
+        for line in node_lines {
             assert!(line.contains(r":HOST\:PORT:_default"), "{line}");
         }
     }

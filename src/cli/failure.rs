@@ -1,7 +1,7 @@
-//! A verb that did not do what it was asked: what was wrong, what to do next, the exit code.
+//! The error of a verb: the problem, the next step for the user, and the exit code.
 //!
-//! Every failure a person sees comes through here, so that each ends with a next step. It is
-//! not an error type for other layers to match on: theirs are turned into words here.
+//! Every error that a user sees passes through [`Failure`], so that each one ends with a next step.
+//! Other layers do not match on this type; their errors are converted into its text.
 
 use std::io;
 
@@ -9,43 +9,43 @@ use serde_json::{Value, json};
 
 use super::output::out::write_remark;
 
-/// Which exit code.
+/// The category of a failure, which determines the exit code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// The reader of our output has gone; nobody needs to be told.
+    /// Standard output is a broken pipe. Exit code 0, without a message.
     Unread,
-    /// Exit code 1.
+    /// A general failure. Exit code 1.
     Failed,
-    /// Exit code 2.
+    /// Wrong usage. Exit code 2.
     Usage,
-    /// Exit code 3.
+    /// Not found. Exit code 3.
     NotFound,
-    /// Exit code 4.
+    /// Unavailable; a later retry may succeed. Exit code 4.
     Unavailable,
-    /// Exit code 5.
+    /// Unauthorised. Exit code 5.
     Unauthorised,
-    /// Exit code 6.
+    /// A condition was not met, or a lock was lost. Exit code 6.
     Unmet,
-    /// The exit code of a command that has said itself what was wrong.
+    /// The exit code of a command that has reported its own error.
     Command(u8),
-    /// The node's own exit code; its message says what to do.
+    /// The node's exit code. The node's message includes the next step.
     Node(u8),
 }
 
-/// What went wrong and what to do.
+/// An error message with a suggested next step and an exit code.
 #[derive(Clone, Debug)]
 pub struct Failure {
     kind: Kind,
     what: String,
     next: String,
-    /// The board's own error object, for machines.
+    /// The board's JSON-RPC error object, for `--json`.
     answer: Option<Value>,
     /// The failure may be temporary, although its kind is not `Unavailable`.
     is_transient: bool,
 }
 
 impl Failure {
-    /// A failure of a kind, with a sentence each for what was wrong and what to do.
+    /// Creates a failure from one sentence for the problem and one for the next step.
     pub fn new(kind: Kind, what: impl Into<String>, next: impl Into<String>) -> Self {
         Failure {
             kind,
@@ -56,18 +56,18 @@ impl Failure {
         }
     }
 
-    /// The environment is to blame and only the person can know why.
+    /// Creates a failure caused by the environment, for which no specific remedy is known.
     pub fn failed(what: impl Into<String>) -> Self {
         let next = "try again; if it comes back, `roundel doctor` looks for the cause";
         Failure::new(Kind::Failed, what, next)
     }
 
-    /// The arguments are to blame.
+    /// Creates a failure caused by wrong arguments.
     pub fn usage(what: impl Into<String>, next: impl Into<String>) -> Self {
         Failure::new(Kind::Usage, what, next)
     }
 
-    /// The process's exit code.
+    /// Returns the exit code for the process.
     pub fn exit_code(&self) -> u8 {
         match self.kind {
             Kind::Unread => 0,
@@ -81,34 +81,34 @@ impl Failure {
         }
     }
 
-    /// What was wrong, without the next step.
+    /// Returns the error message, without the next step.
     pub fn what(&self) -> &str {
         &self.what
     }
 
-    /// Which exit code it means.
+    /// Returns the category, which determines the exit code.
     pub fn kind(&self) -> Kind {
         self.kind
     }
 
-    /// Whether a later attempt may succeed without anybody's help.
+    /// Returns whether a retry may succeed without the user's help.
     pub(crate) fn is_transient(&self) -> bool {
         self.is_transient || self.kind == Kind::Unavailable
     }
 
-    /// The same, marked as one that may pass, such as while the network starts.
+    /// Marks the failure as possibly temporary, for example while the network starts.
     pub(crate) fn transient(mut self) -> Self {
         self.is_transient = true;
         self
     }
 
-    /// The same, with the error object of the board that answered it, for machines.
+    /// Attaches the board's JSON-RPC error object, for `--json`.
     pub fn with_answer(mut self, answer: Value) -> Self {
         self.answer = Some(answer);
         self
     }
 
-    /// The same, with the code that a board answered among the words.
+    /// Appends the board's error code to the message, if there is one.
     pub fn coded(mut self) -> Self {
         if let Some(code) = self
             .answer
@@ -120,19 +120,19 @@ impl Failure {
         self
     }
 
-    /// The same, with where it was.
-    pub fn at(mut self, place: &str) -> Self {
-        self.what = format!("{place}: {}", self.what);
+    /// Prefixes the message with the location of the error.
+    pub fn at(mut self, location: &str) -> Self {
+        self.what = format!("{location}: {}", self.what);
         self
     }
 
-    /// The same with another next step.
+    /// Replaces the suggested next step.
     pub fn with_next(mut self, next: &str) -> Self {
         next.clone_into(&mut self.next);
         self
     }
 
-    /// Says it on standard error: two lines for a person, one JSON object for a machine.
+    /// Prints the failure on standard error, as two lines of text or as one JSON object.
     pub fn report(&self, json: bool) {
         if matches!(self.kind, Kind::Unread | Kind::Command(_)) {
             return;
@@ -148,13 +148,13 @@ impl Failure {
         } else {
             format!("roundel: {}\n  next: {}\n", self.what, self.next)
         };
-        // With standard error closed there is no place left to complain to.
+        // If standard error is closed, there is nowhere left to report to.
         let _ = write_remark(&text);
     }
 }
 
 impl From<io::Error> for Failure {
-    /// An error of writing our own output.
+    /// Converts an error from writing the verb's output.
     fn from(error: io::Error) -> Self {
         if error.kind() == io::ErrorKind::BrokenPipe {
             return Failure::new(Kind::Unread, "", "");
@@ -172,7 +172,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_reader_that_has_gone_is_no_failure() {
+    fn broken_pipe_exits_with_zero() {
         let failure = Failure::from(io::Error::from(io::ErrorKind::BrokenPipe));
         assert_eq!(failure.exit_code(), 0);
     }

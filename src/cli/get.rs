@@ -8,7 +8,7 @@ use serde::Serialize;
 
 use super::client::args::{ClientArgs, Consistency};
 use super::client::rpc::RpcError;
-use super::client::shape::Got;
+use super::client::shape::GetResult;
 use super::client::target;
 use super::failure::{Failure, Kind};
 use super::output::out::Out;
@@ -44,7 +44,7 @@ struct Params<'a> {
 /// Prints the value.
 ///
 /// # Errors
-/// [`Failure`] of the target or the call; of kind not found for a key without a value.
+/// Fails if no board is found or the call fails, and with "not found" if the key has no value.
 pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
     let mut client = target::connect(&args.client).await?;
     let params = Params {
@@ -55,11 +55,11 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
         let result = client.call("get", &params).await?;
         return Ok(writeln!(out, "{}", one_line(result.get()))?);
     }
-    let got: Got = client.call_as("get", &params).await?;
-    if got.degraded {
+    let reply: GetResult = client.call_as("get", &params).await?;
+    if reply.degraded {
         super::output::out::note("a copy was absent: this value may not be the newest");
     }
-    let bytes = match (&got.value, &got.value_base64) {
+    let bytes = match (&reply.value, &reply.value_base64) {
         (Some(json), None) => {
             let json = json.get();
             if !args.raw {
@@ -71,7 +71,7 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
             }
         }
         (None, Some(text)) => decode(text, client.address())?,
-        _ => return Err(odd_answer(client.address()).into()),
+        _ => return Err(malformed_reply(client.address()).into()),
     };
     if !args.raw && out.is_terminal && !is_text(&bytes) {
         return Err(Failure::new(
@@ -90,10 +90,10 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
 fn decode(text: &str, from: std::net::SocketAddr) -> Result<Vec<u8>, Failure> {
     BASE64_STANDARD
         .decode(text)
-        .map_err(|_| odd_answer(from).into())
+        .map_err(|_| malformed_reply(from).into())
 }
 
-fn odd_answer(address: std::net::SocketAddr) -> RpcError {
+fn malformed_reply(address: std::net::SocketAddr) -> RpcError {
     RpcError::Foreign {
         address,
         status: 200,
@@ -101,12 +101,12 @@ fn odd_answer(address: std::net::SocketAddr) -> RpcError {
     }
 }
 
-/// JSON on one line: its line ends are all between tokens.
+/// Puts JSON on one line. This is safe because line breaks only occur between tokens.
 fn one_line(json: &str) -> String {
     json.replace(['\n', '\r'], " ")
 }
 
-/// It can be shown on a terminal without harm.
+/// Returns whether the bytes are text that is safe to print on a terminal.
 fn is_text(bytes: &[u8]) -> bool {
     std::str::from_utf8(bytes).is_ok_and(|text| {
         text.chars()
@@ -119,7 +119,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn escape_sequences_and_odd_bytes_are_no_text() {
+    fn escape_sequences_and_invalid_utf8_are_not_text() {
         assert!(is_text("Zeile 1\n\tZeile 2 ä\r\n".as_bytes()));
         assert!(!is_text(b"\x1b[2J"));
         assert!(!is_text(b"\xff\xd8"));

@@ -1,4 +1,4 @@
-//! `roundel join`: makes a board join the ring of another, where discovery does not reach.
+//! `roundel join`: makes a board join another board's ring when discovery cannot find it.
 
 use std::io::Write;
 use std::time::Duration;
@@ -9,11 +9,11 @@ use super::client::args::ClientArgs;
 use super::client::shape::Joined;
 use super::client::target;
 use super::failure::Failure;
-use super::output::out::{Out, shown};
+use super::output::out::{Out, escaped};
 use super::output::progress::Progress;
 
-/// A join fetches its ranges before it answers.
-const JOIN_TIME_MAX: Duration = Duration::from_secs(120);
+/// Long, because the board fetches its key ranges before it replies.
+const JOIN_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Arguments of `roundel join`.
 #[derive(Debug, clap::Args)]
@@ -30,14 +30,14 @@ pub struct Args {
     pub(super) client: ClientArgs,
 }
 
-/// Makes the board join and says between whom it stands.
+/// Makes the board join, and prints its predecessor and successor.
 ///
 /// # Errors
-/// [`Failure`] of an address, the target or the call.
+/// Fails if the address is invalid, no board is found or the call fails.
 pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
     let sponsor = target::resolve(&args.address).await?;
     let client = target::connect(&args.client).await?;
-    let mut client = client.with_answer_time_max(JOIN_TIME_MAX);
+    let mut client = client.with_answer_time_max(JOIN_TIMEOUT);
     let params = json!({"sponsoring_node": sponsor.to_string()});
     let call = client.call("join_ring", &params);
     let result = Progress::new("joining", "", None).during(call).await?;
@@ -46,11 +46,11 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
     }
     match serde_json::from_str::<Joined>(result.get()) {
         Ok(joined) => {
-            let next = joined.successors.first().map(|node| shown(&node.called()));
+            let next = joined.successors.first().map(|node| escaped(&node.label()));
             writeln!(
                 out,
                 "joined, between {} and {}",
-                shown(&joined.predecessor.called()),
+                escaped(&joined.predecessor.label()),
                 next.unwrap_or_else(|| "itself".to_owned())
             )?;
         }

@@ -12,8 +12,8 @@ use super::failure::Failure;
 use super::output::out::Out;
 use super::output::progress::Progress;
 
-/// A hand-over may take a board's leave timeout and then some.
-const LEAVE_TIME_MAX: Duration = Duration::from_secs(3_700);
+/// Long, because the handoff may take somewhat more than the board's leave timeout.
+const LEAVE_TIMEOUT: Duration = Duration::from_secs(3_700);
 
 /// Arguments of `roundel leave`.
 #[derive(Debug, clap::Args)]
@@ -30,13 +30,13 @@ pub struct Args {
     pub(super) client: ClientArgs,
 }
 
-/// Makes the board leave and says what it handed over.
+/// Makes the board leave, and prints how many items it handed off.
 ///
 /// # Errors
-/// [`Failure`] of the target or the call.
+/// Fails if no board is found or the call fails.
 pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
     let client = target::connect(&args.client).await?;
-    let mut client = client.with_answer_time_max(LEAVE_TIME_MAX);
+    let mut client = client.with_answer_time_max(LEAVE_TIMEOUT);
     let mode = if args.immediate {
         "immediate"
     } else {

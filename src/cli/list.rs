@@ -1,4 +1,4 @@
-//! `roundel list` (what the board itself holds) and `roundel scan` (what the ring holds).
+//! `roundel list` (the items of one board) and `roundel scan` (the items of the whole ring).
 
 use std::io::Write;
 
@@ -7,10 +7,10 @@ use super::client::pages::{Method, Pages};
 use super::client::shape::Item;
 use super::client::target;
 use super::failure::Failure;
-use super::output::out::{Out, note, shortened, shown};
+use super::output::out::{Out, escaped, note, shortened};
 use super::output::progress::Progress;
 
-/// Columns of a key before the value begins, at least.
+/// Minimum width of the key column.
 const KEY_WIDTH: usize = 24;
 
 /// Arguments of `roundel list` and `roundel scan`.
@@ -32,7 +32,7 @@ pub struct Args {
 /// Prints the items page by page.
 ///
 /// # Errors
-/// [`Failure`] of the target or a call; what was printed before is complete up to there.
+/// Fails if no board is found or a call fails. The output has no gaps up to that point.
 pub async fn run(args: Args, method: Method, out: &mut Out) -> Result<(), Failure> {
     let mut client = target::connect(&args.client).await?;
     let mut pages = Pages::new(method, args.prefix, args.limit);
@@ -44,7 +44,7 @@ pub async fn run(args: Args, method: Method, out: &mut Out) -> Result<(), Failur
             if args.client.json {
                 writeln!(out, "{}", item.to_line())?;
             } else {
-                writeln!(out, "{}", line(item, width))?;
+                writeln!(out, "{}", format_item(item, width))?;
             }
         }
         out.flush()?;
@@ -61,42 +61,42 @@ pub async fn run(args: Args, method: Method, out: &mut Out) -> Result<(), Failur
     Ok(())
 }
 
-/// The JSON text without its line ends; texts in it stay as they are.
+/// Collapses the whitespace between JSON tokens into single spaces. Strings are left unchanged.
 fn on_one_line(json: &str) -> String {
     let mut line = String::with_capacity(json.len());
-    let (mut in_text, mut escaped) = (false, false);
+    let (mut in_string, mut escaped) = (false, false);
     for c in json.chars() {
-        if in_text || !c.is_ascii_whitespace() {
+        if in_string || !c.is_ascii_whitespace() {
             line.push(c);
         } else if !line.ends_with(' ') {
             line.push(' ');
         }
-        in_text ^= c == '"' && !escaped;
-        escaped = in_text && c == '\\' && !escaped;
+        in_string ^= c == '"' && !escaped;
+        escaped = in_string && c == '\\' && !escaped;
     }
     line
 }
 
-/// Key and value on one line; bytes are counted, not shown.
-fn line(item: &Item, width: Option<usize>) -> String {
+/// Formats key and value on one line. A binary value is shown as its length.
+fn format_item(item: &Item, width: Option<usize>) -> String {
     let value = match (&item.value, &item.value_base64) {
         (Some(json), _) => on_one_line(json.get()),
-        (None, Some(text)) => format!("<{} bytes>", bytes_of(text)),
+        (None, Some(text)) => format!("<{} bytes>", decoded_len(text)),
         (None, None) => String::new(),
     };
-    let key = shown(&item.key);
-    let value = shown(&value);
+    let key = escaped(&item.key);
+    let value = escaped(&value);
     match width {
         None => format!("{key}\t{value}"),
         Some(width) => {
-            let blanks = KEY_WIDTH.saturating_sub(key.chars().count());
-            shortened(&format!("{key}{}  {value}", " ".repeat(blanks)), width)
+            let padding = KEY_WIDTH.saturating_sub(key.chars().count());
+            shortened(&format!("{key}{}  {value}", " ".repeat(padding)), width)
         }
     }
 }
 
-/// Bytes that a base64 text stands for.
-fn bytes_of(text: &str) -> usize {
+/// Returns the number of bytes that a base64 text decodes to.
+fn decoded_len(text: &str) -> usize {
     text.trim_end_matches('=').len() * 3 / 4
 }
 
@@ -109,11 +109,11 @@ mod tests {
     }
 
     #[test]
-    fn items_are_lines_whatever_is_in_them() {
+    fn each_item_is_formatted_on_one_line() {
         let text = item("{\"key\":\"a\\nb\",\"value\":{\n  \"x\": \"1\\\"  2\"}}");
-        assert_eq!(line(&text, None), r#"a\nb	{ "x": "1\"  2"}"#);
+        assert_eq!(format_item(&text, None), r#"a\nb	{ "x": "1\"  2"}"#);
         let bytes = item("{\"key\":\"k\",\"value_base64\":\"AAEC/w==\"}");
-        assert_eq!(line(&bytes, None), "k\t<4 bytes>");
+        assert_eq!(format_item(&bytes, None), "k\t<4 bytes>");
     }
 
     #[test]
@@ -122,6 +122,6 @@ mod tests {
             "{{\"key\":\"k\",\"value\":\"{}\"}}",
             "x".repeat(500)
         ));
-        assert_eq!(line(&long, Some(80)).chars().count(), 80);
+        assert_eq!(format_item(&long, Some(80)).chars().count(), 80);
     }
 }

@@ -1,4 +1,4 @@
-//! `roundel man`: the manual pages.
+//! `roundel man`: generates the manual pages.
 
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -21,14 +21,14 @@ pub struct Args {
     date: String,
 }
 
-/// Prints the page, or writes all of them.
+/// Prints the main page, or writes all pages into a directory.
 ///
 /// # Errors
-/// [`Failure`] of writing.
+/// Fails if the pages cannot be written.
 pub fn run(args: &Args, out: &mut Out) -> Result<(), Failure> {
     let command = super::command();
     let Some(dir) = &args.out else {
-        return Ok(out.write_all(page_of(command, &args.date)?.as_bytes())?);
+        return Ok(out.write_all(render_page(command, &args.date)?.as_bytes())?);
     };
     let unwritable = |error: std::io::Error| {
         Failure::new(
@@ -48,25 +48,25 @@ pub fn run(args: &Args, out: &mut Out) -> Result<(), Failure> {
     Ok(())
 }
 
-fn page_of(command: clap::Command, date: &str) -> std::io::Result<String> {
+fn render_page(command: clap::Command, date: &str) -> std::io::Result<String> {
     let name = command.get_display_name().unwrap_or(command.get_name());
     let title = name.to_uppercase();
     let page = clap_mangen::Man::new(command).title(title).date(date);
     let mut text = Vec::new();
     page.manual("User Commands").render(&mut text)?;
     let text = String::from_utf8_lossy(&text);
-    // A break beside a space breaks nothing, and mandoc warns of it.
+    // A `.br` next to a blank line has no effect, and mandoc warns about it.
     Ok(text.replace(".br\n\n.br\n", "\n"))
 }
 
 fn write_all(command: &clap::Command, date: &str, dir: &Path) -> std::io::Result<()> {
-    let shown = command.get_subcommands().filter(|it| !it.is_hide_set());
-    for verb in shown {
+    let visible = command.get_subcommands().filter(|it| !it.is_hide_set());
+    for verb in visible {
         write_all(verb, date, dir)?;
     }
     let name = command.get_display_name().unwrap_or(command.get_name());
     std::fs::write(
         dir.join(format!("{name}.1")),
-        page_of(command.clone(), date)?,
+        render_page(command.clone(), date)?,
     )
 }

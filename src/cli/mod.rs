@@ -1,12 +1,12 @@
-//! L6: the command line, a file per verb.
+//! L6: the command line, with one file for each verb (subcommand).
 //!
 //! A verb parses its arguments (clap), asks a board over JSON-RPC ([`client`]) and says the answer
 //! in words, or with `--json` as the board gave it. Results go to standard output ([`output`]),
 //! everything else to standard error; a failure says what was wrong and what to do
 //! ([`failure`]). No verb holds state of the ring: what it shows is what a board answered.
 //!
-//! `run` hands over to [`roundel_node`]; `demo` starts this same program several times. `lock` and
-//! `watch` start it as the supervisor of their command.
+//! `run` passes control to [`roundel_node`]. `demo` starts this executable several times. `lock`
+//! and `watch` start it as the supervisor of their command.
 
 use std::ffi::OsString;
 use std::io::Write;
@@ -136,9 +136,10 @@ enum Verb {
     Man(man::Args),
 }
 
-/// Runs the verb the arguments name (the first is the program's own name) and says how it went.
+/// Runs the verb that `args` name and returns its exit code. The first argument is the executable's
+/// name.
 ///
-/// Called by `main` and by nobody else; blocks until the verb has ended.
+/// Only the binary's `main` calls this. Blocks until the verb has finished.
 pub fn main(args: impl IntoIterator<Item = OsString>) -> ExitCode {
     let args: Vec<_> = args.into_iter().collect();
     if args.first().is_some_and(|name| name == supervisor::NAME) {
@@ -147,7 +148,7 @@ pub fn main(args: impl IntoIterator<Item = OsString>) -> ExitCode {
     let cli = match parse(&args) {
         Ok(cli) => cli,
         Err(error) => {
-            // A closed pipe is no reason to complain: there is nobody to read the complaint.
+            // If the pipe is closed, there is no reader left to report that error to.
             let _ = error.print();
             return ExitCode::from(u8::try_from(error.exit_code()).unwrap_or(2));
         }
@@ -166,25 +167,26 @@ pub fn main(args: impl IntoIterator<Item = OsString>) -> ExitCode {
     }
 }
 
-/// Reads the command line.
+/// Parses the command line.
 ///
-/// The parser of all verbs takes half a megabyte, which the allocator would keep for as long as a
-/// board runs. So `run` is tried alone first; help and errors come from the whole parser.
+/// The parser for all verbs takes half a megabyte, which the allocator would retain for as long as
+/// a board runs. A parser for `run` alone is therefore tried first; help and errors come from the
+/// full parser.
 fn parse(args: &[OsString]) -> Result<Cli, clap::Error> {
     #[derive(Parser)]
-    enum Board {
+    enum RunOnly {
         Run(run::Args),
     }
     let is_run = args.get(1).is_some_and(|verb| verb == "run");
-    match is_run.then(|| Board::try_parse_from(args)) {
-        Some(Ok(Board::Run(args))) => Ok(Cli {
+    match is_run.then(|| RunOnly::try_parse_from(args)) {
+        Some(Ok(RunOnly::Run(args))) => Ok(Cli {
             verb: Verb::Run(args),
         }),
         _ => Cli::try_parse_from(args),
     }
 }
 
-/// The whole command, for completions and manual pages.
+/// Returns the definition of the whole command line, for completions and manual pages.
 pub fn command() -> clap::Command {
     Cli::command()
 }
@@ -227,18 +229,18 @@ impl Verb {
             Verb::Run(args) => run::run(args),
             Verb::Completions(args) => completions::run(&args, out),
             Verb::Man(args) => man::run(&args, out),
-            client => client.run_in_loop(out),
+            client => client.run_async(out),
         }
     }
 
-    // Inlined, the future of all verbs would lie on a board's stack.
+    // If this were inlined, the future of all verbs would occupy a running board's stack.
     #[inline(never)]
-    fn run_in_loop(self, out: &mut Out) -> Result<(), Failure> {
+    fn run_async(self, out: &mut Out) -> Result<(), Failure> {
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_all()
             .build()
             .map_err(|error| Failure::failed(format!("the event loop cannot start: {error}")))?;
-        // Boxed, it is compiled once; as it is, once for each unit of code that may drive it.
+        // A boxed future is compiled once, instead of once for each codegen unit that may poll it.
         let work: Pin<Box<dyn Future<Output = Result<(), Failure>> + '_>> = Box::pin(async {
             match self {
                 Verb::Put(args) => put::run(args, out).await,
@@ -292,8 +294,8 @@ mod tests {
     }
 
     #[test]
-    fn run_alone_is_read_as_among_all_verbs() {
-        let told = |read: Result<Cli, clap::Error>| match read {
+    fn run_only_parser_matches_full_parser() {
+        let describe = |parsed: Result<Cli, clap::Error>| match parsed {
             Ok(cli) => format!("{cli:?}"),
             Err(error) => error.to_string(),
         };
@@ -309,7 +311,7 @@ mod tests {
                 .into_iter()
                 .chain(rest.split_whitespace());
             let args: Vec<_> = words.map(OsString::from).collect();
-            assert_eq!(told(parse(&args)), told(Cli::try_parse_from(&args)));
+            assert_eq!(describe(parse(&args)), describe(Cli::try_parse_from(&args)));
         }
     }
 }

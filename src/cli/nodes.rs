@@ -1,4 +1,4 @@
-//! `roundel nodes`: the boards of the cluster; `--forget` strikes one off.
+//! `roundel nodes`: lists the boards of the ring; `--forget` removes one.
 
 use std::io::Write;
 
@@ -9,7 +9,7 @@ use super::client::rpc::Client;
 use super::client::shape::{ClusterState, Node, NodeState, short};
 use super::client::target;
 use super::failure::{Failure, Kind};
-use super::output::out::{Out, Paint, shown, spoken_time, table};
+use super::output::out::{Out, Paint, escaped, format_ms, table};
 use super::output::picture::Mark;
 use roundel_base::id::Id;
 
@@ -27,24 +27,27 @@ pub struct Args {
     pub(super) client: ClientArgs,
 }
 
-/// A board that the roster has given up, while strong keys still wait for it.
-async fn awaited(client: &mut Client, called: &str) -> Option<String> {
+/// Finds a board that has been removed from the roster but that strong keys still wait for.
+async fn find_removed_voter(client: &mut Client, query: &str) -> Option<String> {
     let state: Value = client.call_as("get_strong_state", &json!({})).await.ok()?;
     let absent = state["absent"].as_array()?.iter().filter_map(Value::as_str);
-    pick(absent.map(|id| (id, None)), called, NEXT_OF_NAME).ok()
+    find_board(absent.map(|id| (id, None)), query, NAME_REMEDY).ok()
 }
 
-/// Lists the boards, or forgets one.
+/// Lists the boards, or removes one.
 ///
 /// # Errors
-/// [`Failure`] of the target or a call; of kind not found for a board nobody knows.
+/// Fails if no board is found or a call fails, and with "not found" if the board to remove is
+/// unknown.
 pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
     let mut client = target::connect(&args.client).await?;
-    if let Some(called) = &args.forget {
+    if let Some(query) = &args.forget {
         let state: ClusterState = client.call_as("get_cluster_state", &json!({})).await?;
-        let id = match pick(named(&state.cluster.nodes), called, NEXT_OF_NAME) {
+        let id = match find_board(ids_and_names(&state.cluster.nodes), query, NAME_REMEDY) {
             Err(unknown) if unknown.kind() == Kind::NotFound => {
-                awaited(&mut client, called).await.ok_or(unknown)?
+                find_removed_voter(&mut client, query)
+                    .await
+                    .ok_or(unknown)?
             }
             found => found?,
         };
@@ -52,7 +55,7 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
         if args.client.json {
             writeln!(out, "{}", result.get())?;
         } else {
-            writeln!(out, "forgotten {} ({})", shown(called), short(&id))?;
+            writeln!(out, "forgotten {} ({})", escaped(query), short(&id))?;
         }
         return Ok(());
     }
@@ -66,7 +69,7 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
     write!(
         out,
         "{}",
-        table_of(&state.cluster.nodes, &this.hash, out.paint)
+        format_table(&state.cluster.nodes, &this.hash, out.paint)
     )?;
     if let Some(caveat) = state.cluster.caveat() {
         writeln!(out, "{caveat}")?;
@@ -74,7 +77,7 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
     Ok(())
 }
 
-/// How a board is marked when the board `this` was asked.
+/// Returns the marker for `node`. `this` is the id of the queried board.
 pub(super) fn mark(node: &Node, this: &str) -> Mark {
     match (node.hash == this, node.alive, node.suspect) {
         (true, ..) => Mark::This,
@@ -85,84 +88,83 @@ pub(super) fn mark(node: &Node, this: &str) -> Mark {
     }
 }
 
-/// How a board is, in a word or two.
-pub(super) fn standing(node: &Node) -> String {
+/// Describes a board's state in a few words.
+pub(super) fn describe_state(node: &Node) -> String {
     match (node.alive, node.suspect, node.standing.as_str()) {
         (false, ..) => match &node.giving_up {
-            Some(it) => format!("absent, {}", it.spoken()),
+            Some(it) => format!("absent, {}", it.describe()),
             None => "absent".to_owned(),
         },
         _ if node.clone.is_some() => {
-            let at = node.clone.as_deref().map(shown).unwrap_or_default();
+            let at = node.clone.as_deref().map(escaped).unwrap_or_default();
             format!("its card is cloned, at {at}")
         }
         (true, true, _) => "suspected".to_owned(),
-        (true, false, "" | "member") => shown(&node.state),
-        (true, false, standing) => shown(standing),
+        (true, false, "" | "member") => escaped(&node.state),
+        (true, false, standing) => escaped(standing),
     }
 }
 
-/// The boards, a row each, numbered in the order they come in.
-pub(super) fn table_of(nodes: &[Node], this: &str, paint: Paint) -> String {
-    let head = [
+/// Formats a table with one row for each board, numbered in the given order.
+pub(super) fn format_table(nodes: &[Node], this: &str, paint: Paint) -> String {
+    let header = [
         "#", "", "NAME", "ID", "ADDRESS", "STATE", "SINCE", "VERSION",
     ];
-    let mut rows = vec![head.map(str::to_owned).to_vec()];
+    let mut rows = vec![header.map(str::to_owned).to_vec()];
     rows.extend(nodes.iter().enumerate().map(|(index, node)| {
         let state = match node.alive && !node.suspect && node.is_diskless() {
-            true => paint.bad(&standing(node)),
-            false => standing(node),
+            true => paint.bad(&describe_state(node)),
+            false => describe_state(node),
         };
         vec![
             (index + 1).to_string(),
             mark(node, this).sign().to_string(),
-            shown(&node.called()),
+            escaped(&node.label()),
             short(&node.hash),
             node.address().unwrap_or_else(|| "unknown".to_owned()),
             state,
-            spoken_time(node.for_ms),
-            node.version.as_deref().map(shown).unwrap_or_default(),
+            format_ms(node.for_ms),
+            node.version.as_deref().map(escaped).unwrap_or_default(),
         ]
     }));
     table(&rows, paint)
 }
 
-/// What to do about a name that no board of the ring has.
-pub(super) const NEXT_OF_NAME: &str =
+/// The next step to suggest when no board of the ring has the given name.
+pub(super) const NAME_REMEDY: &str =
     "`roundel nodes` lists them; give the name, or at least 4 digits of the id";
 
-/// Ids and names, for [`pick`].
-pub(super) fn named(nodes: &[Node]) -> impl Iterator<Item = (&str, Option<&str>)> {
+/// Returns the boards' ids and names, for [`find_board`].
+pub(super) fn ids_and_names(nodes: &[Node]) -> impl Iterator<Item = (&str, Option<&str>)> {
     nodes
         .iter()
         .map(|node| (node.hash.as_str(), node.name.as_deref()))
 }
 
-/// The id of the board a person means: a whole id, the start of one, or a name, if only one of
-/// these fits.
+/// Resolves a full id, an id prefix or a name to the id of the one board that matches.
 ///
 /// # Errors
-/// [`Failure`] of kind not found, with `next` to do, or of usage if several fit.
-pub(super) fn pick<'a>(
+/// "Not found" with the next step `next` if no board matches; a usage error if several do.
+pub(super) fn find_board<'a>(
     boards: impl Iterator<Item = (&'a str, Option<&'a str>)>,
-    called: &str,
+    query: &str,
     next: &'static str,
 ) -> Result<String, Failure> {
-    if let Ok(id) = called.parse::<Id>() {
+    if let Ok(id) = query.parse::<Id>() {
         return Ok(id.to_string());
     }
-    let lower = called.to_ascii_lowercase();
-    let mut fitting = boards
-        .filter(|(id, name)| *name == Some(called) || (lower.len() >= 4 && id.starts_with(&lower)));
-    match (fitting.next(), fitting.next()) {
+    let lower = query.to_ascii_lowercase();
+    let mut matching = boards
+        .filter(|(id, name)| *name == Some(query) || (lower.len() >= 4 && id.starts_with(&lower)));
+    match (matching.next(), matching.next()) {
         (Some((id, _)), None) => Ok(id.to_owned()),
         (None, _) => Err(Failure::new(
             Kind::NotFound,
-            format!("no board is called '{}'", shown(called)),
+            format!("no board is called '{}'", escaped(query)),
             next,
         )),
         _ => Err(Failure::usage(
-            format!("several boards are called '{}'", shown(called)),
+            format!("several boards are called '{}'", escaped(query)),
             "give more of the id; `roundel nodes --json` shows the ids in full",
         )),
     }
@@ -182,33 +184,34 @@ mod tests {
     }
 
     #[test]
-    fn a_board_is_picked_by_name_or_start_of_id() {
+    fn board_is_found_by_name_or_id_prefix() {
         let nodes = [node("attic", 'a', true), node("cellar", 'b', true)];
-        let pick = |nodes, called: &str| super::pick(named(nodes), called, NEXT_OF_NAME);
-        assert_eq!(pick(&nodes, "cellar").unwrap(), "b".repeat(64));
-        assert_eq!(pick(&nodes, "AAAA").unwrap(), "a".repeat(64));
-        assert_eq!(pick(&nodes, &"C".repeat(64)).unwrap(), "c".repeat(64));
-        assert_eq!(pick(&nodes, "aaa").unwrap_err().exit_code(), 3);
-        assert_eq!(pick(&nodes, "roof").unwrap_err().exit_code(), 3);
+        let find_board =
+            |nodes, query: &str| super::find_board(ids_and_names(nodes), query, NAME_REMEDY);
+        assert_eq!(find_board(&nodes, "cellar").unwrap(), "b".repeat(64));
+        assert_eq!(find_board(&nodes, "AAAA").unwrap(), "a".repeat(64));
+        assert_eq!(find_board(&nodes, &"C".repeat(64)).unwrap(), "c".repeat(64));
+        assert_eq!(find_board(&nodes, "aaa").unwrap_err().exit_code(), 3);
+        assert_eq!(find_board(&nodes, "roof").unwrap_err().exit_code(), 3);
     }
 
     #[test]
-    fn a_name_that_two_boards_share_is_not_guessed_at() {
+    fn ambiguous_name_is_a_usage_error() {
         let nodes = [node("attic", 'a', true), node("attic", 'b', true)];
-        let picked = pick(named(&nodes), "attic", NEXT_OF_NAME);
+        let picked = find_board(ids_and_names(&nodes), "attic", NAME_REMEDY);
         assert_eq!(picked.unwrap_err().exit_code(), 2);
     }
 
     #[test]
-    fn a_board_without_a_data_partition_is_a_fault_in_colour_and_columns_stay() {
+    fn diskless_board_is_coloured_and_columns_stay_aligned() {
         let mut nodes = [node("attic", 'a', true), node("cellar", 'b', true)];
         nodes[1].standing = "diskless".to_owned();
-        let plain = table_of(&nodes, &"a".repeat(64), Paint::PLAIN);
+        let plain = format_table(&nodes, &"a".repeat(64), Paint::PLAIN);
         assert!(
             plain.lines().nth(2).unwrap().starts_with("2  !  cellar"),
             "{plain}"
         );
-        let coloured = table_of(&nodes, &"a".repeat(64), Paint::COLOURED);
+        let coloured = format_table(&nodes, &"a".repeat(64), Paint::COLOURED);
         let fault = Paint::COLOURED.bad("diskless");
         assert!(coloured.contains(&fault), "{coloured}");
         let since = |text: &str| text.lines().nth(2).unwrap().replace(&fault, "diskless");
@@ -216,9 +219,9 @@ mod tests {
     }
 
     #[test]
-    fn the_table_marks_this_board_and_the_absent() {
+    fn table_marks_queried_and_offline_boards() {
         let nodes = [node("attic", 'a', true), node("cellar", 'b', false)];
-        let table = table_of(&nodes, &"a".repeat(64), Paint::PLAIN);
+        let table = format_table(&nodes, &"a".repeat(64), Paint::PLAIN);
         let lines: Vec<&str> = table.lines().collect();
         assert!(lines[1].starts_with("1  @  attic"), "{table}");
         assert!(lines[2].starts_with("2  x  cellar"), "{table}");

@@ -1,4 +1,5 @@
-//! Files of a board on this machine: the default data directory, `~`, the configuration's bytes.
+//! Local paths of a board: the default data directory, `~` expansion, and reading the configuration
+//! file.
 
 use std::ffi::OsString;
 use std::fs::File;
@@ -7,26 +8,27 @@ use std::path::{Path, PathBuf};
 
 use super::failure::Failure;
 
-/// Where a system service keeps its data.
-const DATA_OF_SYSTEM: &str = "/var/lib/roundel";
-/// Bytes of a configuration file; more is a mistake.
+/// The data directory of a system service.
+const SYSTEM_DATA_DIR: &str = "/var/lib/roundel";
+/// Maximum size of a configuration file; a larger one is assumed to be a mistake.
 const CONFIG_BYTES_MAX: u64 = 1_024 * 1_024;
 
 /// Returns the system's data directory if this process may write it, else the user's.
-pub(super) fn data_default() -> Option<PathBuf> {
+pub(super) fn default_data_dir() -> Option<PathBuf> {
     use nix::unistd::{AccessFlags, access, geteuid};
-    let of_system = geteuid().is_root() || access(DATA_OF_SYSTEM, AccessFlags::W_OK).is_ok();
-    data_of(
-        of_system,
+    let use_system = geteuid().is_root() || access(SYSTEM_DATA_DIR, AccessFlags::W_OK).is_ok();
+    data_dir(
+        use_system,
         std::env::var_os("XDG_DATA_HOME"),
         std::env::var_os("HOME"),
     )
 }
 
-/// XDG Base Directory Specification: a relative path is ignored.
-fn data_of(of_system: bool, xdg: Option<OsString>, home: Option<OsString>) -> Option<PathBuf> {
-    if of_system {
-        return Some(PathBuf::from(DATA_OF_SYSTEM));
+/// Chooses the data directory. Relative paths are ignored, as the XDG Base Directory Specification
+/// requires.
+fn data_dir(use_system: bool, xdg: Option<OsString>, home: Option<OsString>) -> Option<PathBuf> {
+    if use_system {
+        return Some(PathBuf::from(SYSTEM_DATA_DIR));
     }
     let absolute = |path: OsString| Some(PathBuf::from(path)).filter(|path| path.is_absolute());
     xdg.and_then(absolute)
@@ -41,7 +43,7 @@ fn data_of(of_system: bool, xdg: Option<OsString>, home: Option<OsString>) -> Op
 /// `--data=`.
 ///
 /// # Errors
-/// [`Failure`] of usage when this process has no home directory.
+/// A usage error if this process has no home directory.
 pub(super) fn expand_home(path: &mut PathBuf) -> Result<(), Failure> {
     let Ok(rest) = path.strip_prefix("~") else {
         return Ok(());
@@ -60,7 +62,7 @@ pub(super) fn expand_home(path: &mut PathBuf) -> Result<(), Failure> {
 /// Reads the bytes of a configuration file.
 ///
 /// # Errors
-/// The system's.
+/// Any I/O error from opening or reading the file.
 pub(super) fn read_config(path: &Path) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     let file = File::open(path)?;
@@ -73,9 +75,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn data_goes_to_the_system_or_to_the_user() {
+    fn data_dir_is_system_then_xdg_then_home() {
         let of = |system, xdg: Option<&str>, home: Option<&str>| {
-            data_of(system, xdg.map(Into::into), home.map(Into::into))
+            data_dir(system, xdg.map(Into::into), home.map(Into::into))
                 .map(|path| path.display().to_string())
         };
         let some = |text: &str| Some(text.to_owned());

@@ -9,9 +9,9 @@ use super::client::args::{ClientArgs, Consistency};
 use super::client::shape::{Written, short};
 use super::client::target;
 use super::failure::Failure;
-use super::output::out::{Out, shown};
+use super::output::out::{Out, escaped};
 use super::span;
-use super::value::{self, Reading, Sent};
+use super::value::{self, EncodedValue, ReadOptions};
 
 /// Arguments of `roundel put`.
 #[derive(Debug, clap::Args)]
@@ -63,7 +63,7 @@ pub(super) struct Params<'a> {
     pub(super) value: PutValue<'a>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) consistency: Option<Consistency>,
-    /// None: whatever stands there. Some(None): nothing may.
+    /// The expected version. `None`: unconditional. `Some(None)`: the key must not exist.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) expect: Option<Option<&'a str>>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -72,7 +72,7 @@ pub(super) struct Params<'a> {
     pub(super) held: Option<u64>,
 }
 
-/// Exactly one of the two members that carry a value.
+/// The value of a put. Exactly one of the two members is set.
 #[derive(Serialize)]
 pub(super) struct PutValue<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -81,14 +81,14 @@ pub(super) struct PutValue<'a> {
     pub(super) value_base64: Option<&'a str>,
 }
 
-impl<'a> From<&'a Sent> for PutValue<'a> {
-    fn from(sent: &'a Sent) -> Self {
+impl<'a> From<&'a EncodedValue> for PutValue<'a> {
+    fn from(sent: &'a EncodedValue) -> Self {
         match sent {
-            Sent::Json(raw) => PutValue {
+            EncodedValue::Json(raw) => PutValue {
                 value: Some(raw),
                 value_base64: None,
             },
-            Sent::Base64(text) => PutValue {
+            EncodedValue::Base64(text) => PutValue {
                 value: None,
                 value_base64: Some(text),
             },
@@ -96,12 +96,12 @@ impl<'a> From<&'a Sent> for PutValue<'a> {
     }
 }
 
-/// Stores the value and says how well it is covered.
+/// Stores the value and prints how many replicas acknowledged it.
 ///
 /// # Errors
-/// [`Failure`] of the value, the target or the call.
+/// Fails if the value is invalid, no board is found or the call fails.
 pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
-    let reading = Reading {
+    let reading = ReadOptions {
         string: args.string,
         json: args.json_value,
     };
@@ -130,7 +130,7 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
     writeln!(
         out,
         "stored {} on {boards} (owner {})",
-        shown(&args.key),
+        escaped(&args.key),
         short(&written.node)
     )?;
     if written.degraded {

@@ -1,5 +1,5 @@
-//! `roundel relay`: the message log of the ring. `log` reads it, `send` speaks to it as any device
-//! does.
+//! `roundel relay`: the ring's message log. `log` reads it; `send` writes to it as any device
+//! would.
 
 use std::io::Write;
 use std::time::Duration;
@@ -16,16 +16,16 @@ use super::client::rpc::Client;
 use super::client::shape::{ClusterState, short};
 use super::client::target;
 use super::failure::{Failure, Kind};
-use super::output::out::{Out, shown};
+use super::output::out::{Out, escaped};
 use roundel_base::rng::{Rng, RngExt, seeded};
 use roundel_runtime::relay::PORT_CLIENTS;
 
-/// A board answers a message within this.
-const ANSWER_TIME_MAX: Duration = Duration::from_secs(5);
-/// `--follow` asks this often.
+/// Timeout for a board to acknowledge a message.
+const ACK_TIMEOUT: Duration = Duration::from_secs(5);
+/// The polling interval of `--follow`.
 const FOLLOW_PERIOD: Duration = Duration::from_secs(1);
-/// Letters of a message that nobody has written: its line has 80 columns with the time.
-const LETTERS: std::ops::RangeInclusive<usize> = 32..=60;
+/// The length of a generated message. With the time, its log line fits in 80 columns.
+const RANDOM_LENGTH: std::ops::RangeInclusive<usize> = 32..=60;
 
 /// Arguments of `roundel relay`.
 #[derive(Debug, clap::Args)]
@@ -35,11 +35,11 @@ the LAN can write to it: a line of text to port 55552 of any board, as in \
 `echo hello | nc BOARD 55552`.")]
 pub struct Args {
     #[command(subcommand)]
-    what: What,
+    what: Action,
 }
 
 #[derive(Debug, Subcommand)]
-enum What {
+enum Action {
     /// Print the messages that a board has logged.
     Log {
         /// Go on with those that come.
@@ -91,7 +91,7 @@ struct Message {
     number: u64,
     time: Option<String>,
     board: String,
-    /// Older boards do not tell it.
+    /// Older boards omit this member.
     kind: Option<String>,
     text: String,
 }
@@ -99,8 +99,8 @@ struct Message {
 impl Args {
     fn client(&self) -> &ClientArgs {
         match &self.what {
-            What::Log { client, .. } => client,
-            What::Send(send) => &send.client,
+            Action::Log { client, .. } => client,
+            Action::Send(send) => &send.client,
         }
     }
 
@@ -112,16 +112,17 @@ impl Args {
 /// Prints the log, or sends messages.
 ///
 /// # Errors
-/// [`Failure`] of the target or the call; of kind unavailable when a board keeps no log.
+/// Fails if no board is found or the call fails, and with "unavailable" if the board has no message
+/// log.
 pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
     match &args.what {
-        What::Log {
+        Action::Log {
             follow,
             lines,
             kind,
             client,
         } => log(client, *follow, *lines, kind.as_deref(), out).await,
-        What::Send(send) => self::send(send, out).await,
+        Action::Send(send) => self::send(send, out).await,
     }
 }
 
@@ -138,15 +139,15 @@ async fn log(
         params["kind"] = kind.into();
     }
     loop {
-        let told: Messages = client.call_as("get_messages", &params).await?;
-        for message in &told.messages {
+        let reply: Messages = client.call_as("get_messages", &params).await?;
+        for message in &reply.messages {
             print(message, args.json, out)?;
         }
         if !follow {
             return Ok(());
         }
         out.flush()?;
-        if let Some(last) = told.messages.last() {
+        if let Some(last) = reply.messages.last() {
             params["after"] = last.number.into();
             params["limit"] = 1_000.into();
         }
@@ -168,7 +169,7 @@ fn print(message: &Message, json: bool, out: &mut Out) -> Result<(), Failure> {
         return Ok(writeln!(out, "{line}")?);
     }
     let time = time.as_deref().unwrap_or("no clock");
-    // The mark stands in a column that no client can write to.
+    // The marker is in a column that clients cannot write to, so they cannot forge it.
     let origin = match kind.as_deref() {
         Some("audit") => "AUDIT".to_owned(),
         Some("refusal") => "REFUSAL".to_owned(),
@@ -177,8 +178,8 @@ fn print(message: &Message, json: bool, out: &mut Out) -> Result<(), Failure> {
     Ok(writeln!(
         out,
         "{}  {origin:8}  {}",
-        shown(time),
-        shown(text)
+        escaped(time),
+        escaped(text)
     )?)
 }
 
@@ -186,7 +187,7 @@ async fn send(args: &Send, out: &mut Out) -> Result<(), Failure> {
     let hosts = match (&args.specific_host, args.testing) {
         (Some(host), _) => vec![host.clone()],
         (None, true) => vec!["127.0.0.1".to_owned()],
-        (None, false) => boards(target::connect(&args.client).await?).await?,
+        (None, false) => online_hosts(target::connect(&args.client).await?).await?,
     };
     let mut seed = [0; 32];
     getrandom::fill(&mut seed).map_err(|_| Failure::failed("the system gives no random bytes"))?;
@@ -202,26 +203,29 @@ async fn send(args: &Send, out: &mut Out) -> Result<(), Failure> {
         if number > 0 {
             sleep(pause).await;
         }
-        let text = args.text.clone().unwrap_or_else(|| letters(&mut rng));
-        let at = match args.round_robin {
+        let text = args
+            .text
+            .clone()
+            .unwrap_or_else(|| random_message(&mut rng));
+        let index = match args.round_robin {
             true => number % hosts.len(),
             false => rng.random_range(0..hosts.len()),
         };
-        let host = &hosts[at];
-        let told = timeout(ANSWER_TIME_MAX, tell(host, &text)).await;
-        match told.unwrap_or_else(|_| Err(std::io::ErrorKind::TimedOut.into())) {
-            Ok(()) => writeln!(out, "{}: {}", shown(host), shown(&text))?,
-            Err(error) if count == 1 => return Err(silent(host, &error)),
-            // The next one goes to another board, or later.
-            Err(error) => writeln!(out, "{}: not sent: {error}", shown(host))?,
+        let host = &hosts[index];
+        let reply = timeout(ACK_TIMEOUT, send_line(host, &text)).await;
+        match reply.unwrap_or_else(|_| Err(std::io::ErrorKind::TimedOut.into())) {
+            Ok(()) => writeln!(out, "{}: {}", escaped(host), escaped(&text))?,
+            Err(error) if count == 1 => return Err(unreachable_failure(host, &error)),
+            // Carry on: the next message goes to another board, or is sent later.
+            Err(error) => writeln!(out, "{}: not sent: {error}", escaped(host))?,
         }
         out.flush()?;
     }
     Ok(())
 }
 
-/// The addresses of the boards that are there.
-async fn boards(mut client: Client) -> Result<Vec<String>, Failure> {
+/// Returns the addresses of the online boards.
+async fn online_hosts(mut client: Client) -> Result<Vec<String>, Failure> {
     let state: ClusterState = client.call_as("get_cluster_state", &json!({})).await?;
     let alive = state.cluster.nodes.iter().filter(|node| node.alive);
     let hosts: Vec<String> = alive.filter_map(|node| node.addr.clone()).collect();
@@ -231,28 +235,28 @@ async fn boards(mut client: Client) -> Result<Vec<String>, Failure> {
     }
 }
 
-async fn tell(host: &str, text: &str) -> std::io::Result<()> {
+async fn send_line(host: &str, text: &str) -> std::io::Result<()> {
     let mut stream = TcpStream::connect((host, PORT_CLIENTS)).await?;
     stream.write_all(format!("{text}\r\n").as_bytes()).await?;
-    let mut answer = [0; 4];
-    stream.read_exact(&mut answer).await?;
-    match &answer == b"ok\r\n" {
+    let mut ack = [0; 4];
+    stream.read_exact(&mut ack).await?;
+    match &ack == b"ok\r\n" {
         true => Ok(()),
         false => Err(std::io::ErrorKind::InvalidData.into()),
     }
 }
 
-fn silent(host: &str, error: &std::io::Error) -> Failure {
+fn unreachable_failure(host: &str, error: &std::io::Error) -> Failure {
     Failure::new(
         Kind::Unavailable,
-        format!("{} takes no messages: {error}", shown(host)),
+        format!("{} takes no messages: {error}", escaped(host)),
         "write `on = true` into [relay] of its configuration and restart it",
     )
 }
 
-/// A message of random letters, as the seed's client sends them.
-fn letters(rng: &mut Rng) -> String {
-    let length = rng.random_range(LETTERS);
+/// Generates a message of random letters, as the client of the seed project does.
+fn random_message(rng: &mut Rng) -> String {
+    let length = rng.random_range(RANDOM_LENGTH);
     let letters = (0..length).map(|_| char::from(rng.random_range(b'a'..=b'z')));
     letters.collect()
 }

@@ -8,7 +8,7 @@ use super::client::args::{ClientArgs, Consistency};
 use super::client::shape::Removed;
 use super::client::target;
 use super::failure::{Failure, Kind};
-use super::output::out::{Out, shown};
+use super::output::out::{Out, escaped};
 
 /// Arguments of `roundel remove`.
 #[derive(Debug, clap::Args)]
@@ -38,7 +38,7 @@ struct Params<'a> {
 /// Removes the key.
 ///
 /// # Errors
-/// [`Failure`] of the target or the call; of kind not found when there was no value.
+/// Fails if no board is found or the call fails, and with "not found" if the key had no value.
 pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
     let mut client = target::connect(&args.client).await?;
     let params = Params {
@@ -51,14 +51,14 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
     if args.client.json {
         writeln!(out, "{}", result.get())?;
     } else if removed {
-        writeln!(out, "removed {}", shown(&args.key))?;
+        writeln!(out, "removed {}", escaped(&args.key))?;
     }
     if removed {
         return Ok(());
     }
     Err(Failure::new(
         Kind::NotFound,
-        format!("nothing was stored under '{}'", shown(&args.key)),
+        format!("nothing was stored under '{}'", escaped(&args.key)),
         "`roundel scan` lists the keys",
     ))
 }

@@ -1,4 +1,4 @@
-//! `roundel ring`: a picture of the ring, and the table that goes with it.
+//! `roundel ring`: draws the ring and prints the table of its boards.
 
 use std::io::Write;
 
@@ -9,10 +9,10 @@ use super::client::shape::{Cluster, ClusterState, Node, NodeState};
 use super::client::target;
 use super::failure::Failure;
 use super::nodes;
-use super::output::out::{Out, shown};
+use super::output::out::{Out, escaped};
 use super::output::picture::{self, Board};
 
-/// More boards than these are labelled by their number in the table.
+/// With more boards than this, the labels are table row numbers instead of names.
 const NAMES_MAX: usize = 20;
 
 /// Arguments of `roundel ring`.
@@ -29,7 +29,7 @@ pub struct Args {
 /// Draws the ring as one board sees it.
 ///
 /// # Errors
-/// [`Failure`] of the target or a call.
+/// Fails if no board is found or a call fails.
 pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
     let mut client = target::connect(&args.client).await?;
     if args.client.json {
@@ -40,38 +40,38 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
     let mut state: ClusterState = client.call_as("get_cluster_state", &json!({})).await?;
     state.cluster.nodes.sort_by(|a, b| a.hash.cmp(&b.hash));
     let nodes = &state.cluster.nodes;
-    let (boards, centre) = places(&state.cluster, &this.hash);
+    let (boards, centre) = picture_contents(&state.cluster, &this.hash);
     for line in picture::draw(&boards, &centre, out.width().min(100), out.paint) {
         writeln!(out, "{line}")?;
     }
     writeln!(out)?;
-    write!(out, "{}", nodes::table_of(nodes, &this.hash, out.paint))?;
+    write!(out, "{}", nodes::format_table(nodes, &this.hash, out.paint))?;
     if let Some(caveat) = state.cluster.caveat() {
         writeln!(out, "{caveat}")?;
     }
     Ok(())
 }
 
-/// What the picture of a cluster shows, asked of the board `this`: the boards, in the order of the
-/// cluster's list, and the words in the middle.
-pub(super) fn places(cluster: &Cluster, this: &str) -> (Vec<Board>, [String; 2]) {
+/// Returns the boards to draw, in the order of `cluster.nodes`, and the text for the centre. `this`
+/// is the id of the queried board.
+pub(super) fn picture_contents(cluster: &Cluster, this: &str) -> (Vec<Board>, [String; 2]) {
     let nodes = &cluster.nodes;
     let boards = nodes.iter().enumerate().map(|(index, node)| Board {
         turn: picture::turn_of(&node.hash),
         mark: nodes::mark(node, this),
         label: label(node, index, nodes.len()),
     });
-    let present = nodes.iter().filter(|node| node.alive).count();
+    let online = nodes.iter().filter(|node| node.alive).count();
     let centre = [
-        shown(&cluster.name),
-        format!("{present} of {} present", nodes.len()),
+        escaped(&cluster.name),
+        format!("{online} of {} present", nodes.len()),
     ];
     (boards.collect(), centre)
 }
 
 fn label(node: &Node, index: usize, boards: usize) -> String {
     if boards <= NAMES_MAX {
-        super::output::out::shortened(&shown(&node.called()), 20)
+        super::output::out::shortened(&escaped(&node.label()), 20)
     } else {
         (index + 1).to_string()
     }

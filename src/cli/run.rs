@@ -1,9 +1,9 @@
-//! `roundel run`: reads the configuration, starts the log and hands over to the node.
+//! `roundel run`: reads the configuration, starts logging and runs the node.
 
 use std::path::{Path, PathBuf};
 
 use super::failure::{Failure, Kind};
-use super::path::{data_default, expand_home, read_config};
+use super::path::{default_data_dir, expand_home, read_config};
 use super::{log, tolerant};
 use roundel_base::endpoint::Name;
 use roundel_base::member::RingMode;
@@ -69,10 +69,10 @@ pub struct Args {
     stop_with_stdin: bool,
 }
 
-/// Runs a board until it is told to stop.
+/// Runs a board until it is stopped.
 ///
 /// # Errors
-/// [`Failure`] of usage for a configuration that is refused; the node's own failures.
+/// A usage error if the configuration is invalid; otherwise the node's own errors.
 pub fn run(args: Args) -> Result<(), Failure> {
     let stop_with_stdin = args.stop_with_stdin;
     let guessed_clock = args.guessed_clock.clone();
@@ -82,7 +82,7 @@ pub fn run(args: Args) -> Result<(), Failure> {
     config.owner_code = owner_code;
     match log::start(&config.log) {
         Err(failure) if config.tolerant && config.log.file.is_some() => {
-            tolerant::without_log(&mut config, &failure);
+            tolerant::fall_back_to_stderr(&mut config, &failure);
             log::start(&config.log)?;
         }
         started => started?,
@@ -94,18 +94,18 @@ pub fn run(args: Args) -> Result<(), Failure> {
         .map_err(|error| Failure::new(Kind::Node(error.exit_code()), error.to_string(), ""))
 }
 
-/// Waits for the end of standard input, then asks this process to stop in an orderly way.
+/// Waits for the end of standard input, then starts a graceful shutdown of this process.
 fn stop_when_stdin_closes() {
-    // An input that cannot be read has closed as well.
+    // A read error counts as the end of input.
     let _ = std::io::copy(&mut std::io::stdin().lock(), &mut std::io::sink());
-    // Our own process takes our own signal.
+    // A process is always allowed to signal itself.
     let _ = nix::sys::signal::raise(nix::sys::signal::Signal::SIGTERM);
 }
 
 fn configure(args: Args) -> Result<Config, Failure> {
     let default = match &args.data {
         Some(data) => Some(data.clone()),
-        None => data_default(),
+        None => default_data_dir(),
     };
     let flags = Overrides {
         data: args.data,
@@ -121,22 +121,21 @@ fn configure(args: Args) -> Result<Config, Failure> {
     let default = default.unwrap_or_default();
     if args.tolerant {
         let file = args.config.as_deref();
-        let made = tolerant::configure(file, args.problems.as_deref(), (flags, default));
-        let mut config = made.map_err(|error| {
-            Failure::usage(format!("the command line: {error}"), NEXT_OF_CONFIG)
-        })?;
-        if let Err(failure) = all_at_home(&mut config) {
-            tolerant::without_log(&mut config, &failure);
+        let result = tolerant::configure(file, args.problems.as_deref(), (flags, default));
+        let mut config = result
+            .map_err(|error| Failure::usage(format!("the command line: {error}"), CONFIG_REMEDY))?;
+        if let Err(failure) = expand_paths(&mut config) {
+            tolerant::fall_back_to_stderr(&mut config, &failure);
         }
         return Ok(config);
     }
-    let (file, called) = match &args.config {
+    let (file, source) = match &args.config {
         None => (File::default(), "the command line".to_owned()),
         Some(path) => (read(path)?, path.display().to_string()),
     };
     let mut config = Config::check(&file, flags, default)
-        .map_err(|error| Failure::usage(format!("{called}: {error}"), NEXT_OF_CONFIG))?;
-    all_at_home(&mut config)?;
+        .map_err(|error| Failure::usage(format!("{source}: {error}"), CONFIG_REMEDY))?;
+    expand_paths(&mut config)?;
     if config.data.as_os_str().is_empty() {
         return Err(Failure::usage(
             "there is no home directory to keep the data in",
@@ -146,7 +145,7 @@ fn configure(args: Args) -> Result<Config, Failure> {
     Ok(config)
 }
 
-const NEXT_OF_CONFIG: &str = "correct it and start again; nothing was changed";
+const CONFIG_REMEDY: &str = "correct it and start again; nothing was changed";
 
 fn read(path: &Path) -> Result<File, Failure> {
     let bytes = read_config(path).map_err(|error| {
@@ -156,12 +155,12 @@ fn read(path: &Path) -> Result<File, Failure> {
         )
     })?;
     let text = text::read(&bytes)
-        .map_err(|error| Failure::usage(format!("{}: {error}", path.display()), NEXT_OF_CONFIG))?;
+        .map_err(|error| Failure::usage(format!("{}: {error}", path.display()), CONFIG_REMEDY))?;
     File::parse(text)
-        .map_err(|error| Failure::usage(format!("{}, {error}", path.display()), NEXT_OF_CONFIG))
+        .map_err(|error| Failure::usage(format!("{}, {error}", path.display()), CONFIG_REMEDY))
 }
 
-fn all_at_home(config: &mut Config) -> Result<(), Failure> {
+fn expand_paths(config: &mut Config) -> Result<(), Failure> {
     expand_home(&mut config.data)?;
     let others = config.key_file.iter_mut().chain(&mut config.log.file);
     others.into_iter().try_for_each(expand_home)

@@ -1,7 +1,7 @@
-//! `roundel search`: the boards that answer on the LAN, or with `--all` every UPnP device.
+//! `roundel search`: lists the boards on the LAN, or with `--all` every UPnP device.
 //!
-//! A device's description is fetched from whoever answered the search and from nowhere else, is
-//! small and comes soon, or the device is listed without a name and with the reason.
+//! A device's description is fetched only from the host that replied to the search, with limits on
+//! size and time. If that fails, the device is listed with the reason instead of its name.
 
 use std::io::Write;
 use std::time::Duration;
@@ -11,14 +11,14 @@ use tokio::task::JoinSet;
 
 use super::client::target;
 use super::failure::{Failure, Kind};
-use super::output::out::{Out, note, shown, table};
+use super::output::out::{Out, escaped, note, table};
 use roundel_base::endpoint::Name;
 use roundel_base::limit;
 use roundel_runtime::client::Connection;
 use roundel_runtime::discovery::{FoundDevice, search_devices};
 use roundel_wire::description::Summary;
 
-/// Answers are collected for this: MX 2 and a slow network.
+/// How long replies are collected: MX 2, plus a margin for a slow network.
 const SEARCH_TIME: Duration = Duration::from_secs(3);
 
 /// Arguments of `roundel search`.
@@ -38,10 +38,10 @@ pub struct Args {
     pub(super) json: bool,
 }
 
-/// Lists every board that answers, by cluster.
+/// Lists every board that replies, sorted by cluster name.
 ///
 /// # Errors
-/// [`Failure`] when the search cannot be sent; of kind unavailable when nobody answers.
+/// Fails if the search cannot be sent, and with "unavailable" if there is no reply.
 pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
     if args.all {
         return run_all(&args, out).await;
@@ -63,20 +63,20 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
         }
         return Ok(());
     }
-    let head = ["CLUSTER", "ID", "ADDRESS"].map(str::to_owned).to_vec();
+    let header = ["CLUSTER", "ID", "ADDRESS"].map(str::to_owned).to_vec();
     let rows = found.iter().map(|board| {
         vec![
-            shown(&board.cluster),
+            escaped(&board.cluster),
             board.id.short(),
             format!("http://{}", board.address),
         ]
     });
-    let rows: Vec<Vec<String>> = std::iter::once(head).chain(rows).collect();
+    let rows: Vec<Vec<String>> = std::iter::once(header).chain(rows).collect();
     write!(out, "{}", table(&rows, out.paint))?;
     Ok(())
 }
 
-/// A device as it is listed.
+/// A UPnP device in the output.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 struct Device {
     #[serde(rename = "type")]
@@ -85,7 +85,7 @@ struct Device {
     udn: String,
     location: String,
     server: Option<String>,
-    /// Why there is no type and no name.
+    /// The reason why type and name are unknown.
     #[serde(skip_serializing_if = "Option::is_none")]
     problem: Option<String>,
 }
@@ -115,21 +115,21 @@ async fn run_all(args: &Args, out: &mut Out) -> Result<(), Failure> {
         }
         return Ok(());
     }
-    let head = ["TYPE", "NAME", "LOCATION", "SERVER"];
-    let mut rows = vec![head.map(str::to_owned).to_vec()];
+    let header = ["TYPE", "NAME", "LOCATION", "SERVER"];
+    let mut rows = vec![header.map(str::to_owned).to_vec()];
     for device in &devices {
-        let text = |text: &Option<String>| shown(text.as_deref().unwrap_or("-"));
+        let text = |text: &Option<String>| escaped(text.as_deref().unwrap_or("-"));
         rows.push(vec![
             text(&device.kind),
             text(&device.name),
-            shown(&device.location),
+            escaped(&device.location),
             text(&device.server),
         ]);
     }
     write!(out, "{}", table(&rows, out.paint))?;
     for device in &devices {
         if let Some(problem) = &device.problem {
-            note(&shown(&format!("{}: {problem}", device.location)));
+            note(&escaped(&format!("{}: {problem}", device.location)));
         }
     }
     Ok(())
@@ -154,7 +154,7 @@ async fn describe_all(found: Vec<FoundDevice>) -> Vec<Device> {
 }
 
 async fn describe(found: FoundDevice) -> Device {
-    let (summary, problem) = match summary(&found).await {
+    let (summary, problem) = match fetch_summary(&found).await {
         Ok(summary) => (Some(summary), None),
         Err(problem) => (None, Some(problem)),
     };
@@ -169,12 +169,12 @@ async fn describe(found: FoundDevice) -> Device {
     }
 }
 
-async fn summary(found: &FoundDevice) -> Result<Summary, String> {
+async fn fetch_summary(found: &FoundDevice) -> Result<Summary, String> {
     let (from, path) = found.description.as_ref().map_err(ToString::to_string)?;
     let mut connection = Connection::bounded(*from, limit::XML_BYTES_MAX);
     let path = path.split('#').next().unwrap_or(path);
-    let answer = connection.get(path, limit::DESCRIPTION_TIME_MAX).await;
-    match answer.map_err(|error| error.to_string())? {
+    let response = connection.get(path, limit::DESCRIPTION_TIME_MAX).await;
+    match response.map_err(|error| error.to_string())? {
         (200, body) => Summary::parse(&body)
             .map_err(|error| format!("its description cannot be read: {error}")),
         (status, _) => Err(format!("its description was answered with status {status}")),

@@ -1,25 +1,26 @@
-//! Spans of time as people write them: `15s`, `45m`, `12h`, `30d`.
+//! Parses durations on the command line: `15s`, `45m`, `12h`, `30d`.
 
 use std::time::Duration;
 
-const FORM: &str = "a whole number of seconds, minutes, hours or days: 15s, 45m, 12h, 30d";
+const EXPECTED_FORMAT: &str =
+    "a whole number of seconds, minutes, hours or days: 15s, 45m, 12h, 30d";
 
-/// Reads a span that is not empty.
+/// Parses a non-zero duration.
 ///
 /// # Errors
-/// How it is written.
+/// A description of the expected format.
 pub fn parse(text: &str) -> Result<Duration, String> {
     let unit = match text.chars().last() {
         Some('s') => 1,
         Some('m') => 60,
         Some('h') => 3_600,
         Some('d') => 86_400,
-        _ => return Err(FORM.to_owned()),
+        _ => return Err(EXPECTED_FORMAT.to_owned()),
     };
     let count = text[..text.len() - 1].parse::<u32>();
     match count {
         Ok(count @ 1..) => Ok(Duration::from_secs(u64::from(count) * unit)),
-        _ => Err(FORM.to_owned()),
+        _ => Err(EXPECTED_FORMAT.to_owned()),
     }
 }
 
@@ -28,11 +29,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn spans_are_read_as_people_write_them() {
+    fn parses_whole_positive_durations_only() {
         assert_eq!(parse("15s"), Ok(Duration::from_secs(15)));
         assert_eq!(parse("30d"), Ok(Duration::from_secs(30 * 86_400)));
         for wrong in ["", "s", "15", "0s", "-1s", "1.5h", "15 s", "1ä"] {
-            assert_eq!(parse(wrong), Err(FORM.to_owned()), "{wrong}");
+            assert_eq!(parse(wrong), Err(EXPECTED_FORMAT.to_owned()), "{wrong}");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! `roundel status`: how the board and its data are, in the words of their owner.
+//! `roundel status`: a summary of the board and its data for the owner.
 
 use std::io::Write;
 
@@ -9,8 +9,8 @@ use super::client::args::ClientArgs;
 use super::client::shape::{ClusterState, NodeState, NodeStats, short};
 use super::client::target;
 use super::failure::Failure;
-use super::key::ring::Code;
-use super::output::out::{Out, Paint, shown, spoken_time};
+use super::key::ring::JoinCodeState;
+use super::output::out::{Out, Paint, escaped, format_ms};
 
 /// Arguments of `roundel status`.
 #[derive(Debug, clap::Args)]
@@ -19,19 +19,19 @@ pub struct Args {
     pub(super) client: ClientArgs,
 }
 
-/// Says how the board is, whether everything is replicated, whether it is safe to unplug, what
-/// is wrong and what to do.
+/// Prints the board's state, whether everything is replicated, whether it is safe to unplug, and
+/// any problems with their remedies.
 ///
 /// # Errors
-/// [`Failure`] of the target or a call.
+/// Fails if no board is found or a call fails.
 pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
     let mut client = target::connect(&args.client).await?;
-    let mut answers: Vec<Box<RawValue>> = Vec::new();
+    let mut results: Vec<Box<RawValue>> = Vec::new();
     for method in ["get_node_state", "get_cluster_state", "get_node_stats"] {
-        answers.push(client.call(method, &serde_json::json!({})).await?);
+        results.push(client.call(method, &serde_json::json!({})).await?);
     }
     if args.client.json {
-        let (node, cluster, stats) = (&answers[0], &answers[1], &answers[2]);
+        let (node, cluster, stats) = (&results[0], &results[1], &results[2]);
         let all = format!(
             "{{\"node\":{},\"cluster_state\":{},\"stats\":{}}}",
             node.get(),
@@ -40,41 +40,46 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
         );
         return Ok(writeln!(out, "{all}")?);
     }
-    let odd = |_| super::client::rpc::RpcError::Foreign {
+    let malformed = |_| super::client::rpc::RpcError::Foreign {
         address: client.address(),
         status: 200,
         excerpt: "a state of another shape".to_owned(),
     };
-    let node: NodeState = serde_json::from_str(answers[0].get()).map_err(odd)?;
-    let cluster: ClusterState = serde_json::from_str(answers[1].get()).map_err(odd)?;
-    let stats: NodeStats = serde_json::from_str(answers[2].get()).map_err(odd)?;
-    for line in words(&node, &cluster, &stats, out.paint) {
+    let node: NodeState = serde_json::from_str(results[0].get()).map_err(malformed)?;
+    let cluster: ClusterState = serde_json::from_str(results[1].get()).map_err(malformed)?;
+    let stats: NodeStats = serde_json::from_str(results[2].get()).map_err(malformed)?;
+    for line in status_lines(&node, &cluster, &stats, out.paint) {
         writeln!(out, "{line}")?;
     }
-    // A board that does not know the question has made no code.
+    // A board that does not know this method has no join code.
     let keys = client.call("get_key_state", &serde_json::json!({})).await;
     let keys = keys.ok().and_then(|it| serde_json::from_str(it.get()).ok());
-    if let Some(Keys { code: Some(code) }) = keys {
-        writeln!(out, "{:<15} {}", "Join code", code.spoken())?;
+    if let Some(KeyState { code: Some(code) }) = keys {
+        writeln!(out, "{:<15} {}", "Join code", code.describe())?;
     }
     Ok(())
 }
 
-/// Of the keys' state, what status says.
+/// The part of the result of `get_key_state` that `status` shows.
 #[derive(Deserialize)]
-struct Keys {
-    code: Option<Code>,
+struct KeyState {
+    code: Option<JoinCodeState>,
 }
 
-fn words(node: &NodeState, state: &ClusterState, stats: &NodeStats, paint: Paint) -> Vec<String> {
+fn status_lines(
+    node: &NodeState,
+    state: &ClusterState,
+    stats: &NodeStats,
+    paint: Paint,
+) -> Vec<String> {
     let name = node.name.clone().unwrap_or_else(|| short(&node.hash));
     let at = super::client::shape::address(node.addr.as_deref(), node.port);
     let mut lines = vec![format!(
         "{} ({}) is {}, up {}{}",
-        paint.strong(&shown(&name)),
+        paint.strong(&escaped(&name)),
         short(&node.hash),
-        standing(&node.state),
-        spoken_time(stats.uptime_ms),
+        describe_state(&node.state),
+        format_ms(stats.uptime_ms),
         at.map(|at| format!(", at http://{at}")).unwrap_or_default(),
     )];
     lines.push(format!("{:<15} {}", "Ring", ring(node, state, paint)));
@@ -84,56 +89,59 @@ fn words(node: &NodeState, state: &ClusterState, stats: &NodeStats, paint: Paint
         replicated(state, stats, paint)
     ));
     lines.push(format!("{:<15} {}", "Safe to unplug", unplug(stats, paint)));
-    lines.extend(strong(state, paint).map(|words| format!("{:<15} {words}", "Strong keys")));
+    lines.extend(strong(state, paint).map(|text| format!("{:<15} {text}", "Strong keys")));
     lines.push(format!("{:<15} {} (its id)", "Fingerprint", node.hash));
-    lines.extend(image(node, paint).map(|(name, words)| format!("{name:<15} {words}")));
-    lines.extend(access(state, paint).map(|words| format!("{:<15} {words}", "Access")));
-    lines.extend(pairing(node, paint).map(|words| format!("{:<15} {words}", "Pairing")));
-    lines.extend(store(node, stats, paint).map(|words| format!("{:<15} {words}", "Store")));
+    lines.extend(image(node, paint).map(|(name, text)| format!("{name:<15} {text}")));
+    lines.extend(access(state, paint).map(|text| format!("{:<15} {text}", "Access")));
+    lines.extend(pairing(node, paint).map(|text| format!("{:<15} {text}", "Pairing")));
+    lines.extend(store(node, stats, paint).map(|text| format!("{:<15} {text}", "Store")));
     if node.clock_set == Some(false) {
-        let words = "not set since the power came: tokens that expire are refused";
-        lines.push(format!("{:<15} {}", "Clock", paint.warn(words)));
+        let text = "not set since the power came: tokens that expire are refused";
+        lines.push(format!("{:<15} {}", "Clock", paint.warn(text)));
     }
     let mut problems = stats.problems.iter();
     match problems.next() {
         None => lines.push(format!("{:<15} {}", "Wrong", paint.good("nothing"))),
         Some(first) => {
-            lines.push(format!("{:<15} {}", "Wrong", paint.bad(&shown(first))));
-            lines.extend(problems.map(|p| format!("{:<15} {}", "", paint.bad(&shown(p)))));
+            lines.push(format!("{:<15} {}", "Wrong", paint.bad(&escaped(first))));
+            lines.extend(problems.map(|p| format!("{:<15} {}", "", paint.bad(&escaped(p)))));
         }
     }
     lines
 }
 
-/// How its store is, and where; nothing of an older board whose store is open.
+/// Describes the store's state and location. `None` for an older board whose store is open.
 fn store(node: &NodeState, stats: &NodeStats, paint: Paint) -> Option<String> {
-    let place = node.medium.as_ref().map(|medium| shown(&medium.spoken()));
+    let location = node
+        .medium
+        .as_ref()
+        .map(|medium| escaped(&medium.describe()));
     if stats.store == "open" {
-        return place;
+        return location;
     }
-    let state = paint.bad(&shown(&stats.store));
-    Some(place.map_or_else(|| state.clone(), |place| format!("{state}, {place}")))
+    let state = paint.bad(&escaped(&stats.store));
+    Some(location.map_or_else(|| state.clone(), |location| format!("{state}, {location}")))
 }
 
-/// Who decides on strong keys, if anybody uses them.
+/// Describes the voters, if strong keys are in use.
 fn strong(state: &ClusterState, paint: Paint) -> Option<String> {
     let strong = state.cluster.strong.as_ref()?;
-    let words = shown(&strong.spoken(&state.cluster.nodes));
+    let text = escaped(&strong.describe(&state.cluster.nodes));
     Some(match strong.deciding {
-        true => words,
-        false => paint.bad(&words),
+        true => text,
+        false => paint.bad(&text),
     })
 }
 
-/// The image it was started from, and how the last update went.
+/// Describes the booted image and the outcome of the last update.
 fn image(node: &NodeState, paint: Paint) -> impl Iterator<Item = (&'static str, String)> {
     let own = node.image.as_ref().map(|image| {
-        let tried = if image.trial { ", on trial" } else { "" };
-        let (version, board) = (shown(&image.version), shown(&image.board));
-        let (commit, slot) = (shown(&short(&image.commit)), shown(&image.slot));
+        let trial_note = if image.trial { ", on trial" } else { "" };
+        let (version, board) = (escaped(&image.version), escaped(&image.board));
+        let (commit, slot) = (escaped(&short(&image.commit)), escaped(&image.slot));
         (
             "Image",
-            format!("{version} ({commit}) for {board}, slot {slot}{tried}"),
+            format!("{version} ({commit}) for {board}, slot {slot}{trial_note}"),
         )
     });
     let last = node
@@ -141,9 +149,9 @@ fn image(node: &NodeState, paint: Paint) -> impl Iterator<Item = (&'static str, 
         .as_ref()
         .and_then(|image| image.last_update.as_ref());
     let last = last.map(|last| {
-        let version = shown(&last.version);
-        let reason = last.reason.as_deref().map(shown).unwrap_or_default();
-        let words = match last.outcome.as_str() {
+        let version = escaped(&last.version);
+        let reason = last.reason.as_deref().map(escaped).unwrap_or_default();
+        let text = match last.outcome.as_str() {
             "good" => paint.good(&format!("{version} was found good")),
             "back" => paint.bad(&format!(
                 "{version} was tried, and the board fell back: {reason}"
@@ -152,12 +160,12 @@ fn image(node: &NodeState, paint: Paint) -> impl Iterator<Item = (&'static str, 
             "waiting" => format!("{version} is about to be tried"),
             _ => format!("{version} is being tried"),
         };
-        ("Last update", words)
+        ("Last update", text)
     });
     own.into_iter().chain(last)
 }
 
-/// How far the cluster keeps strangers out, and what its owner can do.
+/// Describes the access of unauthenticated clients, and what the owner can do about it.
 fn access(state: &ClusterState, paint: Paint) -> Option<String> {
     Some(match state.cluster.access.as_deref()? {
         _ if state.cluster.private => paint.good(crate::key::private::PRIVATE),
@@ -167,11 +175,11 @@ fn access(state: &ClusterState, paint: Paint) -> Option<String> {
              key confirm`",
         ),
         "open" => paint.bad("open: whoever is on this LAN may join, read and write"),
-        other => shown(other),
+        other => escaped(other),
     })
 }
 
-/// What every board of a ring that paired shows, and what to do with it.
+/// Describes the fingerprint that all paired boards show, and how to confirm it.
 fn pairing(node: &NodeState, paint: Paint) -> Option<String> {
     let boards = match node.members {
         Some(1) => "1 board".to_owned(),
@@ -181,26 +189,26 @@ fn pairing(node: &NodeState, paint: Paint) -> Option<String> {
     match (&node.fingerprint, &node.fingerprint_note) {
         (Some(digits), _) => Some(format!(
             "fingerprint {}, {boards}; compare both on every board, then `roundel key confirm`",
-            paint.strong(&shown(digits))
+            paint.strong(&escaped(digits))
         )),
-        (None, Some(note)) => Some(format!("fingerprint {}, {boards}", shown(note))),
+        (None, Some(note)) => Some(format!("fingerprint {}, {boards}", escaped(note))),
         (None, None) => None,
     }
 }
 
-/// A state in the words of somebody who does not know Round's.
-fn standing(state: &str) -> String {
-    let words = match state {
+/// Translates a state of the Round API for a reader who does not know its terms.
+fn describe_state(state: &str) -> String {
+    let text = match state {
         "activating" => "not in a ring yet",
         "terminating" => "leaving its ring",
         "stop" => "out of its ring",
-        other => return shown(other),
+        other => return escaped(other),
     };
-    words.to_owned()
+    text.to_owned()
 }
 
 fn ring(node: &NodeState, state: &ClusterState, paint: Paint) -> String {
-    // A board that was out of its ring while the key was replaced finds nobody.
+    // A board that was out of its ring while the cluster key was replaced finds no neighbours.
     let key = match state.cluster.access.as_deref() {
         Some("keyed") => "; if its ring has another key by now, `roundel key show` says what to do",
         _ => "",
@@ -208,27 +216,27 @@ fn ring(node: &NodeState, state: &ClusterState, paint: Paint) -> String {
     if node.state == "stop" {
         return paint.warn(&format!(
             "none; its cluster is {}, `roundel join HOST:PORT` takes it back there{key}",
-            shown(&node.cluster)
+            escaped(&node.cluster)
         ));
     }
     let nodes = &state.cluster.nodes;
-    let absent: Vec<String> = nodes
+    let offline: Vec<String> = nodes
         .iter()
         .filter(|node| !node.alive)
         .map(|node| {
-            let since = format!("{} for {}", shown(&node.called()), spoken_time(node.for_ms));
+            let since = format!("{} for {}", escaped(&node.label()), format_ms(node.for_ms));
             match &node.giving_up {
-                Some(it) => format!("{since} ({})", it.spoken()),
+                Some(it) => format!("{since} ({})", it.describe()),
                 None => since,
             }
         })
         .collect();
     if nodes.is_empty() {
-        let words = format!(
+        let text = format!(
             "none yet; it looks for one of cluster {}",
-            shown(&node.cluster)
+            escaped(&node.cluster)
         );
-        return paint.warn(&words);
+        return paint.warn(&text);
     }
     let boards = if nodes.len() == 1 { "board" } else { "boards" };
     let near = match state.cluster.caveat() {
@@ -238,12 +246,12 @@ fn ring(node: &NodeState, state: &ClusterState, paint: Paint) -> String {
     let all = format!(
         "{} {boards} of cluster {}{near}",
         nodes.len(),
-        shown(&node.cluster)
+        escaped(&node.cluster)
     );
-    match (absent.is_empty(), state.cluster.settled) {
+    match (offline.is_empty(), state.cluster.settled) {
         (false, _) => format!(
             "{all}; {}",
-            paint.warn(&format!("absent: {}", absent.join(", ")))
+            paint.warn(&format!("absent: {}", offline.join(", ")))
         ),
         (true, false) => format!("{all}, all present; boards are joining or leaving"),
         (true, true) if nodes.len() == 1 => {
@@ -259,36 +267,41 @@ fn ring(node: &NodeState, state: &ClusterState, paint: Paint) -> String {
 }
 
 fn replicated(state: &ClusterState, stats: &NodeStats, paint: Paint) -> String {
-    let holders = state.cluster.nodes.iter().filter(|n| !n.is_diskless());
-    let holders = holders.count();
-    let copies = state.cluster.copies.unwrap_or(1).min(holders).max(1);
-    if stats.store == "diskless" && holders == 0 {
+    let storage_members = state.cluster.nodes.iter().filter(|n| !n.is_diskless());
+    let storage_members = storage_members.count();
+    let copies = state
+        .cluster
+        .copies
+        .unwrap_or(1)
+        .min(storage_members)
+        .max(1);
+    if stats.store == "diskless" && storage_members == 0 {
         return paint.warn("nothing is kept: no board with a medium is there");
     }
     if stats.store == "diskless" {
-        let words = format!("not here: each key is on {copies} of the other boards");
-        return paint.warn(&words);
+        let text = format!("not here: each key is on {copies} of the other boards");
+        return paint.warn(&text);
     }
     let pending = match stats.handover_pending {
         0 => String::new(),
         n => format!("; {n} wait to be handed to other boards"),
     };
     if stats.under_replicated > 0 {
-        let words = format!(
+        let text = format!(
             "no: {} of {} keys here lack a copy{pending}",
             stats.under_replicated, stats.items
         );
-        return paint.warn(&words);
+        return paint.warn(&text);
     }
     if !stats.filling.is_empty() {
-        let names: Vec<String> = stats.filling.iter().map(|name| shown(name)).collect();
-        let words = format!(
+        let names: Vec<String> = stats.filling.iter().map(|name| escaped(name)).collect();
+        let text = format!(
             "not yet: copies are being made on {}{pending}",
             names.join(", ")
         );
-        return paint.warn(&words);
+        return paint.warn(&text);
     }
-    let words = match copies {
+    let text = match copies {
         1 if stats.items == 1 => "no: 1 key, on this board only; add a board".to_owned(),
         1 => format!("no: {} keys, on this board only; add a board", stats.items),
         _ => format!(
@@ -297,22 +310,22 @@ fn replicated(state: &ClusterState, stats: &NodeStats, paint: Paint) -> String {
         ),
     };
     if copies == 1 {
-        paint.warn(&words)
+        paint.warn(&text)
     } else {
-        paint.good(&words)
+        paint.good(&text)
     }
 }
 
 fn unplug(stats: &NodeStats, paint: Paint) -> String {
     if stats.safe_to_unplug {
         return match &stats.unplug_caveat {
-            Some(caveat) => paint.warn(&format!("yes, but {}", shown(caveat))),
+            Some(caveat) => paint.warn(&format!("yes, but {}", escaped(caveat))),
             None => paint.good("yes"),
         };
     }
     match stats.unplug_reason.as_str() {
         "" => paint.bad("no"),
-        reason => paint.bad(&format!("no: {}", shown(reason))),
+        reason => paint.bad(&format!("no: {}", escaped(reason))),
     }
 }
 
@@ -321,11 +334,11 @@ mod tests {
     use super::*;
     use serde_json::json;
 
-    fn said(nodes: serde_json::Value, stats: serde_json::Value) -> String {
-        said_in("full", nodes, stats)
+    fn render(nodes: serde_json::Value, stats: serde_json::Value) -> String {
+        render_in_mode("full", nodes, stats)
     }
 
-    fn said_in(mode: &str, nodes: serde_json::Value, stats: serde_json::Value) -> String {
+    fn render_in_mode(mode: &str, nodes: serde_json::Value, stats: serde_json::Value) -> String {
         let id = "ab".repeat(32);
         let node = json!({"name": "calm-heron", "version": "0.1.0", "cluster": "home", "hash": id,
             "addr": "10.0.0.1", "port": 38400, "state": "active"});
@@ -341,7 +354,7 @@ mod tests {
         let cluster: ClusterState = serde_json::from_value(cluster).unwrap();
         let stats: NodeStats = serde_json::from_value(all).unwrap();
         let node: NodeState = read(node);
-        words(&node, &cluster, &stats, Paint::PLAIN).join("\n")
+        status_lines(&node, &cluster, &stats, Paint::PLAIN).join("\n")
     }
 
     fn node(name: &str, alive: bool) -> serde_json::Value {
@@ -350,7 +363,7 @@ mod tests {
     }
 
     #[test]
-    fn who_may_write_is_said_plainly() {
+    fn access_level_is_described() {
         let of = |access: Option<&str>| {
             let mut cluster = json!({"cluster": {"name": "home", "nodes": []}});
             cluster["cluster"]["access"] = json!(access);
@@ -367,7 +380,7 @@ mod tests {
     }
 
     #[test]
-    fn a_board_without_its_ring_is_told_that_the_key_may_be_another() {
+    fn lone_keyed_board_hints_at_a_replaced_key() {
         let present = node("a", true);
         let of = |state: &str, access: &str| {
             let node = json!({"cluster": "home", "hash": "ab", "state": state});
@@ -388,7 +401,7 @@ mod tests {
     }
 
     #[test]
-    fn store_is_said_with_its_medium() {
+    fn store_is_shown_with_its_location() {
         let of = |state: &str, medium: serde_json::Value| {
             let node =
                 json!({"cluster": "home", "hash": "ab", "state": "active", "medium": medium});
@@ -398,11 +411,11 @@ mod tests {
             super::store(&serde_json::from_value(node).unwrap(), &stats, Paint::PLAIN)
         };
         let disk = json!({"path": "/data/store", "device": "/dev/sda1", "file_system": "ext4"});
-        let said = of("open", disk.clone());
-        assert_eq!(said.as_deref(), Some("on /dev/sda1 (ext4), /data/store"));
-        let said = of("read-only", disk);
+        let text = of("open", disk.clone());
+        assert_eq!(text.as_deref(), Some("on /dev/sda1 (ext4), /data/store"));
+        let text = of("read-only", disk);
         assert_eq!(
-            said.as_deref(),
+            text.as_deref(),
             Some("read-only, on /dev/sda1 (ext4), /data/store")
         );
         let memory = json!({"path": "/run/r", "device": "none", "file_system": "tmpfs"});
@@ -415,7 +428,7 @@ mod tests {
     }
 
     #[test]
-    fn an_image_is_said_with_how_its_last_update_went() {
+    fn image_is_shown_with_last_update_outcome() {
         let of = |image: serde_json::Value| {
             let node = json!({"cluster": "home", "hash": "ab", "state": "active", "image": image});
             let node = serde_json::from_value(node).unwrap();
@@ -429,16 +442,16 @@ mod tests {
             ["Image: 0.2.0 (cccccccc) for rpi4, slot a, on trial"]
         );
         image["last_update"] = json!({"outcome": "back", "version": "0.3.0", "reason": "a panic"});
-        let said = of(image)[1].clone();
+        let text = of(image)[1].clone();
         assert_eq!(
-            said,
+            text,
             "Last update: 0.3.0 was tried, and the board fell back: a panic"
         );
         assert_eq!(of(json!(null)).len(), 0, "it was not started from one");
     }
 
     #[test]
-    fn fingerprint_is_said_with_the_number_of_boards_or_why_there_is_none() {
+    fn pairing_shows_board_count_and_fingerprint_or_note() {
         let of = |more: serde_json::Value| {
             let mut node = json!({"cluster": "home", "hash": "ab", "state": "active"});
             for (name, value) in more.as_object().unwrap() {
@@ -462,63 +475,63 @@ mod tests {
     }
 
     #[test]
-    fn a_ring_that_is_well_says_so() {
-        let said = said(json!([node("a", true), node("b", true)]), json!({}));
+    fn healthy_ring_reports_no_problems() {
+        let text = render(json!([node("a", true), node("b", true)]), json!({}));
         assert!(
-            said.contains("up 1 min 5 s, at http://10.0.0.1:38400"),
-            "{said}"
+            text.contains("up 1 min 5 s, at http://10.0.0.1:38400"),
+            "{text}"
         );
         assert!(
-            said.contains("2 boards of cluster home, all present"),
-            "{said}"
+            text.contains("2 boards of cluster home, all present"),
+            "{text}"
         );
         assert!(
-            said.contains("yes: 7 keys here, each on 2 boards"),
-            "{said}"
+            text.contains("yes: 7 keys here, each on 2 boards"),
+            "{text}"
         );
-        assert!(said.contains("Safe to unplug  yes"), "{said}");
-        assert!(said.contains("Wrong           nothing"), "{said}");
+        assert!(text.contains("Safe to unplug  yes"), "{text}");
+        assert!(text.contains("Wrong           nothing"), "{text}");
     }
 
     #[test]
-    fn a_board_that_may_be_unplugged_says_what_stops_then() {
-        let said = said(json!([]), json!({"unplug_caveat": "locks stop"}));
-        assert!(said.contains("unplug  yes, but locks stop"), "{said}");
+    fn unplug_caveat_is_shown() {
+        let text = render(json!([]), json!({"unplug_caveat": "locks stop"}));
+        assert!(text.contains("unplug  yes, but locks stop"), "{text}");
     }
 
     #[test]
-    fn a_neighbourhood_is_not_taken_for_the_ring() {
-        let said = said_in(
+    fn partial_mode_is_labelled_as_neighbourhood() {
+        let text = render_in_mode(
             "partial",
             json!([node("a", true), node("b", true)]),
             json!({}),
         );
         let near = "2 boards of cluster home (this one and its neighbours: ring mode partial)";
-        assert!(said.contains(near), "{said}");
+        assert!(text.contains(near), "{text}");
     }
 
     #[test]
-    fn what_is_wrong_comes_with_its_reason() {
-        let said = said(
+    fn problems_are_shown_with_their_reasons() {
+        let text = render(
             json!([node("a", true), node("b", false)]),
             json!({"under_replicated": 3, "safe_to_unplug": false, "unplug_reason": "b is absent",
                 "problems": ["b is absent; bring it back", "disk full"], "store": "read-only"}),
         );
-        assert!(said.contains("absent: b for 3 s"), "{said}");
-        assert!(said.contains("no: 3 of 7 keys here lack a copy"), "{said}");
-        assert!(said.contains("no: b is absent"), "{said}");
+        assert!(text.contains("absent: b for 3 s"), "{text}");
+        assert!(text.contains("no: 3 of 7 keys here lack a copy"), "{text}");
+        assert!(text.contains("no: b is absent"), "{text}");
         assert!(
-            said.contains("disk full") && said.contains("read-only"),
-            "{said}"
+            text.contains("disk full") && text.contains("read-only"),
+            "{text}"
         );
     }
 
     #[test]
-    fn a_board_without_a_data_partition_claims_no_copies() {
+    fn diskless_board_is_not_counted_as_replica() {
         let mut diskless = node("c", true);
         diskless["standing"] = json!("diskless");
         let nodes = json!([node("a", true), node("b", true), diskless]);
-        let own = said(
+        let own = render(
             nodes.clone(),
             json!({"store": "diskless", "problems": ["No data partition."]}),
         );
@@ -528,14 +541,14 @@ mod tests {
         );
         assert!(own.contains("Store           diskless"), "{own}");
         assert!(own.contains("Safe to unplug  yes"), "{own}");
-        let other = said(nodes, json!({}));
+        let other = render(nodes, json!({}));
         assert!(other.contains("each on 2 boards"), "{other}");
     }
 
     #[test]
-    fn a_lone_board_does_not_claim_copies() {
-        let said = said(json!([node("a", true)]), json!({}));
-        assert!(said.contains("on this board only"), "{said}");
-        assert!(said.contains("roundel doctor"), "{said}");
+    fn lone_board_reports_no_replication() {
+        let text = render(json!([node("a", true)]), json!({}));
+        assert!(text.contains("on this board only"), "{text}");
+        assert!(text.contains("roundel doctor"), "{text}");
     }
 }

@@ -1,9 +1,9 @@
-//! `roundel run --tolerant`: a configuration file and start scripts that have something to tell do
-//! not keep a board from starting.
+//! `roundel run --tolerant`: starts a board despite errors in its configuration file or start
+//! scripts.
 //!
-//! Every other way to start refuses such a file: whoever types the command reads the refusal. A
-//! board without a screen has nobody who does; it starts with what can be used
-//! ([`config::salvage`](roundel_config::salvage)) and shows the rest as its problems.
+//! Without this flag an invalid file is refused, and the user who typed the command reads the
+//! error. A headless board has no such user. It starts with the usable settings
+//! ([`config::salvage`](roundel_config::salvage)) and reports the rest as its problems.
 
 use std::io::Read;
 use std::path::{Path, PathBuf};
@@ -15,16 +15,17 @@ use roundel_base::problem::Problem;
 use roundel_base::text::{self, TextError};
 use roundel_config::{Config, ConfigError, Overrides, Salvage};
 
-const NEXT_OF_LINE: &str = "correct it and restart the board; until then it goes without";
-const NEXT_OF_DOUBT: &str = "correct it and restart the board; until then it goes without, is \
+const LINE_REMEDY: &str = "correct it and restart the board; until then it goes without";
+const LOCKDOWN_REMEDY: &str = "correct it and restart the board; until then it goes without, is \
                              never `open`, takes no writes from SOAP or without a key, and \
                              without a key lets no stranger in";
 
-/// Makes a configuration of what can be used of the file, with its problems and those that start
-/// scripts left in `scripts`.
+/// Builds a configuration from the usable part of the file. Its problems are the file's errors and
+/// those that start scripts wrote to `scripts`.
 ///
 /// # Errors
-/// [`ConfigError`] of a flag: that one the start script got wrong, and no owner could mend it.
+/// [`ConfigError`] for an invalid flag. That is a bug in the start script, which the owner cannot
+/// fix.
 pub fn configure(
     file: Option<&Path>,
     scripts: Option<&Path>,
@@ -38,15 +39,16 @@ pub fn configure(
         config.close();
     }
     if let Some(path) = scripts {
-        problems.extend(of_scripts(path));
+        problems.extend(read_script_problems(path));
     }
     config.tolerant = true;
     config.problems = bounded(problems);
     Ok(config)
 }
 
-/// The log cannot start as configured: `config` logs to standard error, and says so.
-pub fn without_log(config: &mut Config, failure: &Failure) {
+/// Falls back to standard error when the configured log cannot start, and records that as a
+/// problem.
+pub fn fall_back_to_stderr(config: &mut Config, failure: &Failure) {
     config.log.file = None;
     config.problems.push(Problem {
         file: None,
@@ -57,49 +59,49 @@ pub fn without_log(config: &mut Config, failure: &Failure) {
 }
 
 fn salvage(path: &Path, problems: &mut Vec<Problem>) -> Salvage {
-    let called = path.display().to_string();
+    let file_name = path.display().to_string();
     let salvage = match read_config(path) {
         Ok(bytes) => match text::read(&bytes) {
             Ok(text) => Salvage::of(text),
             Err(TextError::Line { line }) => {
                 let (reason, next) = ("it is not UTF-8", "save the file as UTF-8");
-                problems.push(Problem::of_file(&called, Some(line), reason, next));
-                // In a comment it does no harm, and no setting takes the sign that stands for it.
+                problems.push(Problem::of_file(&file_name, Some(line), reason, next));
+                // The replacement character is harmless in a comment, and no setting accepts it.
                 Salvage::of(&String::from_utf8_lossy(text::without_mark(&bytes)))
             }
             Err(error @ TextError::Utf16) => {
                 problems.push(Problem::of_file(
-                    &called,
+                    &file_name,
                     None,
                     &error.to_string(),
-                    NEXT_OF_DOUBT,
+                    LOCKDOWN_REMEDY,
                 ));
                 return Salvage::of_nothing();
             }
         },
         Err(error) => {
             let reason = format!("it cannot be read: {error}");
-            problems.push(Problem::of_file(&called, None, &reason, NEXT_OF_DOUBT));
+            problems.push(Problem::of_file(&file_name, None, &reason, LOCKDOWN_REMEDY));
             return Salvage::of_nothing();
         }
     };
     let next = match salvage.is_doubtful {
-        true => NEXT_OF_DOUBT,
-        false => NEXT_OF_LINE,
+        true => LOCKDOWN_REMEDY,
+        false => LINE_REMEDY,
     };
     problems.extend(salvage.errors.iter().map(|error| {
         let line = Some(error.line()).filter(|line| *line > 0);
-        Problem::of_file(&called, line, &error.reason(), next)
+        Problem::of_file(&file_name, line, &error.reason(), next)
     }));
     if salvage.errors.len() >= limit::CONFIG_PROBLEMS_MAX {
         let reason = "so much of it is wrong that none of it is used";
-        problems.push(Problem::of_file(&called, None, reason, NEXT_OF_DOUBT));
+        problems.push(Problem::of_file(&file_name, None, reason, LOCKDOWN_REMEDY));
     }
     salvage
 }
 
-/// A problem a line; no file, no problem.
-fn of_scripts(path: &Path) -> Vec<Problem> {
+/// Reads the start scripts' problems, one per line. A missing file means that there are none.
+fn read_script_problems(path: &Path) -> Vec<Problem> {
     let mut bytes = Vec::new();
     let read = std::fs::File::open(path).and_then(|file| {
         file.take(limit::PROBLEM_FILE_BYTES_MAX)
@@ -123,13 +125,13 @@ fn of_scripts(path: &Path) -> Vec<Problem> {
     }
 }
 
-/// At most [`limit::PROBLEMS_MAX`], the last of which counts those that are left out.
+/// Truncates to [`limit::PROBLEMS_MAX`] problems; the last one then counts those omitted.
 fn bounded(mut problems: Vec<Problem>) -> Vec<Problem> {
-    let left_out = problems.len().saturating_sub(limit::PROBLEMS_MAX - 1);
+    let omitted = problems.len().saturating_sub(limit::PROBLEMS_MAX - 1);
     if problems.len() > limit::PROBLEMS_MAX {
         problems.truncate(limit::PROBLEMS_MAX - 1);
-        let told = format!("{left_out} more problems; put these right first");
-        problems.extend(Problem::from_line(&told));
+        let report = format!("{omitted} more problems; put these right first");
+        problems.extend(Problem::from_line(&report));
     }
     problems
 }
@@ -141,7 +143,7 @@ mod tests {
 
     fn configured(text: Option<&[u8]>, scripts: Option<&str>) -> Config {
         let temp = tempfile::tempdir().unwrap();
-        let (file, told) = (
+        let (file, report) = (
             temp.path().join("roundel.toml"),
             temp.path().join("problem"),
         );
@@ -149,21 +151,21 @@ mod tests {
             std::fs::write(&file, text).unwrap();
         }
         if let Some(scripts) = scripts {
-            std::fs::write(&told, scripts).unwrap();
+            std::fs::write(&report, scripts).unwrap();
         }
         let flags = (Overrides::default(), PathBuf::from("/d"));
-        configure(Some(&file), Some(&told), flags).unwrap()
+        configure(Some(&file), Some(&report), flags).unwrap()
     }
 
     #[test]
-    fn a_good_file_is_used_as_without_tolerance() {
+    fn valid_file_is_used_unchanged() {
         let config = configured(Some(b"open = true\n"), None);
         assert!(config.open && config.pairs && config.tolerant);
         assert_eq!(config.problems, []);
     }
 
     #[test]
-    fn a_bad_setting_is_left_out_with_its_line_and_what_to_do() {
+    fn invalid_setting_is_skipped_and_reported_with_its_line() {
         let config = configured(Some(b"name = \"a\"\nport = \"x\"\n"), None);
         assert_eq!(config.name.unwrap().as_str(), "a");
         assert!(config.pairs, "a port says nothing of strangers");
@@ -177,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_may_have_said_more_closes_the_board() {
+    fn possibly_lost_security_setting_locks_the_board_down() {
         for text in [
             &b"open = true\nkeyfile = \"/k\"\n"[..],
             b"open = true\nloopback \"read\"\n",
@@ -197,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn problems_of_scripts_are_told_and_bounded() {
+    fn script_problems_are_reported_and_bounded() {
         let config = configured(Some(b""), Some("boot: it is gone; mend it\n\n"));
         assert_eq!(config.problems.len(), 1);
         assert_eq!(config.problems[0].remedy, "mend it");
@@ -210,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn a_flag_that_is_refused_is_refused_all_the_same() {
+    fn invalid_flag_is_still_refused() {
         let flags = Overrides {
             port: Some(1_900),
             ..Overrides::default()

@@ -1,5 +1,5 @@
-//! `roundel update`: sends a signed update to a board that was started from an image, and waits
-//! until it is found good or has fallen back; with `--rolling` to every board, one after the other.
+//! `roundel update`: sends a signed update to a board that was booted from an image, and waits
+//! until it is confirmed or rolled back. With `--rolling` it updates every board in turn.
 
 use std::fs::File;
 use std::io::{Read, Write};
@@ -18,21 +18,21 @@ use super::client::shape::{ClusterState, ImageState, LastUpdate, Node, NodeState
 use super::client::target;
 use super::client::tls::Tls;
 use super::failure::{Failure, Kind};
-use super::output::out::{Out, note, shown};
+use super::output::out::{Out, escaped, note};
 use super::output::progress::Progress;
 use roundel_base::limit;
 use roundel_runtime::tls::Pin;
 use roundel_runtime::update;
 use roundel_wire::update::{HEAD_BYTES, ROOT_BYTES_MAX, Signed};
 
-/// A card takes its time over what is to be on it for good.
-const ANSWER_TIME_MAX: Duration = Duration::from_secs(120);
-/// A board copies, restarts, is tried for ten minutes, restarts and is back within this.
-const OUTCOME_TIME_MAX: Duration = Duration::from_secs(20 * 60);
-/// An answer in between comes within this, or it is away.
-const STATE_TIME_MAX: Duration = Duration::from_secs(5);
-/// How often it is asked meanwhile.
-const ASK_INTERVAL: Duration = Duration::from_secs(3);
+/// Timeout for each upload call. Long, because an SD card is slow to sync.
+const UPLOAD_TIMEOUT: Duration = Duration::from_secs(120);
+/// Covers the worst case: copying, a restart, a trial of ten minutes, and another restart.
+const OUTCOME_TIMEOUT: Duration = Duration::from_secs(20 * 60);
+/// Timeout for one poll of the board's state. After it the board counts as offline.
+const POLL_TIMEOUT: Duration = Duration::from_secs(5);
+/// The interval between polls while waiting for the outcome.
+const POLL_INTERVAL: Duration = Duration::from_secs(3);
 
 /// Arguments of `roundel update`.
 #[derive(Debug, clap::Args)]
@@ -58,11 +58,11 @@ pub struct Args {
     pub(super) client: ClientArgs,
 }
 
-/// Updates a board or all.
+/// Updates one board, or all with `--rolling`.
 ///
 /// # Errors
-/// [`Failure`] of the file, the target or a call; of failure when a board fell back or was left
-/// out.
+/// Fails if the file is invalid, no board is found, a call fails, or a board was rolled back or
+/// skipped.
 pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
     if args.check {
         let update = update::check(Path::new("/"), &args.file);
@@ -75,7 +75,7 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
     let file = UpdateFile::read(&args.file)?;
     let mut client = target::connect(&args.client).await?;
     if !args.rolling {
-        let image = image(&mut client).await?.ok_or_else(no_image)?;
+        let image = fetch_image(&mut client).await?.ok_or_else(no_image)?;
         return update_board(&file, &args.client, client.address(), &image, &args, out).await;
     }
     let this: NodeState = client.call_as("get_node_state", &json!({})).await?;
@@ -83,14 +83,14 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
     if let Some(caveat) = state.cluster.caveat() {
         note(caveat);
     }
-    let mut left_out = 0;
-    for node in in_order(state.cluster.nodes, &this.hash) {
-        if let Err(why) = roll_to(&file, &node, &args, out).await? {
-            left_out += 1;
-            note(&format!("{} is left out: {why}", shown(&node.called())));
+    let mut skipped = 0;
+    for node in update_order(state.cluster.nodes, &this.hash) {
+        if let Err(why) = update_or_skip(&file, &node, &args, out).await? {
+            skipped += 1;
+            note(&format!("{} is left out: {why}", escaped(&node.label())));
         }
     }
-    match left_out {
+    match skipped {
         0 => Ok(()),
         count => Err(Failure::new(
             Kind::Failed,
@@ -100,14 +100,15 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
     }
 }
 
-/// The order of their ids; the board that was asked comes last.
-fn in_order(mut nodes: Vec<Node>, asked: &str) -> Vec<Node> {
-    nodes.sort_by(|a, b| (a.hash == asked, &a.hash).cmp(&(b.hash == asked, &b.hash)));
+/// Sorts the boards by id, with the queried board last.
+fn update_order(mut nodes: Vec<Node>, queried: &str) -> Vec<Node> {
+    nodes.sort_by(|a, b| (a.hash == queried, &a.hash).cmp(&(b.hash == queried, &b.hash)));
     nodes
 }
 
-/// Updates one board of several; the inner error is why it is left out, the outer one ends all.
-async fn roll_to(
+/// Updates one board of a rolling update. The inner error is the reason for skipping this board;
+/// the outer one aborts the whole update.
+async fn update_or_skip(
     file: &UpdateFile,
     node: &Node,
     args: &Args,
@@ -117,20 +118,20 @@ async fn roll_to(
     let Some(address) = address else {
         return Ok(Err("it is absent".to_owned()));
     };
-    let mut of_node = args.client.clone();
-    if let (Tls::Pinned(_), Ok(id)) = (of_node.tls, node.hash.parse()) {
-        of_node.tls = Tls::Pinned(Pin(id));
+    let mut node_args = args.client.clone();
+    if let (Tls::Pinned(_), Ok(id)) = (node_args.tls, node.hash.parse()) {
+        node_args.tls = Tls::Pinned(Pin(id));
     }
     let address = target::resolve(&address).await?;
-    let mut client = target::client(&of_node, address)?;
-    let Some(image) = image(&mut client).await? else {
+    let mut client = target::client(&node_args, address)?;
+    let Some(image) = fetch_image(&mut client).await? else {
         return Ok(Err(
             "it was not started from an image; update its package".to_owned()
         ));
     };
     let board = &file.head.update.board;
     if image.board != *board {
-        let own = shown(&image.board);
+        let own = escaped(&image.board);
         return Ok(Err(format!("it is a {own}, the update is for {board}")));
     }
     if image.commit == file.head.update.commit && !image.trial {
@@ -138,25 +139,25 @@ async fn roll_to(
         writeln!(
             out,
             "{} has {} already",
-            shown(&node.called()),
-            shown(commit)
+            escaped(&node.label()),
+            escaped(commit)
         )?;
         return Ok(Ok(()));
     }
-    let updated = update_board(file, &of_node, address, &image, args, out).await;
+    let updated = update_board(file, &node_args, address, &image, args, out).await;
     updated.map(Ok)
 }
 
 /// Sends the update to one board and waits for its outcome.
 async fn update_board(
     file: &UpdateFile,
-    of_board: &ClientArgs,
+    board_args: &ClientArgs,
     address: SocketAddr,
     before: &ImageState,
     args: &Args,
     out: &mut Out,
 ) -> Result<(), Failure> {
-    let mut client = target::client(of_board, address)?.with_answer_time_max(ANSWER_TIME_MAX);
+    let mut client = target::client(board_args, address)?.with_answer_time_max(UPLOAD_TIMEOUT);
     send(file, &mut client, args.downgrade).await?;
     if !args.client.json {
         let slot = if before.slot == "a" { "b" } else { "a" };
@@ -167,11 +168,11 @@ async fn update_board(
         out.flush()?;
     }
     let what = Progress::new("waiting until it is in its ring again", "", None);
-    let mut client = target::client(of_board, address)?.with_answer_time_max(STATE_TIME_MAX);
-    let last = what.during(outcome(&mut client)).await?;
-    let text = |it: &Option<String>| it.as_deref().map(shown).unwrap_or_default();
+    let mut client = target::client(board_args, address)?.with_answer_time_max(POLL_TIMEOUT);
+    let last = what.during(wait_for_outcome(&mut client)).await?;
+    let text = |it: &Option<String>| it.as_deref().map(escaped).unwrap_or_default();
     if last.outcome == "good" {
-        let version = shown(&last.version);
+        let version = escaped(&last.version);
         match args.client.json {
             true => writeln!(out, "{}", json!({"board": address, "last_update": last}))?,
             false => writeln!(out, "{address} runs {version}, which was found good")?,
@@ -190,7 +191,7 @@ async fn update_board(
     ))
 }
 
-/// Sends all of it.
+/// Uploads the update in chunks.
 async fn send(file: &UpdateFile, client: &mut Client, downgrade: bool) -> Result<(), Failure> {
     let head = BASE64_STANDARD.encode(&file.bytes[..HEAD_BYTES]);
     let params = json!({"head_base64": head, "downgrade": downgrade});
@@ -198,17 +199,17 @@ async fn send(file: &UpdateFile, client: &mut Client, downgrade: bool) -> Result
     let root = &file.bytes[HEAD_BYTES..];
     let mut progress = Progress::new("sending the update", "bytes", Some(root.len() as u64));
     let mut offset = 0;
-    for part in root.chunks(limit::UPDATE_PART_BYTES_MAX) {
-        let bytes = BASE64_STANDARD.encode(part);
+    for chunk in root.chunks(limit::UPDATE_PART_BYTES_MAX) {
+        let bytes = BASE64_STANDARD.encode(chunk);
         let params = json!({"offset": offset, "bytes_base64": bytes});
         call(client, "write_update", &params).await?;
-        offset += part.len();
-        progress.advance(part.len() as u64);
+        offset += chunk.len();
+        progress.advance(chunk.len() as u64);
     }
     call(client, "finish_update", &json!({})).await
 }
 
-/// The board's own words say what to do.
+/// Calls an update method. If the board refuses, its own message explains the remedy.
 async fn call(
     client: &mut Client,
     method: &str,
@@ -223,16 +224,17 @@ async fn call(
     }
 }
 
-/// Asks until the update was found good, or the board runs what it ran before.
-async fn outcome(client: &mut Client) -> Result<LastUpdate, Failure> {
+/// Polls until the update is confirmed, rolled back or refused.
+async fn wait_for_outcome(client: &mut Client) -> Result<LastUpdate, Failure> {
     let start = Instant::now();
-    while start.elapsed() < OUTCOME_TIME_MAX {
-        tokio::time::sleep(ASK_INTERVAL).await;
-        let asked: Result<NodeState, RpcError> = client.call_as("get_node_state", &json!({})).await;
-        // It restarts: nobody answers for a while.
+    while start.elapsed() < OUTCOME_TIMEOUT {
+        tokio::time::sleep(POLL_INTERVAL).await;
+        let queried: Result<NodeState, RpcError> =
+            client.call_as("get_node_state", &json!({})).await;
+        // The board does not respond while it restarts.
         let Ok(NodeState {
             image: Some(image), ..
-        }) = asked
+        }) = queried
         else {
             continue;
         };
@@ -251,7 +253,7 @@ async fn outcome(client: &mut Client) -> Result<LastUpdate, Failure> {
     ))
 }
 
-async fn image(client: &mut Client) -> Result<Option<ImageState>, Failure> {
+async fn fetch_image(client: &mut Client) -> Result<Option<ImageState>, Failure> {
     let state: NodeState = client.call_as("get_node_state", &json!({})).await?;
     Ok(state.image)
 }
@@ -264,7 +266,7 @@ fn no_image() -> Failure {
     )
 }
 
-/// A file with a head, and as long as that says.
+/// An update file whose length matches its header.
 struct UpdateFile {
     head: Signed,
     bytes: Vec<u8>,
@@ -273,21 +275,21 @@ struct UpdateFile {
 impl UpdateFile {
     fn read(path: &Path) -> Result<Self, Failure> {
         let mut bytes = Vec::new();
-        let shown = path.display();
+        let name = path.display();
         let max = ROOT_BYTES_MAX + HEAD_BYTES as u64 + 1;
         File::open(path)
             .and_then(|file| file.take(max).read_to_end(&mut bytes))
             .map_err(|error| {
                 let next = "check the name; `image/build.sh --sign` writes such a file";
-                Failure::usage(format!("{shown} cannot be read: {error}"), next)
+                Failure::usage(format!("{name} cannot be read: {error}"), next)
             })?;
-        UpdateFile::of(bytes).map_err(|why| {
+        UpdateFile::from_bytes(bytes).map_err(|why| {
             let next = "take a whole file of `image/build.sh --sign`; nothing was sent";
-            Failure::usage(format!("{shown} is no update: {why}"), next)
+            Failure::usage(format!("{name} is no update: {why}"), next)
         })
     }
 
-    fn of(bytes: Vec<u8>) -> Result<Self, String> {
+    fn from_bytes(bytes: Vec<u8>) -> Result<Self, String> {
         let head = Signed::parse(&bytes).map_err(|error| error.to_string())?;
         let (length, got) = (head.update.length, (bytes.len() - HEAD_BYTES) as u64);
         match length == got {
@@ -304,7 +306,7 @@ mod tests {
     use roundel_wire::update::{Release, Update};
 
     #[test]
-    fn a_file_that_is_cut_short_is_refused_before_anything_is_sent() {
+    fn truncated_file_is_refused_before_upload() {
         let head = Signed {
             update: Update {
                 board: "rpi4".into(),
@@ -319,20 +321,20 @@ mod tests {
             signature: vec![1],
         };
         let whole = [head.emit(), b"root".to_vec()].concat();
-        assert!(UpdateFile::of(whole.clone()).is_ok());
-        let said = UpdateFile::of(whole[..whole.len() - 1].to_vec()).err();
-        assert_eq!(said.as_deref(), Some("its root has 4 bytes; got 3"));
-        assert!(UpdateFile::of(b"PK".to_vec()).is_err());
+        assert!(UpdateFile::from_bytes(whole.clone()).is_ok());
+        let error = UpdateFile::from_bytes(whole[..whole.len() - 1].to_vec()).err();
+        assert_eq!(error.as_deref(), Some("its root has 4 bytes; got 3"));
+        assert!(UpdateFile::from_bytes(b"PK".to_vec()).is_err());
     }
 
     #[test]
-    fn the_board_that_is_asked_is_updated_last() {
+    fn queried_board_is_updated_last() {
         let node = |id: &str| -> Node {
             serde_json::from_value(json!({"name": null, "hash": id, "addr": null, "port": null,
                 "state": "active", "alive": true}))
             .unwrap()
         };
-        let order = in_order(vec![node("b"), node("a"), node("c")], "a");
+        let order = update_order(vec![node("b"), node("a"), node("c")], "a");
         let ids: Vec<_> = order.iter().map(|node| node.hash.as_str()).collect();
         assert_eq!(ids, ["b", "c", "a"]);
     }

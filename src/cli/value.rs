@@ -1,8 +1,8 @@
-//! What a person means by the VALUE of a put.
+//! Interprets the VALUE argument of `roundel put`.
 //!
-//! `@file` and `-` are bytes and arrive as the same bytes. Anything else is JSON if it reads as
-//! JSON, and a text otherwise, with a note when it looks like JSON gone wrong; `--string` and
-//! `--json-value` settle what could be either.
+//! `@file` and `-` are stored as bytes, unchanged. Any other argument is JSON if it parses as JSON,
+//! and a string otherwise, with a note if it looks like malformed JSON. `--string` and
+//! `--json-value` resolve the ambiguity.
 
 use std::io::Read;
 
@@ -15,19 +15,19 @@ use super::failure::{Failure, Kind};
 use super::output::out::note;
 use roundel_base::{limit, text};
 
-/// How to read the VALUE.
+/// Options for interpreting VALUE.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Reading {
-    /// It is a text, whatever it looks like.
+pub struct ReadOptions {
+    /// Treat VALUE as a string, whatever it looks like.
     pub string: bool,
-    /// It is JSON, wherever it comes from.
+    /// Require JSON, also from a file or standard input.
     pub json: bool,
 }
 
-/// The value as a request carries it.
+/// A value in the encoding of a `put` request.
 #[derive(Clone, Debug, Serialize)]
-pub enum Sent {
-    /// JSON text, sent as it is.
+pub enum EncodedValue {
+    /// JSON text, sent unchanged.
     #[serde(rename = "value")]
     Json(Box<RawValue>),
     /// Bytes in base64.
@@ -35,13 +35,13 @@ pub enum Sent {
     Base64(String),
 }
 
-/// Reads the VALUE of a put; files and standard input are read here, to their limit.
+/// Interprets the VALUE of a put. Reads a file or standard input up to the size limit of a value.
 ///
 /// # Errors
-/// [`Failure`] of usage for text that should be JSON and is not; of failure for a file that
-/// cannot be read or does not fit.
-pub fn read(argument: &str, reading: Reading) -> Result<Sent, Failure> {
-    if reading.string {
+/// A usage error if JSON is required and the text is not JSON; a general failure if a file is
+/// unreadable or too large.
+pub fn read(argument: &str, options: ReadOptions) -> Result<EncodedValue, Failure> {
+    if options.string {
         return Ok(text(argument));
     }
     let bytes = match argument.strip_prefix('@') {
@@ -50,17 +50,17 @@ pub fn read(argument: &str, reading: Reading) -> Result<Sent, Failure> {
             read_bounded(path, file)?
         }
         None if argument == "-" => read_bounded("standard input", std::io::stdin().lock())?,
-        None => return word(argument, reading),
+        None => return parse_literal(argument, options),
     };
-    if !reading.json {
-        return Ok(Sent::Base64(BASE64_STANDARD.encode(bytes)));
+    if !options.json {
+        return Ok(EncodedValue::Base64(BASE64_STANDARD.encode(bytes)));
     }
     json(text::read(&bytes).map_err(|error| not_json(error.to_string()))?)
 }
 
-fn word(argument: &str, reading: Reading) -> Result<Sent, Failure> {
+fn parse_literal(argument: &str, options: ReadOptions) -> Result<EncodedValue, Failure> {
     match json(argument) {
-        Err(failure) if reading.json => Err(failure),
+        Err(failure) if options.json => Err(failure),
         Err(failure) => {
             if argument.trim_start().starts_with(['{', '[']) {
                 note(&format!("{}; it is stored as a text", failure.what()));
@@ -71,9 +71,9 @@ fn word(argument: &str, reading: Reading) -> Result<Sent, Failure> {
     }
 }
 
-fn json(text: &str) -> Result<Sent, Failure> {
+fn json(text: &str) -> Result<EncodedValue, Failure> {
     serde_json::from_str::<Box<RawValue>>(text)
-        .map(Sent::Json)
+        .map(EncodedValue::Json)
         .map_err(|error| not_json(error.to_string()))
 }
 
@@ -84,8 +84,8 @@ fn not_json(why: String) -> Failure {
     )
 }
 
-fn text(argument: &str) -> Sent {
-    Sent::Json(serde_json::value::to_raw_value(argument).expect("a text is JSON"))
+fn text(argument: &str) -> EncodedValue {
+    EncodedValue::Json(serde_json::value::to_raw_value(argument).expect("a text is JSON"))
 }
 
 fn unreadable(name: &str, error: &std::io::Error) -> Failure {
@@ -114,80 +114,86 @@ fn read_bounded(name: &str, from: impl Read) -> Result<Vec<u8>, Failure> {
     Ok(bytes)
 }
 
+// Released names, kept for programs that use them.
+#[doc(hidden)]
+pub use self::EncodedValue as Sent;
+#[doc(hidden)]
+pub use self::ReadOptions as Reading;
+
 #[cfg(test)]
 mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    fn sent(argument: &str, string: bool, json: bool) -> String {
-        match read(argument, Reading { string, json }) {
-            Ok(Sent::Json(raw)) => format!("json {}", raw.get()),
-            Ok(Sent::Base64(text)) => format!("base64 {text}"),
+    fn encode(argument: &str, string: bool, json: bool) -> String {
+        match read(argument, ReadOptions { string, json }) {
+            Ok(EncodedValue::Json(raw)) => format!("json {}", raw.get()),
+            Ok(EncodedValue::Base64(text)) => format!("base64 {text}"),
             Err(failure) => format!("exit {}: {}", failure.exit_code(), failure.what()),
         }
     }
 
     #[test]
-    fn json_goes_as_it_is_and_words_as_text() {
+    fn json_is_unchanged_and_other_text_becomes_a_string() {
         assert_eq!(
-            sent("{\"b\": 1.0,  \"a\":2}", false, false),
+            encode("{\"b\": 1.0,  \"a\":2}", false, false),
             "json {\"b\": 1.0,  \"a\":2}"
         );
         assert_eq!(
-            sent("12345678901234567890123", false, false),
+            encode("12345678901234567890123", false, false),
             "json 12345678901234567890123"
         );
-        assert_eq!(sent("hello world", false, false), "json \"hello world\"");
-        assert_eq!(sent("", false, false), "json \"\"");
-        assert_eq!(sent("-5", false, false), "json -5");
+        assert_eq!(encode("hello world", false, false), "json \"hello world\"");
+        assert_eq!(encode("", false, false), "json \"\"");
+        assert_eq!(encode("-5", false, false), "json -5");
     }
 
     #[test]
-    fn string_takes_everything_as_text() {
-        assert_eq!(sent("42", true, false), "json \"42\"");
-        assert_eq!(sent("@home", true, false), "json \"@home\"");
-        assert_eq!(sent("-", true, false), "json \"-\"");
+    fn string_flag_treats_any_argument_as_a_string() {
+        assert_eq!(encode("42", true, false), "json \"42\"");
+        assert_eq!(encode("@home", true, false), "json \"@home\"");
+        assert_eq!(encode("-", true, false), "json \"-\"");
     }
 
     #[test]
-    fn json_value_refuses_words() {
-        assert!(sent("hello", false, true).starts_with("exit 2: the value is not JSON"));
-        assert_eq!(sent("true", false, true), "json true");
+    fn json_value_flag_refuses_plain_text() {
+        assert!(encode("hello", false, true).starts_with("exit 2: the value is not JSON"));
+        assert_eq!(encode("true", false, true), "json true");
     }
 
     #[test]
-    fn a_file_is_bytes_unless_json_is_asked_for() {
+    fn file_is_bytes_unless_json_is_required() {
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(file.path(), b"{\"a\":1}\n").unwrap();
         let at = format!("@{}", file.path().display());
-        assert_eq!(sent(&at, false, false), "base64 eyJhIjoxfQo=");
-        assert_eq!(sent(&at, false, true), "json {\"a\":1}");
+        assert_eq!(encode(&at, false, false), "base64 eyJhIjoxfQo=");
+        assert_eq!(encode(&at, false, true), "json {\"a\":1}");
         std::fs::write(file.path(), b"\xef\xbb\xbf{\"a\":1}\r\n").unwrap();
-        assert_eq!(sent(&at, false, true), "json {\"a\":1}");
+        assert_eq!(encode(&at, false, true), "json {\"a\":1}");
         std::fs::write(file.path(), b"\xff").unwrap();
-        assert!(sent(&at, false, true).starts_with("exit 2: "));
+        assert!(encode(&at, false, true).starts_with("exit 2: "));
     }
 
     #[test]
-    fn what_does_not_fit_is_refused_before_it_is_sent() {
+    fn oversized_value_is_refused_before_sending() {
         let file = tempfile::NamedTempFile::new().unwrap();
         let at = format!("@{}", file.path().display());
         std::fs::write(file.path(), vec![0; limit::VALUE_BYTES_MAX]).unwrap();
-        assert!(sent(&at, false, false).starts_with("base64"));
+        assert!(encode(&at, false, false).starts_with("base64"));
         std::fs::write(file.path(), vec![0; limit::VALUE_BYTES_MAX + 1]).unwrap();
-        assert!(sent(&at, false, false).contains("at most 512 KiB"));
+        assert!(encode(&at, false, false).contains("at most 512 KiB"));
     }
 
     #[test]
-    fn a_missing_file_is_named() {
-        assert!(sent("@/no/such/file", false, false).starts_with("exit 1: /no/such/file"));
+    fn error_names_the_missing_file() {
+        assert!(encode("@/no/such/file", false, false).starts_with("exit 1: /no/such/file"));
     }
 
     proptest! {
         #[test]
-        fn every_word_is_sent_as_json_that_means_it(word in "[^@].*") {
+        fn any_literal_round_trips_through_json(word in "[^@].*") {
             prop_assume!(word != "-");
-            let Ok(Sent::Json(raw)) = read(&word, Reading::default()) else {
+            let Ok(EncodedValue::Json(raw)) = read(&word, ReadOptions::default()) else {
                 panic!("a word is never bytes");
             };
             let is_json = serde_json::from_str::<&RawValue>(&word).is_ok();

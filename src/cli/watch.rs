@@ -1,4 +1,4 @@
-//! `roundel watch`: says what changes below a prefix of strong keys, or runs a command each time.
+//! `roundel watch`: prints the changes of strong keys under a prefix, or runs a command for each.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
@@ -16,7 +16,7 @@ use super::client::args::ClientArgs;
 use super::client::fleet::Fleet;
 use super::client::shape::Item;
 use super::failure::Failure;
-use super::output::out::{Out, note, shown};
+use super::output::out::{Out, escaped, note};
 use super::supervisor::{Event, GRACE, Launch, Signals, Supervisor};
 use roundel_base::strong::request::Revision;
 use roundel_base::version::Version;
@@ -47,37 +47,37 @@ pub struct Args {
 }
 
 #[derive(Debug, Deserialize)]
-struct Seen {
-    /// An item without a value is one that was removed.
+struct WatchPage {
+    /// An item without a value has been removed.
     items: Vec<Item>,
     since: u64,
-    /// These are not changes, but a page of all that is there.
+    /// The items are a page of a full listing, not changes.
     whole: bool,
     next: Option<String>,
 }
 
-/// What was said of the keys so far. A watcher that fell behind is sent all keys, and finds the
-/// changes by this.
+/// The key versions that have been reported so far. A watcher that has fallen behind receives a
+/// full listing, and derives the changes by comparing it with these.
 #[derive(Debug, Default)]
-struct Told {
+struct Reported {
     versions: BTreeMap<String, Option<String>>,
-    /// The keys on the pages so far, while all keys are sent.
+    /// The keys seen so far in the pages of a full listing.
     listed: BTreeSet<String>,
 }
 
-impl Told {
-    /// The changes in an answer.
-    fn news(&mut self, seen: Seen) -> Vec<Item> {
-        let mut items = seen.items;
-        if seen.whole {
+impl Reported {
+    /// Records a page and returns the items that have changed.
+    fn changes(&mut self, page: WatchPage) -> Vec<Item> {
+        let mut items = page.items;
+        if page.whole {
             self.listed.extend(items.iter().map(|it| it.key.clone()));
         }
-        if seen.whole && seen.next.is_none() {
+        if page.whole && page.next.is_none() {
             let listed = std::mem::take(&mut self.listed);
-            let gone = self.versions.keys().filter(|key| !listed.contains(*key));
-            items.extend(gone.map(|key| Item {
+            let removed = self.versions.keys().filter(|key| !listed.contains(*key));
+            items.extend(removed.map(|key| Item {
                 key: key.clone(),
-                version: Some(Version::from(Revision(seen.since)).to_string()),
+                version: Some(Version::from(Revision(page.since)).to_string()),
                 ..Item::default()
             }));
         }
@@ -92,19 +92,19 @@ impl Told {
     }
 }
 
-/// The changes of the watched keys, from whichever board answers.
+/// A stream of changes to the watched keys, with failover between boards.
 struct Feed<'a> {
     args: &'a Args,
     fleet: Fleet,
     since: Option<u64>,
     after: Option<String>,
-    /// The board is asked for one key. An older one is asked for the prefix instead.
+    /// Whether requests set `exact`. An older board refuses that, and is sent only the prefix.
     is_exact: bool,
-    told: Told,
+    reported: Reported,
 }
 
 impl Feed<'_> {
-    /// Waits for the next answer, and returns the changes in it.
+    /// Waits for the next reply and returns the changes in it.
     async fn next(&mut self) -> Result<Vec<Item>, Failure> {
         let prefix = &self.args.prefix;
         loop {
@@ -112,15 +112,15 @@ impl Feed<'_> {
             if self.is_exact {
                 params["exact"] = true.into();
             }
-            match self.fleet.poll::<Seen>(params).await {
-                Ok(mut seen) => {
-                    (self.since, self.after) = (Some(seen.since), seen.next.clone());
-                    seen.items
+            match self.fleet.poll::<WatchPage>(params).await {
+                Ok(mut page) => {
+                    (self.since, self.after) = (Some(page.since), page.next.clone());
+                    page.items
                         .retain(|it| !self.args.exact || it.key == *prefix);
-                    return Ok(self.told.news(seen));
+                    return Ok(self.reported.changes(page));
                 }
                 Err(failure) if failure.is_transient() => self.fleet.recover(&failure).await,
-                // If the parameter was not the cause, the failure repeats without it.
+                // Retry without `exact`. If that parameter was not the cause, the error repeats.
                 Err(_) if self.is_exact => self.is_exact = false,
                 Err(failure) => return Err(failure),
             }
@@ -128,7 +128,7 @@ impl Feed<'_> {
     }
 }
 
-/// A line of `--json`.
+/// One line of `--json` output.
 #[derive(Serialize)]
 struct Row<'a> {
     #[serde(flatten)]
@@ -141,7 +141,7 @@ fn is_removed(item: &Item) -> bool {
     item.value.is_none() && item.value_base64.is_none()
 }
 
-fn bytes_of(item: &Item) -> Vec<u8> {
+fn value_bytes(item: &Item) -> Vec<u8> {
     match (&item.value, &item.value_base64) {
         (Some(value), _) => value.get().as_bytes().to_vec(),
         (None, Some(text)) => BASE64_STANDARD.decode(text).unwrap_or_default(),
@@ -149,10 +149,10 @@ fn bytes_of(item: &Item) -> Vec<u8> {
     }
 }
 
-/// Says what changes until it is ended.
+/// Reports changes until the process is terminated.
 ///
 /// # Errors
-/// [`Failure`] of the target, the call or the command.
+/// Fails if no board is found, a call fails, or the command cannot be run.
 pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
     let mut feed = Feed {
         args: &args,
@@ -160,7 +160,7 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
         since: None,
         after: None,
         is_exact: args.exact,
-        told: Told::default(),
+        reported: Reported::default(),
     };
     if args.command.is_empty() {
         loop {
@@ -189,22 +189,23 @@ fn print(args: &Args, item: &Item, out: &mut Out) -> Result<(), Failure> {
         let text = serde_json::to_string(&Row { item, removed }).expect("an item is JSON");
         return Ok(writeln!(out, "{}", text.replace(['\n', '\r'], " "))?);
     }
-    let key = shown(&item.key);
+    let key = escaped(&item.key);
     match (&item.value, &item.value_base64) {
         (Some(value), _) => {
             let value = value.get().replace(['\n', '\r'], " ");
-            writeln!(out, "{key} {}", shown(&value))?;
+            writeln!(out, "{key} {}", escaped(&value))?;
         }
-        (None, Some(_)) => writeln!(out, "{key} {} bytes", bytes_of(item).len())?,
+        (None, Some(_)) => writeln!(out, "{key} {} bytes", value_bytes(item).len())?,
         (None, None) => writeln!(out, "{key} removed")?,
     }
     Ok(())
 }
 
-/// Runs the command for one change. A signal ends the command, its descendants and this program.
+/// Runs the command for one change. A signal terminates the command, its descendants and this
+/// process.
 async fn run_for(item: &Item, command: &[String], signals: &mut Signals) -> Result<(), Failure> {
     if item.key.contains('\0') {
-        let key = shown(&item.key);
+        let key = escaped(&item.key);
         note(&format!(
             "{key} is passed over: ROUNDEL_KEY cannot hold its zero byte"
         ));
@@ -223,8 +224,8 @@ async fn run_for(item: &Item, command: &[String], signals: &mut Signals) -> Resu
     })?;
     supervisor.start().await?;
     let mut stdin = supervisor.take_stdin().expect("the input is a pipe");
-    // A command need not read it.
-    let mut input = pin!(async move { drop(stdin.write_all(&bytes_of(item)).await) });
+    // The command is free not to read its input.
+    let mut input = pin!(async move { drop(stdin.write_all(&value_bytes(item)).await) });
     let mut is_written = false;
     let status = loop {
         tokio::select! {
@@ -248,7 +249,7 @@ async fn run_for(item: &Item, command: &[String], signals: &mut Signals) -> Resu
         }
     };
     if !status.success() {
-        let (program, key) = (&command[0], shown(&item.key));
+        let (program, key) = (&command[0], escaped(&item.key));
         note(&format!("{program} ended with {status} for {key}"));
     }
     Ok(())

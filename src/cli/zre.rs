@@ -1,4 +1,4 @@
-//! `roundel zre`: the ZRE peers that a board hears of, whispers and shouts.
+//! `roundel zre`: lists a board's ZRE peers, and sends whispers and shouts.
 
 use std::io::Write;
 
@@ -9,7 +9,7 @@ use serde_json::json;
 use super::client::args::ClientArgs;
 use super::client::target;
 use super::failure::Failure;
-use super::output::out::{Out, shown, table};
+use super::output::out::{Out, escaped, table};
 
 /// Arguments of `roundel zre`.
 #[derive(Debug, clap::Args)]
@@ -18,11 +18,11 @@ Zyre programs (zyre, pyre, jyre) find each other on a LAN without a server. A bo
 once its configuration has `on = true` in [zre].")]
 pub struct Args {
     #[command(subcommand)]
-    what: What,
+    what: Action,
 }
 
 #[derive(Debug, Subcommand)]
-enum What {
+enum Action {
     /// List the peers.
     List {
         #[command(flatten)]
@@ -48,7 +48,7 @@ enum What {
     },
 }
 
-/// What `get_peers` answers.
+/// The result of `get_peers`.
 #[derive(Debug, Deserialize)]
 struct Peers {
     peers: Vec<Peer>,
@@ -63,16 +63,16 @@ struct Peer {
 }
 
 #[derive(Debug, Deserialize)]
-struct Heard {
+struct Delivery {
     heard: usize,
 }
 
 impl Args {
     fn client(&self) -> &ClientArgs {
         match &self.what {
-            What::List { client } | What::Whisper { client, .. } | What::Shout { client, .. } => {
-                client
-            }
+            Action::List { client }
+            | Action::Whisper { client, .. }
+            | Action::Shout { client, .. } => client,
         }
     }
 
@@ -81,38 +81,38 @@ impl Args {
     }
 }
 
-/// Lists the peers, or says something to them.
+/// Lists the peers, or sends a message to them.
 ///
 /// # Errors
-/// [`Failure`] of the target or the call; of kind unavailable when ZRE is off there.
+/// Fails if no board is found or the call fails, and with "unavailable" if the board has ZRE off.
 pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
     let mut client = target::connect(args.client()).await?;
     let (method, params) = match &args.what {
-        What::List { .. } => ("get_peers", json!({})),
-        What::Whisper { peer, text, .. } => ("whisper", json!({"peer": peer, "text": text})),
-        What::Shout { group, text, .. } => ("shout", json!({"group": group, "text": text})),
+        Action::List { .. } => ("get_peers", json!({})),
+        Action::Whisper { peer, text, .. } => ("whisper", json!({"peer": peer, "text": text})),
+        Action::Shout { group, text, .. } => ("shout", json!({"group": group, "text": text})),
     };
     if args.json() {
         let result = client.call(method, &params).await?;
         return Ok(writeln!(out, "{}", result.get())?);
     }
     match &args.what {
-        What::List { .. } => {
+        Action::List { .. } => {
             let peers: Peers = client.call_as(method, &params).await?;
             list(&peers.peers, out)
         }
-        What::Whisper { peer, .. } => {
-            let _: Heard = client.call_as(method, &params).await?;
-            Ok(writeln!(out, "whispered to {}", shown(peer))?)
+        Action::Whisper { peer, .. } => {
+            let _: Delivery = client.call_as(method, &params).await?;
+            Ok(writeln!(out, "whispered to {}", escaped(peer))?)
         }
-        What::Shout { group, .. } => {
-            let told: Heard = client.call_as(method, &params).await?;
-            let heard = match told.heard {
+        Action::Shout { group, .. } => {
+            let delivery: Delivery = client.call_as(method, &params).await?;
+            let heard = match delivery.heard {
                 0 => "nobody hears it".to_owned(),
                 1 => "1 peer hears it".to_owned(),
                 heard => format!("{heard} peers hear it"),
             };
-            Ok(writeln!(out, "shouted in {}: {heard}", shown(group))?)
+            Ok(writeln!(out, "shouted in {}: {heard}", escaped(group))?)
         }
     }
 }
@@ -128,8 +128,13 @@ fn list(peers: &[Peer], out: &mut Out) -> Result<(), Failure> {
     ];
     rows.extend(peers.iter().map(|peer| {
         let id: String = peer.id.chars().take(8).collect();
-        let groups = shown(&peer.groups.join(", "));
-        vec![shown(&peer.name), shown(&id), shown(&peer.address), groups]
+        let groups = escaped(&peer.groups.join(", "));
+        vec![
+            escaped(&peer.name),
+            escaped(&id),
+            escaped(&peer.address),
+            groups,
+        ]
     }));
     Ok(write!(out, "{}", table(&rows, out.paint))?)
 }

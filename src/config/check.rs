@@ -1,7 +1,7 @@
-//! Makes a [`Config`] of a file and the flags of the command line, or says which value is wrong.
+//! Builds a [`Config`] from a file and the command-line flags, and validates every value.
 //!
-//! Flags override the file, the file overrides the defaults. An interface that does not exist is
-//! not refused here: it may appear later.
+//! Flags override the file, and the file overrides the defaults. An interface that does not exist
+//! is accepted here, because it may appear later.
 
 use std::net::IpAddr;
 use std::path::PathBuf;
@@ -17,34 +17,34 @@ use roundel_base::endpoint::Name;
 use roundel_base::member::RingMode;
 use roundel_base::strong::Election;
 
-/// SSDP's own port, never ours.
+/// The SSDP port, which cannot be the board's own port.
 const PORT_SSDP: u16 = 1_900;
-/// Bytes of a Linux interface's name (IFNAMSIZ less the terminator).
+/// The maximum length of a Linux interface name (IFNAMSIZ less the terminator).
 const INTERFACE_BYTES_MAX: usize = 15;
-/// The port of @Once, which ZRE's own beacons leave alone.
+/// The port of @Once, which ZRE beacons must not use.
 const PORT_ONCE: u16 = 5_671;
-/// Bytes of the name of a ZRE group.
+/// The maximum length of a ZRE group name.
 const GROUP_BYTES_MAX: usize = 63;
-/// Bytes of a host name (RFC 1035 §2.3.4).
+/// The maximum length of a host name (RFC 1035 §2.3.4).
 const HOST_BYTES_MAX: usize = 253;
-/// Seconds a hand-over may be allowed.
+/// The maximum timeout for the handoff when leaving.
 const LEAVE_SECONDS_MAX: i64 = 3_600;
-/// Seconds of the grace time of an absent board: a year is for ever.
+/// The maximum grace period of an offline board. One year is effectively forever.
 const GRACE_SECONDS_MAX: i64 = 31_536_000;
-/// The shortest wait before tombstones go: frames that are on their way arrive sooner
-/// ([`LINK_UNTAKEN_TIME_MAX`](roundel_base::limit::LINK_UNTAKEN_TIME_MAX)).
+/// The minimum age at which tombstones are collected. Frames in flight arrive sooner than this
+/// ([`LINK_STALL_TIME_MAX`](roundel_base::limit::LINK_STALL_TIME_MAX)).
 const TOMBSTONE_AGE_SECONDS_MIN: i64 = 30;
-/// The longest wait before tombstones go: a day.
+/// The maximum age at which tombstones are collected: one day.
 const TOMBSTONE_AGE_SECONDS_MAX: i64 = 86_400;
-/// Milliseconds of the mean reply delay.
+/// The maximum for the mean reply delay.
 const REPLY_DELAY_MS_MAX: i64 = 60_000;
 
-/// What the flags of the command line say; each overrides the file.
+/// The command-line flags. Each overrides the file's setting.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Overrides {
     /// `--data`.
     pub data: Option<PathBuf>,
-    /// `--interface`, each.
+    /// Every `--interface`.
     pub interfaces: Vec<String>,
     /// `--port`.
     pub port: Option<u16>,
@@ -63,29 +63,29 @@ pub struct Overrides {
 }
 
 impl Config {
-    /// Checks the file's values and lays the flags over them. `data_default` is used when neither
+    /// Validates the file's values and applies the flags on top. `data_default` is used if neither
     /// names a data directory.
     ///
     /// # Errors
-    /// [`ConfigError::Value`] for the first value its setting cannot take.
+    /// [`ConfigError::Value`] for the first invalid value.
     pub fn check(
         file: &File,
         flags: Overrides,
         data_default: PathBuf,
     ) -> Result<Config, ConfigError> {
         let mut config = Config::new(data_default);
-        config.take_identity(file)?;
-        config.take_network(file)?;
-        config.take_access(file)?;
-        config.take_behaviour(file)?;
-        config.take_zre(file)?;
-        config.take_relay(file)?;
-        config.take_log(file)?;
-        config.take_flags(flags)?;
+        config.apply_identity(file)?;
+        config.apply_network(file)?;
+        config.apply_access(file)?;
+        config.apply_behaviour(file)?;
+        config.apply_zre(file)?;
+        config.apply_relay(file)?;
+        config.apply_log(file)?;
+        config.apply_flags(flags)?;
         Ok(config)
     }
 
-    fn take_identity(&mut self, file: &File) -> Result<(), ConfigError> {
+    fn apply_identity(&mut self, file: &File) -> Result<(), ConfigError> {
         if let Some(name) = take(file, "name", &file.name, |text: &String| name(text))? {
             self.name = Some(name);
         }
@@ -98,14 +98,14 @@ impl Config {
         Ok(())
     }
 
-    fn take_network(&mut self, file: &File) -> Result<(), ConfigError> {
+    fn apply_network(&mut self, file: &File) -> Result<(), ConfigError> {
         if let Some(names) = take(file, "interfaces", &file.interfaces, |names: &Vec<_>| {
             names
                 .iter()
                 .map(|name: &String| interface(name))
                 .collect::<Option<Vec<_>>>()
         })? {
-            self.interfaces = without_repeats(names);
+            self.interfaces = deduplicated(names);
         }
         if let Some(port) = take(file, "port", &file.port, |n: &i64| port(*n))? {
             self.port = Some(port);
@@ -121,7 +121,7 @@ impl Config {
                 .map(|name: &String| host(name))
                 .collect::<Option<Vec<_>>>()
         })? {
-            self.hosts = without_repeats(hosts);
+            self.hosts = deduplicated(hosts);
         }
         let ssdp = &file.ssdp;
         let get = |written: &file::Written<bool>| written.as_ref().is_none_or(|on| *on.get_ref());
@@ -139,7 +139,7 @@ impl Config {
         Ok(())
     }
 
-    fn take_access(&mut self, file: &File) -> Result<(), ConfigError> {
+    fn apply_access(&mut self, file: &File) -> Result<(), ConfigError> {
         let is = |written: &file::Written<bool>| written.as_ref().is_some_and(|it| *it.get_ref());
         self.open = is(&file.open);
         self.soap_writes = is(&file.soap_writes);
@@ -152,7 +152,7 @@ impl Config {
         Ok(())
     }
 
-    fn take_behaviour(&mut self, file: &File) -> Result<(), ConfigError> {
+    fn apply_behaviour(&mut self, file: &File) -> Result<(), ConfigError> {
         if let Some(structure) = take(file, "structure", &file.structure, |text: &String| {
             Structure::from_word(text)
         })? {
@@ -212,7 +212,7 @@ impl Config {
         Ok(())
     }
 
-    fn take_zre(&mut self, file: &File) -> Result<(), ConfigError> {
+    fn apply_zre(&mut self, file: &File) -> Result<(), ConfigError> {
         let is = |written: &file::Written<bool>| written.as_ref().is_some_and(|it| *it.get_ref());
         let zre = &file.zre;
         self.zre.on = is(&zre.on);
@@ -226,15 +226,15 @@ impl Config {
         if let Some(hosts) = take(file, "zre.join", &zre.join, |hosts: &Vec<String>| {
             hosts.iter().map(|name| host(name)).collect()
         })? {
-            self.zre.join = without_repeats(hosts);
+            self.zre.join = deduplicated(hosts);
         }
         if let Some(groups) = take(file, "zre.carry", &zre.carry, |groups: &Vec<String>| {
             groups.iter().map(|name| group(name)).collect()
         })? {
-            self.zre.carry = without_repeats(groups);
+            self.zre.carry = deduplicated(groups);
         }
         match &file.zmq {
-            // Messages of peers come in by that way.
+            // ZRE peers deliver their messages over ZeroMQ.
             Some(written) if self.zre.is_wanted() && !self.zmq => Err(ConfigError::Value {
                 line: file.line(written),
                 key: "zmq",
@@ -245,7 +245,7 @@ impl Config {
         }
     }
 
-    fn take_relay(&mut self, file: &File) -> Result<(), ConfigError> {
+    fn apply_relay(&mut self, file: &File) -> Result<(), ConfigError> {
         let relay = &file.relay;
         self.relay.on = relay.on.as_ref().is_some_and(|on| *on.get_ref());
         if let Some(peers) = take(file, "relay.peers", &relay.peers, |peers: &Vec<String>| {
@@ -256,7 +256,7 @@ impl Config {
         Ok(())
     }
 
-    fn take_log(&mut self, file: &File) -> Result<(), ConfigError> {
+    fn apply_log(&mut self, file: &File) -> Result<(), ConfigError> {
         if let Some(level) = take(file, "log.level", &file.log.level, |text: &String| {
             ["error", "warn", "info", "debug", "trace", "off"]
                 .contains(&text.as_str())
@@ -289,7 +289,7 @@ impl Config {
         Ok(())
     }
 
-    fn take_flags(&mut self, flags: Overrides) -> Result<(), ConfigError> {
+    fn apply_flags(&mut self, flags: Overrides) -> Result<(), ConfigError> {
         let refused = |key: &'static str, got: String| ConfigError::Value {
             line: 0,
             key,
@@ -312,7 +312,7 @@ impl Config {
             let checked = flags.interfaces.iter().map(|name| {
                 interface(name).ok_or_else(|| refused("interfaces", format!("{name:?}")))
             });
-            self.interfaces = without_repeats(checked.collect::<Result<_, _>>()?);
+            self.interfaces = deduplicated(checked.collect::<Result<_, _>>()?);
         }
         if let Some(ms) = flags.reply_delay_mean_ms {
             let checked = i64::try_from(ms)
@@ -325,7 +325,7 @@ impl Config {
     }
 }
 
-/// The value of a setting, checked; none when it is not written.
+/// Validates a setting with `check`. Returns `None` if the setting is absent.
 fn take<T, U>(
     file: &File,
     key: &'static str,
@@ -374,7 +374,7 @@ fn interface(name: &str) -> Option<String> {
     (fits && clean && name != "." && name != "..").then(|| name.to_owned())
 }
 
-/// The name of a ZRE group.
+/// Validates the name of a ZRE group.
 fn group(name: &str) -> Option<String> {
     let clean = name.bytes().all(|b| b.is_ascii_graphic() || b == b' ');
     ((1..=GROUP_BYTES_MAX).contains(&name.len()) && clean).then(|| name.to_owned())
@@ -388,14 +388,14 @@ fn host(name: &str) -> Option<String> {
     (fits && clean).then(|| name.to_ascii_lowercase())
 }
 
-fn without_repeats(names: Vec<String>) -> Vec<String> {
-    let mut kept = Vec::with_capacity(names.len());
+fn deduplicated(names: Vec<String>) -> Vec<String> {
+    let mut unique = Vec::with_capacity(names.len());
     for name in names {
-        if !kept.contains(&name) {
-            kept.push(name);
+        if !unique.contains(&name) {
+            unique.push(name);
         }
     }
-    kept
+    unique
 }
 
 #[cfg(test)]
@@ -408,7 +408,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_written_is_the_default() {
+    fn empty_file_gives_the_defaults() {
         let config = check("").unwrap();
         assert_eq!(config, Config::new(PathBuf::from("/default")));
         assert_eq!(config.cluster.as_str(), "roundel");
@@ -416,7 +416,7 @@ mod tests {
     }
 
     #[test]
-    fn every_setting_is_taken() {
+    fn every_setting_is_applied() {
         let config = check(
             "name = \"kitchen\"\ncluster = \"home\"\ndata = \"/d\"\n\
              interfaces = [\"eth0\", \"wlan0\", \"eth0\"]\nbind_port = 4000\n\
@@ -453,7 +453,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_out_of_bounds_says_what_is_possible() {
+    fn invalid_value_error_describes_valid_values() {
         for (text, hint) in [
             ("name = \"\"", "at most 63"),
             ("name = \"two words\"", "letters from a to z, digits"),
@@ -491,17 +491,17 @@ mod tests {
             ("log.format = \"xml\"", "\"json\""),
             ("log.file = \"\"", "a file"),
         ] {
-            let said = check(text).unwrap_err().to_string();
-            assert!(said.starts_with("line 1: "), "{text}: {said}");
+            let message = check(text).unwrap_err().to_string();
+            assert!(message.starts_with("line 1: "), "{text}: {message}");
             assert!(
-                said.contains(hint) && said.contains("is not possible"),
-                "{text}: {said}"
+                message.contains(hint) && message.contains("is not possible"),
+                "{text}: {message}"
             );
         }
     }
 
     #[test]
-    fn all_addresses_is_the_same_as_none() {
+    fn unspecified_bind_address_means_all() {
         assert_eq!(check("bind_addr = \"0.0.0.0\"").unwrap().bind_addr, None);
     }
 
@@ -546,9 +546,9 @@ mod tests {
 
     #[test]
     fn both_names_of_the_log_file_are_refused_together() {
-        let said = check("log_file = \"/a\"\nlog.file = \"/b\"\n")
+        let message = check("log_file = \"/a\"\nlog.file = \"/b\"\n")
             .unwrap_err()
             .to_string();
-        assert!(said.contains("keep one of them"), "{said}");
+        assert!(message.contains("keep one of them"), "{message}");
     }
 }

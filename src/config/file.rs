@@ -1,7 +1,8 @@
-//! The configuration file as written: TOML, every setting optional, unknown ones refused.
+//! The configuration file as written: TOML, in which every setting is optional and unknown ones are
+//! refused.
 //!
-//! This module knows names, types and lines; whether a value makes sense is
-//! [`valid`](super::valid). The names follow Round's configuration where Round has them
+//! This module checks names and types, and tracks line numbers. Values are validated by
+//! [`check`](super::check). Names follow Round's configuration where it has the setting
 //! (`bind_port`, `bind_addr`, `cluster`, `log_file`).
 
 use serde::Deserialize;
@@ -10,10 +11,10 @@ use toml::de::{DeTable, DeValue};
 
 use super::ConfigError;
 
-/// A setting with the bytes of the text it came from.
+/// An optional setting, with its byte range in the file.
 pub type Written<T> = Option<Spanned<T>>;
 
-/// Each setting, its section before a dot, and what it takes in words for a person.
+/// Every setting, as `section.name`, with a description of its valid values for error messages.
 pub(super) const SETTINGS: &[(&str, &str)] = &[
     (
         "name",
@@ -138,14 +139,14 @@ pub(super) const SETTINGS: &[(&str, &str)] = &[
     ),
 ];
 
-/// The file as written.
+/// The parsed but unvalidated configuration file.
 #[derive(Clone, Debug, Default, Deserialize)]
 pub struct File {
-    /// What people call the board.
+    /// The board's name.
     pub name: Written<String>,
-    /// The cluster's name.
+    /// The cluster name.
     pub cluster: Written<String>,
-    /// Where the store is.
+    /// The data directory.
     pub data: Written<String>,
     /// The interfaces to use.
     pub interfaces: Written<Vec<String>>,
@@ -154,58 +155,58 @@ pub struct File {
     pub port: Written<i64>,
     /// The address to listen on.
     pub bind_addr: Written<String>,
-    /// Host names clients may use besides literal addresses and the board's own names.
+    /// Host names that clients may use, besides literal addresses and the board's own names.
     pub hosts: Written<Vec<String>>,
-    /// Do without a key.
+    /// Whether to run without a cluster key.
     pub open: Written<bool>,
-    /// Where the cluster's key is.
+    /// The path of the cluster key file.
     pub key_file: Written<String>,
-    /// What a process on the board may do.
+    /// The access scope of processes on the board itself.
     pub loopback: Written<String>,
-    /// SOAP actions may change something.
+    /// Whether SOAP actions may make changes.
     pub soap_writes: Written<bool>,
-    /// Tell phones the board's name.
+    /// Whether to publish the board's name over mDNS, for phones.
     pub mdns: Written<bool>,
     pub httpmu: Written<bool>,
-    /// Answer clients that speak ZeroMQ.
+    /// Whether to serve ZeroMQ clients.
     pub zmq: Written<bool>,
     /// The routing strategy.
     pub structure: Written<String>,
-    /// How the ring is computed, if this board founds it.
+    /// The ring mode, if this board founds the ring.
     pub ring_mode: Written<String>,
-    /// When another board is taken for suspect.
+    /// The failure detector.
     pub detector: Written<String>,
-    /// Absent boards are given up after this, seconds.
+    /// Seconds after which an offline board is removed from the ring.
     pub grace_time_s: Written<i64>,
-    /// What a termination signal means.
+    /// The reaction to a termination signal.
     pub on_terminate: Written<String>,
-    /// Longest hand-over, seconds.
+    /// The timeout for the handoff when leaving, in seconds.
     pub leave_timeout_s: Written<i64>,
-    /// How long every board must have confirmed a removal before nothing is left of it, seconds.
+    /// Seconds for which every board must have confirmed a tombstone before it is collected.
     pub tombstone_age_s: Written<i64>,
-    /// The board that is left of a ring of two takes writes.
+    /// Whether the remaining board of a ring of two accepts writes.
     pub writes_alone: Written<bool>,
-    /// This board runs scripts.
+    /// Whether this board runs scripts.
     pub scripts: Written<bool>,
     pub clock: Written<String>,
     pub consensus: Written<String>,
-    /// Mean of the exponential delay of replies, milliseconds.
+    /// The mean of the exponentially distributed reply delay, in milliseconds.
     pub reply_delay_mean_ms: Written<i64>,
     /// Round's name for `log.file`.
     pub log_file: Written<String>,
-    /// `[ssdp]`.
+    /// The `[ssdp]` section.
     #[serde(default)]
     pub ssdp: Ssdp,
-    /// `[log]`.
+    /// The `[log]` section.
     #[serde(default)]
     pub log: Log,
-    /// `[zre]`.
+    /// The `[zre]` section.
     #[serde(default)]
     pub zre: Zre,
-    /// `[relay]`.
+    /// The `[relay]` section.
     #[serde(default)]
     pub relay: Relay,
-    /// The text, to turn bytes into lines.
+    /// The source text, for converting byte offsets to line numbers.
     #[serde(skip)]
     text: String,
 }
@@ -213,56 +214,56 @@ pub struct File {
 /// `[ssdp]` as written.
 #[derive(Clone, Debug, Default, Deserialize)]
 pub struct Ssdp {
-    /// Hear announcements.
+    /// Whether to receive announcements.
     pub listen: Written<bool>,
-    /// Look for others.
+    /// Whether to search for other boards.
     pub search: Written<bool>,
-    /// Announce this board and answer searches.
+    /// Whether to announce this board and answer searches.
     pub advertise: Written<bool>,
 }
 
 /// `[zre]` as written.
 #[derive(Clone, Debug, Default, Deserialize)]
 pub struct Zre {
-    /// Be a peer on the LAN.
+    /// Whether to be a ZRE peer on the LAN.
     pub on: Written<bool>,
-    /// Tell the LAN so.
+    /// Whether to send beacons.
     pub beacon: Written<bool>,
-    /// The port of beacons.
+    /// The port for beacons.
     pub port: Written<i64>,
-    /// Tell bridges of each other.
+    /// Whether to run an @Once server, which introduces bridges to each other.
     pub server: Written<bool>,
-    /// Servers to join.
+    /// The @Once servers to join as a bridge.
     pub join: Written<Vec<String>>,
-    /// Groups that are carried.
+    /// The groups whose shouts bridges forward.
     pub carry: Written<Vec<String>>,
 }
 
 /// `[relay]` as written.
 #[derive(Clone, Debug, Default, Deserialize)]
 pub struct Relay {
-    /// Keep the message log.
+    /// Whether to keep the message log.
     pub on: Written<bool>,
-    /// Daemons of other makes.
+    /// The addresses of third-party relay daemons.
     pub peers: Written<Vec<String>>,
 }
 
 /// `[log]` as written.
 #[derive(Clone, Debug, Default, Deserialize)]
 pub struct Log {
-    /// The least important level that is logged.
+    /// The lowest level that is logged.
     pub level: Written<String>,
-    /// Lines for people or for machines.
+    /// The log format: text or JSON.
     pub format: Written<String>,
-    /// Where to.
+    /// The log file.
     pub file: Written<String>,
 }
 
 impl File {
-    /// Reads the text of a configuration file; empty text is an empty configuration.
+    /// Parses the text of a configuration file. Empty text is an empty configuration.
     ///
     /// # Errors
-    /// [`ConfigError`] for text that is not TOML, unknown names, values of another type.
+    /// [`ConfigError`] for invalid TOML, an unknown name, or a value of the wrong type.
     pub fn parse(text: &str) -> Result<File, ConfigError> {
         let syntax = |error: toml::de::Error| {
             let line = error.span().map_or(0, |span| line_of(text, span.start));
@@ -275,10 +276,10 @@ impl File {
         let table = DeTable::parse(text).map_err(syntax)?;
         refuse_unknown(text, table.get_ref())?;
         let mut file: File = toml::from_str(text).map_err(|error| {
-            let place = error
+            let setting = error
                 .span()
                 .and_then(|span| setting_at(table.get_ref(), "", span));
-            match place {
+            match setting {
                 Some((key, value)) => wrong_value(text, key, value),
                 None => syntax(error),
             }
@@ -287,30 +288,30 @@ impl File {
         Ok(file)
     }
 
-    /// The line a setting is on, counted from 1.
+    /// Returns a setting's line number, counted from 1.
     pub(super) fn line<T>(&self, written: &Spanned<T>) -> usize {
         line_of(&self.text, written.span().start)
     }
 
-    /// A setting's value as written, shortened to one readable line.
+    /// Returns a setting's value as written, shortened to one readable line.
     pub(super) fn excerpt<T>(&self, written: &Spanned<T>) -> String {
         excerpt(&self.text, written.span())
     }
 }
 
-/// The quotation mark that a word processor put on a line.
+/// Finds a typographic quotation mark on a line, as a word processor would insert it.
 fn curly_quote(text: &str, line: usize) -> Option<char> {
     let line = text.lines().nth(line.checked_sub(1)?)?;
     let code = line.split('#').next().unwrap_or_default();
     code.chars().find(|c| "“”„‟‘’‚«»".contains(*c))
 }
 
-/// What a setting takes; `key` has its section: `log.level`.
+/// Describes the valid values of a setting. `key` includes its section: `log.level`.
 pub(super) fn expected(key: &'static str) -> &'static str {
     SETTINGS
         .iter()
         .find(|(known, _)| *known == key)
-        .map(|(_, takes)| *takes)
+        .map(|(_, description)| *description)
         .expect("every key that is checked is in the table of settings")
 }
 
@@ -326,7 +327,7 @@ fn full_name(section: &str, name: &str) -> String {
     }
 }
 
-/// The line a byte is on, counted from 1.
+/// Returns the line number of a byte offset, counted from 1.
 pub(super) fn line_of(text: &str, byte: usize) -> usize {
     text.as_bytes()[..byte.min(text.len())]
         .iter()
@@ -346,7 +347,7 @@ fn excerpt(text: &str, span: std::ops::Range<usize>) -> String {
     }
 }
 
-/// Walks every key; the first that no section has is refused, with the nearest that it has.
+/// Refuses the first unknown key, and suggests the most similar one of its section.
 fn refuse_unknown(text: &str, table: &DeTable<'_>) -> Result<(), ConfigError> {
     let has = |name: &str| table.keys().find(|key| key.get_ref().as_ref() == name);
     if let (Some(_), Some(alias)) = (has("port"), has("bind_port")) {
@@ -399,7 +400,7 @@ fn refuse_unknown_key(
     })
 }
 
-/// The setting whose value covers `span`, and that value's bytes.
+/// Finds the setting whose value covers `span`, and returns it with the value's byte range.
 fn setting_at(
     table: &DeTable<'_>,
     section: &str,
@@ -444,61 +445,61 @@ mod tests {
     }
 
     #[test]
-    fn quotation_marks_of_a_word_processor_are_named() {
-        let said = refused("open = false\nname = “kitchen”\n");
-        assert!(said.starts_with("line 2: "), "{said}");
+    fn typographic_quotes_are_reported() {
+        let message = refused("open = false\nname = “kitchen”\n");
+        assert!(message.starts_with("line 2: "), "{message}");
         assert!(
-            said.ends_with("“ is no quotation mark here; write \" instead"),
-            "{said}"
+            message.ends_with("“ is no quotation mark here; write \" instead"),
+            "{message}"
         );
     }
 
     #[test]
     fn an_unknown_key_names_the_nearest_and_the_line() {
-        let said = refused("name = \"a\"\n\nclutser = \"home\"\n");
-        assert!(said.starts_with("line 3: 'clutser'"), "{said}");
-        assert!(said.contains("did you mean 'cluster'"), "{said}");
-        let said = refused("[ssdp]\nlisten = true\nadvertize = false\n");
-        assert!(said.starts_with("line 3: 'ssdp.advertize'"), "{said}");
-        assert!(said.contains("'ssdp.advertise'"), "{said}");
+        let message = refused("name = \"a\"\n\nclutser = \"home\"\n");
+        assert!(message.starts_with("line 3: 'clutser'"), "{message}");
+        assert!(message.contains("did you mean 'cluster'"), "{message}");
+        let message = refused("[ssdp]\nlisten = true\nadvertize = false\n");
+        assert!(message.starts_with("line 3: 'ssdp.advertize'"), "{message}");
+        assert!(message.contains("'ssdp.advertise'"), "{message}");
     }
 
     #[test]
-    fn a_key_near_to_nothing_gets_no_guess() {
-        let said = refused("wonderful_flying_machine = 1\n");
+    fn dissimilar_key_gets_no_suggestion() {
+        let message = refused("wonderful_flying_machine = 1\n");
         assert!(
-            said.contains("remove it") && !said.contains("mean"),
-            "{said}"
+            message.contains("remove it") && !message.contains("mean"),
+            "{message}"
         );
     }
 
     #[test]
-    fn a_value_of_another_type_says_what_the_key_takes() {
-        let said = refused("name = \"a\"\nport = \"abc\"\n");
-        assert!(said.starts_with("line 2: port = \"abc\""), "{said}");
-        assert!(said.contains("1 to 65535"), "{said}");
-        let said = refused("[log]\nlevel = 3\n");
-        assert!(said.starts_with("line 2: log.level = 3"), "{said}");
-        let said = refused("interfaces = [\"eth0\", 5]\n");
-        assert!(said.starts_with("line 1: interfaces = "), "{said}");
-        let said = refused("log = 5\n");
-        assert!(said.contains("a section: [log]"), "{said}");
-        let said = refused("name = [\n \"a\",\n]\n");
-        assert!(said.starts_with("line 1: name = [… is"), "{said}");
+    fn wrong_type_error_describes_valid_values() {
+        let message = refused("name = \"a\"\nport = \"abc\"\n");
+        assert!(message.starts_with("line 2: port = \"abc\""), "{message}");
+        assert!(message.contains("1 to 65535"), "{message}");
+        let message = refused("[log]\nlevel = 3\n");
+        assert!(message.starts_with("line 2: log.level = 3"), "{message}");
+        let message = refused("interfaces = [\"eth0\", 5]\n");
+        assert!(message.starts_with("line 1: interfaces = "), "{message}");
+        let message = refused("log = 5\n");
+        assert!(message.contains("a section: [log]"), "{message}");
+        let message = refused("name = [\n \"a\",\n]\n");
+        assert!(message.starts_with("line 1: name = [… is"), "{message}");
     }
 
     #[test]
     fn every_setting_of_the_table_is_read() {
-        for (key, takes) in SETTINGS.iter().filter(|(key, _)| !is_section(key)) {
+        for (key, description) in SETTINGS.iter().filter(|(key, _)| !is_section(key)) {
             let (section, name) = (section_of(key), key.rsplit('.').next().unwrap());
-            let example = takes
+            let example = description
                 .rsplit(": ")
                 .next()
                 .unwrap()
                 .split(';')
                 .next()
                 .unwrap();
-            assert!(example.starts_with(name), "{name}: {takes}");
+            assert!(example.starts_with(name), "{name}: {description}");
             let head = if section.is_empty() {
                 String::new()
             } else {
@@ -521,8 +522,8 @@ mod tests {
     }
 
     #[test]
-    fn a_setting_and_its_other_name_are_refused_together() {
-        let said = refused("port = 1\nbind_port = 2\n");
-        assert!(said.contains("keep one of them"), "{said}");
+    fn setting_and_its_alias_are_refused_together() {
+        let message = refused("port = 1\nbind_port = 2\n");
+        assert!(message.contains("keep one of them"), "{message}");
     }
 }

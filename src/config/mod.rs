@@ -1,67 +1,68 @@
 //! L1: the configuration as written ([`mod@file`]), its checks ([`check`]), and the checked values
 //! ([`valid`]).
 //!
-//! Nothing here reads a file, the environment or a clock: the CLI hands in the text, the flags
-//! and the default data directory, and gets a [`Config`] that cannot be wrong, or a
-//! [`ConfigError`] that says what to write.
+//! This layer reads no file, environment variable or clock. The CLI passes in the text, the flags
+//! and the default data directory. It gets back a valid [`Config`], or a [`ConfigError`] that
+//! explains how to fix the setting.
 
 use std::fmt;
 
 pub mod check;
+pub mod default_name;
 pub mod file;
 pub mod salvage;
-pub mod spoken;
 pub mod valid;
 
 pub use check::Overrides;
+pub use default_name::default_name;
 pub use file::File;
 pub use salvage::Salvage;
-pub use spoken::spoken_name;
 pub use valid::{Config, LogConfig, LogFormat, OnTerminate, SsdpConfig, Structure};
 
-/// Why a configuration is refused; whoever wrote the file is to blame, and nothing was started.
+/// An error in the configuration. The fault is in the user's input, and nothing has been started.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ConfigError {
-    /// The text is not TOML.
+    /// The text is not valid TOML.
     Syntax {
-        /// Counted from 1; 0 when unknown.
+        /// The line number, counted from 1; 0 if unknown.
         line: usize,
-        /// What the parser says.
+        /// The parser's message.
         message: String,
     },
-    /// A key nobody knows.
+    /// A key that is not a known setting.
     UnknownKey {
-        /// Counted from 1.
+        /// The line number, counted from 1.
         line: usize,
-        /// As written, with its section: `ssdp.lissen`.
+        /// The key as written, with its section: `ssdp.lissen`.
         key: String,
-        /// The nearest known key of the same section, when one is near.
+        /// The most similar known key of the same section, if one is close.
         nearest: Option<&'static str>,
     },
-    /// A key and its other name are both given.
+    /// Both a setting and its alias are given.
     Twice {
-        /// Counted from 1.
+        /// The line number, counted from 1.
         line: usize,
         /// The name of the setting.
         key: &'static str,
-        /// Its other name.
+        /// The alias.
         alias: &'static str,
     },
-    /// A value the key cannot take.
+    /// An invalid value for a setting.
     Value {
-        /// Counted from 1; 0 when it did not come from the file.
+        /// The line number, counted from 1; 0 if the value did not come from the file.
         line: usize,
         /// The key, with its section.
         key: &'static str,
         /// The value as written, shortened.
         got: String,
-        /// What it takes, with an example.
+        /// A description of the valid values, with an example.
         expected: &'static str,
     },
 }
 
 impl ConfigError {
-    /// The line of the file, counted from 1; 0: it came from elsewhere, or is unknown.
+    /// Returns the line number, counted from 1, or 0 if it is unknown or the error is not from the
+    /// file.
     pub fn line(&self) -> usize {
         match self {
             ConfigError::Syntax { line, .. }
@@ -71,7 +72,7 @@ impl ConfigError {
         }
     }
 
-    /// What is wrong, without the line.
+    /// Returns the error message, without the line number.
     pub fn reason(&self) -> String {
         match self {
             ConfigError::Syntax { message, .. } => {
@@ -105,3 +106,7 @@ impl fmt::Display for ConfigError {
 }
 
 impl std::error::Error for ConfigError {}
+
+// Released names, kept for programs that use them.
+#[doc(hidden)]
+pub use self::default_name as spoken;

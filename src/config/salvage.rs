@@ -1,11 +1,13 @@
-//! What can be used of a configuration file that is malformed, and what must not be.
+//! Recovers the usable settings from a malformed configuration file.
 //!
-//! A board that nobody can log in to starts all the same, so that it can say what is wrong. Line by
-//! line, what cannot be read is taken out, and each time why is remembered; the settings that
-//! remain hold. Where what was taken out may have been a word on who may do what (text that is not
-//! TOML, a name nobody knows, a value of such a setting), the board is never more open than the
-//! file might have said: it is not `open`, the loopback and SOAP may not write, and without a key
-//! it meets no strangers. Whom it listens to is not narrowed: it must be able to answer.
+//! A board that nobody can log in to has to start anyway, so that it can report the problem.
+//! Invalid lines are removed one by one, each error is recorded, and the remaining settings apply.
+//!
+//! A removed line may have restricted access: invalid TOML, an unknown name, or a bad value for an
+//! access setting. The board is then locked down, so that it is never more open than the file
+//! intended. It is not `open`, loopback and SOAP clients cannot write, and without a cluster key it
+//! does not pair with unknown boards. Its listening addresses are not narrowed, because it must
+//! stay reachable.
 
 use std::ops::Range;
 use std::path::PathBuf;
@@ -17,8 +19,8 @@ use super::{Config, ConfigError, File, Overrides};
 use roundel_base::access::Scope;
 use roundel_base::limit;
 
-/// Settings that say who may reach the board or change something.
-const GUARDS: &[&str] = &[
+/// The settings that control who may reach the board or make changes.
+const ACCESS_SETTINGS: &[&str] = &[
     "bind_addr",
     "cluster",
     "interfaces",
@@ -28,19 +30,19 @@ const GUARDS: &[&str] = &[
     "soap_writes",
 ];
 
-/// A file, less what is wrong with it.
+/// The valid part of a configuration file, and the errors in the rest.
 #[derive(Debug)]
 pub struct Salvage {
-    /// The settings that hold.
+    /// The valid settings.
     pub file: File,
-    /// Why others do not, in the order they were found.
+    /// The errors of the removed settings, in the order in which they were found.
     pub errors: Vec<ConfigError>,
-    /// What was taken out may have been a word on who may do what.
+    /// Whether a removed line may have restricted access, so that the board must be locked down.
     pub is_doubtful: bool,
 }
 
 impl Salvage {
-    /// Of the text of a file.
+    /// Recovers the valid settings from the text of a file.
     pub fn of(text: &str) -> Self {
         let mut text = text.to_owned();
         let mut salvage = Salvage {
@@ -57,10 +59,10 @@ impl Salvage {
                 Err(error) => error,
             };
             salvage.is_doubtful |= match &error {
-                ConfigError::Value { key, .. } => GUARDS.contains(key),
+                ConfigError::Value { key, .. } => ACCESS_SETTINGS.contains(key),
                 _ => true,
             };
-            let rest = without(&text, error.line());
+            let rest = blank_setting(&text, error.line());
             salvage.errors.push(error);
             match rest {
                 Some(rest) if salvage.errors.len() < limit::CONFIG_PROBLEMS_MAX => text = rest,
@@ -72,7 +74,7 @@ impl Salvage {
         }
     }
 
-    /// Of a file that cannot be read at all.
+    /// Returns the result for a file that cannot be read at all.
     pub fn of_nothing() -> Self {
         Salvage {
             file: File::default(),
@@ -83,7 +85,7 @@ impl Salvage {
 }
 
 impl Config {
-    /// Makes the board no more open than a file with other words in it could have.
+    /// Locks the board down, so that it is no more open than any other file could have made it.
     pub fn close(&mut self) {
         self.open = false;
         self.soap_writes = false;
@@ -92,9 +94,9 @@ impl Config {
     }
 }
 
-/// The text with a line blank, and those the same setting goes on in; every other line keeps its
-/// number. None: there is nothing on it.
-fn without(text: &str, line: usize) -> Option<String> {
+/// Blanks a line and the continuation lines of its setting, and keeps all other line numbers.
+/// Returns `None` if the line is already blank.
+fn blank_setting(text: &str, line: usize) -> Option<String> {
     let starts: Vec<usize> = std::iter::once(0)
         .chain(text.match_indices('\n').map(|(at, _)| at + 1))
         .collect();
@@ -107,15 +109,15 @@ fn without(text: &str, line: usize) -> Option<String> {
         .iter()
         .position(|byte| *byte == b'\n');
     let end = break_at.map_or(text.len(), |at| last + at);
-    let gone = &text[start..end];
-    if gone.trim().is_empty() {
+    let removed = &text[start..end];
+    if removed.trim().is_empty() {
         return None;
     }
-    let blank = "\n".repeat(gone.matches('\n').count());
+    let blank = "\n".repeat(removed.matches('\n').count());
     Some(format!("{}{blank}{}", &text[..start], &text[end..]))
 }
 
-/// The bytes of the value that begins on a line, or whose name does.
+/// Returns the byte range of the value whose name or start is on `line`.
 fn setting_on(text: &str, table: &DeTable<'_>, line: usize) -> Option<Range<usize>> {
     table.iter().find_map(|(key, value)| {
         let inner = match value.get_ref() {
@@ -141,14 +143,14 @@ mod tests {
     }
 
     #[test]
-    fn a_whole_file_is_used_whole() {
+    fn valid_file_is_used_in_full() {
         let salvage = Salvage::of("name = \"a\"\nopen = true\n");
         assert!(salvage.errors.is_empty() && !salvage.is_doubtful);
         assert!(checked(&salvage).open);
     }
 
     #[test]
-    fn each_error_has_its_line_and_the_other_settings_hold() {
+    fn each_error_has_its_line_and_other_settings_apply() {
         let text = "name = \"kitchen\"\nport 5\nclutser = \"x\"\ncluster = \"home\"\n\
                     grace_time_s = 0\nhosts = [\n  \"a b\",\n  \"c\",\n]\nkey_file = \"/k\"\n\
                     [log]\nlevel = 3\nformat = \"json\"\n";
@@ -164,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_may_be_a_word_on_access_casts_doubt() {
+    fn only_possible_access_settings_cause_a_lockdown() {
         for text in [
             "port = \"x\"",
             "name = 5",
@@ -190,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_of_nothing_but_errors_is_not_used() {
+    fn file_with_too_many_errors_is_not_used() {
         let text = "a b\n".repeat(100) + "name = \"kitchen\"\nopen = true\n";
         let salvage = Salvage::of(&text);
         assert_eq!(salvage.errors.len(), limit::CONFIG_PROBLEMS_MAX);
@@ -199,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn any_text_ends_in_settings_that_can_be_checked() {
+    fn any_text_yields_valid_settings() {
         let pieces = [
             "[",
             "]",
@@ -240,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn closed_is_closed() {
+    fn close_removes_all_unauthenticated_writes() {
         let file = File::parse("open = true\nsoap_writes = true\n").unwrap();
         let mut config = Config::check(&file, Overrides::default(), PathBuf::new()).unwrap();
         assert!(config.pairs);

@@ -1,4 +1,4 @@
-//! The checked configuration, on which the rest of the program relies.
+//! The validated configuration, on which the rest of the program relies.
 //!
 //! A board needs no file and no flags: [`Config::new`] has the defaults.
 
@@ -13,190 +13,196 @@ use roundel_base::member::RingMode;
 use roundel_base::problem::Problem;
 use roundel_base::strong::Election;
 
-/// The port when none is set; the next free one when it is taken.
+/// The default port. If it is in use, the board takes the next free one.
 pub const PORT_DEFAULT: u16 = 38_400;
 /// The port of ZRE's beacons (ZeroMQ RFC 36).
 pub const ZRE_PORT_DEFAULT: u16 = 5_670;
-/// The cluster's name when none is set.
+/// The default cluster name.
 pub const CLUSTER_DEFAULT: &str = "roundel";
 
-/// Everything a board is told before it starts.
+/// All settings of a board, fixed before it starts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Config {
-    /// What people call the board; none: [`spoken_name`](super::spoken_name) of its id.
+    /// The board's name; `None` uses the [`default_name`](fn@super::default_name) of its id.
     pub name: Option<Name>,
-    /// Only boards of one cluster name meet.
+    /// The cluster name. Only boards with the same one form a ring.
     pub cluster: Name,
     /// The directory of the store and the identity key.
     pub data: PathBuf,
-    /// The interfaces to use; empty: every one that looks like a LAN.
+    /// The interfaces to use; if empty, every one that looks like a LAN.
     pub interfaces: Vec<String>,
-    /// TCP and UDP; none: [`PORT_DEFAULT`] or the next free one.
+    /// The TCP and UDP port; `None` is [`PORT_DEFAULT`] or the next free one.
     pub port: Option<u16>,
-    /// The address to listen on; none: all.
+    /// The address to listen on; `None` is all addresses.
     pub bind_addr: Option<IpAddr>,
-    /// Host names clients may use besides literal addresses and the board's own names; lower case.
+    /// Host names that clients may use, besides literal addresses and the board's own names. Lower
+    /// case.
     pub hosts: Vec<String>,
-    /// The cluster has no key: whoever is on the LAN may join, read and write.
+    /// Whether the ring has no cluster key, so that anybody on the LAN may join, read and write.
     pub open: bool,
-    /// The file the cluster's key is read from at start; none: the data directory's, if any.
+    /// The file that the cluster key is read from at startup; `None` is the one in the data
+    /// directory, if any.
     pub key_file: Option<PathBuf>,
-    /// What a process on the board itself may do without credentials.
+    /// The access scope of processes on the board itself that present no credentials.
     pub loopback: Scope,
-    /// SOAP actions may change something.
+    /// Whether SOAP actions may make changes.
     pub soap_writes: bool,
-    /// Answer for `NAME.local` and `roundel.local`, and lead port 80 to the page.
+    /// Whether to answer mDNS for `NAME.local` and `roundel.local`, and direct port 80 to the web
+    /// page.
     pub mdns: bool,
-    /// Answer questions that are sent to all boards of the cluster at once.
+    /// Whether to answer multicast HTTP requests, which go to all boards of the cluster at once.
     pub httpmu: bool,
-    /// Answer clients that speak ZeroMQ on the board's port.
+    /// Whether to serve ZeroMQ clients on the board's port.
     pub zmq: bool,
     /// The routing strategy.
     pub structure: Structure,
-    /// How the ring is computed, if this board founds it.
+    /// The ring mode, if this board founds the ring.
     pub ring_mode: RingMode,
-    /// Answers tell what this board knew of others (`vts`).
+    /// Whether replies include this board's vector timestamp (`vts`).
     pub vector_clock: bool,
-    /// What this board does as a candidate for the lead of the strong keys.
+    /// The election algorithm that this board uses as a candidate for leader of the strong keys.
     pub consensus: Election,
-    /// When another board is taken for suspect.
+    /// The failure detector.
     pub detector: Suspicion,
-    /// A board absent for this long is given up, if a majority of the roster says so.
+    /// A board that has been offline this long is removed, if a majority of the roster votes for
+    /// it.
     pub grace_time: Duration,
-    /// What SIGTERM means.
+    /// The reaction to SIGTERM.
     pub on_terminate: OnTerminate,
-    /// Longest hand-over before the board stops anyway.
+    /// The timeout for the handoff, after which the board stops anyway.
     pub leave_timeout: Duration,
-    /// Of a ring of two, the board that is left takes writes by itself.
+    /// Whether the remaining board of a ring of two accepts writes on its own.
     pub writes_alone: bool,
-    /// This board runs what is defined in JavaScript.
+    /// Whether this board runs the ring's JavaScript definitions.
     pub scripts: bool,
     /// How long every board must have confirmed a tombstone before it is collected.
     pub tombstone_age: Duration,
-    /// Mean of the exponential delay of replies; zero: none.
+    /// The mean of the exponentially distributed reply delay; zero disables it.
     pub reply_delay_mean: Duration,
-    /// Discovery.
+    /// The settings for discovery.
     pub ssdp: SsdpConfig,
-    /// Peers that speak ZRE.
+    /// The settings for ZRE peers.
     pub zre: ZreConfig,
-    /// The message log.
+    /// The settings for the message log.
     pub relay: RelayConfig,
-    /// Logs.
+    /// The settings for logging.
     pub log: LogConfig,
-    /// A key that cannot be used does not stop the start.
+    /// Whether the board starts even if its cluster key is unusable.
     pub tolerant: bool,
-    /// Without any key it opens the pairing window; else it draws a key that nobody else gets.
+    /// Whether a board without a cluster key opens the pairing window. Otherwise it generates a key
+    /// that it shares with no other board.
     pub pairs: bool,
-    /// What is wrong with what this was made of; only with `tolerant`.
+    /// The problems found while loading this configuration; only with `tolerant`.
     pub problems: Vec<Problem>,
-    /// While this file is there the machine's clock is a guess: it stood while the power was off.
+    /// While this file exists the wall clock is only a guess, because it stood still while the
+    /// power was off.
     pub guessed_clock: Option<PathBuf>,
-    /// The code that is written on the card this board runs from.
+    /// The file with the owner code, on the SD card that this board runs from.
     pub owner_code: Option<PathBuf>,
 }
 
-/// How a board finds others over SSDP.
+/// The settings for discovering other boards over SSDP.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SsdpConfig {
-    /// Hear announcements.
+    /// Whether to receive announcements.
     pub listen: bool,
-    /// Look for others.
+    /// Whether to search for other boards.
     pub search: bool,
-    /// Announce this board and answer searches.
+    /// Whether to announce this board and answer searches.
     pub advertise: bool,
 }
 
-/// What the board does among ZRE peers.
+/// The settings for the board's role among ZRE peers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ZreConfig {
-    /// It is a peer on the LAN.
+    /// Whether the board is a ZRE peer on the LAN.
     pub on: bool,
-    /// It sends beacons there.
+    /// Whether the board sends beacons on the LAN.
     pub beacon: bool,
-    /// Their port.
+    /// The port for beacons.
     pub port: u16,
-    /// It tells bridges of @Once where the others are.
+    /// Whether the board runs an @Once server, which introduces bridges to each other.
     pub server: bool,
-    /// Hosts with such a server, which this board joins as a bridge.
+    /// The hosts of the @Once servers that this board joins as a bridge.
     pub join: Vec<String>,
-    /// Groups whose shouts bridges carry.
+    /// The groups whose shouts bridges forward.
     pub carry: Vec<String>,
 }
 
 impl ZreConfig {
-    /// Any of it is wanted.
+    /// Returns whether any ZRE feature is enabled.
     pub fn is_wanted(&self) -> bool {
         self.on || self.is_wide()
     }
 
-    /// It has a part in the wide network of @Once.
+    /// Returns whether the board is a server or a bridge in the wide-area network of @Once.
     pub fn is_wide(&self) -> bool {
         self.server || !self.join.is_empty()
     }
 }
 
-/// The message log.
+/// The settings for the message log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RelayConfig {
-    /// It is kept.
+    /// Whether the board keeps the message log.
     pub on: bool,
-    /// Daemons of other makes that have a part in it.
+    /// The addresses of third-party relay daemons that take part in the log.
     pub peers: Vec<IpAddr>,
 }
 
-/// Where logs go and what is in them.
+/// The destination, level and format of the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogConfig {
     /// `error`, `warn`, `info`, `debug`, `trace` or `off`; RUST_LOG overrides it.
     pub level: String,
-    /// For people or for machines.
+    /// Text or JSON.
     pub format: LogFormat,
-    /// None: standard error.
+    /// The log file; `None` is standard error.
     pub file: Option<PathBuf>,
 }
 
-/// How a log line looks.
+/// The format of log lines.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LogFormat {
-    /// For people.
+    /// Human-readable text.
     Text,
-    /// One JSON object a line.
+    /// One JSON object per line.
     Json,
 }
 
 /// The routing strategy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Structure {
-    /// Chord's fingers.
+    /// Chord's finger table.
     Chord,
     /// Neighbours addressed as +1, +2, ….
     Mesh,
-    /// What the method `structure` of the program answers.
+    /// The result of the program's `structure` method.
     Script,
 }
 
-/// When another board is taken for suspect.
+/// The failure detector, which decides when another board is suspected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Suspicion {
-    /// After an unanswered probe.
+    /// SWIM: after an unanswered probe.
     Swim,
-    /// When it is silent for longer than its past makes likely.
+    /// Phi accrual: when the board has been silent for longer than its history makes likely.
     Phi,
-    /// When the method `suspect` of the program says so.
+    /// When the program's `suspect` method decides so.
     Script,
 }
 
-/// What a termination signal means to the ring.
+/// The board's reaction to a termination signal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OnTerminate {
-    /// Hand everything over and leave the roster.
+    /// Hand off all data and leave the roster.
     Leave,
-    /// Stop and keep the place in the roster: the board will be back.
+    /// Stop, but stay in the roster, because the board will be back.
     Stop,
 }
 
 impl Config {
-    /// What a board without a file and without flags does.
+    /// Returns the defaults, as for a board without a file or flags.
     pub fn new(data: PathBuf) -> Self {
         Config {
             name: None,
@@ -254,13 +260,13 @@ impl Config {
         }
     }
 
-    /// A termination signal means to leave the ring.
+    /// Returns whether a termination signal makes the board leave the ring.
     pub fn leaves(&self) -> bool {
         self.on_terminate == OnTerminate::Leave
     }
 
-    /// The effective settings, for `get_node_config`: the names and shapes of the file, `null`
-    /// where the board decides by itself.
+    /// Returns the effective settings for `get_node_config`, with the file's names and structure.
+    /// `null` marks a setting that the board chooses itself.
     pub fn to_json(&self) -> serde_json::Value {
         serde_json::json!({
             "name": self.name,
@@ -317,7 +323,7 @@ impl Config {
 }
 
 impl Structure {
-    /// The word of the configuration.
+    /// Returns the value as it is written in the configuration file.
     pub fn as_str(self) -> &'static str {
         match self {
             Structure::Chord => "chord",
@@ -334,7 +340,7 @@ impl Structure {
 }
 
 impl Suspicion {
-    /// The word of the configuration.
+    /// Returns the value as it is written in the configuration file.
     pub fn as_str(self) -> &'static str {
         match self {
             Suspicion::Swim => "swim",
@@ -351,7 +357,7 @@ impl Suspicion {
 }
 
 impl OnTerminate {
-    /// The word of the configuration.
+    /// Returns the value as it is written in the configuration file.
     pub fn as_str(self) -> &'static str {
         match self {
             OnTerminate::Leave => "leave",

@@ -1,12 +1,12 @@
-//! Where the node's keys and its access state come from, and what callers are judged by.
+//! Determines the node's cluster key and access state at startup, and builds its access policy.
 //!
-//! A key is that of the file the configuration names, else `cluster.key` in the data directory,
-//! else the one in the keyring. A board without any draws one and pairs, and its cluster trusts the
-//! LAN until the owner confirms the key.
+//! The cluster key comes from the file that the configuration names, else from `cluster.key` in the
+//! data directory, else from the keyring. A board without one generates a key and pairs, and its
+//! ring trusts the LAN until the owner confirms the key.
 //!
-//! A file that cannot be used stops the start, unless the configuration is tolerant. Then the board
-//! has what its owner has confirmed and the other files say; without that the key is withheld: it
-//! is in a ring of its own that nobody else can enter, never in one that trusts the LAN.
+//! An unusable file stops the start, unless the configuration is tolerant. The board then uses what
+//! its owner has confirmed and what the other files hold. Failing that, the key is withheld: the
+//! board forms a ring of its own that no other board can join, never one that trusts the LAN.
 
 use std::io::Read;
 use std::net::IpAddr;
@@ -25,25 +25,24 @@ use roundel_base::problem::Problem;
 use roundel_base::sync::{read_lock, write_lock};
 use roundel_base::time::UNSET_BELOW_MS;
 use roundel_config::Config;
-use roundel_proto::keyring::{Kept, Origin};
+use roundel_proto::keyring::{Origin, StoredKeyring};
 use roundel_proto::ssdp::link::Prefix;
 use roundel_runtime::datadir::DataDir;
 use roundel_runtime::driver::Clock;
 use roundel_runtime::keyring;
-use roundel_service::http::caller::{Entrance, Keys};
+use roundel_service::http::caller::{AccessPolicy, Keys};
 
-/// The key's file in the data directory.
+/// The name of the key file in the data directory.
 const KEY_FILE: &str = "cluster.key";
-const NEXT_OF_KEYRING: &str = "put that right and restart the board; until then it lets no \
+const KEYRING_REMEDY: &str = "put that right and restart the board; until then it lets no \
                                stranger in and keeps no new key";
 
-/// Where the board's keys come from at this start: the configuration, its keyring, a key in a
-/// file, or nowhere, which opens the pairing window if `pairs`. With it, what is wrong with them
-/// though the start goes on.
+/// Determines the source of the board's keys: the configuration, its keyring, a key file, or none,
+/// which opens the pairing window if `pairs`. Also returns the problems that did not stop the
+/// start.
 ///
 /// # Errors
-/// [`RunError`], of a file that cannot be used; of the medium only, if the configuration is
-/// tolerant.
+/// [`RunError`] if a file is unusable. With a tolerant configuration, only for disk errors.
 pub(super) fn origin(
     directory: &DataDir,
     config: &Config,
@@ -56,7 +55,7 @@ pub(super) fn origin(
     };
     let mut problems = Vec::new();
     if let (true, Some(path)) = (config.open, &path) {
-        suffer(
+        tolerate(
             config,
             &mut problems,
             KeyFileError::Open(path.clone()).into(),
@@ -75,28 +74,28 @@ pub(super) fn origin(
         match read_key(&path) {
             Ok(key) => given = Some(key),
             Err(error) => {
-                suffer(config, &mut problems, error.into())?;
+                tolerate(config, &mut problems, error.into())?;
                 withheld = true;
             }
         }
     }
     let mut salvaged_privacy = Privacy::default();
-    let mut kept = match kept(directory) {
-        Ok(kept) => kept,
+    let mut stored = match stored(directory) {
+        Ok(stored) => stored,
         Err(error) => {
-            suffer(config, &mut problems, error)?;
+            tolerate(config, &mut problems, error)?;
             withheld = true;
             salvaged_privacy = salvage_privacy(directory);
             None
         }
     };
-    if withheld && kept.as_ref().is_some_and(|kept| kept.confirmed) {
-        // The owner's own word stands where a file says nothing.
+    if withheld && stored.as_ref().is_some_and(|stored| stored.confirmed) {
+        // A keyring that the owner confirmed remains valid when the key file is unusable.
         withheld = false;
     } else if withheld {
-        kept = None;
+        stored = None;
     }
-    let none = kept.is_none() && given.is_none();
+    let none = stored.is_none() && given.is_none();
     let origin = Origin {
         open: false,
         window: match pairs && !withheld {
@@ -104,36 +103,37 @@ pub(super) fn origin(
             false => Duration::ZERO,
         },
         withheld: withheld || (none && !pairs),
-        kept_ago: kept
+        kept_ago: stored
             .as_ref()
             .and_then(|_| age(config, &keyring::path(directory))),
-        kept,
+        kept: stored,
         given,
         salvaged_privacy,
     };
     Ok((origin, problems))
 }
 
-/// How long ago a file was written, the time among it that this machine was off. None: its clock
-/// cannot tell, as it is not set or behind the file.
+/// Returns the time since a file was written, including time while this machine was off. Returns
+/// `None` if the clock is not set, or is behind the file.
 fn age(config: &Config, path: &Path) -> Option<Duration> {
     let written = std::fs::metadata(path).and_then(|it| it.modified()).ok()?;
     let ago = SystemTime::now().duration_since(written).ok()?;
     is_clock_set(config.guessed_clock.as_deref()).then_some(ago)
 }
 
-/// Whether this machine's clock tells the time: not where it says a year of long ago, nor while the
-/// file is there by which start scripts say that it goes on from when the power went.
+/// Returns whether this machine's clock is set. It is not if it shows a year long past, or while
+/// the file `guessed` exists, with which start scripts mark a clock that resumed from the last
+/// power-off.
 fn is_clock_set(guessed: Option<&Path>) -> bool {
     let now = SystemTime::now().duration_since(UNIX_EPOCH);
     let is_recent = now.is_ok_and(|now| now >= Duration::from_millis(UNSET_BELOW_MS));
     is_recent && !guessed.is_some_and(Path::exists)
 }
 
-fn kept(directory: &DataDir) -> Result<Option<Kept>, RunError> {
+fn stored(directory: &DataDir) -> Result<Option<StoredKeyring>, RunError> {
     let text = keyring::read(directory)?;
-    let kept = text.map(|text| Kept::from_text(&text)).transpose();
-    kept.map_err(|source| RunError::Keyring {
+    let stored = text.map(|text| StoredKeyring::from_text(&text)).transpose();
+    stored.map_err(|source| RunError::Keyring {
         path: keyring::path(directory).display().to_string(),
         source,
     })
@@ -143,25 +143,25 @@ fn kept(directory: &DataDir) -> Result<Option<Kept>, RunError> {
 fn salvage_privacy(directory: &DataDir) -> Privacy {
     let mut bytes = Vec::new();
     if let Ok(file) = std::fs::File::open(keyring::path(directory)) {
-        // Whatever was read before an error is used.
+        // Any bytes read before an error are used.
         let _ = file.take(limit::KEYRING_BYTES_MAX).read_to_end(&mut bytes);
     }
-    Kept::privacy_in(&String::from_utf8_lossy(&bytes))
+    StoredKeyring::privacy_in(&String::from_utf8_lossy(&bytes))
 }
 
-/// Goes on with a problem where the configuration is tolerant of it.
-fn suffer(config: &Config, problems: &mut Vec<Problem>, error: RunError) -> Result<(), RunError> {
+/// Records `error` as a problem if the configuration tolerates it, and returns it otherwise.
+fn tolerate(config: &Config, problems: &mut Vec<Problem>, error: RunError) -> Result<(), RunError> {
     let problem = match &error {
-        _ if !config.tolerant || error.is_of_medium() => return Err(error),
+        _ if !config.tolerant || error.is_disk_error() => return Err(error),
         RunError::Key(error) => error.problem(),
         RunError::Keyring { path, source } => {
-            Problem::of_file(path, None, &source.to_string(), NEXT_OF_KEYRING)
+            Problem::of_file(path, None, &source.to_string(), KEYRING_REMEDY)
         }
         RunError::KeyringFile(error) => Problem {
             file: None,
             line: None,
             reason: error.to_string(),
-            remedy: NEXT_OF_KEYRING.to_owned(),
+            remedy: KEYRING_REMEDY.to_owned(),
         },
         _ => return Err(error),
     };
@@ -169,36 +169,36 @@ fn suffer(config: &Config, problems: &mut Vec<Problem>, error: RunError) -> Resu
     Ok(())
 }
 
-/// The addresses on this board's links, as discovery last saw them.
+/// The address prefixes of this board's links, as discovery last saw them.
 #[derive(Clone, Debug, Default)]
 pub(super) struct OnLink(Arc<RwLock<Vec<Prefix>>>);
 
 impl OnLink {
-    /// To be told at each change.
+    /// Replaces the prefixes. Must be called at each change.
     pub(super) fn set(&self, prefixes: Vec<Prefix>) {
         *write_lock(&self.0) = prefixes;
     }
 
-    fn has(&self, address: IpAddr) -> bool {
+    fn contains(&self, address: IpAddr) -> bool {
         let prefixes = read_lock(&self.0);
         prefixes.iter().any(|prefix| prefix.contains(address))
     }
 }
 
-/// What callers are judged by.
-pub(super) fn entrance(
+/// Builds the access policy.
+pub(super) fn access_policy(
     config: &Config,
     keys: watch::Receiver<Arc<Keys>>,
     on_link: &OnLink,
     clock: Clock,
-) -> Entrance {
+) -> AccessPolicy {
     let on_link = on_link.clone();
     let guessed = config.guessed_clock.clone();
-    Entrance {
+    AccessPolicy {
         keys,
         loopback: config.loopback,
         soap_writes: config.soap_writes,
-        on_link: Arc::new(move |address| on_link.has(address)),
+        on_link: Arc::new(move |address| on_link.contains(address)),
         now: Arc::new(move || clock.now()),
         is_clock_set: Arc::new(move || is_clock_set(guessed.as_deref())),
     }
@@ -209,7 +209,8 @@ mod tests {
     use super::*;
     use roundel_security::key::{ClusterKey, Keyring};
 
-    /// What a tolerant board finds in its data directory with these files.
+    /// Returns the key origin and the problems of a tolerant board with these files in its data
+    /// directory.
     fn found(files: &[(&str, &str)], set: impl Fn(&mut Config)) -> (Origin, Vec<Problem>) {
         let temp = tempfile::tempdir().unwrap();
         let directory = DataDir::lock(temp.path()).unwrap();
@@ -234,19 +235,19 @@ mod tests {
         ClusterKey::new(3, [7; 32])
     }
 
-    fn kept(confirmed: bool) -> String {
-        let kept = Kept {
+    fn stored(confirmed: bool) -> String {
+        let stored = StoredKeyring {
             keyring: Keyring::new(key()),
             confirmed,
             revoked: vec![],
             lineage: None,
             privacy: Privacy::default(),
         };
-        kept.to_text().to_string()
+        stored.to_text().to_string()
     }
 
     #[test]
-    fn no_key_file_pairs_and_one_that_is_no_key_never_does() {
+    fn missing_key_file_pairs_and_invalid_one_does_not() {
         let (fresh, problems) = found(&[], |_| ());
         assert!(!fresh.withheld && problems.is_empty());
         assert_eq!(fresh.window, limit::PAIRING_TIME);
@@ -268,7 +269,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_file_that_is_named_and_not_there_withholds_the_key() {
+    fn missing_configured_key_file_withholds_the_key() {
         let missing = |config: &mut Config| config.key_file = Some("/nowhere/cluster.key".into());
         let (origin, problems) = found(&[], missing);
         assert!(origin.withheld && origin.window.is_zero());
@@ -280,17 +281,18 @@ mod tests {
     }
 
     #[test]
-    fn confirmed_keyring_stands_where_the_file_says_nothing() {
-        let (origin, problems) = found(&[(KEY_FILE, "x"), ("keyring", &kept(true))], |_| ());
+    fn confirmed_keyring_is_used_when_the_key_file_is_invalid() {
+        let (origin, problems) = found(&[(KEY_FILE, "x"), ("keyring", &stored(true))], |_| ());
         assert!(!origin.withheld && problems.len() == 1);
         assert_eq!(origin.kept.unwrap().keyring.current, key());
-        // One that trusted the LAN does not, when its owner has tried to close it.
-        let (origin, _) = found(&[(KEY_FILE, "x"), ("keyring", &kept(false))], |_| ());
+        // An unconfirmed keyring, which trusted the LAN, is not used once the owner has supplied a
+        // key file.
+        let (origin, _) = found(&[(KEY_FILE, "x"), ("keyring", &stored(false))], |_| ());
         assert!(origin.withheld && origin.kept.is_none());
     }
 
     #[test]
-    fn damaged_keyring_leaves_the_key_of_the_file_and_is_not_overwritten() {
+    fn damaged_keyring_falls_back_to_the_key_file_and_is_not_overwritten() {
         let files = [
             (KEY_FILE, key().to_text()),
             ("keyring", "rubbish".to_owned()),
@@ -316,7 +318,7 @@ mod tests {
     }
 
     #[test]
-    fn open_beside_a_key_is_not_open() {
+    fn key_file_overrides_open() {
         let text = key().to_text();
         let (origin, problems) = found(&[(KEY_FILE, &text)], |config| config.open = true);
         assert!(!origin.open && !origin.withheld && problems.len() == 1);
@@ -324,7 +326,7 @@ mod tests {
     }
 
     #[test]
-    fn a_clock_that_goes_on_from_when_the_power_went_tells_no_age() {
+    fn guessed_clock_gives_no_file_age() {
         let temp = tempfile::tempdir().unwrap();
         let mark = temp.path().join("clock-guessed");
         let mut config = Config::new(temp.path().to_owned());
@@ -337,10 +339,12 @@ mod tests {
     }
 
     #[test]
-    fn a_doubtful_configuration_founds_no_ring_with_strangers() {
+    fn board_that_may_not_pair_opens_no_pairing_window() {
         let (origin, _) = found(&[], |config| config.pairs = false);
         assert!(origin.withheld && origin.window.is_zero());
-        let (origin, _) = found(&[("keyring", &kept(false))], |config| config.pairs = false);
+        let (origin, _) = found(&[("keyring", &stored(false))], |config| {
+            config.pairs = false
+        });
         assert!(!origin.withheld && origin.kept.is_some() && origin.window.is_zero());
     }
 }

@@ -1,7 +1,8 @@
-//! Which port and which addresses the node listens on.
+//! Chooses and binds the port and the addresses on which the node listens.
 //!
-//! TCP and UDP share one number. Without a port in the configuration it is 38400 or the next
-//! that is free for both. With only loopback interfaces named nothing but loopback is bound.
+//! TCP and UDP use the same port number. Unless the configuration sets a port, it is 38400 or the
+//! next one that is free for both. If only loopback interfaces are configured, only loopback is
+//! bound.
 
 use std::io::{self, Read, Write};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, TcpStream};
@@ -14,36 +15,37 @@ use roundel_config::valid::PORT_DEFAULT;
 use roundel_runtime::door;
 use roundel_runtime::udp::Sockets;
 
-/// Whoever has the port says within this whether it is a board.
-const ANSWER_TIME_MAX: Duration = Duration::from_millis(500);
-const ANSWER_BYTES_MAX: u64 = 4_096;
-/// Where browsers look for a page.
-const PORT_OF_PAGES: u16 = 80;
-/// Ports tried after the first.
+/// The timeout of the probe that checks whether a port is held by a board.
+const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
+const PROBE_BYTES_MAX: u64 = 4_096;
+/// The port that browsers use when a URL names none.
+const HTTP_PORT_DEFAULT: u16 = 80;
+/// The number of ports to try, starting at the default.
 const PORTS_TRIED_MAX: u16 = 200;
-/// Connections the system queues before they are accepted (as far as it allows): one that finds no
-/// place in the queue waits a second.
+/// The listen backlog, as far as the system allows it. A connection that finds it full waits a
+/// second.
 const BACKLOG: i32 = 4_096;
 
-/// Linux remembers an ended connection for a minute.
-const LEFT_OVER_TIME: Duration = Duration::from_secs(65);
-const LOOK_TIME: Duration = Duration::from_millis(250);
-/// The state of such a connection in the kernel's tables.
+/// The longest wait for closed connections to release a port. Linux keeps them for a minute.
+const TIME_WAIT_MAX: Duration = Duration::from_secs(65);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// The TIME_WAIT state in the kernel's connection tables.
 const TIME_WAIT: &str = "06";
 
 /// The sockets of a node.
 pub struct Bound {
-    /// IPv4, and IPv6 where there is any.
+    /// The TCP listeners: IPv4, and IPv6 where available.
     pub listeners: Vec<TcpListener>,
-    /// Port 80, which leads to the page; none where it is not this board's to have.
+    /// Listeners on port 80, which redirect to the web page. Empty if the board cannot or should
+    /// not bind it.
     pub page: Vec<TcpListener>,
-    /// The same port.
+    /// The UDP sockets, on the same port as `listeners`.
     pub datagrams: Sockets,
-    /// A first address of this board; loopback until discovery knows better.
+    /// The board's initial address; loopback until discovery finds a better one.
     pub endpoint: SocketAddr,
 }
 
-/// Where the configuration has the node listen.
+/// Returns the address on which the node listens, according to the configuration.
 fn address(config: &Config) -> IpAddr {
     let loopback =
         !config.interfaces.is_empty() && config.interfaces.iter().all(|name| name == "lo");
@@ -54,27 +56,27 @@ fn address(config: &Config) -> IpAddr {
     }
 }
 
-/// Waits while the port that the owner chose is held by connections that have ended. Linux lends
-/// such ports to clients, and refuses them to listeners for a minute after.
+/// Waits while the configured port is held by closed connections. Linux assigns such ports to
+/// clients as ephemeral ports, and refuses them to listeners for a minute afterwards.
 pub fn wait_for_port(config: &Config) {
     let Some(port) = config.port else { return };
     let at = SocketAddr::new(address(config), port);
     let is_refused = || listen(at).is_err_and(|error| error.kind() == io::ErrorKind::AddrInUse);
     let start = Instant::now();
-    let mut is_told = false;
-    while is_refused() && is_left_over(port) && start.elapsed() < LEFT_OVER_TIME {
-        if !std::mem::replace(&mut is_told, true) {
+    let mut has_warned = false;
+    while is_refused() && is_in_time_wait(port) && start.elapsed() < TIME_WAIT_MAX {
+        if !std::mem::replace(&mut has_warned, true) {
             tracing::warn!(
                 port,
                 "a connection that has ended holds the port for a minute: waits"
             );
         }
-        std::thread::sleep(LOOK_TIME);
+        std::thread::sleep(POLL_INTERVAL);
     }
 }
 
-/// Nothing holds the port but what waits for late packets.
-fn is_left_over(port: u16) -> bool {
+/// Returns whether the port is held only by connections in TIME_WAIT.
+fn is_in_time_wait(port: u16) -> bool {
     let tables = ["/proc/net/tcp", "/proc/net/tcp6"].map(std::fs::read_to_string);
     let tables = tables.map(Result::unwrap_or_default);
     let states = tables.iter().flat_map(|table| states_at(port, table));
@@ -82,13 +84,13 @@ fn is_left_over(port: u16) -> bool {
     !states.is_empty() && states.iter().all(|state| *state == TIME_WAIT)
 }
 
-/// The states of the connections at a port, as the kernel's table has them.
+/// Returns the states of the connections on a local port, from the kernel's table.
 fn states_at(port: u16, table: &str) -> impl Iterator<Item = &str> {
     let port = format!(":{port:04X}");
     table.lines().skip(1).filter_map(move |line| {
         let mut fields = line.split_whitespace().skip(1);
-        let is_there = fields.next()?.ends_with(&port);
-        fields.nth(1).filter(|_| is_there)
+        let is_match = fields.next()?.ends_with(&port);
+        fields.nth(1).filter(|_| is_match)
     })
 }
 
@@ -126,7 +128,7 @@ pub fn bind(config: &Config) -> Result<Bound, RunError> {
 }
 
 fn try_port(address: SocketAddr) -> io::Result<Bound> {
-    // Datagram sockets of two boards may share a port; listeners tell that it is taken.
+    // Two boards' UDP sockets can share a port, so the TCP listener detects that it is taken.
     let mut listeners = vec![listen(address)?];
     let datagrams = Sockets::bind(address)?;
     if address.ip() == IpAddr::V4(Ipv4Addr::UNSPECIFIED) {
@@ -144,9 +146,10 @@ fn try_port(address: SocketAddr) -> io::Result<Bound> {
     })
 }
 
-/// Why the board is not where its clients look first. None: it is, or its owner chose another port,
-/// or another board of this machine is there.
-pub fn moved(config: &Config, bound: SocketAddr) -> Option<Problem> {
+/// Returns a problem if the board is not on the default port, where clients look first. Returns
+/// `None` if it is, if the owner chose another port, or if another board on this machine has the
+/// default port.
+pub fn port_problem(config: &Config, bound: SocketAddr) -> Option<Problem> {
     if config.port.is_some() || bound.port() == PORT_DEFAULT {
         return None;
     }
@@ -168,26 +171,26 @@ pub fn moved(config: &Config, bound: SocketAddr) -> Option<Problem> {
     })
 }
 
-/// A board answers there; it has a moment for that.
+/// Returns whether a board responds at this address within a short timeout.
 fn is_board(at: SocketAddr) -> bool {
-    let ask = || -> io::Result<String> {
-        let mut stream = TcpStream::connect_timeout(&at, ANSWER_TIME_MAX)?;
-        stream.set_read_timeout(Some(ANSWER_TIME_MAX))?;
+    let probe = || -> io::Result<String> {
+        let mut stream = TcpStream::connect_timeout(&at, PROBE_TIMEOUT)?;
+        stream.set_read_timeout(Some(PROBE_TIMEOUT))?;
         stream.write_all(b"GET /healthz HTTP/1.0\r\n\r\n")?;
         let mut answer = String::new();
-        stream.take(ANSWER_BYTES_MAX).read_to_string(&mut answer)?;
+        stream.take(PROBE_BYTES_MAX).read_to_string(&mut answer)?;
         Ok(answer)
     };
-    ask().is_ok_and(|answer| answer.contains("\"live\":"))
+    probe().is_ok_and(|answer| answer.contains("\"live\":"))
 }
 
-/// Who types a name into a phone's browser types no port.
+/// Binds port 80, since users who type a name into a phone's browser add no port.
 fn page_listeners(address: IpAddr, everywhere: bool) -> Vec<TcpListener> {
     let any = [Ipv4Addr::UNSPECIFIED.into(), Ipv6Addr::UNSPECIFIED.into()];
     let addresses: &[IpAddr] = if everywhere { &any } else { &[address] };
     let listeners = addresses
         .iter()
-        .map(|ip| listen((*ip, PORT_OF_PAGES).into()));
+        .map(|ip| listen((*ip, HTTP_PORT_DEFAULT).into()));
     listeners
         .filter_map(|listener| {
             let refused = |error| tracing::info!(%error, "port 80 leads nowhere");
@@ -205,7 +208,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn states_are_those_of_the_port_itself() {
+    fn states_are_selected_by_local_port() {
         let table = "  sl  local_address rem_address   st tx_queue rx_queue\n   \
                      0: 0100007F:9B15 0100007F:1388 06 00000000:00000000\n   \
                      1: 0100007F:1388 0100007F:9B15 01 00000000:00000000\n   \

@@ -1,4 +1,4 @@
-//! Log lines of the board's events.
+//! Log lines for the board's events.
 
 use roundel_base::call::Event;
 use roundel_base::strong::is_strong;

@@ -1,9 +1,9 @@
-//! Why a board cannot run: every error of a start or of the loop, in words that say what to do.
+//! Errors that prevent a board from starting or force it to stop, each with a remedy.
 
 use std::net::{IpAddr, SocketAddr};
 
 use super::key_file::KeyFileError;
-use roundel_proto::keyring::KeptError;
+use roundel_proto::keyring::KeyringFormatError;
 use roundel_runtime::datadir::{self, DataDirError};
 use roundel_runtime::identity::IdentityFileError;
 use roundel_runtime::keyring::KeyringFileError;
@@ -12,7 +12,7 @@ use roundel_runtime::store::OpenError;
 use roundel_runtime::tls::TlsError;
 use roundel_security::identity::IdentityError;
 
-/// Why a board could not start or had to stop; each says what to do.
+/// The reason why a board could not start or had to stop. Each message includes a remedy.
 #[derive(Debug, thiserror::Error)]
 pub enum RunError {
     /// The data directory cannot be used.
@@ -30,10 +30,10 @@ pub enum RunError {
          anew (`roundel key import`)"
     )]
     Keyring {
-        /// The file.
+        /// The path of the keyring file.
         path: String,
-        /// What is wrong with it.
-        source: KeptError,
+        /// The parse error.
+        source: KeyringFormatError,
     },
     /// The identity file is not a key.
     #[error(
@@ -41,49 +41,49 @@ pub enum RunError {
          start as a new board"
     )]
     Identity {
-        /// The file.
+        /// The path of the identity file.
         path: String,
-        /// What is wrong with it.
+        /// The parse error.
         source: IdentityError,
     },
-    /// The medium of the data directory is gone, and there is no memory to work in either.
+    /// The disk of the data directory is unusable, and no in-memory directory is available either.
     #[error(
         "{cause}; check the card (`dmesg`). To run without it a board needs a private directory \
          on a file system in memory, and none can be had: {source}"
     )]
     NoMemory {
-        /// What is wrong with the data directory.
+        /// The error of the data directory.
         cause: Box<RunError>,
-        /// And with each place in memory.
+        /// The error of each in-memory location.
         source: MemoryDirError,
     },
-    /// The cluster's key cannot be used.
+    /// The cluster key cannot be used.
     #[error(transparent)]
     Key(#[from] KeyFileError),
-    /// The address to listen on is another machine's, or gone.
+    /// The configured listen address is not an address of this machine.
     #[error(
         "bind_addr = \"{0}\" is no address of this machine; `ip address` lists them. Without \
          bind_addr the board listens on all"
     )]
     Address(IpAddr),
-    /// No port could be had.
+    /// No port could be bound.
     #[error("port {port} cannot be used: {source}; free it, or choose another with --port")]
     Port {
-        /// The one asked for, or the first tried.
+        /// The configured port, or the first one tried.
         port: u16,
-        /// What the system said.
+        /// The operating system's error.
         source: std::io::Error,
     },
     /// The store cannot be opened; nothing in it was changed.
     #[error(transparent)]
     Store(#[from] OpenError),
-    /// The store could not go on twice in a short time.
+    /// The store failed twice within a short time.
     #[error(
         "{0}. It did so a moment ago as well: the card is worn out. Replace it, and start this \
          board again"
     )]
     WornOut(OpenError),
-    /// Another board runs with this one's card.
+    /// Another board runs with a clone of this board's SD card.
     #[error(
         "another board with this board's identity answers at {endpoint}: its card is a clone of \
          this one. Stop one of the two, then remove identity.pk8 and the rest of the clone's data \
@@ -93,41 +93,41 @@ pub enum RunError {
         /// The address of the other board.
         endpoint: SocketAddr,
     },
-    /// Something of the system that a board cannot do without.
+    /// A system facility that the board needs has failed.
     #[error("{what}: {source}")]
     System {
-        /// What was tried.
+        /// The operation that failed.
         what: &'static str,
-        /// What the system said.
+        /// The operating system's error.
         source: std::io::Error,
     },
     /// The identity key cannot sign for TLS.
     #[error(transparent)]
     Tls(#[from] TlsError),
-    /// The system gave no random bytes.
+    /// The system's random source failed.
     #[error("the system's random source failed; a board needs one")]
     NoEntropy,
 }
 
 impl RunError {
-    /// The exit code of the process.
+    /// Returns the exit code of the process.
     pub fn exit_code(&self) -> u8 {
         1
     }
 
-    /// The data directory lies on a medium that cannot be written.
-    pub(super) fn is_of_medium(&self) -> bool {
+    /// Returns whether the error means that the data directory's disk is not writable.
+    pub(super) fn is_disk_error(&self) -> bool {
         match self {
             RunError::DataDir(DataDirError::Io { source, .. })
             | RunError::IdentityFile(IdentityFileError::Io { source, .. })
             | RunError::KeyringFile(KeyringFileError::Io { source, .. })
-            | RunError::System { source, .. } => datadir::is_of_medium(source),
+            | RunError::System { source, .. } => datadir::is_storage_failure(source),
             _ => false,
         }
     }
 }
 
-/// An error of the system, with what was tried.
+/// Returns a function that wraps an I/O error with the operation that failed.
 pub(super) fn system(what: &'static str) -> impl FnOnce(std::io::Error) -> RunError {
     move |source| RunError::System { what, source }
 }

@@ -1,4 +1,4 @@
-//! The file of the cluster's key, and why one cannot be used.
+//! Reads the cluster key file, and defines its errors.
 
 use std::fs::File;
 use std::io::{self, Read};
@@ -8,33 +8,33 @@ use roundel_base::problem::Problem;
 use roundel_base::text;
 use roundel_security::key::{ClusterKey, KeyError};
 
-/// Bytes of a key file: its line and room for comments.
+/// The maximum size of a key file: the key's line, and room for comments.
 const KEY_FILE_BYTES_MAX: u64 = 64 * 1_024;
-/// What a line of a key file is not.
+/// The reason given for a malformed line of a key file.
 const NO_KEY_LINE: &str = "this is not 'roundel-key-1 <epoch> <64 hex digits>'";
-const NEXT_OF_KEY: &str = "put the cluster's key there (a copy of another board's file) and \
+const KEY_REMEDY: &str = "put the cluster's key there (a copy of another board's file) and \
                            restart the board; until then it lets no stranger in";
 
-/// Why a key file cannot be used; nothing was started.
+/// The reason why a key file cannot be used. Nothing was started.
 #[derive(Debug, thiserror::Error)]
 pub enum KeyFileError {
-    /// It cannot be read.
+    /// The file cannot be read.
     #[error("the key file {} cannot be read: {source}", .path.display())]
     Io {
         /// The key file.
         path: PathBuf,
-        /// What the system said.
+        /// The operating system's error.
         source: io::Error,
     },
-    /// It holds no key.
+    /// The file does not hold exactly one valid key.
     #[error("{}: {source}; `roundel key new` makes one", .path.display())]
     Form {
         /// The key file.
         path: PathBuf,
-        /// What is wrong with it.
+        /// The parse error.
         source: KeyError,
     },
-    /// An open cluster has no key.
+    /// A key file exists although the ring is configured as open.
     #[error(
         "open = true means no key, but there is {}: remove it and key_file, or open",
         .0.display()
@@ -64,7 +64,7 @@ pub fn read_key(path: &Path) -> Result<ClusterKey, KeyFileError> {
 }
 
 impl KeyFileError {
-    /// What the owner of a board that started all the same is told.
+    /// Returns the problem to report if the board starts despite this error.
     pub(super) fn problem(&self) -> Problem {
         let of = |path: &Path, line, reason: &str, remedy| {
             Problem::of_file(&path.display().to_string(), line, reason, remedy)
@@ -72,7 +72,7 @@ impl KeyFileError {
         match self {
             KeyFileError::Io { path, source } => {
                 let reason = format!("the key file cannot be read: {source}");
-                of(path, None, &reason, NEXT_OF_KEY)
+                of(path, None, &reason, KEY_REMEDY)
             }
             KeyFileError::Form { path, source } => {
                 let (line, reason) = match source {
@@ -83,7 +83,7 @@ impl KeyFileError {
                         "this is a second key; a file holds one".to_owned(),
                     ),
                 };
-                of(path, line, &reason, NEXT_OF_KEY)
+                of(path, line, &reason, KEY_REMEDY)
             }
             KeyFileError::Open(path) => of(
                 path,

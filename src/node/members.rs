@@ -1,6 +1,7 @@
-//! The members as the rest of the node needs them: their addresses, and who speaks for the ring.
+//! Views of the membership for the rest of the node: the members' addresses, and the board that
+//! answers mDNS queries for the ring.
 //!
-//! Both are looked up in the board's overview, soon after it has changed.
+//! Both are refreshed from the board's overview shortly after it has changed.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -14,10 +15,10 @@ use roundel_runtime::driver::Handle;
 use roundel_runtime::http::Gate;
 use roundel_runtime::mdns::Mdns;
 
-/// Changes within this time cause one look-up.
+/// Changes within this time are coalesced into one refresh.
 const REFRESH_DELAY: Duration = Duration::from_millis(300);
 
-/// The addresses of members, which the limits on connections exempt.
+/// The addresses of the members, which are exempt from connection limits.
 #[derive(Clone, Default)]
 pub struct Members {
     addresses: Arc<RwLock<BTreeSet<IpAddr>>>,
@@ -26,24 +27,24 @@ pub struct Members {
 
 impl Members {
     /// Returns whether an address is that of a member.
-    pub fn has(&self, address: &IpAddr) -> bool {
+    pub fn contains(&self, address: &IpAddr) -> bool {
         read_lock(&self.addresses).contains(address)
     }
 
-    /// Tells the same to the limits on connections.
+    /// Returns [`Members::contains`] as a function, for the connection limits.
     pub fn source(&self) -> impl Fn(IpAddr) -> bool + Send + Sync + 'static {
         let members = self.clone();
-        move |address| members.has(&address)
+        move |address| members.contains(&address)
     }
 
-    /// Makes a gate for datagrams that members always pass.
+    /// Creates a gate for datagrams that always admits members.
     pub fn gate(&self) -> Arc<Mutex<Gate>> {
         let members = self.clone();
-        let gate = Gate::new(Arc::new(move |address| members.has(&address)));
+        let gate = Gate::new(Arc::new(move |address| members.contains(&address)));
         Arc::new(Mutex::new(gate))
     }
 
-    /// Looks the members up again after [`REFRESH_DELAY`].
+    /// Refreshes the addresses after [`REFRESH_DELAY`].
     pub fn refresh(&self, handle: Handle) {
         if self.refreshing.swap(true, Ordering::Relaxed) {
             return;
@@ -60,13 +61,12 @@ impl Members {
     }
 }
 
-/// Finds out whether this board answers mDNS queries for its ring's name.
+/// Determines whether this board answers mDNS queries for its ring's name.
 #[derive(Clone, Default)]
-pub struct Speaker(Arc<AtomicBool>);
+pub struct MdnsElection(Arc<AtomicBool>);
 
-impl Speaker {
-    /// Looks again after [`REFRESH_DELAY`]. The board with the lowest id of those that are alive
-    /// answers.
+impl MdnsElection {
+    /// Repeats the election after [`REFRESH_DELAY`]. The online board with the lowest id wins.
     pub fn refresh(&self, handle: Handle, mdns: Mdns) {
         if self.0.swap(true, Ordering::Relaxed) {
             return;

@@ -1,17 +1,16 @@
-//! L5: the node composes a board from its configuration: data directory, identity, sockets, store,
-//! driver, service and discovery; and it is the only place that knows them all.
+//! L5: the node assembles a board from its configuration: data directory, identity, sockets, store,
+//! driver, service and discovery. It is the only layer that knows them all.
 //!
-//! Start: the directory is locked (one in memory stands in where its medium cannot be written),
-//! identity and counters are read, the port is bound, HTTP answers (`/healthz` says *starting*),
-//! the store opens, discovery begins, and the `ready` line is printed. Steady state: reports of the
-//! driver and notices of discovery are passed on. End: a termination signal is an orderly leave (or
-//! a plain stop, if so configured); a second one stops at once.
+//! Start: the node locks the data directory (or uses one in memory if the disk is not writable),
+//! reads the identity and counters, and binds the port. HTTP is served (`/healthz` reports
+//! *starting*) while the store opens. Then discovery begins and the `ready` line is printed. Steady
+//! state: the node dispatches the driver's reports and discovery's notices. End: a termination
+//! signal causes an orderly leave (or a plain stop, if so configured); a second one stops at once.
 
 mod access;
 mod bind;
-mod errand;
+mod environment;
 mod event;
-mod facts;
 mod failure;
 pub mod key_file;
 mod members;
@@ -24,6 +23,7 @@ mod signal;
 mod start;
 mod strategy;
 mod subject;
+mod task;
 mod usage;
 pub mod warning;
 
@@ -39,10 +39,10 @@ use self::strategy::Advisors;
 use roundel_base::call::{Call, Event};
 use roundel_base::endpoint::Name;
 use roundel_base::id::Id;
-use roundel_base::member::Life;
+use roundel_base::member::IncarnationId;
 use roundel_base::rng::seeded;
 use roundel_base::sync::write_lock;
-use roundel_config::{Config, spoken_name};
+use roundel_config::{Config, default_name};
 use roundel_proto::board::{Board, Settings};
 use roundel_proto::keyring::Origin;
 use roundel_proto::session;
@@ -75,25 +75,24 @@ use roundel_wire::description::Description;
 pub use failure::RunError;
 pub use process::run;
 
-use errand::{announce_key, feed_watchdog, hint, send_posts, tell_owner};
 use failure::system;
-use members::{Members, Speaker};
+use members::{MdnsElection, Members};
 use part::Parts as Beside;
 use process::Process;
 use signal::Signals;
 use start::Start;
+use task::{announce_key, feed_watchdog, hint, send_posts, sync_owner_credential};
 
-/// Streams of other boards that wait for the driver.
+/// The capacity of the queue of streams from other boards to the driver.
 const STREAMS_WAITING: usize = 64;
-/// Notices of discovery that wait for the node.
+/// The capacity of the queue of notices from discovery to the node.
 const NOTICES_WAITING: usize = 1_024;
-/// A board that finds no ring, or whose ring has no fingerprint yet, says that it is ready after
-/// this all the same.
+/// After this time a board reports that it is ready, even without a ring or a fingerprint.
 const READY_TIME_MAX: Duration = Duration::from_secs(3);
-/// Until the store is open, what started this program is asked for patience so often.
+/// The interval at which the supervisor's start timeout is extended until the store is open.
 const OPENING_PERIOD: Duration = Duration::from_secs(15);
-/// A board that stops without leaving has this long to say farewell.
-const FAREWELL_TIME: Duration = Duration::from_secs(2);
+/// The timeout of each shutdown step, such as announcing that the board stops.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
 
 fn random<const N: usize>() -> Result<[u8; N], RunError> {
     let mut bytes = [0; N];
@@ -101,8 +100,8 @@ fn random<const N: usize>() -> Result<[u8; N], RunError> {
     Ok(bytes)
 }
 
-/// Who this board is, in this start.
-struct Who {
+/// The identity and address of this board in the current run.
+struct NodeInfo {
     id: Id,
     name: Name,
     counters: Counters,
@@ -111,11 +110,11 @@ struct Who {
     description: Description,
 }
 
-impl Who {
+impl NodeInfo {
     fn new(start: &Start, config: &Config, endpoint: SocketAddr, seed: [u8; 32]) -> Self {
         let id = start.identity.id();
-        let name = config.name.clone().unwrap_or_else(|| spoken_name(&id));
-        Who {
+        let name = config.name.clone().unwrap_or_else(|| default_name(&id));
+        NodeInfo {
             id,
             description: device::describe(&id, &name),
             name,
@@ -126,10 +125,10 @@ impl Who {
     }
 }
 
-/// The machine, before its store is open.
-fn board(
+/// Creates the board's state machine, before its store is open.
+fn create_board(
     config: &Config,
-    who: &Who,
+    info: &NodeInfo,
     identity: Identity,
     diskless: Option<String>,
     keys: Origin,
@@ -137,11 +136,11 @@ fn board(
 ) -> Result<(Board, Clock), RunError> {
     let clock = Clock::start();
     let settings = Settings {
-        name: who.name.clone(),
+        name: info.name.clone(),
         cluster_name: config.cluster.clone(),
-        endpoint: who.endpoint,
-        boot: who.counters.boot,
-        life: Life(random::<16>()?),
+        endpoint: info.endpoint,
+        boot: info.counters.boot,
+        life: IncarnationId(random::<16>()?),
         version: env!("CARGO_PKG_VERSION").to_owned(),
         structure: registry::structure(config.structure, advisors),
         ring_mode: config.ring_mode,
@@ -153,13 +152,13 @@ fn board(
         diskless,
         keys,
     };
-    let rng = seeded(who.seed, 1);
+    let rng = seeded(info.seed, 1);
     let board = Board::new(settings, Box::new(identity), clock.now(), rng);
     let protocols = session::protocols(has_aes_instructions());
     Ok((board.with_protocols(protocols), clock))
 }
 
-/// Serves every listener until the sender that is returned is dropped.
+/// Serves every listener until the returned sender is dropped.
 fn serve_http(
     listeners: Vec<TcpListener>,
     service: &Service<Handle>,
@@ -185,34 +184,34 @@ fn serve_http(
     stop
 }
 
-/// What discovery hears, once it runs.
-type Discovering = Arc<RwLock<Option<Arc<Discovery>>>>;
+/// The discovery service, once it is running.
+type DiscoverySlot = Arc<RwLock<Option<Arc<Discovery>>>>;
 
 /// A running board.
 struct Node {
     handle: Handle,
     config: Config,
-    who: Who,
+    info: NodeInfo,
     clock: Clock,
     udp: Arc<Udp>,
     service: Service<Handle>,
-    discovery: Discovering,
+    discovery: DiscoverySlot,
     owner: Arc<Keeper>,
     reports: mpsc::UnboundedReceiver<Report>,
     notices: mpsc::Receiver<Notice>,
     members: Members,
-    speaker: Speaker,
+    election: MdnsElection,
     gate: Arc<Mutex<http::Gate>>,
     on_link: access::OnLink,
     issuer: Issuer,
-    /// Tells phones the board's name.
+    /// Announces the board's name over mDNS, for phones.
     mdns: Option<Mdns>,
     httpmu: Option<Httpmu>,
     _stop_http: watch::Sender<bool>,
 }
 
 impl Node {
-    // Long function: it is the composition, a line for each part, in the order of their start.
+    // Long function: it assembles the node, one line for each part, in start order.
     async fn start(
         mut config: Config,
         process: &mut Process,
@@ -220,39 +219,39 @@ impl Node {
     ) -> Result<(), RunError> {
         let start = Start::new(&config)?;
         config.problems.extend_from_slice(&start.problems);
-        start::log(&config.problems);
+        start::log_problems(&config.problems);
         if !process.is_ready {
-            start::tell(&config.problems);
+            start::print_problems(&config.problems);
         }
-        if let Err(error) = privilege::raise_files() {
+        if let Err(error) = privilege::raise_open_file_limit() {
             tracing::warn!(%error, "the limit of open files cannot be raised");
         }
         let (endpoint, listeners, udp) = process.sockets(&config)?;
-        if let Some(problem) = bind::moved(&config, endpoint) {
-            start::log(std::slice::from_ref(&problem));
+        if let Some(problem) = bind::port_problem(&config, endpoint) {
+            start::log_problems(std::slice::from_ref(&problem));
             config.problems.push(problem);
         }
         let udp = Arc::new(udp);
-        privilege::give_up(start.directory.path()).map_err(system("privileges stay"))?;
+        privilege::drop_privileges(start.directory.path()).map_err(system("privileges stay"))?;
         let seed = random::<32>()?;
-        let who = Who::new(&start, &config, endpoint, seed);
-        let issuer = subject::issuer(&start, &config, &who.name)?;
+        let info = NodeInfo::new(&start, &config, endpoint, seed);
+        let issuer = subject::issuer(&start, &config, &info.name)?;
         let store_path = start.directory.store_path();
-        let medium = start::medium(&store_path);
+        let mount = start::store_mount(&store_path);
         let (frames, accepted) = mpsc::channel(STREAMS_WAITING);
         let members = Members::default();
         let gate = members.gate();
         let (reports_in, reports) = mpsc::unbounded_channel();
-        let kept = start.diskless.is_none().then(|| start.directory.path());
-        let images = Images::new(Path::new("/"), kept);
+        let data_path = start.diskless.is_none().then(|| start.directory.path());
+        let images = Images::new(Path::new("/"), data_path);
         let options = Options {
             keep_format: images.image().is_some_and(|image| image.trial),
             ..start.store_options()
         };
-        let (advisors, asked) = strategy::advisors();
-        let (board, clock) = board(
+        let (advisors, inbox) = strategy::advisors();
+        let (board, clock) = create_board(
             &config,
-            &who,
+            &info,
             start.identity,
             start.diskless,
             start.keys,
@@ -279,43 +278,43 @@ impl Node {
         let discovery = Arc::new(RwLock::new(None::<Arc<Discovery>>));
         let publisher = gena::start(handle.clone(), handle.changes(), seeded(seed, 2));
         let on_link = access::OnLink::default();
-        let sources = facts::Sources {
+        let sources = environment::Sources {
             discovery: discovery.clone(),
             publisher,
             owner: owner.clone(),
             installer: images,
             program: handle.program(),
-            entrance: access::entrance(&config, handle.keys(), &on_link, clock),
-            medium,
+            entrance: access::access_policy(&config, handle.keys(), &on_link, clock),
+            medium: mount,
         };
-        let mut facts = facts::gather(&config, &who, sources);
-        let ends = part::Ends::new(&config);
-        ends.tell(&mut facts);
-        let service = Service::new(handle.clone(), facts);
+        let mut environment = environment::build(&config, &info, sources);
+        let channels = part::Channels::new(&config);
+        channels.connect(&mut environment);
+        let service = Service::new(handle.clone(), environment);
         drop(advisors);
-        tokio::spawn(asked.serve(service.clone()));
+        tokio::spawn(inbox.serve(service.clone()));
         let mut options = reception::Options::new(members.source());
         options.tls = Some(issuer.terminator().clone());
         options.zmq = config.zmq;
-        options.zre = ends.zre.as_ref().map(|ends| ends.heard.clone());
+        options.zre = channels.zre.as_ref().map(|channels| channels.heard.clone());
         let stop_http = serve_http(listeners, &service, options, &frames, &udp);
         let dependencies = part::Dependencies {
             config: &config,
-            who: &who,
+            info: &info,
             service: &service,
             handle: &handle,
             directory: start.directory.path(),
         };
-        let beside = Beside::start(dependencies, ends)?;
+        let optional = Beside::start(dependencies, channels)?;
         let (notices_in, notices) = mpsc::channel(NOTICES_WAITING);
         let mdns = config.mdns.then(|| {
             mdns::start(mdns::Settings {
-                name: who.name.to_string(),
-                port: who.endpoint.port(),
+                name: info.name.to_string(),
+                port: info.endpoint.port(),
                 path: PRESENTATION_PATH,
             })
         });
-        let port = who.endpoint.port();
+        let port = info.endpoint.port();
         let httpmu = config
             .httpmu
             .then(|| Httpmu::start(service.clone(), udp.clone(), port));
@@ -323,7 +322,7 @@ impl Node {
             mdns,
             httpmu,
             handle,
-            who,
+            info,
             clock,
             udp,
             service,
@@ -334,33 +333,36 @@ impl Node {
             gate,
             on_link,
             members,
-            speaker: Speaker::default(),
+            election: MdnsElection::default(),
             issuer,
             _stop_http: stop_http,
             config,
         };
-        tokio::spawn(tell_owner(node.owner.changes(), node.handle.clone()));
+        tokio::spawn(sync_owner_credential(
+            node.owner.changes(),
+            node.handle.clone(),
+        ));
         tokio::spawn(feed_watchdog());
-        tokio::spawn(warning::tell(node.service.clone(), node.who.id));
-        node.store_opens().await?;
-        node.discover(start.directory, notices_in)?;
+        tokio::spawn(warning::raise_events(node.service.clone(), node.info.id));
+        node.wait_for_store().await?;
+        node.start_discovery(start.directory, notices_in)?;
         let result = node.serve(process, signals).await;
-        node.farewell().await;
-        // The last handles go with the node and the service: then the driver closes the store.
+        node.shut_down().await;
+        // Dropping the node and the service drops the last handles, so the driver closes the store.
         drop(node);
-        beside.stop(FAREWELL_TIME).await;
-        let _ = tokio::time::timeout(FAREWELL_TIME, driver).await;
+        optional.stop(SHUTDOWN_TIMEOUT).await;
+        let _ = tokio::time::timeout(SHUTDOWN_TIMEOUT, driver).await;
         result
     }
 
-    /// Waits until the store is open; HTTP answers meanwhile. What starts this program is told to
-    /// wait as well: a store that has to be written anew takes minutes.
-    async fn store_opens(&mut self) -> Result<(), RunError> {
-        let mut patience = tokio::time::interval(OPENING_PERIOD);
+    /// Waits until the store is open; HTTP is served meanwhile. The supervisor's start timeout is
+    /// extended as well, since rewriting a store takes minutes.
+    async fn wait_for_store(&mut self) -> Result<(), RunError> {
+        let mut extend_timer = tokio::time::interval(OPENING_PERIOD);
         loop {
             let report = tokio::select! {
                 report = self.reports.recv() => report,
-                _ = patience.tick() => {
+                _ = extend_timer.tick() => {
                     let more = 3 * OPENING_PERIOD.as_micros() as u32;
                     let _ = sd_notify::notify(&[sd_notify::NotifyState::ExtendTimeoutUsec(more)]);
                     continue;
@@ -370,7 +372,7 @@ impl Node {
                 Some(Report::Store(Ok(()))) => return Ok(()),
                 Some(Report::Store(Err(error))) => return Err(error.into()),
                 Some(report) => {
-                    if let Some(error) = self.report(report) {
+                    if let Some(error) = self.handle_report(report) {
                         return Err(error);
                     }
                 }
@@ -379,23 +381,23 @@ impl Node {
         }
     }
 
-    fn discover(
+    fn start_discovery(
         &mut self,
         directory: DataDir,
         notices: mpsc::Sender<Notice>,
     ) -> Result<(), RunError> {
-        let mut counters = self.who.counters;
+        let mut counters = self.info.counters;
         let settings = discovery::Settings {
             interfaces: self.config.interfaces.clone(),
             ipv6: self.udp.has_v6(),
-            http_port: self.who.endpoint.port(),
+            http_port: self.info.endpoint.port(),
             cluster: self.config.cluster.clone(),
-            node: self.who.id,
+            node: self.info.id,
             boot: counters.boot,
             bootid: counters.bootid,
-            hint: hint(&self.handle, &self.who.id, &self.config.cluster),
-            name: self.who.name.clone(),
-            description: self.who.description.clone(),
+            hint: hint(&self.handle, &self.info.id, &self.config.cluster),
+            name: self.info.name.clone(),
+            description: self.info.description.clone(),
             listen: self.config.ssdp.listen,
             search: self.config.ssdp.search,
             advertise: self.config.ssdp.advertise,
@@ -410,20 +412,20 @@ impl Node {
             }
             counters.bootid
         };
-        let discovery = discovery::start(settings, self.who.seed, notices, next_bootid)
+        let discovery = discovery::start(settings, self.info.seed, notices, next_bootid)
             .map_err(system("the network interfaces cannot be watched"))?;
-        self.addresses(&discovery.addresses());
+        self.set_addresses(&discovery.addresses());
         tokio::spawn(announce_key(
             self.handle.keys(),
             self.discovery.clone(),
-            self.who.id,
+            self.info.id,
             self.config.cluster.clone(),
         ));
         *write_lock(&self.discovery) = Some(Arc::new(discovery));
         Ok(())
     }
 
-    /// The node's own loop, until it has departed.
+    /// Runs the node's main loop until the board has left or stops.
     async fn serve(
         &mut self,
         process: &mut Process,
@@ -431,20 +433,20 @@ impl Node {
     ) -> Result<(), RunError> {
         let mut stopping = false;
         let mut waiting = true;
-        let belated = tokio::time::sleep(READY_TIME_MAX);
-        tokio::pin!(belated);
-        let mut belongs = self.belongs().await;
+        let ready_deadline = tokio::time::sleep(READY_TIME_MAX);
+        tokio::pin!(ready_deadline);
+        let mut belongs = self.is_in_ring().await;
         let service = self.service.clone();
-        tokio::spawn(async move { service.note_event("pre_activate", None, 0).await });
+        tokio::spawn(async move { service.raise_event("pre_activate", None, 0).await });
         loop {
-            if waiting && belongs && !self.draws_digits().await {
+            if waiting && belongs && !self.is_fingerprint_pending().await {
                 waiting = false;
-                self.ready(process).await;
+                self.report_ready(process).await;
             }
             tokio::select! {
-                () = &mut belated, if waiting => {
+                () = &mut ready_deadline, if waiting => {
                     waiting = false;
-                    self.ready(process).await;
+                    self.report_ready(process).await;
                 }
                 report = self.reports.recv() => match report {
                     Some(Report::Event(Event::Departed)) if stopping => {
@@ -454,13 +456,13 @@ impl Node {
                     Some(report) => {
                         belongs |=
                             matches!(report, Report::Event(Event::Founded(_) | Event::Joined(_)));
-                        if let Some(error) = self.report(report) {
+                        if let Some(error) = self.handle_report(report) {
                             return Err(error);
                         }
                     }
                     None => return Ok(()),
                 },
-                Some(notice) = self.notices.recv() => self.notice(notice),
+                Some(notice) = self.notices.recv() => self.handle_notice(notice),
                 () = signals.next() => {
                     if stopping || !self.config.leaves() {
                         return Ok(());
@@ -479,16 +481,16 @@ impl Node {
         }
     }
 
-    async fn farewell(&mut self) {
-        // A board that has left has nothing to pass on. One that cannot answer goes all the same.
+    async fn shut_down(&mut self) {
+        // A board that has left has nothing to hand over. One that does not reply stops anyway.
         let pause = self.handle.call(Call::Pause);
-        let _ = tokio::time::timeout(FAREWELL_TIME, pause).await;
+        let _ = tokio::time::timeout(SHUTDOWN_TIMEOUT, pause).await;
         if let Some(mdns) = &self.mdns {
-            let _ = tokio::time::timeout(FAREWELL_TIME, mdns.stop()).await;
+            let _ = tokio::time::timeout(SHUTDOWN_TIMEOUT, mdns.stop()).await;
         }
         let discovery = write_lock(&self.discovery).take();
         if let Some(discovery) = discovery.and_then(Arc::into_inner) {
-            let _ = tokio::time::timeout(FAREWELL_TIME, discovery.stop()).await;
+            let _ = tokio::time::timeout(SHUTDOWN_TIMEOUT, discovery.stop()).await;
         }
     }
 }

@@ -1,52 +1,53 @@
-//! The parts of a board that are off unless they are configured. One that is off is not even built.
+//! The optional parts of a board, ZRE and the message log. A part that is not configured is not
+//! even constructed.
 
 use std::path::Path;
 use std::time::Duration;
 
-use super::{RunError, Who, system};
+use super::{NodeInfo, RunError, system};
 use roundel_config::Config;
 use roundel_proto::zre::Settings as Peer;
 use roundel_proto::zre::once::Roles;
 use roundel_runtime::driver::Handle;
 use roundel_runtime::{relay, zre};
-use roundel_service::{Facts, Service};
+use roundel_service::{Environment, Service};
 use roundel_wire::zre::Uuid;
 
-/// The group that boards are in.
+/// The ZRE group that all boards join.
 const GROUP: &str = "boards";
-/// The header by which others know a board.
+/// The ZRE header that identifies a peer as a board.
 const BOARD_HEADER: &str = "X-ROUNDEL";
-/// The header of a bridge of @Once.
+/// The ZRE header that identifies an @Once bridge.
 const BRIDGE_HEADER: &str = "X-Bridge-Peer";
 
-/// What runs beside the board.
+/// The optional parts that are running.
 #[derive(Default)]
 pub(super) struct Parts {
     zre: Option<zre::Running>,
     relay: Option<relay::Running>,
 }
 
-/// The ends of the parts that are configured, before these run.
-pub(super) struct Ends {
-    pub(super) zre: Option<zre::Ends>,
-    pub(super) relay: Option<relay::Ends>,
+/// The channels of the configured parts, created before the parts start.
+pub(super) struct Channels {
+    pub(super) zre: Option<zre::Channels>,
+    pub(super) relay: Option<relay::Channels>,
 }
 
-impl Ends {
+impl Channels {
     pub(super) fn new(config: &Config) -> Self {
-        Ends {
-            zre: config.zre.is_wanted().then(zre::Ends::default),
-            relay: config.relay.on.then(relay::Ends::default),
+        Channels {
+            zre: config.zre.is_wanted().then(zre::Channels::default),
+            relay: config.relay.on.then(relay::Channels::default),
         }
     }
 
-    /// Has the service know them.
-    pub(super) fn tell(&self, facts: &mut Facts) {
-        if let Some(ends) = &self.zre {
-            facts.peers = ends.peers.clone();
+    /// Connects the service's environment to the configured parts.
+    pub(super) fn connect(&self, env: &mut Environment) {
+        if let Some(channels) = &self.zre {
+            env.peers = channels.peers.clone();
         }
-        if let Some(ends) = &self.relay {
-            facts.log = ends.log.clone();
+        if let Some(channels) = &self.relay {
+            env.log = channels.log.clone();
         }
     }
 }
@@ -54,7 +55,7 @@ impl Ends {
 /// Everything of the running node that an optional part may use when it starts.
 pub(super) struct Dependencies<'a> {
     pub(super) config: &'a Config,
-    pub(super) who: &'a Who,
+    pub(super) info: &'a NodeInfo,
     pub(super) service: &'a Service<Handle>,
     pub(super) handle: &'a Handle,
     /// The data directory.
@@ -62,22 +63,27 @@ pub(super) struct Dependencies<'a> {
 }
 
 impl Parts {
-    /// Starts what is configured.
-    pub(super) fn start(node: Dependencies<'_>, ends: Ends) -> Result<Parts, RunError> {
-        let relay = ends.relay.map(|ends| {
+    /// Starts the configured parts.
+    pub(super) fn start(node: Dependencies<'_>, channels: Channels) -> Result<Parts, RunError> {
+        let relay = channels.relay.map(|channels| {
             let settings = relay::Settings {
-                me: node.who.id,
-                boot: node.who.counters.boot,
+                me: node.info.id,
+                boot: node.info.counters.boot,
                 directory: node.directory.to_owned(),
                 daemons: node.config.relay.peers.clone(),
-                entrance: node.service.facts().entrance.clone(),
+                entrance: node.service.env().entrance.clone(),
             };
-            let started = relay::start(node.handle.clone(), node.handle.changes(), settings, ends);
+            let started = relay::start(
+                node.handle.clone(),
+                node.handle.changes(),
+                settings,
+                channels,
+            );
             started.map_err(system("the message log's port cannot be had"))
         });
-        let zre = ends.zre.map(|ends| {
-            let settings = zre_settings(node.config, node.who)?;
-            let started = zre::start(node.service.clone(), settings, ends);
+        let zre = channels.zre.map(|channels| {
+            let settings = zre_settings(node.config, node.info)?;
+            let started = zre::start(node.service.clone(), settings, channels);
             started.map_err(system("a port of ZRE's beacons cannot be had"))
         });
         Ok(Parts {
@@ -86,7 +92,7 @@ impl Parts {
         })
     }
 
-    /// Has them say farewell.
+    /// Stops the parts gracefully, and waits at most `time_max` for each.
     pub(super) async fn stop(self, time_max: Duration) {
         if let Some(zre) = self.zre {
             let _ = tokio::time::timeout(time_max, zre.stop()).await;
@@ -97,7 +103,7 @@ impl Parts {
     }
 }
 
-fn zre_settings(config: &Config, who: &Who) -> Result<zre::Settings, RunError> {
+fn zre_settings(config: &Config, info: &NodeInfo) -> Result<zre::Settings, RunError> {
     let zre = &config.zre;
     let mut groups = vec![GROUP.to_owned()];
     groups.extend(zre.carry.iter().filter(|it| *it != GROUP).cloned());
@@ -105,16 +111,16 @@ fn zre_settings(config: &Config, who: &Who) -> Result<zre::Settings, RunError> {
         let headers = headers.iter();
         Ok::<_, RunError>(Peer {
             me: Uuid(super::random()?),
-            name: who.name.to_string(),
+            name: info.name.to_string(),
             headers: headers
                 .map(|(name, value)| ((*name).to_owned(), value.clone()))
                 .collect(),
             groups: groups.clone(),
-            port: who.endpoint.port(),
+            port: info.endpoint.port(),
             beacons,
         })
     };
-    let board = (BOARD_HEADER, who.id.to_string());
+    let board = (BOARD_HEADER, info.id.to_string());
     let bridge = (BRIDGE_HEADER, "true".to_owned());
     let roles = Roles {
         server: zre.server,

@@ -1,8 +1,8 @@
-//! The process a board runs in, which outlives the board where that has to start anew.
+//! The process in which a board runs. It outlives the board when the board has to restart.
 //!
-//! A store that cannot go on (`OpenError::asks_for_new_start`) ends its board as a power cut would,
-//! but not the process: its sockets stay bound, so that nobody is refused meanwhile, and the board
-//! that follows has the same port. Whoever runs it in a terminal needs no supervisor for that.
+//! A store failure that requires a restart ends the board as a power cut would, but not the
+//! process. The sockets stay bound, so that no client is refused meanwhile and the next board has
+//! the same port. A board run from a terminal therefore needs no supervisor.
 
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
@@ -16,23 +16,23 @@ use roundel_config::Config;
 use roundel_runtime::allocator;
 use roundel_runtime::udp::Udp;
 
-/// A board that has to start anew within this time of the last one has a medium that is of no use.
-const NEW_STARTS_PERIOD_MIN: Duration = Duration::from_secs(60);
+/// A second restart within this time means that the disk is unusable.
+const RESTART_INTERVAL_MIN: Duration = Duration::from_secs(60);
 
-/// What outlives a board.
+/// The state that survives a restart of the board.
 #[derive(Default)]
 pub(super) struct Process {
     bound: Option<Bound>,
-    /// The `ready` line was printed.
+    /// Whether the `ready` line was printed.
     pub(super) is_ready: bool,
 }
 
 impl Process {
-    /// The board's address, and its sockets as this event loop reads them; bound at the first
-    /// start.
+    /// Returns the board's address, and its sockets registered with the current event loop. Binds
+    /// them at the first start.
     ///
     /// # Errors
-    /// [`RunError::Port`], or the system's.
+    /// [`RunError::Port`], or a system error.
     pub(super) fn sockets(
         &mut self,
         config: &Config,
@@ -53,13 +53,13 @@ impl Process {
     }
 }
 
-/// Runs a board until it is told to stop.
+/// Runs a board until it is stopped.
 ///
 /// # Errors
 /// [`RunError`].
 pub fn run(config: Config) -> Result<(), RunError> {
     allocator::give_back_large_blocks();
-    // Before anything listens for signals: a signal ends it at once.
+    // No signal handler is installed yet, so a signal ends this wait at once.
     bind::wait_for_port(&config);
     let mut process = Process::default();
     let mut last = None::<Instant>;
@@ -73,30 +73,30 @@ pub fn run(config: Config) -> Result<(), RunError> {
             let mut signals = Signals::new()?;
             match Node::start(config.clone(), &mut process, &mut signals).await {
                 Err(RunError::Store(error))
-                    if error.asks_for_new_start() && !signals.have_come().await =>
+                    if error.needs_restart() && !signals.received().await =>
                 {
                     Ok(Some(error))
                 }
                 result => result.map(|()| None),
             }
         });
-        // Every task of the board goes with it, and the store's threads have been joined; nothing
+        // This drops every task of the board. The store's threads have been joined, and nothing
         // else is worth waiting for.
         runtime.shutdown_background();
         let Some(error) = result? else {
             return Ok(());
         };
-        if !may_start_anew(&mut last, Instant::now()) {
+        if !may_restart(&mut last, Instant::now()) {
             return Err(RunError::WornOut(error));
         }
         tracing::warn!(%error, "the board starts anew");
     }
 }
 
-/// Whether the last time is long enough ago; this one is the last from here on.
-fn may_start_anew(last: &mut Option<Instant>, now: Instant) -> bool {
+/// Records a restart at `now`, and returns whether the previous one was long enough ago.
+fn may_restart(last: &mut Option<Instant>, now: Instant) -> bool {
     let before = last.replace(now);
-    before.is_none_or(|at| now - at >= NEW_STARTS_PERIOD_MIN)
+    before.is_none_or(|at| now - at >= RESTART_INTERVAL_MIN)
 }
 
 #[cfg(test)]
@@ -104,12 +104,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn board_that_cannot_keep_its_store_for_a_minute_ends() {
+    fn second_restart_within_a_minute_is_refused() {
         let (mut last, start) = (None, Instant::now());
         let second = Duration::from_secs(1);
-        assert!(may_start_anew(&mut last, start));
-        assert!(may_start_anew(&mut last, start + NEW_STARTS_PERIOD_MIN));
-        let soon = start + 2 * NEW_STARTS_PERIOD_MIN - second;
-        assert!(!may_start_anew(&mut last, soon));
+        assert!(may_restart(&mut last, start));
+        assert!(may_restart(&mut last, start + RESTART_INTERVAL_MIN));
+        let soon = start + 2 * RESTART_INTERVAL_MIN - second;
+        assert!(!may_restart(&mut last, soon));
     }
 }

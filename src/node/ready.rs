@@ -1,10 +1,10 @@
-//! When a board is ready, and who is told so.
+//! Readiness: when a board is ready, and how that is reported.
 
 use roundel_base::access::Access;
 use roundel_base::call::{Call, Reply};
 use roundel_base::keys::Fingerprint;
-use roundel_runtime::program;
-use roundel_service::owner::Desk;
+use roundel_runtime::executable;
+use roundel_service::owner::OwnerStore;
 use roundel_service::web::PRESENTATION_PATH;
 
 use super::Node;
@@ -12,38 +12,38 @@ use super::process::Process;
 
 impl Node {
     /// Prints the `ready` line.
-    async fn say_ready(&self) {
+    async fn print_ready(&self) {
         use std::io::Write;
-        let (members, fingerprint) = self.counted().await;
+        let (members, fingerprint) = self.ring_summary().await;
         let mut out = std::io::stdout();
-        // A reader that is gone is no reason to stop.
+        // A closed standard output is no reason to stop.
         let keys = self.handle.keys().borrow().clone();
         let key = keys.keyring.as_ref().map(|keyring| keyring.current.kid());
         let key = key.map_or_else(|| "none".to_owned(), |kid| kid.to_string());
         let _ = writeln!(
             out,
             "ready name={} id={} http=http://{} access={} key={key} members={members}{fingerprint}",
-            self.who.name,
-            self.who.id,
-            self.who.endpoint,
+            self.info.name,
+            self.info.id,
+            self.info.endpoint,
             keys.access.as_str()
         );
         let _ = out.flush();
     }
 
-    pub(super) async fn ready(&self, process: &mut Process) {
+    pub(super) async fn report_ready(&self, process: &mut Process) {
         if !process.is_ready {
             process.is_ready = true;
-            self.say_ready().await;
+            self.print_ready().await;
         }
         let _ = sd_notify::notify(&[sd_notify::NotifyState::Ready]);
-        if let Err(error) = program::let_go_of_code() {
+        if let Err(error) = executable::release_code_pages() {
             tracing::debug!(%error, "what only the start needed stays in memory");
         }
         let service = self.service.clone();
-        tokio::spawn(async move { service.note_event("post_activated", None, 0).await });
-        let (name, id, cluster) = (&self.who.name, &self.who.id, &self.config.cluster);
-        tracing::info!(%name, %id, endpoint = %self.who.endpoint, %cluster, "serving");
+        tokio::spawn(async move { service.raise_event("post_activated", None, 0).await });
+        let (name, id, cluster) = (&self.info.name, &self.info.id, &self.config.cluster);
+        tracing::info!(%name, %id, endpoint = %self.info.endpoint, %cluster, "serving");
         match self.handle.keys().borrow().access {
             Access::Keyed => {}
             Access::Provisional => {
@@ -56,31 +56,33 @@ impl Node {
         if !self.owner.is_claimed()
             && let Ok(code) = self.owner.code()
         {
-            let page = format!("https://{}{PRESENTATION_PATH}", self.who.endpoint);
+            let page = format!("https://{}{PRESENTATION_PATH}", self.info.endpoint);
             tracing::info!(%code, %page, "nobody owns this board yet: claim it with the code");
         }
     }
 
-    /// Boards of the ring, this one counted, and what `ready` says of their fingerprint.
-    async fn counted(&self) -> (usize, String) {
+    /// Returns the number of boards in the ring, including this one, and the fingerprint part of
+    /// the `ready` line.
+    async fn ring_summary(&self) -> (usize, String) {
         let Ok(Reply::Overview(overview)) = self.handle.call(Call::Overview).await else {
             return (1, String::new());
         };
         let digits = overview.fingerprint.digits();
-        let spoken = digits.map(|digits| format!(" fingerprint={}", digits.plain()));
-        (overview.members.len().max(1), spoken.unwrap_or_default())
+        let field = digits.map(|digits| format!(" fingerprint={}", digits.plain()));
+        (overview.members.len().max(1), field.unwrap_or_default())
     }
 
-    /// The board is in a ring already: it was when it stopped.
-    pub(super) async fn belongs(&self) -> bool {
+    /// Returns whether the board is in a ring already, from before its last stop.
+    pub(super) async fn is_in_ring(&self) -> bool {
         match self.handle.call(Call::Overview).await {
             Ok(Reply::Overview(overview)) => overview.cluster.is_some(),
             _ => false,
         }
     }
 
-    /// The boards paired, are all there and will show their digits in a moment.
-    pub(super) async fn draws_digits(&self) -> bool {
+    /// Returns whether the boards have paired, are all online and are about to show their
+    /// fingerprint.
+    pub(super) async fn is_fingerprint_pending(&self) -> bool {
         match self.handle.call(Call::Overview).await {
             Ok(Reply::Overview(overview)) => {
                 matches!(overview.fingerprint, Fingerprint::Waiting(_))

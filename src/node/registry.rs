@@ -1,25 +1,25 @@
-//! The implementations a configuration may choose from, by name.
+//! The implementations that a configuration can select by name.
 
-use super::strategy::{Advisors, Judged, Scripted};
+use super::strategy::{Advisors, ScriptDetector, ScriptStructure};
 use roundel_config::valid::{Structure as Choice, Suspicion};
 use roundel_proto::detector::phi::Phi;
 use roundel_proto::detector::strategy::Strategy;
 use roundel_proto::detector::swim::Swim;
 use roundel_proto::ring::structure::{Chord, Mesh, Structure};
 
-/// The routing strategy.
+/// Returns the configured routing strategy.
 pub(super) fn structure(choice: Choice, advisors: &Advisors) -> Box<dyn Structure> {
     match choice {
         Choice::Chord => Box::new(Chord),
         Choice::Mesh => Box::new(Mesh),
-        Choice::Script => Box::new(Scripted(advisors.clone())),
+        Choice::Script => Box::new(ScriptStructure(advisors.clone())),
     }
 }
 
-/// When another board is taken for suspect.
+/// Returns the configured failure detector strategy.
 pub(super) fn suspicion(choice: Suspicion, advisors: &Advisors) -> Box<dyn Strategy> {
     match choice {
-        Suspicion::Script => Box::new(Judged::new(advisors.clone())),
+        Suspicion::Script => Box::new(ScriptDetector::new(advisors.clone())),
         Suspicion::Swim => Box::new(Swim::default()),
         Suspicion::Phi => Box::new(Phi::default()),
     }

@@ -1,4 +1,4 @@
-//! What the driver and discovery have to say to the node.
+//! Handles the driver's reports and discovery's notices.
 
 use std::net::{IpAddr, SocketAddr};
 
@@ -9,40 +9,40 @@ use roundel_runtime::driver::{HttpuDatagram, Report};
 use roundel_runtime::http;
 use roundel_runtime::interface::{self, InterfaceAddress};
 
-use super::errand::send_outgoing;
+use super::task::send_outgoing;
 use super::{Node, RunError, event, subject};
 
 impl Node {
-    pub(super) fn report(&mut self, report: Report) -> Option<RunError> {
+    pub(super) fn handle_report(&mut self, report: Report) -> Option<RunError> {
         match report {
-            Report::Event(event) => return self.event(event),
+            Report::Event(event) => return self.handle_event(event),
             Report::Store(Ok(())) => {}
             Report::Store(Err(error)) => return Some(error.into()),
             Report::Relayed { token, request } => {
                 let (service, handle) = (self.service.clone(), self.handle.clone());
                 tokio::spawn(async move {
                     let answer = service.handle_relayed(request).await;
-                    handle.relayed(token, answer);
+                    handle.reply_forwarded(token, answer);
                 });
             }
-            Report::Due(occasion) => {
+            Report::Due(firing) => {
                 let service = self.service.clone();
-                tokio::spawn(async move { service.run_due(occasion).await });
+                tokio::spawn(async move { service.run_due(firing).await });
             }
-            Report::Incident(incident) => self.service.note_incident(&incident),
-            Report::Httpu { from, datagram } => self.httpu(from, datagram),
+            Report::Incident(misfire) => self.service.log_misfire(&misfire),
+            Report::Httpu { from, datagram } => self.handle_httpu(from, datagram),
         }
         None
     }
 
-    fn event(&mut self, event: Event) -> Option<RunError> {
+    fn handle_event(&mut self, event: Event) -> Option<RunError> {
         event::log(&event);
         if let Some(mdns) = &self.mdns {
-            self.speaker.refresh(self.handle.clone(), mdns.clone());
+            self.election.refresh(self.handle.clone(), mdns.clone());
         }
-        let (name, board) = self.service.happened(self.clock.now(), &event);
+        let (name, board) = self.service.record_event(self.clock.now(), &event);
         let service = self.service.clone();
-        tokio::spawn(async move { service.note_event(name, board, 0).await });
+        tokio::spawn(async move { service.raise_event(name, board, 0).await });
         match event {
             Event::ClonedCard {
                 endpoint,
@@ -58,25 +58,25 @@ impl Node {
         None
     }
 
-    fn httpu(&mut self, from: SocketAddr, datagram: HttpuDatagram) {
+    fn handle_httpu(&mut self, from: SocketAddr, datagram: HttpuDatagram) {
         let HttpuDatagram {
             to,
             bytes,
             admitted,
             share,
         } = datagram;
-        let mut local = self.who.endpoint;
+        let mut local = self.info.endpoint;
         local.set_ip(to.unwrap_or(local.ip()));
         let at = (from, local);
-        let asked = match http::read_datagram(&self.service, &bytes, at, admitted) {
-            Ok(asked) => asked,
+        let request = match http::read_datagram(&self.service, &bytes, at, admitted) {
+            Ok(request) => request,
             Err(outgoing) => return send_outgoing(&self.udp, outgoing, from, to),
         };
         // From here on the datagram is charged to its source.
         drop(share);
         let (service, udp) = (self.service.clone(), self.udp.clone());
         tokio::spawn(async move {
-            let mut outgoing = http::answer_datagram(&service, asked).await;
+            let mut outgoing = http::answer_datagram(&service, request).await;
             let later = outgoing.later.take();
             send_outgoing(&udp, outgoing, from, to);
             if let Some(work) = later
@@ -88,22 +88,23 @@ impl Node {
         });
     }
 
-    pub(super) fn notice(&mut self, notice: Notice) {
+    pub(super) fn handle_notice(&mut self, notice: Notice) {
         match notice {
             Notice::Hint(hint) => self.handle.hint(hint),
-            Notice::AddressesChanged(addresses) => self.addresses(&addresses),
+            Notice::AddressesChanged(addresses) => self.set_addresses(&addresses),
         }
     }
 
-    /// The board's own address is the first that discovery uses and that reaches furthest.
-    pub(super) fn addresses(&mut self, addresses: &[InterfaceAddress]) {
+    /// Applies new interface addresses. The board's own address is the first of discovery's
+    /// addresses with the widest reach.
+    pub(super) fn set_addresses(&mut self, addresses: &[InterfaceAddress]) {
         if let Some(mdns) = &self.mdns {
             mdns.set_addresses(addresses.to_vec());
         }
         if let Some(httpmu) = &self.httpmu {
             httpmu.set_addresses(addresses.to_vec());
         }
-        // An interface that is not discovery's is a link all the same.
+        // Interfaces that discovery does not use still count as local links.
         let interfaces = interface::list().unwrap_or_default();
         self.issuer
             .set_addresses(subject::addresses(&self.config, &interfaces));
@@ -113,25 +114,25 @@ impl Node {
         let mut gate = lock(&self.gate);
         gate.set_on_link(prefixes);
         drop(gate);
-        let current = self.who.endpoint;
+        let current = self.info.endpoint;
         if self.config.bind_addr.is_some() {
             return;
         }
         let best = addresses
             .iter()
-            .min_by_key(|a| (narrowness(a.address), a.address != current.ip(), a.index));
+            .min_by_key(|a| (reach_rank(a.address), a.address != current.ip(), a.index));
         if let Some(best) = best.filter(|best| best.address != current.ip()) {
             let endpoint = SocketAddr::new(best.address, current.port());
-            self.who.endpoint = endpoint;
+            self.info.endpoint = endpoint;
             tracing::info!(%endpoint, interface = %best.name, "this board's address");
             self.handle.set_endpoint(endpoint);
         }
     }
 }
 
-/// How little others can do with an address: boards tell each other IPv4 where there is any, and an
-/// address of one link only where nobody hands out others.
-fn narrowness(address: IpAddr) -> u8 {
+/// Ranks an address by its reach; lower is better. Boards advertise IPv4 where there is any, and a
+/// link-local address only if they have no other.
+fn reach_rank(address: IpAddr) -> u8 {
     match address {
         IpAddr::V4(v4) if !v4.is_link_local() => 0,
         IpAddr::V6(v6) if !v6.is_unicast_link_local() => 1,

@@ -1,4 +1,4 @@
-//! The signals that end a board: SIGTERM and SIGINT.
+//! The signals that stop a board: SIGTERM and SIGINT.
 
 use std::time::Duration;
 
@@ -6,40 +6,40 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use super::{RunError, system};
 
-/// SIGTERM and SIGINT.
+/// Listeners for SIGTERM and SIGINT.
 pub(super) struct Signals {
     terminate: Signal,
     interrupt: Signal,
-    have_come: bool,
+    received: bool,
 }
 
 impl Signals {
-    /// Listens from here on.
+    /// Installs the signal handlers.
     ///
     /// # Errors
-    /// The system's, when it gives no notice of signals.
+    /// A system error if a handler cannot be installed.
     pub(super) fn new() -> Result<Signals, RunError> {
         let listen = |kind| signal(kind).map_err(system("signals cannot be received"));
         Ok(Signals {
             terminate: listen(SignalKind::terminate())?,
             interrupt: listen(SignalKind::interrupt())?,
-            have_come: false,
+            received: false,
         })
     }
 
-    /// Waits for the next of either.
+    /// Waits for the next of either signal.
     pub(super) async fn next(&mut self) {
         tokio::select! {
             _ = self.terminate.recv() => {}
             _ = self.interrupt.recv() => {}
         }
-        self.have_come = true;
+        self.received = true;
     }
 
-    /// This program was told to stop, though nobody may have waited for it.
-    pub(super) async fn have_come(&mut self) -> bool {
-        // The event loop reads signals when it has nothing else to do.
+    /// Returns whether a signal has arrived, even if nothing was waiting for it.
+    pub(super) async fn received(&mut self) -> bool {
+        // The event loop polls for signals only when it is idle.
         let _ = tokio::time::timeout(Duration::from_millis(1), self.next()).await;
-        self.have_come
+        self.received
     }
 }

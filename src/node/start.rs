@@ -1,7 +1,8 @@
-//! What a board reads and counts before it says anything: its directory, its identity, its keys.
+//! The startup steps before a board uses the network: its data directory, identity, counters and
+//! keys.
 //!
-//! A directory whose medium cannot be written is replaced by one in memory, and the board keeps no
-//! copies.
+//! If the data directory's disk is not writable, a directory in memory replaces it, and the board
+//! stores no replicas.
 
 use std::fs;
 use std::io::Write;
@@ -19,7 +20,7 @@ use roundel_runtime::memorydir;
 use roundel_runtime::store::{FreeSpaceLevels, Options, make_room};
 use roundel_security::identity::Identity;
 
-/// What a start leaves durable before anything is said on the network.
+/// The state that startup has made durable before anything is sent on the network.
 pub(super) struct Start {
     pub(super) directory: DataDir,
     pub(super) identity: Identity,
@@ -27,18 +28,18 @@ pub(super) struct Start {
     pub(super) document: Vec<u8>,
     pub(super) counters: Counters,
     pub(super) keys: Origin,
-    /// What is wrong with the keys though the board starts.
+    /// Problems with the keys that did not stop the start.
     pub(super) problems: Vec<Problem>,
-    /// Why the directory is one in memory; none: it is the one that was configured.
+    /// The reason why the directory is in memory; `None` if it is the configured one.
     pub(super) diskless: Option<String>,
 }
 
 impl Start {
-    /// In the data directory; in memory where its medium cannot be written. Nothing is written to
-    /// that medium from then on.
+    /// Starts in the data directory, or in memory if its disk is not writable. In that case nothing
+    /// is written to the disk afterwards.
     pub(super) fn new(config: &Config) -> Result<Start, RunError> {
-        let cause = match Start::within(&config.data, config, config.pairs) {
-            Err(cause) if cause.is_of_medium() => cause,
+        let cause = match Start::in_directory(&config.data, config, config.pairs) {
+            Err(cause) if cause.is_disk_error() => cause,
             other => return other,
         };
         let reason = cause.to_string();
@@ -49,9 +50,9 @@ impl Start {
                 return Err(RunError::NoMemory { cause, source });
             }
         };
-        // The key that a tolerant board cannot read may be on the medium.
+        // A key that a tolerant board cannot read may be on the disk, so it must not pair.
         let pairs = config.pairs && !config.tolerant;
-        let start = Start::within(&memory, config, pairs).map_err(|error| match error {
+        let start = Start::in_directory(&memory, config, pairs).map_err(|error| match error {
             RunError::DataDir(DataDirError::InUse(_)) => {
                 DataDirError::InUse(config.data.clone()).into()
             }
@@ -79,7 +80,7 @@ impl Start {
         }
     }
 
-    fn within(path: &Path, config: &Config, pairs: bool) -> Result<Start, RunError> {
+    fn in_directory(path: &Path, config: &Config, pairs: bool) -> Result<Start, RunError> {
         let directory = DataDir::lock(path)?;
         make_room(&directory.store_path());
         let mut first = false;
@@ -112,8 +113,9 @@ impl Start {
     }
 }
 
-/// Where the store lies, which may not be there yet. None: the system does not say.
-pub(super) fn medium(store: &Path) -> Option<Mount> {
+/// Returns the mount of the store, which need not exist yet, or `None` if the system does not
+/// report it.
+pub(super) fn store_mount(store: &Path) -> Option<Mount> {
     let real = fs::canonicalize(store).or_else(|_| {
         let parent = store.parent().map(fs::canonicalize);
         let name = store.file_name().unwrap_or_default();
@@ -125,8 +127,8 @@ pub(super) fn medium(store: &Path) -> Option<Mount> {
     Mount::find(&std::path::absolute(store).ok()?, &real.ok()?, &mounts)
 }
 
-/// Says in the log what is wrong though the board starts.
-pub(super) fn log(problems: &[Problem]) {
+/// Logs the problems that did not stop the start.
+pub(super) fn log_problems(problems: &[Problem]) {
     for problem in problems {
         tracing::warn!(
             file = problem.file.as_deref(),
@@ -138,10 +140,10 @@ pub(super) fn log(problems: &[Problem]) {
     }
 }
 
-/// Says it on the console, before the `ready` line.
-pub(super) fn tell(problems: &[Problem]) {
+/// Prints the problems on the console, before the `ready` line.
+pub(super) fn print_problems(problems: &[Problem]) {
     for problem in problems {
-        // A closed standard output is nobody's loss.
+        // A closed standard output is not an error.
         let _ = writeln!(std::io::stdout(), "problem {problem}");
     }
 }

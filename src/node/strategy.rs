@@ -1,12 +1,13 @@
-//! Strategies that the owner writes in JavaScript, as methods of the program.
+//! Routing and failure detection strategies that the owner writes in JavaScript, as methods of the
+//! program.
 //!
-//! `structure({me, boards})` answers the boards of the table of neighbours, by their ids. It is
-//! asked when the ring has changed. `suspect({node, silent_ms, mean_ms, unanswered})` answers
-//! whether a board that did not answer a probe is suspect.
+//! `structure({me, boards})` returns the ids of the boards in the neighbour table. It is called
+//! when the ring has changed. `suspect({node, silent_ms, mean_ms, unanswered})` returns whether a
+//! board that missed a probe is suspect.
 //!
-//! The machines ask without waiting: [`Advisors`] carry the question to the service, and what it
-//! has not answered in time is decided as without a script. A table is a hint, and a suspicion one
-//! vote, so that a wrong script loses no board and no key.
+//! The state machines never wait for a script. [`Advisors`] passes each query to the service, and
+//! the default strategy decides if no result arrives in time. A table is only a hint and a
+//! suspicion only one vote, so a faulty script cannot lose a board or a key.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex};
@@ -26,66 +27,66 @@ use roundel_proto::ring::Pointers;
 use roundel_proto::ring::structure::{Chord, Row, Structure};
 use roundel_service::{Backend, Service};
 
-/// The method that answers the table of neighbours.
+/// The method that returns the neighbour table.
 const STRUCTURE: &str = "structure";
-/// The method that judges a silent board.
+/// The method that decides whether an unresponsive board is suspect.
 const SUSPECT: &str = "suspect";
-/// A silent board is judged without the script after this.
-const VERDICT_TIME: Duration = Duration::from_millis(150);
-/// Newer gaps count this much in the mean.
-const SHARE: f64 = 0.1;
+/// After this time an unresponsive board is judged without the script.
+const VERDICT_TIMEOUT: Duration = Duration::from_millis(150);
+/// The weight of a new interval in the moving average.
+const MEAN_WEIGHT: f64 = 0.1;
 
-/// What machines ask scripts.
+/// A query from a state machine to a script.
 #[derive(Debug)]
-enum Question {
+enum Query {
     Structure(Id, Vec<Id>),
     Suspect(Id, Value),
 }
 
-/// What scripts have said.
+/// The latest results of the scripts.
 #[derive(Debug, Default)]
-struct Said {
-    /// The neighbours, for a ring of these boards.
+struct ScriptResults {
+    /// The boards of a ring, and the neighbours computed for it.
     table: Option<(Vec<Id>, Vec<Id>)>,
-    /// Whether a board is suspect.
+    /// Whether each board is suspect.
     verdicts: BTreeMap<Id, bool>,
 }
 
-/// Where machines leave questions, and find answers.
+/// The handle through which state machines queue queries and read results.
 #[derive(Clone, Debug)]
 pub(super) struct Advisors {
-    questions: mpsc::UnboundedSender<Question>,
-    said: Arc<Mutex<Said>>,
+    queries: mpsc::UnboundedSender<Query>,
+    results: Arc<Mutex<ScriptResults>>,
 }
 
-/// The questions, until there is a service to ask.
+/// The receiving end of the queries. It buffers them until the service exists.
 #[derive(Debug)]
-pub(super) struct Inbox(mpsc::UnboundedReceiver<Question>, Arc<Mutex<Said>>);
+pub(super) struct Inbox(mpsc::UnboundedReceiver<Query>, Arc<Mutex<ScriptResults>>);
 
-/// Both ends.
+/// Creates both ends of the query channel.
 pub(super) fn advisors() -> (Advisors, Inbox) {
-    let (questions, inbox) = mpsc::unbounded_channel();
-    let said = Arc::default();
+    let (queries, inbox) = mpsc::unbounded_channel();
+    let results = Arc::default();
     let advisors = Advisors {
-        questions,
-        said: Arc::clone(&said),
+        queries,
+        results: Arc::clone(&results),
     };
-    (advisors, Inbox(inbox, said))
+    (advisors, Inbox(inbox, results))
 }
 
 impl Inbox {
-    /// Has scripts answer, for as long as the machines ask.
+    /// Runs the scripts for incoming queries, until all senders are dropped.
     pub(super) async fn serve<B: Backend>(mut self, service: Service<B>) {
         while let Some(question) = self.0.recv().await {
             match question {
-                Question::Structure(me, boards) => {
-                    let asked = json!({"me": me, "boards": boards});
-                    let table = service.advise(STRUCTURE, &asked).await;
+                Query::Structure(me, boards) => {
+                    let params = json!({"me": me, "boards": boards});
+                    let table = service.advise(STRUCTURE, &params).await;
                     let table = table.and_then(|table| neighbours(&table, &boards));
                     lock(&self.1).table = table.map(|table| (boards, table));
                 }
-                Question::Suspect(board, asked) => {
-                    let verdict = service.advise(SUSPECT, &asked).await;
+                Query::Suspect(board, params) => {
+                    let verdict = service.advise(SUSPECT, &params).await;
                     if let Some(Value::Bool(is_suspect)) = verdict {
                         lock(&self.1).verdicts.insert(board, is_suspect);
                     }
@@ -95,7 +96,7 @@ impl Inbox {
     }
 }
 
-/// Reads an answer; none: it names a board that is not in the ring, or is no list.
+/// Parses a neighbour table. Returns `None` if it is not a list, or names a board outside the ring.
 fn neighbours(table: &Value, boards: &[Id]) -> Option<Vec<Id>> {
     let ids = table.as_array()?.iter();
     let ids = ids.map(|id| id.as_str()?.parse().ok().filter(|id| boards.contains(id)));
@@ -103,120 +104,117 @@ fn neighbours(table: &Value, boards: &[Id]) -> Option<Vec<Id>> {
 }
 
 /// The routing strategy `script`.
-pub(super) struct Scripted(pub(super) Advisors);
+pub(super) struct ScriptStructure(pub(super) Advisors);
 
-impl Structure for Scripted {
+impl Structure for ScriptStructure {
     fn name(&self) -> &'static str {
         "script"
     }
 
     fn rows(&self, me: &Id, ring: &Pointers) -> Vec<Row> {
         let boards: Vec<Id> = (1..=ring.others()).map(|k| ring.clockwise(k)).collect();
-        let said = lock(&self.0.said);
-        match &said.table {
+        let results = lock(&self.0.results);
+        match &results.table {
             Some((of, table)) if *of == boards => {
-                let rows = table.iter().enumerate().map(|(place, node)| Row {
-                    index: place as u32 + 1,
+                let rows = table.iter().enumerate().map(|(index, node)| Row {
+                    index: index as u32 + 1,
                     start: *node,
                     node: *node,
                 });
                 rows.collect()
             }
             _ => {
-                // Nobody listens once the node ends.
-                let _ = self.0.questions.send(Question::Structure(*me, boards));
+                // The receiver is dropped when the node stops.
+                let _ = self.0.queries.send(Query::Structure(*me, boards));
                 Chord.rows(me, ring)
             }
         }
     }
 }
 
-/// What is known of one board.
+/// The probe history of one board.
 #[derive(Clone, Copy, Debug)]
-struct Heard {
+struct ProbeHistory {
     last: Time,
     mean_ms: f64,
     unanswered: u32,
 }
 
-/// The detector `script`.
-pub(super) struct Judged {
+/// The failure detector `script`.
+pub(super) struct ScriptDetector {
     advisors: Advisors,
-    heard: Table<Id, Heard>,
-    /// Who is being judged, and until when.
-    open: VecDeque<(Time, Id)>,
+    history: Table<Id, ProbeHistory>,
+    /// The boards that await a verdict, each with its deadline.
+    pending: VecDeque<(Time, Id)>,
 }
 
-impl Judged {
+impl ScriptDetector {
     pub(super) fn new(advisors: Advisors) -> Self {
-        Judged {
+        ScriptDetector {
             advisors,
-            heard: Table::new(),
-            open: VecDeque::new(),
+            history: Table::new(),
+            pending: VecDeque::new(),
         }
     }
 }
 
-impl Strategy for Judged {
+impl Strategy for ScriptDetector {
     fn name(&self) -> &'static str {
         "script"
     }
 
     fn fresh(&self) -> Box<dyn Strategy> {
-        Box::new(Judged::new(self.advisors.clone()))
+        Box::new(ScriptDetector::new(self.advisors.clone()))
     }
 
     fn heard(&mut self, now: Time, board: &Id) {
-        let has_room = self.heard.len() < limit::ROSTER_MAX;
-        match self.heard.get_mut(board) {
+        let has_room = self.history.len() < limit::ROSTER_MAX;
+        match self.history.get_mut(board) {
             Some(heard) => {
                 let gap = now.since(heard.last).as_secs_f64() * 1e3;
-                heard.mean_ms += SHARE * (gap - heard.mean_ms);
+                heard.mean_ms += MEAN_WEIGHT * (gap - heard.mean_ms);
                 (heard.last, heard.unanswered) = (now, 0);
             }
             None if has_room => {
-                let heard = Heard {
+                let heard = ProbeHistory {
                     last: now,
                     mean_ms: 0.0,
                     unanswered: 0,
                 };
-                self.heard.insert(*board, heard);
+                self.history.insert(*board, heard);
             }
             None => {}
         }
     }
 
     fn unanswered(&mut self, now: Time, board: &Id) {
-        let heard = self.heard.get_mut(board).map(|heard| {
+        let heard = self.history.get_mut(board).map(|heard| {
             heard.unanswered += 1;
             *heard
         });
-        let asked = json!({
+        let params = json!({
             "node": board,
             "silent_ms": heard.map(|it| now.since(it.last).as_millis() as u64),
             "mean_ms": heard.map(|it| it.mean_ms.round()),
             "unanswered": heard.map_or(1, |it| it.unanswered),
         });
-        lock(&self.advisors.said).verdicts.remove(board);
-        let _ = self
-            .advisors
-            .questions
-            .send(Question::Suspect(*board, asked));
-        if !self.open.iter().any(|(_, open)| open == board) {
-            self.open.push_back((now + VERDICT_TIME, *board));
+        lock(&self.advisors.results).verdicts.remove(board);
+        let _ = self.advisors.queries.send(Query::Suspect(*board, params));
+        if !self.pending.iter().any(|(_, open)| open == board) {
+            self.pending.push_back((now + VERDICT_TIMEOUT, *board));
         }
     }
 
     fn forget(&mut self, board: &Id) {
-        self.heard.remove(board);
-        self.open.retain(|(_, open)| open != board);
+        self.history.remove(board);
+        self.pending.retain(|(_, open)| open != board);
     }
 
     fn poll_suspect(&mut self, now: Time) -> Option<Id> {
-        while let Some((_, board)) = self.open.front().copied().filter(|(due, _)| *due <= now) {
-            self.open.pop_front();
-            let verdict = lock(&self.advisors.said).verdicts.remove(&board);
-            // Without one an unanswered probe makes a suspect, as in `swim`.
+        while let Some((_, board)) = self.pending.front().copied().filter(|(due, _)| *due <= now) {
+            self.pending.pop_front();
+            let verdict = lock(&self.advisors.results).verdicts.remove(&board);
+            // Without a verdict, a missed probe makes the board suspect, as in `swim`.
             if verdict.unwrap_or(true) {
                 return Some(board);
             }
@@ -229,7 +227,7 @@ impl Strategy for Judged {
     }
 
     fn poll_timeout(&self) -> Option<Time> {
-        self.open.front().map(|(until, _)| *until)
+        self.pending.front().map(|(until, _)| *until)
     }
 }
 
@@ -242,61 +240,61 @@ mod tests {
     }
 
     #[test]
-    fn a_silent_board_is_suspect_unless_the_script_says_otherwise() {
+    fn unresponsive_board_is_suspect_unless_the_script_disagrees() {
         let (advisors, mut inbox) = advisors();
-        let (mut judged, board) = (Judged::new(advisors), Id::of(b"board"));
-        judged.heard(Time(0), &board);
-        judged.heard(Time(1_000_000), &board);
+        let (mut detector, board) = (ScriptDetector::new(advisors), Id::of(b"board"));
+        detector.heard(Time(0), &board);
+        detector.heard(Time(1_000_000), &board);
         for (verdict, expected) in [
             (None, Some(board)),
             (Some(true), Some(board)),
             (Some(false), None),
         ] {
-            judged.unanswered(Time(3_000_000), &board);
-            let Ok(Question::Suspect(_, asked)) = inbox.0.try_recv() else {
+            detector.unanswered(Time(3_000_000), &board);
+            let Ok(Query::Suspect(_, params)) = inbox.0.try_recv() else {
                 panic!("the script is asked");
             };
             assert_eq!(
-                (&asked["silent_ms"], &asked["mean_ms"]),
+                (&params["silent_ms"], &params["mean_ms"]),
                 (&json!(2_000), &json!(100.0))
             );
             if let Some(verdict) = verdict {
                 lock(&inbox.1).verdicts.insert(board, verdict);
             }
             assert_eq!(
-                judged.poll_suspect(Time(3_000_001)),
+                detector.poll_suspect(Time(3_000_001)),
                 None,
                 "it is given time"
             );
-            let due = judged.poll_timeout().unwrap();
-            assert_eq!(judged.poll_suspect(due), expected, "{verdict:?}");
-            assert_eq!(judged.poll_timeout(), None);
+            let due = detector.poll_timeout().unwrap();
+            assert_eq!(detector.poll_suspect(due), expected, "{verdict:?}");
+            assert_eq!(detector.poll_timeout(), None);
         }
     }
 
     #[test]
-    fn a_table_counts_for_the_ring_that_it_was_made_for() {
+    fn table_applies_only_to_the_ring_it_was_computed_for() {
         let (advisors, mut inbox) = advisors();
-        let (ids, scripted) = (boards(), Scripted(advisors));
+        let (ids, scripted) = (boards(), ScriptStructure(advisors));
         let ring = Pointers::new(ids[0], ids.clone());
         assert_eq!(
             scripted.rows(&ids[0], &ring).len(),
             256,
             "Chord's until it has answered"
         );
-        let Ok(Question::Structure(_, asked)) = inbox.0.try_recv() else {
+        let Ok(Query::Structure(_, params)) = inbox.0.try_recv() else {
             panic!("the script is asked");
         };
-        let answer = json!([asked[1]]);
-        let table = neighbours(&answer, &asked).unwrap();
-        lock(&inbox.1).table = Some((asked.clone(), table));
+        let answer = json!([params[1]]);
+        let table = neighbours(&answer, &params).unwrap();
+        lock(&inbox.1).table = Some((params.clone(), table));
         let rows = scripted.rows(&ids[0], &ring);
         assert_eq!(
             rows.iter().map(|row| row.node).collect::<Vec<_>>(),
-            [asked[1]]
+            [params[1]]
         );
         let smaller = Pointers::new(ids[0], ids[..2].iter().copied());
         assert_eq!(scripted.rows(&ids[0], &smaller).len(), 256);
-        assert_eq!(neighbours(&json!([Id::of(b"a stranger")]), &asked), None);
+        assert_eq!(neighbours(&json!([Id::of(b"a stranger")]), &params), None);
     }
 }

@@ -1,4 +1,4 @@
-//! Whom the board's certificate names: the names and addresses under which its owner opens the
+//! The subject of the board's certificate: the names and addresses at which its owner opens the web
 //! page.
 
 use std::collections::BTreeSet;
@@ -13,8 +13,7 @@ use roundel_runtime::interface::{self, Interface};
 use roundel_security::certificate::Subject;
 use roundel_security::identity::Identity;
 
-/// What routers put behind the names of their home's devices, and nobody can register anything
-/// under.
+/// Domains that home routers append to device names, and under which nobody can register a name.
 const HOME_DOMAINS: [&str; 8] = [
     "fritz.box",
     "home",
@@ -25,16 +24,17 @@ const HOME_DOMAINS: [&str; 8] = [
     "localdomain",
     "speedport.ip",
 ];
-/// Second levels under which countries register names.
+/// Second-level labels under which country registries sell names, as in `co.uk`.
 const REGISTRIES: [&str; 8] = ["ac", "co", "com", "edu", "gov", "net", "or", "org"];
 
-/// Names and addresses of one certificate: beyond them it would not fit a handshake's first flight.
+/// The limit on a certificate's names, and on its addresses, so that it fits a handshake's first
+/// flight.
 const NAMES_MAX: usize = 32;
 
-/// Makes the certificates of the board that starts.
+/// Creates the certificate issuer of a board that is starting.
 ///
 /// # Errors
-/// [`RunError::Tls`] for a key that rustls does not take.
+/// [`RunError::Tls`] for a key that rustls does not accept.
 pub(super) fn issuer(start: &Start, config: &Config, name: &Name) -> Result<Issuer, RunError> {
     let subject = Subject {
         name: name.to_string(),
@@ -51,7 +51,7 @@ pub(super) fn issuer(start: &Start, config: &Config, name: &Name) -> Result<Issu
     )?)
 }
 
-/// The names that the board answers to. The certificate lists the first [`NAMES_MAX`].
+/// Returns the host names that the board accepts. The certificate lists the first [`NAMES_MAX`].
 pub(super) fn hosts(config: &Config, name: &Name) -> Vec<String> {
     let host = nix::unistd::gethostname().unwrap_or_default();
     let host = host.to_string_lossy().into_owned();
@@ -61,7 +61,7 @@ pub(super) fn hosts(config: &Config, name: &Name) -> Vec<String> {
     };
     let settings = std::fs::read_to_string("/etc/resolv.conf").unwrap_or_default();
     let domains = search_domains(&settings).chain(HOME_DOMAINS.map(str::to_owned));
-    // A name of several labels is whole already.
+    // A host name with several labels is fully qualified already.
     let domains = domains.filter(|_| !host.contains('.'));
     let given = domains.map(|domain| format!("{host}.{domain}"));
     let ring = local(RING_NAME);
@@ -81,7 +81,8 @@ pub(super) fn hosts(config: &Config, name: &Name) -> Vec<String> {
         .collect()
 }
 
-/// The `.local` names that the board's responder and Avahi announce unless there is a conflict.
+/// Returns the `.local` names that the board's responder and Avahi announce unless there is a
+/// conflict.
 fn announced(name: &str, host: &str, avahi_settings: &str) -> Vec<String> {
     let mut settings = avahi_settings.lines().filter_map(|it| it.split_once('='));
     let configured = settings.rfind(|(key, _)| key.trim() == "host-name");
@@ -92,9 +93,9 @@ fn announced(name: &str, host: &str, avahi_settings: &str) -> Vec<String> {
     labels.map(|label| format!("{label}.local")).collect()
 }
 
-/// The domains in which this machine looks names up, as its router told it: there the router
-/// answers with the machine's own name. Those in which strangers can register that name are left
-/// out, or a page of theirs could ask the board for what its reader may.
+/// Returns this machine's DNS search domains, in which the router resolves its host name. Domains
+/// in which anybody can register that name are excluded: a page served from there could call the
+/// board with its visitor's rights.
 fn search_domains(settings: &str) -> impl Iterator<Item = String> {
     let lines = settings.lines().filter_map(|line| {
         let (word, rest) = line.trim().split_once(char::is_whitespace)?;
@@ -113,7 +114,8 @@ fn search_domains(settings: &str) -> impl Iterator<Item = String> {
     })
 }
 
-/// The addresses at which the board answers; those of one link only cannot stand in a certificate.
+/// Returns the addresses at which the board serves. IPv6 link-local ones cannot appear in a
+/// certificate.
 pub(super) fn addresses(config: &Config, interfaces: &[Interface]) -> BTreeSet<IpAddr> {
     let loopback = [Ipv4Addr::LOCALHOST.into(), Ipv6Addr::LOCALHOST.into()];
     if let Some(address) = config.bind_addr.filter(|address| !address.is_unspecified()) {
@@ -129,7 +131,7 @@ pub(super) fn addresses(config: &Config, interfaces: &[Interface]) -> BTreeSet<I
     loopback.into_iter().chain(usable).take(NAMES_MAX).collect()
 }
 
-/// The text can stand in a certificate as a name.
+/// Returns whether the text is valid as a host name in a certificate.
 fn is_host(text: &str) -> bool {
     let legal = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
     !text.is_empty() && text.len() <= 253 && text.chars().all(legal)
@@ -148,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn the_routers_domain_counts_and_no_registry() {
+    fn search_domains_exclude_public_registries() {
         let of = |text: &str| search_domains(text).collect::<Vec<_>>();
         assert_eq!(of("# none\nnameserver 192.0.2.1\n"), [""; 0]);
         assert_eq!(of("search Fritz.Box\noptions edns0\n"), ["fritz.box"]);

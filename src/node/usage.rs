@@ -14,7 +14,7 @@ fn parse_resident_bytes(status: &str) -> Option<u64> {
     Some(kibibytes * 1_024)
 }
 
-/// Returns the bytes that this process has written to storage since its start. None where the
+/// Returns the bytes that this process has written to storage since it started, or `None` if the
 /// kernel does not count them (CONFIG_TASK_IO_ACCOUNTING).
 pub fn written_bytes() -> Option<u64> {
     let io = std::fs::read_to_string("/proc/self/io").ok()?;

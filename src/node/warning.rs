@@ -1,7 +1,8 @@
-//! Warnings of the log, for routes and triggers that wait for them: the event `log_occurred`.
+//! Raises the event `log_occurred` for logged warnings, for the routes and triggers that subscribe
+//! to it.
 //!
-//! A warning may be the work of whoever is told of it. So at most one is told a second, and a few
-//! of those that come meanwhile wait.
+//! A subscriber may itself cause a warning. So at most one event is raised per second, and a few of
+//! the warnings that arrive meanwhile are queued.
 
 use std::collections::VecDeque;
 use std::sync::Mutex;
@@ -14,32 +15,32 @@ use roundel_base::sync::lock;
 use roundel_runtime::driver::Handle;
 use roundel_service::Service;
 
-/// Lines that wait; of more the oldest go.
+/// The capacity of the queue. When it is full, the oldest line is dropped.
 const WAITING_MAX: usize = 16;
-/// One is told in this time.
+/// The minimum interval between two events.
 const PERIOD: Duration = Duration::from_secs(1);
 
 static WAITING: Mutex<VecDeque<String>> = Mutex::new(VecDeque::new());
-static NEWS: Notify = Notify::const_new();
+static QUEUED: Notify = Notify::const_new();
 
-/// The log has this line, at the level of warnings or above.
+/// Queues a log line of level WARN or above.
 pub fn note(line: String) {
     let mut waiting = lock(&WAITING);
     if waiting.len() >= WAITING_MAX {
         waiting.pop_front();
     }
     waiting.push_back(line);
-    NEWS.notify_one();
+    QUEUED.notify_one();
 }
 
-/// Tells whoever waits for warnings, as long as the board runs.
-pub(super) async fn tell(service: Service<Handle>, me: Id) {
+/// Raises an event for each queued warning, for as long as the board runs.
+pub(super) async fn raise_events(service: Service<Handle>, me: Id) {
     loop {
         let next = lock(&WAITING).pop_front();
         match next {
-            None => NEWS.notified().await,
+            None => QUEUED.notified().await,
             Some(line) => {
-                if service.note_line(&line, me).await {
+                if service.raise_log_event(&line, me).await {
                     tokio::time::sleep(PERIOD).await;
                 }
             }

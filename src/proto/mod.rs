@@ -1,7 +1,8 @@
-//! L2: the machines. Plain values in, plain values out; no socket, file, clock, thread or random
-//! source of their own. The contract is on the architecture page (`src/lib.rs`).
+//! L2: the protocol state machines. They take and return plain values, and own no socket, file,
+//! clock, thread or random source. The architecture page (`src/lib.rs`) describes their contract.
 
-// Tests of private parts run boards in the driver of `tests/driver`, which names this crate.
+// Unit tests of private code run boards in the driver of `tests/driver`, which refers to this crate
+// by name.
 #[cfg(test)]
 extern crate self as roundel_proto;
 
@@ -10,7 +11,6 @@ pub mod board;
 pub mod clock;
 pub mod consensus;
 pub mod detector;
-pub mod duty;
 pub mod fingerprint;
 pub mod gena;
 pub mod keyring;
@@ -22,7 +22,12 @@ pub mod relay;
 pub mod replication;
 pub mod ring;
 pub mod roster;
+pub mod schedule;
 pub mod session;
 pub mod ssdp;
 pub mod zmtp;
 pub mod zre;
+
+// Released names, kept for programs that use them.
+#[doc(hidden)]
+pub use self::schedule as duty;

@@ -1,19 +1,20 @@
-//! The message log: how a message reaches every board once.
+//! The message log: a broadcast that delivers each message to every board once.
 //!
-//! Boards are neighbours in the order of their ids. With five of them a message takes the seed's
-//! tree, in which nobody sends it more than twice:
+//! Boards are ordered by id. In a ring of exactly five, a message follows a fixed tree in which no
+//! board sends it more than twice:
 //!
 //! ```text
 //! origin ──2──▶ +1 ──0──▶ +3
 //!    ╰────2──▶ +2 ──0──▶ +4
 //! ```
 //!
-//! With any other number the origin sends it to each. A board logs a message after it has passed it
-//! on. Distress: a board may be gone before it has. So each origin sends the messages of its last
-//! half minute once more, to everybody, when a board goes absent; repeats are dropped by their
-//! number.
+//! In a ring of any other size the origin sends the message directly to each board. A board logs a
+//! message after forwarding it. A forwarder may crash before it has forwarded, so whenever a board
+//! goes offline, each origin resends its messages of the last 30 seconds to all boards. Receivers
+//! drop duplicates by message number.
 //!
-//! Owns no clock, socket or file. Source: the seed's "Message Handling".
+//! The machine owns no clock, socket or file. Source: "Message Handling" in the project's original
+//! specification.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
@@ -21,51 +22,52 @@ use std::time::Duration;
 use roundel_base::id::Id;
 use roundel_base::time::Time;
 
-/// Messages that may have been lost with a board are sent again.
-const RESENT_TIME: Duration = Duration::from_secs(30);
-/// Numbers of messages that are remembered, to drop repeats.
+/// When a board goes offline, messages younger than this are resent.
+const RESEND_WINDOW: Duration = Duration::from_secs(30);
+/// How many message numbers are remembered to detect duplicates.
 const SEEN_MAX: usize = 4_096;
-/// Boards that make the seed's tree.
-const TREE: usize = 5;
+/// The ring size at which messages follow the tree.
+const TREE_SIZE: usize = 5;
 
-/// A message between boards.
+/// A message broadcast between boards.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Message {
-    /// The board that was given it.
+    /// The board that received the message from a client.
     pub origin: Id,
-    /// Unique there, also after its next start.
+    /// Unique per origin, even across restarts.
     pub number: u64,
-    /// 2: to be passed on to the next but one. 1: to the next. 0: to nobody.
+    /// How to forward the message: 2 to the board two positions ahead, 1 to the next board, 0 not
+    /// at all.
     pub wrap: u8,
-    /// What it says.
+    /// The content.
     pub text: String,
 }
 
-/// What is to be done, in this order.
+/// An action for the driver. Actions must be performed in order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Output {
-    /// Pass it on.
+    /// Send the message to this board.
     Send(Id, Message),
-    /// Write it down.
+    /// Append the message to the local log.
     Log(Message),
 }
 
-/// The machine.
+/// The broadcast state of one board.
 #[derive(Debug)]
 pub struct Relay {
     me: Id,
-    /// The boards that are there, this one too, in the order of their ids.
+    /// The online boards, including this one, ordered by id.
     ring: Vec<Id>,
     number: u64,
     seen: BTreeSet<(Id, u64)>,
     order: VecDeque<(Id, u64)>,
-    /// This board's own messages of late.
+    /// This board's own recent messages, for resending.
     recent: VecDeque<(Time, Message)>,
     outputs: VecDeque<Output>,
 }
 
 impl Relay {
-    /// A board that is alone, in its start of that number.
+    /// Creates the state of a board without peers. `boot` is its boot count.
     pub fn new(me: Id, boot: u64) -> Self {
         Relay {
             me,
@@ -78,13 +80,13 @@ impl Relay {
         }
     }
 
-    /// These boards are there now; this one need not be named.
+    /// Sets the boards that are online. `present` need not include this board.
     pub fn handle_ring(&mut self, now: Time, present: impl IntoIterator<Item = Id>) {
         let ring: BTreeSet<Id> = present.into_iter().chain([self.me]).collect();
-        let is_gone = self.ring.iter().any(|id| !ring.contains(id));
+        let lost_board = self.ring.iter().any(|id| !ring.contains(id));
         self.ring = ring.into_iter().collect();
-        self.recent.retain(|(at, _)| now.since(*at) < RESENT_TIME);
-        if is_gone {
+        self.recent.retain(|(at, _)| now.since(*at) < RESEND_WINDOW);
+        if lost_board {
             for (_, message) in &self.recent {
                 let others = self.ring.iter().filter(|id| **id != self.me);
                 let sent = others.map(|id| Output::Send(*id, message.clone()));
@@ -93,7 +95,7 @@ impl Relay {
         }
     }
 
-    /// This board was given a message.
+    /// Broadcasts a message that a client submitted to this board.
     pub fn handle_text(&mut self, now: Time, text: String) {
         self.number += 1;
         let message = Message {
@@ -102,44 +104,44 @@ impl Relay {
             wrap: 0,
             text,
         };
-        self.recent.retain(|(at, _)| now.since(*at) < RESENT_TIME);
+        self.recent.retain(|(at, _)| now.since(*at) < RESEND_WINDOW);
         self.recent.push_back((now, message.clone()));
         self.recent.truncate(SEEN_MAX);
         match self.ring.len() {
-            TREE => {
+            TREE_SIZE => {
                 for step in [1, 2] {
-                    self.pass(step, 2, &message);
+                    self.forward(step, 2, &message);
                 }
             }
-            boards => (1..boards).for_each(|step| self.pass(step, 0, &message)),
+            boards => (1..boards).for_each(|step| self.forward(step, 0, &message)),
         }
         self.log(message);
     }
 
-    /// Another board passes a message on.
+    /// Handles a message from another board.
     pub fn handle_message(&mut self, message: Message) {
         if self.seen.contains(&(message.origin, message.number)) {
             return;
         }
         match (usize::from(message.wrap), self.ring.len()) {
             (0, _) => {}
-            (step, TREE) => self.pass(step, 0, &message),
-            // The boards differ on who is there: nobody is left out.
-            (_, boards) => (1..boards).for_each(|step| self.pass(step, 0, &message)),
+            (step, TREE_SIZE) => self.forward(step, 0, &message),
+            // The boards disagree on who is online. Send to all, so that none misses the message.
+            (_, boards) => (1..boards).for_each(|step| self.forward(step, 0, &message)),
         }
         self.log(message);
     }
 
-    /// What is to be done next.
+    /// Returns the next action.
     pub fn poll_output(&mut self) -> Option<Output> {
         self.outputs.pop_front()
     }
 
-    /// Passes a message on to the neighbour so many steps away.
-    fn pass(&mut self, step: usize, wrap: u8, message: &Message) {
-        let place = self.ring.iter().position(|id| *id == self.me);
-        let place = place.expect("a board is in its own ring");
-        let to = self.ring[(place + step) % self.ring.len()];
+    /// Forwards a message to the board `step` positions ahead.
+    fn forward(&mut self, step: usize, wrap: u8, message: &Message) {
+        let index = self.ring.iter().position(|id| *id == self.me);
+        let index = index.expect("a board is in its own ring");
+        let to = self.ring[(index + step) % self.ring.len()];
         if to == self.me || to == message.origin {
             return;
         }
@@ -169,7 +171,7 @@ mod tests {
 
     use super::*;
 
-    /// Boards that hand on at once; some are dead and take nothing.
+    /// Boards with instant delivery. Dead boards receive nothing.
     struct Ring {
         boards: BTreeMap<Id, Relay>,
         dead: BTreeSet<Id>,
@@ -240,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn five_boards_make_the_seeds_tree() {
+    fn five_boards_use_the_tree() {
         let mut ring = Ring::new(5);
         let ids = ring.ids();
         ring.boards
@@ -259,7 +261,7 @@ mod tests {
     }
 
     #[test]
-    fn boards_that_stay_have_what_a_forwarder_took_with_it() {
+    fn message_survives_forwarder_crash() {
         let mut ring = Ring::new(5);
         let ids = ring.ids();
         ring.dead.insert(ids[1]);
@@ -280,7 +282,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_go_on_after_a_start() {
+    fn numbers_increase_across_restarts() {
         let mut relay = Relay::new(Id::of(b"a"), 3);
         relay.handle_text(Time::ZERO, "x".into());
         let Some(Output::Log(message)) = relay.poll_output() else {

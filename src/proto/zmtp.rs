@@ -1,17 +1,19 @@
-//! One ZeroMQ connection: bytes in, whole messages out, and the bytes to answer with.
+//! One ZeroMQ connection: turns received bytes into complete messages, and produces the bytes to
+//! send.
 //!
 //! ```text
-//! Opening ──version 3──▶ Greeted ──mechanism──▶ Shaking ──READY──▶ Open
-//!    ╰─────version 2.0──▶ Typed ──socket type, identity────────────▶ Open
+//! Opening ──version 3──▶ AwaitGreeting ──mechanism──▶ AwaitReady ──READY──▶ Open
+//!    ╰─────version 2.0──▶ AwaitSocketType ──socket type, identity─────────▶ Open
 //! ```
 //!
-//! Start: both ends send the first bytes of a greeting at once; the rest depends on what the other
-//! one speaks. Steady state: frames become messages, one at a time, so that a fast peer fills no
-//! memory; PING is answered. Distress: whatever is not ZMTP, or larger than the limits, is an
-//! error, after which the connection ends. It has no timers: its driver bounds the handshake.
+//! Both ends send the start of the greeting immediately; the rest depends on the peer's version.
+//! Once the connection is open, frames are assembled into one message at a time, so a fast peer
+//! cannot exhaust memory. PING is answered with PONG. Input that is not ZMTP or exceeds the limits
+//! is an error that ends the connection. There are no timers: the driver limits the duration of the
+//! handshake.
 //!
-//! Source: ZeroMQ RFC 15 and RFC 37. CURVE and PLAIN are left out on purpose: signed calls say who
-//! asks.
+//! Source: ZeroMQ RFC 15 and RFC 37. CURVE and PLAIN are deliberately omitted, because signed calls
+//! authenticate the caller.
 
 use bytes::{Bytes, BytesMut};
 
@@ -20,69 +22,69 @@ use roundel_wire::zmtp::{self, Command, OPENING, REST_BYTES, SocketType, Version
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Stage {
-    /// Waits for the other end's first bytes.
+    /// Waiting for the peer's first bytes.
     Opening,
-    /// Version 3: waits for the rest of its greeting.
-    Greeted,
-    /// Waits for its READY.
-    Shaking,
-    /// Version 2.0: waits for its socket type and its identity.
-    Typed,
+    /// Version 3: waiting for the rest of the peer's greeting.
+    AwaitGreeting,
+    /// Version 3: waiting for the peer's READY command.
+    AwaitReady,
+    /// Version 2.0: waiting for the peer's socket type and identity.
+    AwaitSocketType,
     Open,
 }
 
-/// The other end, once the handshake is done.
+/// The remote end, as known after the handshake.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Peer {
-    /// The kind of its socket.
+    /// The peer's socket type.
     pub socket: SocketType,
-    /// The name that it asks to be known by; empty: none.
+    /// The routing identity that the peer requests; empty if none.
     pub identity: Bytes,
 }
 
-/// What has come.
+/// An event decoded from the received bytes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Arrival {
-    /// The handshake is done, and messages may be sent.
+    /// The handshake is complete, and messages may be sent.
     Open(Peer),
-    /// A message, with one frame or more.
+    /// A message of one or more frames.
     Message(Vec<Bytes>),
 }
 
-/// The machine.
+/// The protocol state of one connection.
 #[derive(Debug)]
 pub struct Connection {
     socket: SocketType,
     identity: Bytes,
     stage: Stage,
-    /// The other end speaks ZMTP 3.1 or has sent a PING, so it understands one.
-    knows_ping: bool,
-    /// Frames of a message that is not whole.
+    /// The peer understands PING, because it speaks ZMTP 3.1 or has sent one.
+    supports_ping: bool,
+    /// The frames of the incomplete message.
     frames: Vec<Bytes>,
     frames_bytes: usize,
-    /// To be sent.
+    /// Bytes waiting to be sent.
     out: BytesMut,
 }
 
 impl Connection {
-    /// A connection that begins, for either end of it. `socket` and `identity` are this end's.
+    /// Starts a connection, as client or server. `socket` and `identity` describe the local end.
     pub fn new(socket: SocketType, identity: Bytes) -> Self {
         Connection {
             socket,
             identity,
             stage: Stage::Opening,
-            knows_ping: false,
+            supports_ping: false,
             frames: Vec::new(),
             frames_bytes: 0,
             out: BytesMut::from(&OPENING[..]),
         }
     }
 
-    /// Takes what it can off `buffer`, up to the next arrival; none: more bytes are needed. Then
-    /// send what [`Connection::take_output`] has.
+    /// Consumes bytes from `buffer` up to the next event. Returns `None` if more bytes are needed.
+    /// Afterwards, send the result of [`Connection::take_output`].
     ///
     /// # Errors
-    /// Any [`ZmtpError`]; send what there is and end the connection.
+    /// Any [`ZmtpError`]. Send the pending output and close the connection.
     pub fn next(&mut self, buffer: &mut BytesMut) -> Result<Option<Arrival>, ZmtpError> {
         loop {
             match self.stage {
@@ -90,27 +92,27 @@ impl Connection {
                     let Some(bytes) = buffer.first_chunk::<{ OPENING.len() }>() else {
                         return Ok(None);
                     };
-                    self.open(zmtp::read_opening(bytes)?);
+                    self.continue_greeting(zmtp::read_opening(bytes)?);
                     drop(buffer.split_to(OPENING.len()));
                 }
-                Stage::Greeted => {
+                Stage::AwaitGreeting => {
                     let Some(bytes) = buffer.first_chunk::<REST_BYTES>() else {
                         return Ok(None);
                     };
                     zmtp::read_rest(bytes)?;
                     let minor_version = bytes[0];
-                    self.knows_ping = minor_version >= 1;
+                    self.supports_ping = minor_version >= 1;
                     drop(buffer.split_to(REST_BYTES));
                     let ready = zmtp::ready(self.socket, &self.identity);
                     zmtp::put_command(&mut self.out, &ready);
-                    self.stage = Stage::Shaking;
+                    self.stage = Stage::AwaitReady;
                 }
-                Stage::Typed => return self.take_type(buffer),
-                Stage::Shaking | Stage::Open => {
-                    let Some(frame) = zmtp::take(buffer, self.room())? else {
+                Stage::AwaitSocketType => return self.read_socket_type(buffer),
+                Stage::AwaitReady | Stage::Open => {
+                    let Some(frame) = zmtp::take(buffer, self.frame_bytes_max())? else {
                         return Ok(None);
                     };
-                    if let Some(arrival) = self.take_frame(frame)? {
+                    if let Some(arrival) = self.handle_frame(frame)? {
                         return Ok(Some(arrival));
                     }
                 }
@@ -118,13 +120,14 @@ impl Connection {
         }
     }
 
-    /// Bytes to be sent, in order; empty when there are none.
+    /// Takes the bytes to send; empty if there are none.
     pub fn take_output(&mut self) -> Bytes {
-        // Taken whole: an idle connection must not keep the buffer of its largest message.
+        // Take the whole buffer, so that an idle connection does not retain the capacity of its
+        // largest message.
         std::mem::take(&mut self.out).freeze()
     }
 
-    /// Writes a message; its frames must be at least one. Call it once the connection is open.
+    /// Queues a message of at least one frame. Call this only when the connection is open.
     pub fn send<'a>(&mut self, frames: impl IntoIterator<Item = &'a [u8]>) {
         let mut frames = frames.into_iter().peekable();
         while let Some(frame) = frames.next() {
@@ -132,54 +135,54 @@ impl Connection {
         }
     }
 
-    /// Writes a PING, if the other end understands one. Any traffic counts as a heartbeat.
+    /// Queues a PING if the peer understands it. Any traffic counts as a heartbeat.
     pub fn ping(&mut self) {
-        if self.knows_ping && self.is_open() {
+        if self.supports_ping && self.is_open() {
             zmtp::put_command(&mut self.out, &zmtp::ping(0));
         }
     }
 
-    /// Tells the other end why the connection ends.
+    /// Queues an ERROR command that tells the peer why the connection is closing.
     pub fn refuse(&mut self, reason: &str) {
-        if matches!(self.stage, Stage::Shaking | Stage::Open) {
+        if matches!(self.stage, Stage::AwaitReady | Stage::Open) {
             zmtp::put_command(&mut self.out, &zmtp::error(reason));
         }
     }
 
-    /// Bytes of the message that is coming, as far as its frames are whole.
+    /// Returns the total size of the complete frames of the message being received.
     pub fn held_bytes(&self) -> usize {
         self.frames_bytes
     }
 
-    /// The handshake is done.
+    /// Returns whether the handshake is complete.
     pub fn is_open(&self) -> bool {
         self.stage == Stage::Open
     }
 
-    /// Bytes that the next frame may have.
-    fn room(&self) -> usize {
+    /// Returns the maximum size of the next frame.
+    fn frame_bytes_max(&self) -> usize {
         match self.stage {
             Stage::Open => limit::ZMTP_MESSAGE_BYTES_MAX - self.frames_bytes,
             _ => limit::ZMTP_HANDSHAKE_BYTES_MAX,
         }
     }
 
-    fn open(&mut self, version: Version) {
+    fn continue_greeting(&mut self, version: Version) {
         self.stage = match version {
             Version::Three => {
                 self.out.extend_from_slice(&zmtp::rest());
-                Stage::Greeted
+                Stage::AwaitGreeting
             }
             Version::Two => {
                 self.out.extend_from_slice(&[self.socket.number()]);
                 zmtp::put(&mut self.out, &self.identity, false);
-                Stage::Typed
+                Stage::AwaitSocketType
             }
         };
     }
 
-    /// Version 2.0: the socket type, and the identity in a frame.
-    fn take_type(&mut self, buffer: &mut BytesMut) -> Result<Option<Arrival>, ZmtpError> {
+    /// Version 2.0: reads the socket type and the identity frame.
+    fn read_socket_type(&mut self, buffer: &mut BytesMut) -> Result<Option<Arrival>, ZmtpError> {
         let Some(&number) = buffer.first() else {
             return Ok(None);
         };
@@ -188,7 +191,7 @@ impl Connection {
             Some(frame) => {
                 *buffer = rest;
                 let socket = SocketType::of_number(number);
-                self.meet(socket, frame.body).map(Some)
+                self.finish_handshake(socket, frame.body).map(Some)
             }
             None => {
                 buffer.unsplit(rest);
@@ -197,14 +200,14 @@ impl Connection {
         }
     }
 
-    fn take_frame(&mut self, frame: zmtp::Frame) -> Result<Option<Arrival>, ZmtpError> {
+    fn handle_frame(&mut self, frame: zmtp::Frame) -> Result<Option<Arrival>, ZmtpError> {
         if frame.is_command {
             return match (Command::read(&frame.body)?, self.stage) {
-                (Command::Ready { socket, identity }, Stage::Shaking) => {
-                    self.meet(socket, identity).map(Some)
+                (Command::Ready { socket, identity }, Stage::AwaitReady) => {
+                    self.finish_handshake(socket, identity).map(Some)
                 }
                 (Command::Ping(context), Stage::Open) => {
-                    self.knows_ping = true;
+                    self.supports_ping = true;
                     zmtp::put_command(&mut self.out, &zmtp::pong(&context));
                     Ok(None)
                 }
@@ -220,7 +223,7 @@ impl Connection {
             return Err(ZmtpError::Frames { max });
         }
         self.frames_bytes += frame.body.len();
-        // A copy: a small frame would keep the whole read buffer alive.
+        // Copy the body, because a small slice would keep the whole read buffer alive.
         self.frames.push(Bytes::copy_from_slice(&frame.body));
         if frame.more {
             return Ok(None);
@@ -229,7 +232,11 @@ impl Connection {
         Ok(Some(Arrival::Message(std::mem::take(&mut self.frames))))
     }
 
-    fn meet(&mut self, socket: SocketType, identity: Bytes) -> Result<Arrival, ZmtpError> {
+    fn finish_handshake(
+        &mut self,
+        socket: SocketType,
+        identity: Bytes,
+    ) -> Result<Arrival, ZmtpError> {
         self.stage = Stage::Open;
         Ok(Arrival::Open(Peer { socket, identity }))
     }
@@ -241,17 +248,17 @@ mod tests {
 
     use super::*;
 
-    /// Has two ends speak until neither has anything to say.
-    fn talk(ends: &mut [Connection; 2]) -> [Vec<Arrival>; 2] {
+    /// Exchanges bytes between two ends until neither has output.
+    fn exchange(ends: &mut [Connection; 2]) -> [Vec<Arrival>; 2] {
         let mut buffers = [BytesMut::new(), BytesMut::new()];
         let mut arrivals = [Vec::new(), Vec::new()];
         loop {
-            let said = [ends[0].take_output(), ends[1].take_output()];
-            if said.iter().all(Bytes::is_empty) {
+            let outputs = [ends[0].take_output(), ends[1].take_output()];
+            if outputs.iter().all(Bytes::is_empty) {
                 return arrivals;
             }
-            for (at, bytes) in [(1, &said[0]), (0, &said[1])] {
-                // Byte by byte, as slowly as anybody can send.
+            for (at, bytes) in [(1, &outputs[0]), (0, &outputs[1])] {
+                // Deliver byte by byte, like the slowest possible sender.
                 for byte in bytes {
                     buffers[at].extend_from_slice(&[*byte]);
                     while let Some(arrival) = ends[at].next(&mut buffers[at]).unwrap() {
@@ -270,9 +277,9 @@ mod tests {
     }
 
     #[test]
-    fn both_ends_know_each_other_and_messages_arrive_whole() {
+    fn handshake_identifies_peers_and_messages_arrive_whole() {
         let mut ends = pair();
-        let [router, dealer] = talk(&mut ends);
+        let [router, dealer] = exchange(&mut ends);
         let peer = |socket, identity: &'static [u8]| {
             let identity = Bytes::from_static(identity);
             [Arrival::Open(Peer { socket, identity })]
@@ -281,13 +288,14 @@ mod tests {
         assert_eq!(dealer, peer(SocketType::Router, b""));
         let long = vec![7; 70_000];
         ends[1].send([&b""[..], &long]);
-        let [router, _] = talk(&mut ends);
+        let [router, _] = exchange(&mut ends);
         assert_eq!(router, [Arrival::Message(vec![Bytes::new(), long.into()])]);
     }
 
     #[test]
-    fn version_two_is_spoken_without_ready() {
-        // As JeroMQ 0.3.6 greets for a REQ: it sends the revision once it has seen ours.
+    fn version_two_needs_no_ready() {
+        // The greeting of a JeroMQ 0.3.6 REQ socket, which sends its revision after it has seen
+        // ours.
         let mut board = Connection::new(SocketType::Router, Bytes::new());
         assert_eq!(board.take_output(), OPENING[..]);
         let mut buffer = BytesMut::from(&b"\xff\0\0\0\0\0\0\0\x01\x7f\x01"[..]);
@@ -309,7 +317,7 @@ mod tests {
     #[test]
     fn heartbeats_are_answered() {
         let mut ends = pair();
-        talk(&mut ends);
+        exchange(&mut ends);
         let mut buffer = BytesMut::new();
         zmtp::put_command(&mut buffer, b"\x04PING\0\x05ctx");
         assert_eq!(ends[0].next(&mut buffer), Ok(None));
@@ -338,7 +346,7 @@ mod tests {
     fn messages_past_the_limits_end_the_connection() {
         let flood = |frames: usize, bytes: usize| {
             let mut ends = pair();
-            talk(&mut ends);
+            exchange(&mut ends);
             let mut buffer = BytesMut::new();
             for _ in 0..frames {
                 zmtp::put(&mut buffer, &vec![0; bytes], true);
@@ -370,7 +378,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn no_bytes_make_it_panic(bytes in proptest::collection::vec(any::<u8>(), 0..300)) {
+        fn arbitrary_bytes_never_panic(bytes in proptest::collection::vec(any::<u8>(), 0..300)) {
             for greeting in [&b""[..], &OPENING, &[&OPENING[..], &zmtp::rest()].concat()] {
                 let mut board = Connection::new(SocketType::Router, Bytes::new());
                 let mut buffer = BytesMut::from(greeting);

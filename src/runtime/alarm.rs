@@ -1,8 +1,8 @@
-//! The timer of the driver's loop: one descriptor of the kernel's, set only when what is due next
-//! comes earlier than it stands, or much later.
+//! The timer of the driver's loop: one timerfd, re-armed only when the next deadline is earlier
+//! than the armed one, or much later.
 //!
-//! A timer of tokio's costs an idle board three wakes where this one costs one: its wheel is turned
-//! on the way, and whoever sets the earliest timer wakes the event loop that it runs on. Source:
+//! A tokio timer wakes an idle board three times where this one wakes it once: tokio advances its
+//! timer wheel on the way, and setting the earliest timer wakes the event loop. Source:
 //! timerfd_create(2).
 
 use std::io;
@@ -14,10 +14,10 @@ use nix::sys::timerfd::{ClockId, Expiration, TimerFd, TimerFlags, TimerSetTimeFl
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 
-/// A busy loop is woken so much too early rather than setting the timer each time round.
+/// A busy loop may be woken this much too early, to avoid re-arming the timer on every iteration.
 const EARLY_MAX: Duration = Duration::from_millis(100);
 
-/// Wakes one task.
+/// A one-shot timer that wakes one task.
 #[derive(Debug)]
 pub struct Alarm {
     fd: AsyncFd<Timer>,
@@ -34,10 +34,10 @@ impl AsRawFd for Timer {
 }
 
 impl Alarm {
-    /// Not armed; needs a tokio runtime.
+    /// Creates an unarmed timer. Needs a tokio runtime.
     ///
     /// # Errors
-    /// When no descriptor is left.
+    /// Fails if the process has no file descriptor left.
     pub fn new() -> io::Result<Alarm> {
         let flags = TimerFlags::TFD_NONBLOCK | TimerFlags::TFD_CLOEXEC;
         let timer = Timer(TimerFd::new(ClockId::CLOCK_MONOTONIC, flags)?);
@@ -46,13 +46,13 @@ impl Alarm {
         Ok(Alarm { fd, armed: None })
     }
 
-    /// Waits until then, or less. None: for ever. It can be dropped at any time.
+    /// Waits until `due`, or forever if it is `None`. May return early. Cancel-safe.
     pub async fn until(&mut self, due: Option<Instant>) {
         let Some(due) = due else {
             return std::future::pending().await;
         };
-        let stands = |armed: Instant| armed <= due && due - armed < EARLY_MAX;
-        if !self.armed.is_some_and(stands) {
+        let is_close_enough = |armed: Instant| armed <= due && due - armed < EARLY_MAX;
+        if !self.armed.is_some_and(is_close_enough) {
             let left = due.saturating_duration_since(Instant::now());
             if left.is_zero() {
                 return;
@@ -61,7 +61,7 @@ impl Alarm {
             self.armed = Some(due);
         }
         match self.fd.readable().await {
-            // The next arming ends this event; nothing is read.
+            // Re-arming the timer clears this event, so the descriptor is never read.
             Ok(mut guard) => guard.clear_ready(),
             // The event loop is shutting down.
             Err(_) => std::future::pending().await,
@@ -86,7 +86,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn wakes_when_it_is_due_however_often_it_is_set() {
+    async fn wakes_at_each_deadline() {
         let mut alarm = Alarm::new().unwrap();
         for ms in [0, 1, 30, 5] {
             let due = now(ms);
@@ -97,7 +97,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn is_set_anew_for_earlier_and_much_later_times_only() {
+    async fn rearms_only_for_earlier_or_much_later_deadlines() {
         let mut alarm = Alarm::new().unwrap();
         let start = Instant::now();
         let after = |ms| start + Duration::from_millis(ms);
@@ -107,8 +107,8 @@ mod tests {
             (1_100, 1_050),
             (2_000, 2_000),
         ] {
-            let given_up = tokio::time::timeout(Duration::ZERO, alarm.until(Some(after(due))));
-            assert!(given_up.await.is_err());
+            let timed_out = tokio::time::timeout(Duration::ZERO, alarm.until(Some(after(due))));
+            assert!(timed_out.await.is_err());
             assert_eq!(alarm.armed, Some(after(armed)));
         }
         alarm.until(Some(after(1))).await;

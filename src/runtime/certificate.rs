@@ -1,5 +1,5 @@
-//! The board's certificate on flash: kept as long as its names hold, so that a browser that was
-//! told to go on is not asked again at each start; made anew when the board's addresses change.
+//! The board's TLS certificate on disk. It is reused while its names are valid, so that a browser
+//! exception survives restarts, and is reissued when the board's addresses change.
 //!
 //! ```text
 //! certificate.der   X.509, self-signed by identity.pk8
@@ -15,10 +15,10 @@ use roundel_base::endpoint::IpAddr;
 use roundel_security::certificate::{self, SERIAL_BYTES, Subject};
 use roundel_security::identity::Identity;
 
-/// Bytes of a certificate with all its names.
+/// Maximum size of a certificate with all its names.
 const CERTIFICATE_BYTES_MAX: u64 = 64 * 1_024;
 
-/// Makes certificates for one board, and answers TLS clients with the last.
+/// Issues the certificates of one board, and presents the latest to TLS clients.
 pub struct Issuer {
     identity: Identity,
     path: PathBuf,
@@ -27,20 +27,21 @@ pub struct Issuer {
 }
 
 impl Issuer {
-    /// The certificate of the board whose key is the PKCS#8 `document`, read from the data
-    /// directory or made.
+    /// Loads the board's certificate from the data directory, or issues one. `document` is the
+    /// board's key in PKCS#8.
     ///
     /// # Errors
-    /// [`TlsError`]. A directory that cannot be written is none: the next start makes another.
+    /// [`TlsError`]. An unwritable directory is not an error: the next start issues another
+    /// certificate.
     pub fn new(
         (identity, document): (Identity, &[u8]),
         directory: &Path,
         subject: Subject,
     ) -> Result<Self, TlsError> {
         let path = directory.join("certificate.der");
-        let kept = read(&path).filter(|it| certificate::fits(it, &identity, &subject));
-        let made = kept.unwrap_or_else(|| make(&identity, &subject, &path));
-        let terminator = Terminator::new(document, made)?;
+        let stored = read(&path).filter(|it| certificate::fits(it, &identity, &subject));
+        let der = stored.unwrap_or_else(|| issue(&identity, &subject, &path));
+        let terminator = Terminator::new(document, der)?;
         Ok(Issuer {
             identity,
             path,
@@ -49,19 +50,19 @@ impl Issuer {
         })
     }
 
-    /// What answers.
+    /// Returns the TLS terminator that presents the current certificate.
     pub fn terminator(&self) -> &Terminator {
         &self.terminator
     }
 
-    /// The board answers at these addresses; nothing happens unless they differ.
+    /// Reissues the certificate if the board's addresses have changed.
     pub fn set_addresses(&mut self, addresses: BTreeSet<IpAddr>) {
         if addresses == self.subject.addresses {
             return;
         }
         self.subject.addresses = addresses;
-        let made = make(&self.identity, &self.subject, &self.path);
-        self.terminator.set_certificate(made);
+        let der = issue(&self.identity, &self.subject, &self.path);
+        self.terminator.set_certificate(der);
     }
 }
 
@@ -73,17 +74,17 @@ fn read(path: &Path) -> Option<Vec<u8>> {
     fs::read(path).ok()
 }
 
-fn make(identity: &Identity, subject: &Subject, path: &Path) -> Vec<u8> {
+fn issue(identity: &Identity, subject: &Subject, path: &Path) -> Vec<u8> {
     let mut serial = [0; SERIAL_BYTES];
-    // Without entropy the serial repeats, which a browser may complain of, and nothing else.
+    // Without entropy the serial number repeats. At worst a browser complains about that.
     if let Err(error) = getrandom::fill(&mut serial) {
         tracing::debug!(%error, "no random serial number");
     }
-    let made = certificate::make(identity, subject, serial);
-    if let Err(error) = write_atomically(path, &made) {
+    let der = certificate::make(identity, subject, serial);
+    if let Err(error) = write_atomically(path, &der) {
         tracing::debug!(%error, "the certificate could not be kept");
     }
-    made
+    der
 }
 
 #[cfg(test)]
@@ -104,18 +105,18 @@ mod tests {
     }
 
     #[test]
-    fn certificate_is_kept_until_key_or_addresses_change() {
+    fn certificate_is_reused_until_key_or_addresses_change() {
         let temp = tempfile::tempdir().unwrap();
         let path = temp.path().join("certificate.der");
         let document = Identity::generate().unwrap();
         let mut first = issuer(&document, temp.path(), "192.0.2.1");
-        let kept = fs::read(&path).unwrap();
+        let stored = fs::read(&path).unwrap();
         first.set_addresses(["192.0.2.1".parse().unwrap()].into());
         issuer(&document, temp.path(), "192.0.2.1");
-        assert_eq!(fs::read(&path).unwrap(), kept);
+        assert_eq!(fs::read(&path).unwrap(), stored);
         first.set_addresses(["192.0.2.2".parse().unwrap()].into());
         let moved = fs::read(&path).unwrap();
-        assert_ne!(moved, kept);
+        assert_ne!(moved, stored);
         issuer(&document, temp.path(), "192.0.2.2");
         assert_eq!(fs::read(&path).unwrap(), moved);
         issuer(&Identity::generate().unwrap(), temp.path(), "192.0.2.2");

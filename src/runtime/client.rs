@@ -1,7 +1,7 @@
-//! A small HTTP client: numeric addresses, one request at a time, an optional kept connection.
+//! A small HTTP client: numeric addresses only, one request at a time, optional keep-alive.
 //!
-//! It follows no redirects and resolves no names. The command line, replies to elsewhere and events
-//! for subscribers use it; boards speak frames to each other.
+//! The client follows no redirects and resolves no names. It serves the command line, replies sent
+//! to a third party, and UPnP events. Boards use frames among themselves.
 
 use std::error::Error;
 use std::io;
@@ -21,38 +21,39 @@ use tokio::time::timeout;
 use roundel_base::endpoint::SocketAddr;
 use roundel_base::limit;
 
-/// An answer may be this large: a page of items, or all boards' answers, and their envelope.
-const ANSWER_BYTES_MAX: usize = limit::ANSWERS_BYTES_MAX + 2 * limit::MESSAGE_BYTES_MAX;
+/// Maximum size of a response: a page of items or the replies of all boards, plus the envelope.
+const RESPONSE_BYTES_MAX: usize = limit::ANSWERS_BYTES_MAX + 2 * limit::MESSAGE_BYTES_MAX;
 
-/// Why there is no answer.
+/// The reason why a request got no response.
 #[derive(Debug, thiserror::Error)]
 pub enum ClientError {
-    /// Nobody listens there, or the way is blocked: the environment.
+    /// Nothing listens at the address, or the route is blocked. A fault of the environment.
     #[error("cannot connect to {0}: {1}")]
     Connect(SocketAddr, #[source] io::Error),
-    /// The exchange took too long; whether it was carried out is unknown.
+    /// The request timed out. Whether the server executed it is unknown.
     #[error("{0} did not answer within {1:?}")]
     Timeout(SocketAddr, Duration),
-    /// The other side broke off, or does not speak HTTP; whether it was carried out is unknown.
+    /// The server closed the connection or does not speak HTTP. Whether it executed the request is
+    /// unknown.
     #[error("{0} broke the exchange off: {1}")]
     Broken(SocketAddr, #[source] hyper::Error),
-    /// The answer is larger than what was asked for can be.
+    /// The response exceeds the size limit for this request.
     #[error("{0} answered more than {1} bytes")]
     TooLarge(SocketAddr, usize),
-    /// The path or content type cannot stand in a request: the caller.
+    /// The path or content type is not valid in a request. A fault of the caller.
     #[error("the request cannot be written: {0}")]
     Request(#[from] hyper::http::Error),
 }
 
-/// A connection that is kept between requests and opened anew when it has ended.
+/// A keep-alive connection, which is reopened when it has been closed.
 #[derive(Debug)]
 pub struct Connection {
     to: SocketAddr,
-    answer_bytes_max: usize,
+    response_bytes_max: usize,
     link: Option<Link>,
 }
 
-/// An open connection. It is closed when this is dropped, even if the other side does not read.
+/// An open connection. Dropping it closes the socket, even if the server is not reading.
 #[derive(Debug)]
 struct Link {
     sender: http1::SendRequest<Full<Bytes>>,
@@ -66,24 +67,24 @@ impl Drop for Link {
 }
 
 impl Connection {
-    /// Remembers where to connect; connects with the first request.
+    /// Creates a client for `to`. The first request opens the connection.
     pub fn new(to: SocketAddr) -> Self {
-        Connection::bounded(to, ANSWER_BYTES_MAX)
+        Connection::bounded(to, RESPONSE_BYTES_MAX)
     }
 
-    /// The same, for answers of so many bytes at most.
-    pub fn bounded(to: SocketAddr, answer_bytes_max: usize) -> Self {
+    /// Like [`Connection::new`], but limits the size of each response body.
+    pub fn bounded(to: SocketAddr, response_bytes_max: usize) -> Self {
         Connection {
             to,
-            answer_bytes_max,
+            response_bytes_max,
             link: None,
         }
     }
 
-    /// Sends a request and waits for all of the answer.
+    /// Sends a POST and returns the status and the whole body of the response.
     ///
     /// # Errors
-    /// [`ClientError`]; the connection is closed then, and opened anew by the next request.
+    /// [`ClientError`]. The connection is then closed, and the next request reopens it.
     pub async fn post(
         &mut self,
         path: &str,
@@ -98,7 +99,7 @@ impl Connection {
         self.send(request, time_max).await
     }
 
-    /// As [`Connection::post`], without a body.
+    /// Sends a GET and returns the status and the whole body of the response.
     ///
     /// # Errors
     /// As [`Connection::post`].
@@ -111,7 +112,7 @@ impl Connection {
         self.send(request, time_max).await
     }
 
-    /// Sends a request of any method with these header fields.
+    /// Sends a request with any method and with additional header fields.
     ///
     /// # Errors
     /// As [`Connection::post`].
@@ -160,17 +161,17 @@ impl Connection {
         request: Request<Full<Bytes>>,
     ) -> Result<(u16, Bytes), ClientError> {
         let to = self.to;
-        let mut kept = self.link.take();
-        if let Some(link) = &mut kept
+        let mut reusable = self.link.take();
+        if let Some(link) = &mut reusable
             && link.sender.ready().await.is_err()
         {
-            kept = None;
+            reusable = None;
         }
-        let mut link = match kept {
+        let mut link = match reusable {
             Some(link) => link,
             None => connect(to).await?,
         };
-        let bytes_max = self.answer_bytes_max;
+        let bytes_max = self.response_bytes_max;
         let response = receive(link.sender.send_request(request), bytes_max).await;
         let response = response.map_err(|error| match error {
             ReceiveError::Broken(error) => ClientError::Broken(to, error),
@@ -185,7 +186,7 @@ async fn connect(to: SocketAddr) -> Result<Link, ClientError> {
     let stream = TcpStream::connect(to)
         .await
         .map_err(|error| ClientError::Connect(to, error))?;
-    // Without it small requests only wait longer.
+    // A failure only adds latency to small requests.
     let _ = stream.set_nodelay(true);
     let (sender, connection) = http1::Builder::new()
         .title_case_headers(true)
@@ -193,7 +194,7 @@ async fn connect(to: SocketAddr) -> Result<Link, ClientError> {
         .handshake(TokioIo::new(stream))
         .await
         .map_err(|error| ClientError::Broken(to, error))?;
-    // The task's error is also the request's.
+    // If the task fails, the request reports the same error.
     let task = tokio::spawn(connection).abort_handle();
     Ok(Link { sender, task })
 }
@@ -236,7 +237,7 @@ fn is_unexpected_end(error: &hyper::Error) -> bool {
     cause.is_some_and(|it| it.kind() == io::ErrorKind::UnexpectedEof)
 }
 
-/// One POST on a connection of its own.
+/// Sends one POST on a new connection.
 ///
 /// # Errors
 /// [`ClientError`].
@@ -251,7 +252,7 @@ pub async fn post(
     connection.post(path, content_type, body, time_max).await
 }
 
-/// One GET on a connection of its own.
+/// Sends one GET on a new connection.
 ///
 /// # Errors
 /// [`ClientError`].

@@ -1,14 +1,13 @@
-//! The durable counts of a board's starts: `boot`, and SSDP's BOOTID (UDA 2.0 §1.2.2).
+//! Durable counters of a board's starts: `boot`, and SSDP's BOOTID (UDA 2.0 §1.2.2).
 //!
-//! They are needed before the store is open, so they have a file of their own, written once a
-//! start and at each change of an interface or address (not in between: flash wears).
+//! The counters are needed before the store is open, so they have their own file. To limit wear, it
+//! is written only once per start and when an interface or address changes.
 //!
-//! A file that is lost or damaged says nothing of earlier starts, and a board that reused a boot
-//! would not be believed. What else is known is the wall clock: both counts then go on from the
-//! seconds since 1970 when the clock is set (a board that has started more often than once a
-//! second does not exist), and from 2^30 when it is not. `boot` has 64 bits, so that even this can
-//! happen again and again: each loss without a clock that a later hello shows to be too low is
-//! raised above the highest boot the others have seen ([`raise_boot`]).
+//! Other boards reject a board that reuses a boot number. If the file is lost or damaged, both
+//! counters therefore continue from the Unix time in seconds (no board starts more than once per
+//! second), or from 2^30 if the wall clock is not set. `boot` has 64 bits so that this can happen
+//! repeatedly: if a later hello shows that the new value is too low, it is raised above the highest
+//! boot that other boards have seen ([`raise_boot`]).
 
 use std::fs;
 use std::io::{self, Write};
@@ -19,13 +18,13 @@ use super::datadir::{DataDir, write_atomically};
 /// BOOTID.UPNP.ORG has 31 bits.
 pub const BOOTID_MAX: u32 = i32::MAX as u32;
 /// First word of the file.
-const MARK: &str = "roundel-counters-1";
-/// Any later moment means that the wall clock is set: 2025-01-01, seconds since 1970.
+const MAGIC: &str = "roundel-counters-1";
+/// 2025-01-01 in Unix seconds. A wall clock at or after this time counts as set.
 const CLOCK_SET_SECONDS_MIN: u64 = 1_735_689_600;
-/// Where counts go on when neither file nor clock says more.
-const UNKNOWN_START: u64 = 1 << 30;
+/// The value from which the counters continue if the file is lost and the clock is not set.
+const FALLBACK_START: u64 = 1 << 30;
 
-/// The counts of one start.
+/// The counters of one start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Counters {
     /// This start's number, from 1.
@@ -34,29 +33,29 @@ pub struct Counters {
     pub bootid: u32,
 }
 
-/// A start's counts, and whether earlier ones were lost.
+/// The result of counting a start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Start {
-    /// As they are on flash.
+    /// The counters as written to disk.
     pub counters: Counters,
-    /// The file could not be understood, or an older board's file was missing: to be reported.
+    /// The file was unreadable, or missing on a board that has run before. The caller reports this.
     pub lost: bool,
 }
 
-/// Counts this start, durably. `first` says that the board's identity was made just now, so that
-/// a missing file is no loss.
+/// Counts this start, durably. `first` means that the board's identity was just created, so a
+/// missing file is expected.
 ///
 /// # Errors
-/// The system's, when the file cannot be read or written: the start is not counted.
+/// Any I/O error from reading or writing the file. The start is then not counted.
 pub fn next_start(directory: &DataDir, first: bool) -> io::Result<Start> {
     let (previous, lost) = match read(directory)? {
         Some(counters) => (counters, false),
         None if first => (Counters { boot: 0, bootid: 0 }, false),
-        None => (unknown(SystemTime::now()), true),
+        None => (fallback_counters(SystemTime::now()), true),
     };
     let counters = Counters {
         boot: previous.boot.saturating_add(1),
-        bootid: after(previous.bootid),
+        bootid: increment_bootid(previous.bootid),
     };
     write(directory, counters)?;
     Ok(Start { counters, lost })
@@ -65,20 +64,20 @@ pub fn next_start(directory: &DataDir, first: bool) -> io::Result<Start> {
 /// Counts a change of an interface or address, durably.
 ///
 /// # Errors
-/// The system's; the count on flash is the old one.
+/// Any I/O error. The stored counters are then unchanged.
 pub fn next_bootid(directory: &DataDir, current: Counters) -> io::Result<Counters> {
     let counters = Counters {
-        bootid: after(current.bootid),
+        bootid: increment_bootid(current.bootid),
         ..current
     };
     write(directory, counters)?;
     Ok(counters)
 }
 
-/// Raises `boot` above one that others remember of this board, durably.
+/// Raises `boot` above `seen`, a value that other boards remember for this board, durably.
 ///
 /// # Errors
-/// The system's; the count on flash is the old one.
+/// Any I/O error. The stored counters are then unchanged.
 pub fn raise_boot(directory: &DataDir, current: Counters, seen: u64) -> io::Result<Counters> {
     if seen < current.boot {
         return Ok(current);
@@ -91,11 +90,11 @@ pub fn raise_boot(directory: &DataDir, current: Counters, seen: u64) -> io::Resu
     Ok(counters)
 }
 
-fn after(bootid: u32) -> u32 {
+fn increment_bootid(bootid: u32) -> u32 {
     if bootid >= BOOTID_MAX { 1 } else { bootid + 1 }
 }
 
-/// None: missing, or not understood.
+/// Returns `None` if the file is missing or cannot be parsed.
 fn read(directory: &DataDir) -> io::Result<Option<Counters>> {
     match fs::read(directory.path().join("counters")) {
         Ok(bytes) => Ok(parse(&bytes)),
@@ -105,10 +104,10 @@ fn read(directory: &DataDir) -> io::Result<Option<Counters>> {
 }
 
 fn write(directory: &DataDir, counters: Counters) -> io::Result<()> {
-    let (file, text) = (directory.path().join("counters"), emit(counters));
+    let (file, text) = (directory.path().join("counters"), encode(counters));
     match write_atomically(&file, text.as_bytes()) {
         Err(error) if error.kind() == io::ErrorKind::StorageFull => {
-            // Over what is there, which takes no room. Half of it would count as lost.
+            // Overwrite in place, which needs no free space. A torn write counts as a lost file.
             let mut file = fs::OpenOptions::new().write(true).open(&file)?;
             file.write_all(text.as_bytes())?;
             file.set_len(text.len() as u64)?;
@@ -118,10 +117,10 @@ fn write(directory: &DataDir, counters: Counters) -> io::Result<()> {
     }
 }
 
-/// `roundel-counters-1 BOOT BOOTID CHECK`, CHECK being the first four bytes of SHA-256 of what
-/// comes before it, in hex.
-fn emit(Counters { boot, bootid }: Counters) -> String {
-    let text = format!("{MARK} {boot} {bootid} ");
+/// Encodes `roundel-counters-1 BOOT BOOTID CHECK`. CHECK is the first four bytes, in hex, of the
+/// SHA-256 of the preceding text.
+fn encode(Counters { boot, bootid }: Counters) -> String {
+    let text = format!("{MAGIC} {boot} {bootid} ");
     let check = roundel_base::id::Id::of(text.as_bytes()).short();
     format!("{text}{check}\n")
 }
@@ -133,16 +132,16 @@ fn parse(bytes: &[u8]) -> Option<Counters> {
         boot: words.next()?.parse().ok()?,
         bootid: words.next()?.parse().ok()?,
     };
-    (emit(counters) == text && counters.bootid <= BOOTID_MAX).then_some(counters)
+    (encode(counters) == text && counters.bootid <= BOOTID_MAX).then_some(counters)
 }
 
-/// Counts no start before can have reached.
-fn unknown(wall: SystemTime) -> Counters {
+/// Returns counters that no earlier start can have reached.
+fn fallback_counters(wall: SystemTime) -> Counters {
     let seconds = wall
         .duration_since(UNIX_EPOCH)
         .map_or(0, |since| since.as_secs());
     let seconds = Some(seconds).filter(|seconds| *seconds >= CLOCK_SET_SECONDS_MIN);
-    let start = seconds.unwrap_or(UNKNOWN_START);
+    let start = seconds.unwrap_or(FALLBACK_START);
     Counters {
         boot: start,
         bootid: u32::try_from(start).map_or(1, |start| start.min(BOOTID_MAX)),
@@ -157,14 +156,14 @@ mod tests {
 
     proptest! {
         #[test]
-        fn counters_are_read_back(boot: u64, bootid in 0..=BOOTID_MAX) {
+        fn counters_round_trip(boot: u64, bootid in 0..=BOOTID_MAX) {
             let counters = Counters { boot, bootid };
-            prop_assert_eq!(parse(emit(counters).as_bytes()), Some(counters));
+            prop_assert_eq!(parse(encode(counters).as_bytes()), Some(counters));
         }
 
         #[test]
         fn any_changed_byte_is_noticed(boot: u64, bootid in 0..=BOOTID_MAX, at: usize, with: u8) {
-            let mut bytes = emit(Counters { boot, bootid }).into_bytes();
+            let mut bytes = encode(Counters { boot, bootid }).into_bytes();
             let at = at % bytes.len();
             prop_assume!(bytes[at] != with);
             bytes[at] = with;
@@ -186,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn lost_counters_go_on_above_all_that_went_before_and_are_reported() {
+    fn lost_counters_resume_higher_and_are_reported() {
         let temp = tempfile::tempdir().unwrap();
         let directory = DataDir::lock(temp.path()).unwrap();
         for _ in 0..3 {
@@ -203,11 +202,11 @@ mod tests {
 
     #[test]
     fn lost_counters_do_not_depend_on_a_set_clock() {
-        assert_eq!(unknown(UNIX_EPOCH).boot, UNKNOWN_START);
+        assert_eq!(fallback_counters(UNIX_EPOCH).boot, FALLBACK_START);
         let set = UNIX_EPOCH + Duration::from_secs(CLOCK_SET_SECONDS_MIN + 5);
-        assert_eq!(unknown(set).boot, CLOCK_SET_SECONDS_MIN + 5);
+        assert_eq!(fallback_counters(set).boot, CLOCK_SET_SECONDS_MIN + 5);
         let far = UNIX_EPOCH + Duration::from_secs(1 << 40);
-        assert!(unknown(far).bootid <= BOOTID_MAX);
+        assert!(fallback_counters(far).bootid <= BOOTID_MAX);
     }
 
     #[test]
@@ -223,7 +222,7 @@ mod tests {
 
     #[test]
     fn bootid_wraps_to_one() {
-        assert_eq!(after(BOOTID_MAX), 1);
-        assert_eq!(after(BOOTID_MAX - 1), BOOTID_MAX);
+        assert_eq!(increment_bootid(BOOTID_MAX), 1);
+        assert_eq!(increment_bootid(BOOTID_MAX - 1), BOOTID_MAX);
     }
 }

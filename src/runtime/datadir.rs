@@ -1,13 +1,15 @@
-//! The data directory: one process at a time, mode 0700, and files that are whole or absent.
+//! The data directory: locked by one process, mode 0700, with files that are replaced atomically.
 //!
-//! What lies in it belongs to others: `identity` and `counters` beside this file, `store/`. All of
-//! it is the directory's owner's, also when root writes: `sudo` once must not lock that user out.
+//! Other modules own the contents: `identity`, `counters` and `store/`. Every file belongs to the
+//! user who owns the directory, even if root writes it, so that one run with `sudo` does not lock
+//! that user out.
 //!
 //! ```text
-//! lock          held by the process that runs
-//! identity.pk8  the board's key          counters   starts so far
-//! store/        the flash store
-//! certificate.der  what TLS clients are shown
+//! lock             held by the running process
+//! identity.pk8     the board's key
+//! counters         number of starts so far
+//! store/           the on-disk store
+//! certificate.der  the certificate presented to TLS clients
 //! ```
 
 use std::fs::{self, DirBuilder, File, OpenOptions, Permissions, TryLockError};
@@ -20,35 +22,35 @@ use std::path::{Path, PathBuf};
 use nix::libc::O_NOFOLLOW;
 use nix::unistd::geteuid;
 
-/// A data directory that this process alone has, until it is dropped.
+/// A data directory that this process has locked until the value is dropped.
 #[derive(Debug)]
 pub struct DataDir {
     path: PathBuf,
     _lock: File,
 }
 
-/// Why a data directory cannot be had; its content is as it was.
+/// The reason why a data directory cannot be used. Its contents are unchanged.
 #[derive(Debug, thiserror::Error)]
 pub enum DataDirError {
-    /// Another process has it.
+    /// Another process holds the lock.
     #[error(
         "the data directory {} is in use by another roundel; stop that one, or give this one \
          another directory with --data",
         .0.display()
     )]
     InUse(PathBuf),
-    /// It cannot be made or written.
+    /// The directory cannot be created or written.
     #[error("the data directory {} cannot be used: {source}", .path.display())]
     Io {
-        /// Which.
+        /// The path of the directory.
         path: PathBuf,
-        /// What the system said.
+        /// The underlying error.
         source: io::Error,
     },
 }
 
 impl DataDir {
-    /// Makes the directory when there is none, takes others' rights from it, and locks it.
+    /// Creates the directory if needed, removes group and world permissions, and locks it.
     ///
     /// # Errors
     /// [`DataDirError`]: in use, or not writable.
@@ -70,7 +72,7 @@ impl DataDir {
             .custom_flags(O_NOFOLLOW)
             .open(path.join("lock"))
             .map_err(fail)?;
-        give_to_owner(&lock, path).map_err(fail)?;
+        chown_to_directory_owner(&lock, path).map_err(fail)?;
         match lock.try_lock() {
             Ok(()) => Ok(DataDir {
                 path: path.to_owned(),
@@ -81,30 +83,30 @@ impl DataDir {
         }
     }
 
-    /// The directory.
+    /// Returns the path of the directory.
     pub fn path(&self) -> &Path {
         &self.path
     }
 
-    /// Where the flash store lies.
+    /// Returns the path of the on-disk store.
     pub fn store_path(&self) -> PathBuf {
         self.path.join("store")
     }
 }
 
-/// A user and a group.
+/// A user id and a group id.
 type Owner = (u32, u32);
 
-/// Whose this directory is, if root writes to it and it is not root's.
+/// Returns the directory's owner if this process is root and the directory is not root's.
 fn other_owner(directory: &Path) -> Option<Owner> {
-    let facts = fs::metadata(directory).ok()?;
-    (geteuid().is_root() && facts.uid() != 0).then(|| (facts.uid(), facts.gid()))
+    let metadata = fs::metadata(directory).ok()?;
+    (geteuid().is_root() && metadata.uid() != 0).then(|| (metadata.uid(), metadata.gid()))
 }
 
-/// Makes the directory, and those above it, for the owner of the nearest one that is there.
+/// Creates the directory and its parents, owned by the owner of the nearest existing ancestor.
 ///
 /// # Errors
-/// The system's.
+/// Any I/O error.
 pub fn make(path: &Path) -> io::Result<()> {
     let missing: Vec<&Path> = path.ancestors().take_while(|it| !it.exists()).collect();
     let above = missing.last().and_then(|top| top.parent());
@@ -123,9 +125,9 @@ pub fn make(path: &Path) -> io::Result<()> {
     })
 }
 
-/// Gives a file that was just made to the owner of its directory. One that has another name as well
-/// may be somebody else's, put there for root to give away.
-fn give_to_owner(file: &File, directory: &Path) -> io::Result<()> {
+/// Changes the owner of a new file to the owner of its directory. A file with a second hard link is
+/// skipped: it may be someone else's, planted there for root to give away.
+fn chown_to_directory_owner(file: &File, directory: &Path) -> io::Result<()> {
     match other_owner(directory) {
         Some((user, group)) if file.metadata()?.nlink() == 1 => {
             fchown(file, Some(user), Some(group))
@@ -134,16 +136,17 @@ fn give_to_owner(file: &File, directory: &Path) -> io::Result<()> {
     }
 }
 
-/// The error is of a medium that is gone or can only be read: no other directory of it would do.
-pub fn is_of_medium(error: &io::Error) -> bool {
+/// Returns whether the error means that the storage device is gone or read-only, so that no other
+/// directory on it would work either.
+pub fn is_storage_failure(error: &io::Error) -> bool {
     error.kind() == io::ErrorKind::ReadOnlyFilesystem
         || error.raw_os_error() == Some(nix::errno::Errno::EIO as i32)
 }
 
-/// Replaces a file (mode 0600) so that a power cut leaves the old bytes or the new ones.
+/// Replaces a file (mode 0600) so that a power cut leaves either the old or the new contents.
 ///
 /// # Errors
-/// The system's; the old file is still in place, unless only the directory's sync failed.
+/// Any I/O error. The old file is still in place, unless only the directory's fsync failed.
 pub fn write_atomically(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let directory = path.parent().ok_or(io::ErrorKind::InvalidInput)?;
     let mut name = path
@@ -158,42 +161,46 @@ pub fn write_atomically(path: &Path, bytes: &[u8]) -> io::Result<()> {
         .truncate(true)
         .write(true)
         .mode(0o600)
-        // The directory may be a user's and this process root's.
+        // The directory may belong to a user while this process runs as root.
         .custom_flags(O_NOFOLLOW)
         .open(&new)?;
-    // One that was left behind by other hands may be anybody's to read.
+    // A leftover file that someone else created may be world-readable.
     file.set_permissions(Permissions::from_mode(0o600))?;
-    give_to_owner(&file, directory)?;
+    chown_to_directory_owner(&file, directory)?;
     file.write_all(bytes)?;
     file.sync_all()?;
     fs::rename(&new, path)?;
     File::open(directory)?.sync_all()
 }
 
-/// A replacement that is broken off after each of its steps; `look` is told whether the new bytes
-/// are to be read.
+/// Simulates an atomic replacement that is interrupted after each of its steps. `check` receives
+/// whether the new contents should be visible, and a description of the step.
 #[cfg(test)]
-pub(super) fn break_off(
+pub(super) fn interrupt_at_each_step(
     path: &Path,
     old: Option<&[u8]>,
     bytes: &[u8],
-    mut look: impl FnMut(bool, &str),
+    mut check: impl FnMut(bool, &str),
 ) {
     let new = path.with_extension("new");
     let _ = fs::remove_file(path);
     if let Some(old) = old {
         write_atomically(path, old).expect("the directory is ours");
     }
-    look(false, "nothing is done");
+    check(false, "nothing is done");
     for length in [0, 1, bytes.len() / 2, bytes.len() - 1, bytes.len()] {
         fs::write(&new, &bytes[..length]).expect("the directory is ours");
-        look(false, &format!("{length} bytes are written"));
+        check(false, &format!("{length} bytes are written"));
     }
-    // The next start replaces what was left behind.
+    // The next start replaces the leftover temporary file.
     write_atomically(path, bytes).expect("the directory is ours");
     assert!(!new.exists());
-    look(true, "it is renamed");
+    check(true, "it is renamed");
 }
+
+// Released names, kept for programs that use them.
+#[doc(hidden)]
+pub use self::is_storage_failure as is_of_medium;
 
 #[cfg(test)]
 mod tests {
@@ -204,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn directory_is_made_for_its_owner_alone() {
+    fn directory_is_created_with_mode_0700() {
         let temp = tempfile::tempdir().unwrap();
         let path = temp.path().join("a/b");
         let directory = DataDir::lock(&path).unwrap();
@@ -213,17 +220,17 @@ mod tests {
     }
 
     #[test]
-    fn rights_of_others_are_taken_away() {
+    fn group_and_world_permissions_are_removed() {
         let temp = tempfile::tempdir().unwrap();
         fs::set_permissions(temp.path(), Permissions::from_mode(0o755)).unwrap();
         DataDir::lock(temp.path()).unwrap();
         assert_eq!(mode(temp.path()), 0o700);
     }
 
-    /// Only root can give files away, and only root locks others out.
+    /// Needs root: only root can change a file's owner, and only root locks other users out.
     #[test]
     #[ignore = "needs root: ./tests/run"]
-    fn what_root_writes_is_the_directorys_owners() {
+    fn files_written_by_root_belong_to_directory_owner() {
         const OWNER: Owner = (4_321, 4_322);
         let temp = tempfile::tempdir().unwrap();
         lchown(temp.path(), Some(OWNER.0), Some(OWNER.1)).unwrap();
@@ -231,15 +238,15 @@ mod tests {
         drop(DataDir::lock(&path).unwrap());
         write_atomically(&path.join("keyring"), b"1").unwrap();
         for name in ["..", ".", "lock", "keyring"] {
-            let facts = fs::metadata(path.join(name)).unwrap();
-            assert_eq!((facts.uid(), facts.gid()), OWNER, "{name}");
+            let metadata = fs::metadata(path.join(name)).unwrap();
+            assert_eq!((metadata.uid(), metadata.gid()), OWNER, "{name}");
         }
-        // What that user has linked there is not written through, nor given away.
+        // A link that the user has planted is neither written through nor given away.
         let other = tempfile::NamedTempFile::new().unwrap();
         std::os::unix::fs::symlink(other.path(), path.join("counters.new")).unwrap();
         assert!(write_atomically(&path.join("counters"), b"1").is_err());
-        let facts = fs::metadata(other.path()).unwrap();
-        assert_eq!((facts.uid(), facts.len()), (0, 0));
+        let metadata = fs::metadata(other.path()).unwrap();
+        assert_eq!((metadata.uid(), metadata.len()), (0, 0));
     }
 
     #[test]
@@ -254,24 +261,24 @@ mod tests {
     }
 
     #[test]
-    fn only_what_the_medium_says_is_of_the_medium() {
+    fn only_erofs_and_eio_are_storage_failures() {
         let error = |errno| io::Error::from_raw_os_error(errno as i32);
         use nix::errno::Errno;
         assert!(
             [Errno::EROFS, Errno::EIO]
                 .map(error)
                 .iter()
-                .all(is_of_medium)
+                .all(is_storage_failure)
         );
         let others = [Errno::EACCES, Errno::ENOTDIR, Errno::ENOSPC, Errno::EEXIST];
-        assert!(!others.map(error).iter().any(is_of_medium));
+        assert!(!others.map(error).iter().any(is_storage_failure));
     }
 
     #[test]
-    fn file_is_replaced_whole_and_private() {
+    fn file_is_replaced_atomically_with_mode_0600() {
         let temp = tempfile::tempdir().unwrap();
         let path = temp.path().join("file");
-        // What a power cut left behind does not get in the way.
+        // A temporary file left by a power cut does no harm.
         fs::write(temp.path().join("file.new"), b"half").unwrap();
         write_atomically(&path, b"one").unwrap();
         write_atomically(&path, b"2").unwrap();

@@ -1,4 +1,4 @@
-//! Messages to ZeroMQ sockets elsewhere, as a DEALER.
+//! Sends messages to remote ZeroMQ sockets, as a DEALER.
 
 use std::time::Duration;
 
@@ -13,11 +13,11 @@ use roundel_wire::zmtp::{SocketType, ZmtpError};
 
 use super::zmtp::{Channel, ChannelError};
 
-/// Bytes that the kernel buffers for a kept connection, in each direction. Its default grows to
-/// several MiB for a peer that does not read.
+/// Size of the kernel's buffer in each direction of a long-lived connection. The default grows to
+/// several MiB if the peer does not read.
 const SOCKET_BUFFER_BYTES: usize = 32 * 1_024;
 
-/// Sends one message; true: the other end has taken the bytes.
+/// Sends one message. Returns whether the peer accepted the bytes.
 ///
 /// # Errors
 /// [`ChannelError`].
@@ -26,17 +26,17 @@ pub(crate) async fn send(
     body: &Bytes,
     time_max: Duration,
 ) -> Result<bool, ChannelError> {
-    let sent = timeout(time_max, send_soon(to, body)).await;
+    let sent = timeout(time_max, connect_and_send(to, body)).await;
     sent.unwrap_or(Ok(false))
 }
 
-async fn send_soon(to: SocketAddr, body: &Bytes) -> Result<bool, ChannelError> {
+async fn connect_and_send(to: SocketAddr, body: &Bytes) -> Result<bool, ChannelError> {
     let stream = TcpStream::connect(to).await?;
     let machine = Connection::new(SocketType::Dealer, Bytes::new());
     let mut channel = Channel::new(stream, machine);
     loop {
-        if let Some(Arrival::Open(peer)) = channel.arrived().await? {
-            // Whoever answers in lockstep wants an empty frame first.
+        if let Some(Arrival::Open(peer)) = channel.next_arrival().await? {
+            // A REP socket expects an empty delimiter frame first.
             let envelope = (peer.socket == SocketType::Rep).then_some(&b""[..]);
             channel
                 .send(envelope.into_iter().chain([&body[..]]))
@@ -50,7 +50,7 @@ async fn send_soon(to: SocketAddr, body: &Bytes) -> Result<bool, ChannelError> {
     }
 }
 
-/// Opens a connection that is to be kept. Returns it with this board's address on it.
+/// Opens a long-lived connection. Returns it together with its local address.
 ///
 /// # Errors
 /// [`ChannelError`].
@@ -65,7 +65,7 @@ pub(crate) async fn connect(
     let machine = Connection::new(SocketType::Dealer, identity);
     let mut channel = Channel::new(stream, machine);
     loop {
-        if let Some(Arrival::Open(_)) = channel.arrived().await? {
+        if let Some(Arrival::Open(_)) = channel.next_arrival().await? {
             return Ok((channel, local));
         }
         if !channel.read().await? {

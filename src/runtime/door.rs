@@ -1,18 +1,17 @@
-//! The door: one TCP port for HTTP, HTTP within TLS, ZeroMQ and frames between boards. The first
-//! byte tells them apart.
+//! The listener: one TCP port for HTTP, HTTPS, ZeroMQ and frames between boards. The first byte
+//! selects the protocol.
 //!
 //! | First byte | Protocol |
 //! |---|---|
 //! | a letter | HTTP (`http`) |
-//! | 0x16 | TLS with HTTP within |
-//! | 0xff | ZeroMQ (`router`), unless it is off |
-//! | 0x01, 0x02 | a link of another board, handed over with nothing read from it |
+//! | 0x16 | HTTP over TLS |
+//! | 0xff | ZeroMQ (`router`), if enabled |
+//! | 0x01, 0x02 | a link from another board, passed on unread |
 //!
-//! Start: [`serve`] is given a bound listener. Steady state: each connection is a task. Distress:
-//! a connection above the limit of its source waits briefly for a slot (`reception/backlog`). One
-//! that gets none is answered with 503 and closed. When the process has no descriptors left, the
-//! listener waits and goes on. End: told to stop, it accepts no more and lets exchanges under way
-//! end.
+//! [`serve`] takes a bound listener and runs one task per connection. A connection above the limit
+//! of its source waits briefly for a slot (`reception/backlog`); if it gets none, it receives a 503
+//! and is closed. When the process runs out of file descriptors, the listener pauses and retries.
+//! On shutdown it stops accepting and lets running requests finish.
 
 use std::io;
 use std::os::fd::AsRawFd;
@@ -32,16 +31,17 @@ use roundel_service::{Backend, Service};
 use roundel_telemetry as telemetry;
 use roundel_wire::zmtp;
 
-use super::reception::{Client, Full, Options, Queued, Reception, Slot, canonical, stopped};
+use super::reception::{Client, Connections, Full, Options, Queued, Slot, canonical, stopped};
 use super::{http, router};
 
-/// A connection that speaks frames, nothing of it read yet.
+/// A connection from another board, from which nothing has been read yet.
 pub struct FrameConnection {
-    /// The connection.
+    /// The accepted socket.
     pub stream: TcpStream,
-    /// The other end.
+    /// The peer's address.
     pub from: SocketAddr,
-    /// Its slot among those of strangers, held until the other end has proved its identity.
+    /// The connection's slot among unauthenticated clients, held until the peer has proved its
+    /// identity.
     pub slot: Slot,
 }
 
@@ -63,11 +63,11 @@ pub fn listen(address: SocketAddr, backlog: i32) -> io::Result<std::net::TcpList
     Ok(socket.into())
 }
 
-/// Serves one listener until `shutdown` is true or its sender is gone.
+/// Serves one listener until `shutdown` is true or its sender is dropped.
 ///
-/// Connections that speak frames go to `frames`; when nobody takes them they are closed. Replies
-/// that go elsewhere ([`Post`]) over UDP go to `posts` if there is one, since the datagram socket
-/// is the driver's; those over TCP are sent from here.
+/// Connections from other boards go to `frames`, and are closed if that channel does not take them.
+/// UDP replies to a third party ([`Post`]) go to `posts`, if given, because the driver owns the
+/// datagram socket. TCP replies are sent from here.
 pub async fn serve<B: Backend>(
     listener: TcpListener,
     service: Service<B>,
@@ -76,7 +76,7 @@ pub async fn serve<B: Backend>(
     options: Options,
     mut shutdown: watch::Receiver<bool>,
 ) {
-    let reception = Arc::new(Reception::new(service, options));
+    let connections = Arc::new(Connections::new(service, options));
     loop {
         let accepted = tokio::select! {
             accepted = listener.accept() => accepted,
@@ -91,22 +91,28 @@ pub async fn serve<B: Backend>(
                 continue;
             }
         };
-        let admitted = match reception.census.admit(from.ip()) {
+        let admitted = match connections.limiter.admit(from.ip()) {
             Ok(slot) => Some(Admitted::Now(slot)),
             Err(Full::Source) => {
-                let queued = reception.census.backlog().enqueue(from.ip());
+                let queued = connections.limiter.backlog().enqueue(from.ip());
                 queued.map(Admitted::Later)
             }
             Err(Full::Board) => None,
         };
         let Some(admitted) = admitted else {
-            turn_away(&stream);
+            reject(&stream);
             continue;
         };
         let (frames, posts) = (frames.clone(), posts.clone());
-        let (reception, shutdown) = (reception.clone(), shutdown.clone());
-        tokio::spawn(connection(
-            stream, from, admitted, reception, frames, posts, shutdown,
+        let (connections, shutdown) = (connections.clone(), shutdown.clone());
+        tokio::spawn(serve_connection(
+            stream,
+            from,
+            admitted,
+            connections,
+            frames,
+            posts,
+            shutdown,
         ));
     }
 }
@@ -118,11 +124,11 @@ enum Admitted {
 }
 
 /// Serves one connection by the protocol that its first byte names.
-async fn connection<B: Backend>(
+async fn serve_connection<B: Backend>(
     stream: TcpStream,
     from: SocketAddr,
     admitted: Admitted,
-    reception: Arc<Reception<B>>,
+    connections: Arc<Connections<B>>,
     frames: mpsc::Sender<FrameConnection>,
     posts: Option<mpsc::Sender<Post>>,
     shutdown: watch::Receiver<bool>,
@@ -130,21 +136,23 @@ async fn connection<B: Backend>(
     let slot = match admitted {
         Admitted::Now(slot) => slot,
         Admitted::Later(queued) => {
-            let admitted = queued.admitted(|| reception.census.admit(from.ip()));
+            let admitted = queued.admitted(|| connections.limiter.admit(from.ip()));
             match Box::pin(admitted).await {
                 Some(slot) => slot,
-                None => return turn_away(&stream),
+                None => return reject(&stream),
             }
         }
     };
-    let deadline = Instant::now() + reception.options.header_time_max;
+    let deadline = Instant::now() + connections.options.header_time_max;
     let first = tokio::select! {
-        first = first_byte(&stream, deadline) => first,
-        () = slot.leave() => return,
+        first = peek_first_byte(&stream, deadline) => first,
+        () = slot.evicted() => return,
     };
     let first = match first {
         None => return,
-        Some(0x01 | 0x02) => return hand_over(FrameConnection { stream, from, slot }, &frames),
+        Some(0x01 | 0x02) => {
+            return forward_to_driver(FrameConnection { stream, from, slot }, &frames);
+        }
         Some(first) => first,
     };
     let slot = Arc::new(slot);
@@ -157,41 +165,42 @@ async fn connection<B: Backend>(
         posts,
         shutdown,
     };
-    // Boxed: until it has said what it is, a connection takes little room.
+    // Boxed, so that a connection uses little memory until its protocol is known.
     let served: Pin<Box<dyn Future<Output = ()> + Send>> = match first {
-        zmtp::FIRST_BYTE if reception.options.zmq => {
-            Box::pin(router::connection(client, reception))
+        zmtp::FIRST_BYTE if connections.options.zmq => {
+            Box::pin(router::serve_connection(client, connections))
         }
-        _ => Box::pin(http::connection(client, reception)),
+        _ => Box::pin(http::serve_connection(client, connections)),
     };
     tokio::select! {
         () = served => {}
-        () = slot.leave() => {}
+        () = slot.evicted() => {}
     }
 }
 
-/// Answers a connection that is one too many, without parsing its request: best effort, since
-/// nothing may be spent on it. To a board that meant to speak frames it is a foreign version.
-fn turn_away(stream: &TcpStream) {
+/// Sends a 503 to a connection that exceeds the limit, without parsing its request. This is best
+/// effort, because no resources may be spent on it. A board that expects frames takes the reply for
+/// an unknown protocol version.
+fn reject(stream: &TcpStream) {
     const BODY: &str = concat!(
         r#"{"jsonrpc":"2.0","id":null,"error":{"code":-32003,"message":"Unavailable","data":"#,
         r#"{"reason":"too many connections are open; close some, or try again in a second"}}}"#,
     );
     telemetry::count_refused_connection();
-    // Closing with unread bytes resets the connection, and the client may lose the answer.
+    // Closing with unread bytes resets the connection, and the client may lose the response.
     let _ = recv(stream.as_raw_fd(), &mut [0; 4_096], MsgFlags::MSG_DONTWAIT);
-    let answer = format!(
+    let response = format!(
         "HTTP/1.1 503 Service Unavailable\r\nContent-Type: application/json\r\n\
          Content-Length: {}\r\nRetry-After: 1\r\nConnection: close\r\n\r\n{BODY}",
         BODY.len()
     );
     let flags = MsgFlags::MSG_DONTWAIT | MsgFlags::MSG_NOSIGNAL;
-    // A client that is gone already needs no answer.
-    let _ = send(stream.as_raw_fd(), answer.as_bytes(), flags);
+    // A client that has already disconnected needs no response.
+    let _ = send(stream.as_raw_fd(), response.as_bytes(), flags);
 }
 
-/// The first byte a connection brings, left where it is; none when it brings none in time.
-async fn first_byte(stream: &TcpStream, deadline: Instant) -> Option<u8> {
+/// Peeks at the first byte of a connection. Returns `None` if none arrives before the deadline.
+async fn peek_first_byte(stream: &TcpStream, deadline: Instant) -> Option<u8> {
     let mut first = [0];
     match timeout_at(deadline, stream.peek(&mut first)).await {
         Ok(Ok(1)) => Some(first[0]),
@@ -199,7 +208,7 @@ async fn first_byte(stream: &TcpStream, deadline: Instant) -> Option<u8> {
     }
 }
 
-fn hand_over(connection: FrameConnection, frames: &mpsc::Sender<FrameConnection>) {
+fn forward_to_driver(connection: FrameConnection, frames: &mpsc::Sender<FrameConnection>) {
     let from = connection.from;
     if frames.try_send(connection).is_err() {
         tracing::debug!(%from, "a link was turned away: too many are being opened");

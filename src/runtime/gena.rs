@@ -1,11 +1,10 @@
-//! The task behind events: the clock, the values and the connections for the publisher machine.
+//! The driver of UPnP eventing: supplies the publisher machine with time, values and connections.
 //!
-//! Decides nothing about subscriptions (`proto/gena`) and knows no variable (`service/device`).
-//! While nobody subscribes it waits for a request and for nothing else: no timer, no look at the
-//! board. With a subscriber it looks at the board when something changed, at most as often as a
-//! variable may be told. Each event is delivered by a task of its own, of which a subscription has
-//! one at a time; when the subscription ends it is given up. It ends when the service does.
-//! Source: UDA 2.0 §4.
+//! `proto/gena` manages the subscriptions and `service/device` defines the variables. Without
+//! subscribers the task only waits for requests: it sets no timer and does not query the board.
+//! With a subscriber it queries the board after a change, at most as often as a variable may be
+//! evented. Each event is delivered by its own task, one at a time per subscription, which is
+//! aborted when the subscription ends. The driver ends with the service. Source: UDA 2.0 §4.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -21,40 +20,41 @@ use roundel_base::call::{Call, Reply};
 use roundel_base::limit;
 use roundel_base::rng::Rng;
 use roundel_base::time::Time;
-use roundel_proto::gena::{Ask, Granted, Notify, Outcome, Publisher, Refused};
+use roundel_proto::gena::{Granted, Notify, Outcome, Publisher, Refused, SubscribeRequest};
 use roundel_service::upnp::device;
 use roundel_service::{self as service, Backend};
 use roundel_wire::gena::Sid;
 
-/// A subscriber's answer to an event says nothing: more than this ends the connection.
-const ANSWER_BYTES_MAX: usize = 4 * 1_024;
-/// A board that gives no overview is asked again after this.
+/// The body of a subscriber's response is ignored. A larger one closes the connection.
+const RESPONSE_BYTES_MAX: usize = 4 * 1_024;
+/// Delay before retrying when the board returns no overview.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
-type Asked = (Ask, oneshot::Sender<Result<Granted, Refused>>);
+type PendingRequest = (SubscribeRequest, oneshot::Sender<Result<Granted, Refused>>);
 
-/// Starts the task; what is returned is for the service. `changes` says when values may differ.
+/// Starts the task and returns the service's handle to it. `changes` signals that the values may
+/// have changed.
 pub fn start<B: Backend>(board: B, changes: watch::Receiver<()>, rng: Rng) -> service::Publisher {
-    let (asks, asked) = mpsc::channel(limit::GENA_REQUESTS_MAX);
+    let (sender, requests) = mpsc::channel(limit::GENA_REQUESTS_MAX);
     let (done, outcomes) = mpsc::unbounded_channel();
     let task = Task {
         board,
         changes,
-        asked,
+        requests,
         done,
         outcomes,
         publisher: Publisher::new(device::topics(), rng),
         deliveries: BTreeMap::new(),
         start: Instant::now(),
-        look_at: None,
-        looked: None,
+        refresh_at: None,
+        refreshed_at: None,
     };
     tokio::spawn(task.run());
     std::sync::Arc::new(move |ask| {
-        let asks = asks.clone();
+        let sender = sender.clone();
         Box::pin(async move {
-            let (answer, granted) = oneshot::channel();
-            let sent = asks.send((ask, answer)).await;
+            let (reply, granted) = oneshot::channel();
+            let sent = sender.send((ask, reply)).await;
             sent.map_err(|_| Refused::Stopping)?;
             granted.await.map_err(|_| Refused::Stopping)?
         })
@@ -64,16 +64,16 @@ pub fn start<B: Backend>(board: B, changes: watch::Receiver<()>, rng: Rng) -> se
 struct Task<B> {
     board: B,
     changes: watch::Receiver<()>,
-    asked: mpsc::Receiver<Asked>,
+    requests: mpsc::Receiver<PendingRequest>,
     done: mpsc::UnboundedSender<(Sid, u32, Outcome)>,
     outcomes: mpsc::UnboundedReceiver<(Sid, u32, Outcome)>,
     publisher: Publisher,
-    /// Events on their way, by subscription.
+    /// Deliveries in flight, by subscription.
     deliveries: BTreeMap<Sid, AbortHandle>,
     start: Instant,
-    /// When the board is to be looked at.
-    look_at: Option<Instant>,
-    looked: Option<Instant>,
+    /// When to query the board next.
+    refresh_at: Option<Instant>,
+    refreshed_at: Option<Instant>,
 }
 
 impl<B: Backend> Task<B> {
@@ -82,12 +82,12 @@ impl<B: Backend> Task<B> {
             let deadline = self.deadline();
             let idle = self.publisher.is_idle();
             tokio::select! {
-                asked = self.asked.recv() => match asked {
-                    Some(asked) => self.ask(asked),
+                requests = self.requests.recv() => match requests {
+                    Some(requests) => self.handle_request(requests),
                     None => return,
                 },
                 changed = self.changes.changed(), if !idle => match changed {
-                    Ok(()) => self.want_look(),
+                    Ok(()) => self.schedule_refresh(),
                     Err(_) => return,
                 },
                 Some((sid, seq, outcome)) = self.outcomes.recv() => {
@@ -97,16 +97,16 @@ impl<B: Backend> Task<B> {
                 }
                 () = wait(deadline) => {}
             }
-            if self.look_at.is_some_and(|at| at <= Instant::now()) {
-                self.look().await;
+            if self.refresh_at.is_some_and(|at| at <= Instant::now()) {
+                self.refresh().await;
             }
             self.publisher.handle_timeout(self.now());
             self.deliver();
         }
     }
 
-    /// Begins what is to be delivered and gives up what nobody waits for any more: whoever
-    /// subscribes and cancels in turn must not leave connections behind.
+    /// Starts pending deliveries and aborts those whose subscription has ended, so that a client
+    /// that repeatedly subscribes and cancels leaves no connections behind.
     fn deliver(&mut self) {
         let publisher = &self.publisher;
         self.deliveries.retain(|sid, delivery| {
@@ -133,34 +133,36 @@ impl<B: Backend> Task<B> {
         }
         let machine = self.publisher.poll_timeout();
         let machine = machine.map(|time| self.start + Duration::from_micros(time.0));
-        [machine, self.look_at].into_iter().flatten().min()
+        [machine, self.refresh_at].into_iter().flatten().min()
     }
 
-    fn ask(&mut self, (ask, answer): Asked) {
+    fn handle_request(&mut self, (ask, reply): PendingRequest) {
         let was_idle = self.publisher.is_idle();
-        let granted = self.publisher.handle_ask(self.now(), ask);
+        let granted = self.publisher.handle_request(self.now(), ask);
         if was_idle && granted.is_ok() {
-            // What changed before is part of what the first look shows.
+            // The first query covers all earlier changes.
             self.changes.mark_unchanged();
-            self.look_at = Some(Instant::now());
+            self.refresh_at = Some(Instant::now());
         }
-        // A subscriber that has gone is found out by its first event.
-        let _ = answer.send(granted);
+        // If the subscriber has disconnected, delivery of its first event will detect that.
+        let _ = reply.send(granted);
     }
 
-    fn want_look(&mut self) {
+    fn schedule_refresh(&mut self) {
         let now = Instant::now();
-        let next = self.looked.map(|at| at + limit::GENA_EVENT_INTERVAL_MIN);
-        self.look_at
+        let next = self
+            .refreshed_at
+            .map(|at| at + limit::GENA_EVENT_INTERVAL_MIN);
+        self.refresh_at
             .get_or_insert(next.map_or(now, |next| next.max(now)));
     }
 
-    async fn look(&mut self) {
-        self.look_at = None;
+    async fn refresh(&mut self) {
+        self.refresh_at = None;
         if self.publisher.is_idle() {
             return;
         }
-        self.looked = Some(Instant::now());
+        self.refreshed_at = Some(Instant::now());
         match self.board.call(Call::Overview).await {
             Ok(Reply::Overview(overview)) => {
                 if overview.is_private {
@@ -171,7 +173,7 @@ impl<B: Backend> Task<B> {
             }
             other => {
                 tracing::debug!(?other, "no overview for events");
-                self.look_at = Some(Instant::now() + RETRY_DELAY);
+                self.refresh_at = Some(Instant::now() + RETRY_DELAY);
             }
         }
     }
@@ -186,7 +188,7 @@ async fn wait(deadline: Option<Instant>) {
 
 async fn deliver(notify: Notify, done: mpsc::UnboundedSender<(Sid, u32, Outcome)>) {
     let outcome = send(&notify).await;
-    // The publisher has ended when nobody takes it.
+    // The send fails only if the publisher has stopped.
     let _ = done.send((notify.sid, notify.seq, outcome));
 }
 
@@ -202,7 +204,7 @@ async fn send(notify: &Notify) -> Outcome {
         ("Connection", "close"),
     ];
     let body: Bytes = notify.body.clone();
-    let mut connection = Connection::bounded(notify.to.to, ANSWER_BYTES_MAX);
+    let mut connection = Connection::bounded(notify.to.to, RESPONSE_BYTES_MAX);
     let time_max = limit::GENA_DELIVERY_TIME_MAX;
     let sent = connection.ask(method, &notify.to.path, &fields, body, time_max);
     match sent.await {

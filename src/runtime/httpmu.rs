@@ -1,12 +1,13 @@
-//! HTTP over multicast UDP: one datagram asks all boards of a cluster.
+//! HTTP over multicast UDP: one datagram queries all boards of a cluster.
 //!
-//! Who asks knows no address: the group follows from the cluster's name. Only what a board may tell
-//! every reader is answered, since a signature is for one board, and only to the link that the
-//! question came by. Each board answers by itself after a moment, from its own address.
+//! The client needs no address, because the multicast group is derived from the cluster name. A
+//! signature is valid for one board only, so boards answer only requests that any reader may make,
+//! and only on the link on which the request arrived. Each board replies on its own after a short
+//! delay, from its own address.
 //!
-//! Start: no interface. Steady state: a socket for each one, and nobody is woken between questions.
-//! Distress: an interface whose socket cannot be had goes without; questions beyond the rate are
-//! dropped. End: the sockets are closed with the last handle.
+//! The task starts without interfaces and then holds one socket per interface, with no wake-ups
+//! between requests. An interface whose socket cannot be opened is skipped, and requests above the
+//! rate limit are dropped. The sockets close when the last handle is dropped.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
@@ -27,26 +28,27 @@ use super::udp::Udp;
 use roundel_base::endpoint::{Name, SocketAddr};
 use roundel_service::{Backend, Service};
 
-/// The port of the group, whatever this board's own is: whoever asks knows none.
+/// The port of the group. It is fixed, because the client does not know the board's own port.
 const PORT: u16 = 38_400;
-/// Questions that are answered in any second: as many as searches over SSDP.
-const QUESTIONS_PER_SECOND: u32 = 10;
+/// Requests answered per second: the same limit as for SSDP searches.
+const REQUESTS_PER_SECOND: u32 = 10;
 
-/// The group of a cluster: 239.255 and the first two bytes of its name's SHA-256.
+/// Returns the multicast group of a cluster: 239.255, then the first two bytes of the SHA-256 of
+/// its name.
 pub fn group(cluster: &Name) -> Ipv4Addr {
     let digest = Sha256::digest(cluster.as_str());
     Ipv4Addr::new(239, 255, digest[0], digest[1])
 }
 
-/// The end that tells of addresses; questions are heard until it is dropped.
+/// A handle to the multicast task, which serves requests until the handle is dropped.
 #[derive(Clone, Debug)]
 pub struct Httpmu(mpsc::UnboundedSender<Vec<InterfaceAddress>>);
 
 impl Httpmu {
-    /// Hears questions for that service, whose own port that is.
+    /// Starts serving multicast requests with `service`. `port` is the board's own port.
     pub fn start<B: Backend>(service: Service<B>, udp: Arc<Udp>, port: u16) -> Httpmu {
         let (addresses, inbox) = mpsc::unbounded_channel();
-        let group = group(&service.facts().cluster_name);
+        let group = group(&service.env().cluster_name);
         tracing::info!(%group, port = PORT, "questions to all boards are heard there");
         let worker = Worker {
             service,
@@ -55,13 +57,13 @@ impl Httpmu {
             port,
             sockets: BTreeMap::new(),
             local: BTreeMap::new(),
-            second: (Instant::now(), 0),
+            window: (Instant::now(), 0),
         };
         tokio::spawn(worker.run(inbox));
         Httpmu(addresses)
     }
 
-    /// The board's addresses are these.
+    /// Updates the board's addresses.
     pub fn set_addresses(&self, addresses: Vec<InterfaceAddress>) {
         let _ = self.0.send(addresses);
     }
@@ -72,12 +74,12 @@ struct Worker<B> {
     udp: Arc<Udp>,
     group: Ipv4Addr,
     port: u16,
-    /// By interface; none is for IPv6.
+    /// Sockets by interface index and IPv6 flag. The flag is always false.
     sockets: BTreeMap<(u32, bool), UdpSocket>,
-    /// This board's address there.
+    /// This board's address on each interface.
     local: BTreeMap<u32, IpAddr>,
-    /// When the current second began, and questions since.
-    second: (Instant, u32),
+    /// Start of the current one-second window, and the number of requests in it.
+    window: (Instant, u32),
 }
 
 impl<B: Backend> Worker<B> {
@@ -88,7 +90,7 @@ impl<B: Backend> Worker<B> {
                     Some(addresses) => self.open(&addresses),
                     None => return,
                 },
-                (key, from, bytes) = receive(&self.sockets) => self.hear(key.0, from, &bytes),
+                (key, from, bytes) = receive(&self.sockets) => self.handle_datagram(key.0, from, &bytes),
             }
         }
     }
@@ -110,32 +112,37 @@ impl<B: Backend> Worker<B> {
         }
     }
 
-    fn hear(&mut self, index: u32, from: SocketAddr, bytes: &[u8]) {
-        let Some(local) = self.local.get(&index).copied().filter(|_| self.is_due()) else {
+    fn handle_datagram(&mut self, index: u32, from: SocketAddr, bytes: &[u8]) {
+        let Some(local) = self
+            .local
+            .get(&index)
+            .copied()
+            .filter(|_| self.admit_request())
+        else {
             return;
         };
         let at = (from, SocketAddr::new(local, self.port));
         let bytes = Bytes::copy_from_slice(bytes);
-        let Some((asked, wait)) = http::read_question(&self.service, &bytes, at) else {
+        let Some((request, wait)) = http::read_question(&self.service, &bytes, at) else {
             return;
         };
         let (service, udp) = (self.service.clone(), self.udp.clone());
         tokio::spawn(async move {
             tokio::time::sleep(wait).await;
-            let outgoing = http::answer_datagram(&service, asked).await;
+            let outgoing = http::answer_datagram(&service, request).await;
             if let Some(answer) = outgoing.answer {
                 udp.send_from(&answer, from, Some(local));
             }
         });
     }
 
-    /// Another question may be answered in this second.
-    fn is_due(&mut self) -> bool {
-        if self.second.0.elapsed() >= Duration::from_secs(1) {
-            self.second = (Instant::now(), 0);
+    /// Counts a request and returns whether it is within the rate limit.
+    fn admit_request(&mut self) -> bool {
+        if self.window.0.elapsed() >= Duration::from_secs(1) {
+            self.window = (Instant::now(), 0);
         }
-        self.second.1 += 1;
-        self.second.1 <= QUESTIONS_PER_SECOND
+        self.window.1 += 1;
+        self.window.1 <= REQUESTS_PER_SECOND
     }
 }
 
@@ -144,7 +151,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn group_is_found_by_whoever_knows_the_name() {
+    fn group_is_derived_from_cluster_name() {
         // printf home | sha256sum
         let home = "home".parse().unwrap();
         assert_eq!(group(&home), Ipv4Addr::new(239, 255, 0x4e, 0xa1));

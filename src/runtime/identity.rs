@@ -1,6 +1,6 @@
 //! The file that holds the board's identity key.
 //!
-//! It knows nothing of keys: it keeps the bytes that `security` makes and reads.
+//! The contents are opaque here: `security` generates and parses the key.
 
 use std::fs;
 use std::io;
@@ -9,48 +9,48 @@ use std::path::{Path, PathBuf};
 
 use super::datadir::{DataDir, write_atomically};
 
-/// More bytes than any PKCS #8 document of a P-256 key has.
+/// An upper bound on the size of a PKCS #8 document for a P-256 key.
 const KEY_FILE_BYTES_MAX: u64 = 4_096;
 
-/// Why the key cannot be had; the file is as it was.
+/// The reason why the key cannot be loaded. The file is unchanged.
 #[derive(Debug, thiserror::Error)]
 pub enum IdentityFileError {
-    /// Others may read it: it may be known to them.
+    /// Other users can read the file, so the key may have leaked.
     #[error(
         "{} has mode {mode:o}, others may read this board's key; if nobody did, \
          `chmod 600` it, else remove it: the board is then a new one",
         .path.display()
     )]
     Exposed {
-        /// Which.
+        /// The path of the file.
         path: PathBuf,
-        /// Its permission bits.
+        /// The file's permission bits.
         mode: u32,
     },
-    /// It is empty or far too long.
+    /// The file is empty or far too large.
     #[error(
         "{} has {got_bytes} bytes, which is no key; restore it, or remove it: the board is then a \
          new one",
         .path.display()
     )]
     Damaged {
-        /// Which.
+        /// The path of the file.
         path: PathBuf,
-        /// Its length.
+        /// The file's size.
         got_bytes: u64,
     },
-    /// It cannot be read or written.
+    /// The file cannot be read or written.
     #[error("{} cannot be used: {source}", .path.display())]
     Io {
-        /// Which.
+        /// The path of the file.
         path: PathBuf,
-        /// What the system said.
+        /// The underlying error.
         source: io::Error,
     },
 }
 
-/// Reads the key, or on the first start makes it with `generate` and keeps it (0600, whole or not
-/// at all).
+/// Reads the key. On the first start, creates it with `generate` and stores it atomically with
+/// mode 0600.
 ///
 /// # Errors
 /// [`IdentityFileError`]; an existing file is never changed.
@@ -99,12 +99,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn key_made_at_the_first_start_is_read_back_at_the_next() {
+    fn key_is_created_once_and_read_back() {
         let temp = tempfile::tempdir().unwrap();
         let directory = DataDir::lock(temp.path()).unwrap();
-        let made = read_or_create(&directory, || vec![1, 2, 3]).unwrap();
+        let created = read_or_create(&directory, || vec![1, 2, 3]).unwrap();
         let read = read_or_create(&directory, || panic!("there is a key")).unwrap();
-        assert_eq!((made, read), (vec![1, 2, 3], vec![1, 2, 3]));
+        assert_eq!((created, read), (vec![1, 2, 3], vec![1, 2, 3]));
         let mode = fs::metadata(temp.path().join("identity.pk8"))
             .unwrap()
             .permissions()
@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn key_that_others_may_read_is_refused_and_left_alone() {
+    fn key_readable_by_others_is_refused_and_unchanged() {
         let temp = tempfile::tempdir().unwrap();
         let directory = DataDir::lock(temp.path()).unwrap();
         let path = temp.path().join("identity.pk8");

@@ -1,7 +1,8 @@
-//! The host's network interfaces: their list, those that discovery uses, and their changes.
+//! Lists the host's network interfaces, selects those that discovery uses, and watches for changes.
 //!
-//! Opens no UDP socket and sends nothing. Netlink is only the trigger: after any message, or a
-//! lost one, the interfaces are read anew and compared. Source: rtnetlink(7), getifaddrs(3).
+//! This module opens no UDP socket and sends nothing. Netlink is only a trigger: after any message,
+//! even a lost one, the interfaces are read again and compared. Source: rtnetlink(7),
+//! getifaddrs(3).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -18,24 +19,24 @@ use tokio::io::unix::AsyncFd;
 
 use roundel_proto::ssdp::link::{Group, LinkKey, Prefix};
 
-/// Interfaces that belong to containers, bridges of them, tunnels and virtual machines: discovery
-/// uses them only when they are named.
-const SKIPPED: [&str; 6] = ["docker", "veth", "br-", "tun", "tap", "virbr"];
+/// Name prefixes of the interfaces of containers, container bridges, tunnels and virtual machines.
+/// Discovery uses these only if they are configured by name.
+const SKIPPED_PREFIXES: [&str; 6] = ["docker", "veth", "br-", "tun", "tap", "virbr"];
 
 /// A network interface.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Interface {
-    /// The kernel's index.
+    /// The kernel's interface index.
     pub index: u32,
-    /// Its name.
+    /// The interface's name, such as `eth0`.
     pub name: String,
-    /// Somebody switched it on.
+    /// The interface is administratively up.
     pub up: bool,
-    /// It has a carrier.
+    /// The interface has a carrier.
     pub running: bool,
-    /// It says that it can do multicast; loopback can without saying so.
+    /// The interface reports multicast support. Loopback supports multicast without reporting it.
     pub multicast: bool,
-    /// It is the loopback interface.
+    /// This is the loopback interface.
     pub loopback: bool,
     /// Usable addresses, each with its prefix length, in the kernel's order.
     pub addresses: Vec<Prefix>,
@@ -44,29 +45,29 @@ pub struct Interface {
 /// An address that discovery uses.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct InterfaceAddress {
-    /// The kernel's index of its interface.
+    /// The kernel's index of the interface.
     pub index: u32,
     /// The interface's name.
     pub name: String,
-    /// The address.
+    /// The IP address on that interface.
     pub address: IpAddr,
 }
 
 /// Reads the interfaces.
 ///
 /// # Errors
-/// When the kernel refuses, which it does only for want of memory or descriptors.
+/// Fails only if the kernel is out of memory or file descriptors.
 pub fn list() -> io::Result<Vec<Interface>> {
     let unusable = unusable_addresses();
     let mut found: BTreeMap<u32, Interface> = BTreeMap::new();
     for entry in nix::ifaddrs::getifaddrs()? {
-        // An interface that vanished meanwhile has no index.
+        // An interface that was removed in the meantime has no index.
         let Ok(index) = if_nametoindex(entry.interface_name.as_str()) else {
             continue;
         };
         let interface = found.entry(index).or_insert_with(|| Interface {
             index,
-            name: device_of(&entry.interface_name).to_owned(),
+            name: strip_label(&entry.interface_name).to_owned(),
             up: entry.flags.contains(InterfaceFlags::IFF_UP),
             running: entry.flags.contains(InterfaceFlags::IFF_RUNNING),
             multicast: entry.flags.contains(InterfaceFlags::IFF_MULTICAST),
@@ -90,8 +91,8 @@ pub fn list() -> io::Result<Vec<Interface>> {
     Ok(found.into_values().collect())
 }
 
-/// An address may have a label, `eth0:1`, and then shows it in place of its interface's name.
-fn device_of(label: &str) -> &str {
+/// Strips the label from a name: an address labelled `eth0:1` reports that instead of `eth0`.
+fn strip_label(label: &str) -> &str {
     label.split(':').next().unwrap_or(label)
 }
 
@@ -100,7 +101,7 @@ fn ip(address: &SockaddrStorage) -> Option<IpAddr> {
     v4.or_else(|| address.as_sockaddr_in6().map(|v6| IpAddr::V6(v6.ip())))
 }
 
-/// IPv6 addresses that cannot be bound to yet, or that change by design: tentative, failed,
+/// Returns the IPv6 addresses that cannot be bound yet or that change by design: tentative, failed,
 /// deprecated or temporary ones.
 fn unusable_addresses() -> BTreeSet<IpAddr> {
     const TEMPORARY: u32 = 0x01;
@@ -119,32 +120,34 @@ fn unusable_addresses() -> BTreeSet<IpAddr> {
 }
 
 impl Interface {
-    /// Discovery runs on it: it is up, and named, or with none named one that a LAN is likely to
-    /// be on.
+    /// Returns whether discovery runs on this interface. It must be up and listed in `names`; if
+    /// `names` is empty, it must look like a LAN interface.
     pub fn is_chosen(&self, names: &[String]) -> bool {
         if !names.is_empty() {
             return self.up && names.contains(&self.name);
         }
-        let skipped = SKIPPED.iter().any(|prefix| self.name.starts_with(prefix));
+        let skipped = SKIPPED_PREFIXES
+            .iter()
+            .any(|prefix| self.name.starts_with(prefix));
         self.up && self.multicast && !self.loopback && !skipped
     }
 
-    /// Both lead into one LAN, as a cable and Wi-Fi of one router do: a network is on both, and not
-    /// one that every link has.
+    /// Returns whether both interfaces are on the same LAN, like Ethernet and Wi-Fi on one router:
+    /// they share a subnet that is not link-local.
     pub fn shares_lan(&self, other: &Interface) -> bool {
-        let is_told = |prefix: &&Prefix| match prefix.address {
+        let identifies_lan = |prefix: &&Prefix| match prefix.address {
             IpAddr::V4(v4) => !v4.is_link_local() && prefix.bits < 32,
             IpAddr::V6(v6) => !v6.is_unicast_link_local() && prefix.bits < 128,
         };
-        let mut mine = self.addresses.iter().filter(is_told);
+        let mut mine = self.addresses.iter().filter(identifies_lan);
         mine.any(|mine| {
-            let mut theirs = other.addresses.iter().filter(is_told);
+            let mut theirs = other.addresses.iter().filter(identifies_lan);
             theirs.any(|it| it.bits == mine.bits && mine.contains(it.address))
         })
     }
 
-    /// The links it makes: one for each group, with the address in use. An address of `current`
-    /// stays in use while the interface has it.
+    /// Returns the interface's links: one per multicast group, with the address to use. An address
+    /// from `current` stays in use while the interface has it.
     pub fn links(
         &self,
         ipv6: bool,
@@ -179,7 +182,7 @@ impl Monitor {
     /// Subscribes to the kernel's link and address groups; needs a tokio runtime.
     ///
     /// # Errors
-    /// When the kernel has no netlink or no descriptor is left.
+    /// Fails if the kernel has no netlink or no file descriptor is left.
     pub fn open() -> io::Result<Self> {
         const LINK: u32 = 0x1;
         const IPV4_IFADDR: u32 = 0x10;
@@ -197,10 +200,10 @@ impl Monitor {
         Ok(Monitor { fd })
     }
 
-    /// Returns when something may have changed; messages that got lost count as a change.
+    /// Waits until something may have changed. Lost messages count as a change.
     ///
     /// # Errors
-    /// When the socket itself fails.
+    /// Fails if the netlink socket fails.
     pub async fn changed(&self) -> io::Result<()> {
         let mut buffer = [0; 8_192];
         loop {
@@ -238,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn default_choice_leaves_out_what_is_not_a_lan() {
+    fn default_selection_skips_virtual_interfaces() {
         for name in ["eth0", "end0", "wlan0", "enp3s0", "br0"] {
             assert!(interface(name).is_chosen(&[]), "{name}");
         }
@@ -259,12 +262,15 @@ mod tests {
     }
 
     #[test]
-    fn a_label_is_no_interface_of_its_own() {
-        assert_eq!(["eth0:1", "eth0:avahi", "eth0"].map(device_of), ["eth0"; 3]);
+    fn address_label_is_stripped_from_interface_name() {
+        assert_eq!(
+            ["eth0:1", "eth0:avahi", "eth0"].map(strip_label),
+            ["eth0"; 3]
+        );
     }
 
     #[test]
-    fn cable_and_wifi_of_one_router_lead_into_one_lan() {
+    fn ethernet_and_wifi_on_one_subnet_share_a_lan() {
         let with = |texts: &[(&str, u8)]| {
             let prefix = |(text, bits): &(&str, u8)| Prefix {
                 address: text.parse().unwrap(),
@@ -301,9 +307,9 @@ mod tests {
                 bits: 24,
             })
             .to_vec();
-        let used = |kept: Option<&str>, ipv6| {
-            let kept = kept.map(|text| text.parse().unwrap());
-            let links = eth.links(ipv6, |key| kept.filter(|_| key.group == Group::V4));
+        let used = |current: Option<&str>, ipv6| {
+            let current = current.map(|text| text.parse().unwrap());
+            let links = eth.links(ipv6, |key| current.filter(|_| key.group == Group::V4));
             let texts = links.into_iter().map(|(_, address)| address.to_string());
             texts.collect::<Vec<_>>()
         };
@@ -319,9 +325,9 @@ mod tests {
             .iter()
             .find(|interface| interface.loopback)
             .unwrap();
-        let home: IpAddr = "127.0.0.1".parse().unwrap();
+        let localhost: IpAddr = "127.0.0.1".parse().unwrap();
         assert!(lo.addresses.contains(&Prefix {
-            address: home,
+            address: localhost,
             bits: 8
         }));
     }

@@ -1,10 +1,10 @@
-//! The files of the board's keys: the keyring, a key given in a file, and the mark of the pairing
-//! window.
+//! The files that hold cluster keys: the keyring, a key supplied in a file, and the marker of the
+//! pairing window.
 //!
-//! It knows the text of none but the mark's. `keyring` is replaced whole (0600) each time the board
-//! says so; a power cut leaves the old or the new one. `pairing` is written once, at the first
-//! start without a key: which boot of the system that was, and until when by that boot's clock the
-//! window is open. After another boot it is over.
+//! Only the marker is parsed here. `keyring` is replaced atomically (mode 0600) whenever the board
+//! requests it, so a power cut leaves the old or the new one. `pairing` is written once, at the
+//! first start without a key. It records the system's boot id and the uptime at which the window
+//! closes. A reboot closes the window.
 
 use std::fs;
 use std::io;
@@ -20,42 +20,42 @@ use super::datadir::{DataDir, write_atomically};
 use super::owner::Keeper;
 use roundel_base::limit;
 
-/// Why the files cannot be used; they are as they were.
+/// The reason why a key file cannot be used. The file is unchanged.
 #[derive(Debug, thiserror::Error)]
 pub enum KeyringFileError {
-    /// Others may read it: they may know the cluster's key.
+    /// Other users can read the file, so the cluster key may have leaked.
     #[error(
         "{} has mode {mode:o}, others may read the cluster's key; if nobody did, `chmod 600` it",
         .path.display()
     )]
     Exposed {
-        /// Which.
+        /// The path of the file.
         path: PathBuf,
-        /// Its permission bits.
+        /// The file's permission bits.
         mode: u32,
     },
-    /// It is far too long, or no text.
+    /// The file is far too large, or is not text.
     #[error(
         "{} is no keyring; restore it, or remove it: the board then needs a key anew",
         .0.display()
     )]
     Damaged(PathBuf),
-    /// It cannot be read or written.
+    /// The file cannot be read or written.
     #[error("{} cannot be used: {source}", .path.display())]
     Io {
-        /// Which.
+        /// The path of the file.
         path: PathBuf,
-        /// What the system said.
+        /// The underlying error.
         source: io::Error,
     },
 }
 
-/// Where the keyring lies.
+/// Returns the path of the keyring file.
 pub fn path(directory: &DataDir) -> PathBuf {
     directory.path().join("keyring")
 }
 
-/// The keyring's text; none: there is no file.
+/// Reads the keyring's text. Returns `None` if there is no file.
 ///
 /// # Errors
 /// [`KeyringFileError`].
@@ -72,10 +72,10 @@ pub fn read(directory: &DataDir) -> Result<Option<Zeroizing<String>>, KeyringFil
     Ok(text)
 }
 
-/// A small secret file's text; none: there is no such file.
+/// Reads a small secret file. Returns `None` if there is no such file.
 ///
 /// # Errors
-/// [`KeyringFileError`], but never that others may read it: a boot partition knows no owners.
+/// [`KeyringFileError`], but never `Exposed`: a boot partition has no file permissions.
 pub fn read_text(path: &Path) -> Result<Option<Zeroizing<String>>, KeyringFileError> {
     match fs::metadata(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
@@ -92,20 +92,21 @@ pub fn read_text(path: &Path) -> Result<Option<Zeroizing<String>>, KeyringFileEr
     }
 }
 
-/// What is left of the pairing window; a board that never had a key (`fresh`) opens it here.
+/// Returns the remaining time of the pairing window. Opens the window if the board has never had a
+/// key (`fresh`).
 ///
 /// # Errors
 /// [`KeyringFileError::Io`].
 pub fn pairing_window(directory: &DataDir, fresh: bool) -> Result<Duration, KeyringFileError> {
     let path = directory.path().join("pairing");
-    let (boot, uptime_s) = this_boot().map_err(|source| io_error(&path, source))?;
-    let marked = read_text(&path)?;
-    match marked.as_ref().and_then(|text| text.trim().split_once(' ')) {
+    let (boot, uptime_s) = boot_id_and_uptime().map_err(|source| io_error(&path, source))?;
+    let marker = read_text(&path)?;
+    match marker.as_ref().and_then(|text| text.trim().split_once(' ')) {
         Some((at, until_s)) if at == boot => {
             let until_s: u64 = until_s.parse().unwrap_or(0);
             Ok(Duration::from_secs(until_s.saturating_sub(uptime_s)).min(limit::PAIRING_TIME))
         }
-        None if fresh && marked.is_none() => {
+        None if fresh && marker.is_none() => {
             let until_s = uptime_s + limit::PAIRING_TIME.as_secs();
             let text = format!("{boot} {until_s}\n");
             write_atomically(&path, text.as_bytes()).map_err(|source| io_error(&path, source))?;
@@ -115,27 +116,27 @@ pub fn pairing_window(directory: &DataDir, fresh: bool) -> Result<Duration, Keyr
     }
 }
 
-/// Which boot of the system this is, and how many seconds ago it was; suspended ones count.
-fn this_boot() -> io::Result<(String, u64)> {
+/// Returns the system's boot id and its uptime in seconds, including time spent suspended.
+fn boot_id_and_uptime() -> io::Result<(String, u64)> {
     let id = fs::read_to_string("/proc/sys/kernel/random/boot_id")?;
     let uptime = fs::read_to_string("/proc/uptime")?;
     let seconds = uptime.split('.').next().and_then(|text| text.parse().ok());
     Ok((id.trim().to_owned(), seconds.unwrap_or(0)))
 }
 
-/// Writes keyrings one after the other, off the event loop: texts in, results out. Of several
-/// that wait the last is written; each is answered.
+/// Starts a task that writes keyrings in order, off the event loop. If several are queued, only the
+/// last is written, but each gets a result.
 pub fn writer(path: PathBuf) -> Writer {
     writer_with_owner(path, None)
 }
 
-/// The ends of a [`writer`]: texts in, results out.
+/// The channels of a [`writer`]: one to send keyring texts, one to receive the results.
 pub type Writer = (
     mpsc::UnboundedSender<Zeroizing<String>>,
     mpsc::UnboundedReceiver<Result<(), String>>,
 );
 
-/// As [`writer`]. A password that has become void is deleted before each keyring is written.
+/// Like [`writer`], but deletes an invalidated owner password before each keyring is written.
 pub(crate) fn writer_with_owner(path: PathBuf, owner: Option<Arc<Keeper>>) -> Writer {
     let (texts, mut waiting) = mpsc::unbounded_channel::<Zeroizing<String>>();
     let (results_in, results) = mpsc::unbounded_channel();
@@ -148,7 +149,7 @@ pub(crate) fn writer_with_owner(path: PathBuf, owner: Option<Arc<Keeper>>) -> Wr
             }
             let (path, owner) = (path.clone(), owner.clone());
             let write = move || {
-                owner.map_or(Ok(()), |owner| owner.remove_void_file())?;
+                owner.map_or(Ok(()), |owner| owner.remove_stale_file())?;
                 write_atomically(&path, text.as_bytes())
             };
             let result = match tokio::task::spawn_blocking(write).await {
@@ -183,7 +184,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_last_keyring_is_in_the_file_and_private() {
+    async fn last_keyring_is_stored_with_mode_0600() {
         let (_temp, directory) = directory();
         assert!(read(&directory).unwrap().is_none());
         let (texts, mut results) = writer(path(&directory));
@@ -228,11 +229,11 @@ mod tests {
     }
 
     #[test]
-    fn keyring_broken_off_at_any_step_is_the_old_one_or_the_new_one() {
-        use roundel_proto::keyring::Kept;
+    fn interrupted_keyring_write_leaves_old_or_new() {
+        use roundel_proto::keyring::StoredKeyring;
         use roundel_security::key::{ClusterKey, Keyring};
         let (_temp, at) = directory();
-        let [old, new] = [1, 2].map(|epoch| Kept {
+        let [old, new] = [1, 2].map(|epoch| StoredKeyring {
             keyring: Keyring::new(ClusterKey::new(epoch, [epoch as u8; 32])),
             confirmed: epoch == 2,
             revoked: vec![],
@@ -242,14 +243,14 @@ mod tests {
         let texts = [old.to_text(), new.to_text()];
         for before in [None, Some(&old)] {
             let bytes = before.map(|_| texts[0].as_bytes());
-            super::super::datadir::break_off(
+            super::super::datadir::interrupt_at_each_step(
                 &path(&at),
                 bytes,
                 texts[1].as_bytes(),
                 |is_new, what| {
                     let read = read(&at)
                         .unwrap()
-                        .map(|text| Kept::from_text(&text).unwrap());
+                        .map(|text| StoredKeyring::from_text(&text).unwrap());
                     let expected = if is_new { Some(&new) } else { before };
                     assert_eq!(read.as_ref(), expected, "{what}");
                 },
@@ -258,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn mark_of_the_window_broken_off_at_any_step_opens_no_second_one() {
+    fn interrupted_marker_write_opens_no_second_window() {
         let (_temp, at) = directory();
         let mark = at.path().join("pairing");
         pairing_window(&at, true).unwrap();
@@ -266,7 +267,7 @@ mod tests {
         let boot = String::from_utf8(whole).unwrap();
         let boot = boot.split_once(' ').unwrap().0.to_owned();
         let (over, left) = (format!("{boot} 0\n"), format!("{boot} 99999999999\n"));
-        super::super::datadir::break_off(
+        super::super::datadir::interrupt_at_each_step(
             &mark,
             Some(over.as_bytes()),
             left.as_bytes(),

@@ -1,8 +1,8 @@
-//! Multicast DNS on a board: the sockets and the clock behind the machine of `proto/mdns`.
+//! The multicast DNS driver: sockets and clock for the machine in `proto/mdns`.
 //!
-//! Each interface has a socket for the group of each family, and one for each of its addresses,
-//! which receives queries that are sent directly to the board. An interface whose socket cannot be
-//! opened goes without until the addresses change again. Source: RFC 6762 §5, §11 and §15.
+//! Each interface has one socket for the group of each address family, and one for each of its
+//! addresses, which receives queries sent directly to the board. A socket that cannot be opened is
+//! retried when the addresses next change. Source: RFC 6762 §5, §11 and §15.
 
 use std::collections::BTreeMap;
 use std::future::pending;
@@ -33,20 +33,20 @@ const GROUPS: [IpAddr; 2] = [
 /// The IP TTL of all packets. Some resolvers discard responses with a lower one (§11).
 const HOPS: u32 = 255;
 
-/// A socket: the index of its interface, and the group or own address that it is bound to.
+/// Identifies a socket: the interface index, and the group or local address that it is bound to.
 type Binding = (u32, IpAddr);
 
 enum Command {
     Addresses(Vec<InterfaceAddress>),
-    Speaks(bool),
+    AnswersForRing(bool),
     Stop(oneshot::Sender<()>),
 }
 
-/// A running responder; it ends when the last handle is dropped.
+/// A handle to a running responder, which stops when the last handle is dropped.
 #[derive(Clone, Debug)]
 pub struct Mdns(mpsc::UnboundedSender<Command>);
 
-/// Starts one that knows of no interface yet; needs a tokio runtime.
+/// Starts a responder without interfaces. Needs a tokio runtime.
 pub fn start(settings: Settings) -> Mdns {
     let (commands, inbox) = mpsc::unbounded_channel();
     let mut seed = [0; 32];
@@ -63,17 +63,17 @@ pub fn start(settings: Settings) -> Mdns {
 }
 
 impl Mdns {
-    /// The board's addresses are these.
+    /// Updates the board's addresses.
     pub fn set_addresses(&self, addresses: Vec<InterfaceAddress>) {
         let _ = self.0.send(Command::Addresses(addresses));
     }
 
-    /// This board answers for its ring, or another does.
-    pub fn set_speaker(&self, speaks: bool) {
-        let _ = self.0.send(Command::Speaks(speaks));
+    /// Sets whether this board is the one that answers for its ring.
+    pub fn set_speaker(&self, answers_for_ring: bool) {
+        let _ = self.0.send(Command::AnswersForRing(answers_for_ring));
     }
 
-    /// Takes back what was told.
+    /// Withdraws the announced records and stops the responder.
     pub async fn stop(&self) {
         let (done, stopped) = oneshot::channel();
         let _ = self.0.send(Command::Stop(done));
@@ -87,7 +87,7 @@ struct Worker {
     start: Instant,
 }
 
-enum Woken {
+enum Wakeup {
     Command(Option<Command>),
     Packet(Binding, SocketAddr, Vec<u8>),
     Time,
@@ -99,36 +99,36 @@ impl Worker {
         loop {
             let due = self.responder.poll_timeout();
             let due = due.map(|time| self.start + std::time::Duration::from_micros(time.0));
-            let woken = tokio::select! {
-                command = inbox.recv() => Woken::Command(command),
-                (at, from, bytes) = receive(&self.sockets) => Woken::Packet(at, from, bytes),
-                () = until(due) => Woken::Time,
+            let wakeup = tokio::select! {
+                command = inbox.recv() => Wakeup::Command(command),
+                (at, from, bytes) = receive(&self.sockets) => Wakeup::Packet(at, from, bytes),
+                () = until(due) => Wakeup::Time,
             };
             let now = Time::ZERO + self.start.elapsed();
-            match woken {
-                Woken::Command(Some(Command::Addresses(addresses))) => {
+            match wakeup {
+                Wakeup::Command(Some(Command::Addresses(addresses))) => {
                     let links = self.open(&addresses);
                     self.responder.handle_subnets(subnets());
                     self.responder.handle_links(now, links);
                 }
-                Woken::Command(Some(Command::Speaks(speaks))) => {
-                    self.responder.handle_speaker(now, speaks);
+                Wakeup::Command(Some(Command::AnswersForRing(answers_for_ring))) => {
+                    self.responder.handle_speaker(now, answers_for_ring);
                 }
-                Woken::Command(Some(Command::Stop(done))) => {
+                Wakeup::Command(Some(Command::Stop(done))) => {
                     self.responder.handle_stop();
                     self.flush(None);
                     let _ = done.send(());
                     return;
                 }
-                Woken::Command(None) => return,
-                Woken::Packet(at @ (link, to), from, bytes) => {
+                Wakeup::Command(None) => return,
+                Wakeup::Packet(at @ (link, to), from, bytes) => {
                     match to.is_multicast() {
                         true => self.responder.handle_datagram(now, link, from, &bytes),
                         false => self.responder.handle_unicast(now, link, from, &bytes),
                     }
                     self.flush(Some(at));
                 }
-                Woken::Time => self.responder.handle_timeout(now),
+                Wakeup::Time => self.responder.handle_timeout(now),
             }
             self.flush(None);
             let taken = std::mem::replace(&mut host, self.responder.host());
@@ -157,19 +157,19 @@ impl Worker {
                 Err(error) if address.is_multicast() => {
                     tracing::warn!(%error, index, "mDNS is unavailable on this interface");
                 }
-                // Only one program can receive unicast at the port: the first keeps it (§15.1).
+                // Only one program can receive unicast on the port: the first keeps it (§15.1).
                 Err(error) => tracing::debug!(%error, %address, "no direct mDNS queries"),
             }
         }
         links.into_iter().collect()
     }
 
-    /// Sends what the responder has queued. A unicast reply leaves by the socket that received its
-    /// query, so that it comes from the address that was asked.
-    fn flush(&mut self, asked_at: Option<Binding>) {
+    /// Sends the responder's queued packets. A unicast reply leaves through the socket that
+    /// received the query, so that its source is the address that was queried.
+    fn flush(&mut self, received_on: Option<Binding>) {
         while let Some(transmit) = self.responder.poll_transmit() {
             let (link, bytes) = (transmit.link, &transmit.bytes);
-            if let Some((binding, to)) = asked_at.zip(transmit.to) {
+            if let Some((binding, to)) = received_on.zip(transmit.to) {
                 self.send(binding, to, bytes);
                 continue;
             }
@@ -187,7 +187,7 @@ impl Worker {
         let Some(socket) = self.sockets.get(&binding) else {
             return;
         };
-        // Straight to the kernel: tokio's own call fails until its loop has run once.
+        // Send directly: tokio's own call fails until its event loop has run once.
         if let Err(error) = SockRef::from(socket).send_to(bytes, &to.into()) {
             tracing::debug!(%error, %to, "an mDNS packet could not be sent");
         }
@@ -212,7 +212,7 @@ fn open((index, address): Binding) -> io::Result<UdpSocket> {
     Ok(socket)
 }
 
-/// The subnets of each interface, by its index.
+/// Returns the subnets of each interface, by interface index.
 fn subnets() -> BTreeMap<u32, Vec<Subnet>> {
     let of = |interface: Interface| {
         let subnets = interface.addresses.iter().map(|it| (it.address, it.bits));
@@ -232,7 +232,7 @@ async fn until(due: Option<Instant>) {
     }
 }
 
-/// Waits for a datagram at one of these sockets: returns its key, the sender and the bytes.
+/// Waits for a datagram on any of the sockets. Returns the socket's key, the sender and the bytes.
 pub(super) async fn receive<K: Copy>(sockets: &BTreeMap<K, UdpSocket>) -> (K, SocketAddr, Vec<u8>) {
     first_of(|cx| {
         for (key, socket) in sockets {

@@ -1,13 +1,13 @@
-//! A working directory in memory, for a board whose data directory lies on a medium that is
-//! read-only or fails.
+//! A fallback working directory in memory, for a board whose data directory is on read-only or
+//! failing storage.
 //!
-//! It holds what a data directory holds, and is gone when the power is. Its name follows from the
-//! data directory's, so that a process that starts again finds it, and two boards of one machine
-//! have one each. Which errors lead here, and what the board does without a medium, is the node's
-//! to say.
+//! The directory has the same contents as a data directory and is lost at power-off. Its name is
+//! derived from the data directory's path, so a restarted process finds it again and two boards on
+//! one machine get one each. The node decides which errors lead here and how the board runs without
+//! storage.
 //!
-//! File systems in memory are open to everybody (`/dev/shm`), so nothing that lies there already
-//! is believed but a directory that is no link, is this user's and that no other can read.
+//! In-memory file systems such as `/dev/shm` are world-writable. An existing entry is therefore
+//! trusted only if it is a real directory, owned by this user and inaccessible to others.
 
 use std::env;
 use std::fmt;
@@ -22,51 +22,51 @@ use nix::sys::statfs::{TMPFS_MAGIC, statfs};
 use roundel_base::id::Id;
 use roundel_base::limit;
 
-/// Why no directory in memory can be had.
+/// No usable directory in memory was found.
 #[derive(Debug, thiserror::Error)]
-#[error("{}", spoken(.tried))]
+#[error("{}", describe(.tried))]
 pub struct MemoryDirError {
-    /// Each directory that was tried, and what was wrong with it.
+    /// Each directory that was tried, and why it was rejected.
     tried: Vec<(PathBuf, Unfit)>,
 }
 
-/// What is wrong with one place.
+/// The reason why one location is unusable.
 #[derive(Debug, thiserror::Error)]
 pub enum Unfit {
-    /// It is on a disk, or on nothing that says of itself to be in memory.
+    /// The location is not on a tmpfs.
     #[error("not a file system in memory (tmpfs)")]
     NotInMemory,
-    /// The medium has too little room.
+    /// The file system has too little free space.
     #[error(
         "{free_bytes} bytes free, {} needed",
         limit::MEMORY_DIRECTORY_BYTES_MIN
     )]
     Small {
-        /// What is free.
+        /// The free space that was found.
         free_bytes: u64,
     },
-    /// Somebody else may have put it there.
+    /// The entry exists and may have been planted by another user.
     #[error("exists and is not a private directory of this user")]
     Foreign,
-    /// It cannot be made or looked at.
+    /// The directory cannot be created or inspected.
     #[error(transparent)]
     Io(#[from] io::Error),
 }
 
-/// Makes the directory that stands in for `data`, or finds the one of an earlier start; its mode
-/// is 0700. Looks in `$XDG_RUNTIME_DIR`, `/run` and `/dev/shm`, in this order.
+/// Creates the directory (mode 0700) that replaces `data`, or finds the one from an earlier start.
+/// Tries `$XDG_RUNTIME_DIR`, `/run` and `/dev/shm`, in this order.
 ///
 /// # Errors
-/// [`MemoryDirError`]; nothing was made.
+/// [`MemoryDirError`]; nothing was created.
 pub fn make(data: &Path) -> Result<PathBuf, MemoryDirError> {
     let name = name_of(data);
     let own = env::var_os("XDG_RUNTIME_DIR").map(PathBuf::from);
     let own = own.filter(|path| path.is_absolute());
-    let everybodys = ["/run", "/dev/shm"].map(PathBuf::from);
+    let shared = ["/run", "/dev/shm"].map(PathBuf::from);
     let mut tried = Vec::new();
-    for place in own.into_iter().chain(everybodys) {
-        let directory = place.join(&name);
-        match is_fit(&place).and_then(|()| make_private(&directory)) {
+    for location in own.into_iter().chain(shared) {
+        let directory = location.join(&name);
+        match check_location(&location).and_then(|()| make_private(&directory)) {
             Ok(()) => return Ok(directory),
             Err(unfit) => tried.push((directory, unfit)),
         }
@@ -74,15 +74,15 @@ pub fn make(data: &Path) -> Result<PathBuf, MemoryDirError> {
     Err(MemoryDirError { tried })
 }
 
-/// Names differ by data directory and user.
+/// Returns a directory name that is unique to the data directory and the user.
 fn name_of(data: &Path) -> String {
-    let whole = path::absolute(data).unwrap_or_else(|_| data.to_owned());
-    let digest = Id::of(whole.as_os_str().as_bytes()).to_string();
+    let absolute = path::absolute(data).unwrap_or_else(|_| data.to_owned());
+    let digest = Id::of(absolute.as_os_str().as_bytes()).to_string();
     format!("roundel-{}-{}", nix::unistd::geteuid(), &digest[..16])
 }
 
-fn is_fit(place: &Path) -> Result<(), Unfit> {
-    let found = statfs(place).map_err(io::Error::from)?;
+fn check_location(location: &Path) -> Result<(), Unfit> {
+    let found = statfs(location).map_err(io::Error::from)?;
     if found.filesystem_type() != TMPFS_MAGIC {
         return Err(Unfit::NotInMemory);
     }
@@ -101,7 +101,7 @@ fn make_private(directory: &Path) -> Result<(), Unfit> {
         Err(error) if error.kind() != io::ErrorKind::AlreadyExists => return Err(error.into()),
         _ => {}
     }
-    // Where others may write they may not rename what is not theirs, so what holds now goes on to.
+    // In a world-writable directory others cannot rename our entries, so this check stays valid.
     let found = fs::symlink_metadata(directory)?;
     let private = found.is_dir()
         && found.uid() == nix::unistd::geteuid().as_raw()
@@ -112,7 +112,7 @@ fn make_private(directory: &Path) -> Result<(), Unfit> {
     }
 }
 
-fn spoken(tried: &[(PathBuf, Unfit)]) -> impl fmt::Display {
+fn describe(tried: &[(PathBuf, Unfit)]) -> impl fmt::Display {
     let each = tried
         .iter()
         .map(|(path, unfit)| format!("{}: {unfit}", path.display()));
@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn what_another_may_have_planted_is_not_used() {
+    fn entry_planted_by_another_user_is_refused() {
         let temp = tempfile::tempdir().unwrap();
         let target = temp.path().join("target");
         make_private(&target).unwrap();
@@ -179,11 +179,14 @@ mod tests {
     }
 
     #[test]
-    fn a_disk_is_no_place_in_memory() {
+    fn location_outside_tmpfs_is_refused() {
         assert!(matches!(
-            is_fit(Path::new("/proc")),
+            check_location(Path::new("/proc")),
             Err(Unfit::NotInMemory)
         ));
-        assert!(matches!(is_fit(Path::new("/nowhere")), Err(Unfit::Io(_))));
+        assert!(matches!(
+            check_location(Path::new("/nowhere")),
+            Err(Unfit::Io(_))
+        ));
     }
 }

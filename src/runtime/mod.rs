@@ -1,4 +1,4 @@
-//! L4: the only owner of sockets, files, clocks, threads and processes.
+//! Layer L4: all I/O. No other layer owns sockets, files, clocks, threads or processes.
 
 pub mod alarm;
 pub mod allocator;
@@ -11,6 +11,7 @@ pub mod device;
 pub mod discovery;
 pub mod door;
 pub mod driver;
+pub mod executable;
 pub mod gena;
 pub mod http;
 pub mod httpmu;
@@ -24,7 +25,6 @@ pub mod owner;
 mod post;
 pub mod privilege;
 pub mod probe;
-pub mod program;
 mod rate;
 pub mod reception;
 pub mod relay;
@@ -38,3 +38,7 @@ pub mod update;
 pub mod worker;
 mod zmtp;
 pub mod zre;
+
+// Released names, kept for programs that use them.
+#[doc(hidden)]
+pub use self::executable as program;

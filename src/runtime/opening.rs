@@ -1,10 +1,9 @@
-//! What a connection begins with, read into little memory until it is whole, and then read again by
-//! whoever speaks the protocol.
+//! Buffers the first bytes of a connection until they form a request head or a TLS record, and then
+//! replays them to the protocol's handler.
 //!
-//! Buffers of a whole protocol are made for clients that have asked for something: who sends a byte
-//! now and then, or nothing more, costs a few hundred bytes. Nothing is checked here but where the
-//! head of a request or the first record of TLS ends; whatever cannot become either goes on as it
-//! is, for its own protocol to refuse.
+//! The protocol's full buffers are allocated only for clients that have sent a request, so a slow
+//! or silent client costs a few hundred bytes. This module only finds the end of the head or of the
+//! first TLS record. Input that can be neither is passed on unchanged for the protocol to reject.
 //!
 //! Source: RFC 9112 §2.1 and §2.2, RFC 8446 §5.1.
 
@@ -17,12 +16,12 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 
 use roundel_base::limit;
 
-/// Bytes of memory a connection begins with; most heads are smaller.
-const FIRST_BYTES: usize = 512;
-/// Bytes before a TLS record's content.
+/// Initial buffer size of a connection. Most request heads are smaller.
+const INITIAL_BUFFER_BYTES: usize = 512;
+/// Size of a TLS record's header.
 const RECORD_HEADER_BYTES: usize = 5;
 
-/// A stream of which the first bytes were read, and are read again.
+/// A stream that replays its buffered first bytes before it reads on.
 #[derive(Debug)]
 pub struct Opened<S> {
     first: Bytes,
@@ -30,7 +29,7 @@ pub struct Opened<S> {
 }
 
 impl<S> Opened<S> {
-    /// Nothing of it has been read.
+    /// Wraps a stream from which nothing has been read.
     pub fn fresh(stream: S) -> Self {
         Opened {
             first: Bytes::new(),
@@ -39,21 +38,21 @@ impl<S> Opened<S> {
     }
 }
 
-/// Waits for the head of a request to be whole; the caller bounds the time.
+/// Reads until the request head is complete. The caller applies the timeout.
 ///
 /// # Errors
-/// The stream's.
+/// Any error from the stream.
 pub async fn head<S: AsyncRead + Unpin>(stream: S) -> io::Result<Opened<S>> {
-    whole(stream, ends_head).await
+    read_until(stream, is_head_complete).await
 }
 
-/// Waits for the first record of TLS to be whole; the caller bounds the time.
+/// Reads until the first TLS record is complete. The caller applies the timeout.
 ///
 /// # Errors
-/// The stream's.
+/// Any error from the stream.
 pub async fn record<S: AsyncRead + Unpin>(stream: S) -> io::Result<Opened<S>> {
-    whole(stream, |bytes, _| match bytes {
-        // No record of any TLS there is.
+    read_until(stream, |bytes, _| match bytes {
+        // Not a record of any TLS version.
         [_, major, ..] if *major != 3 => true,
         [_, _, _, high, low, ..] => {
             bytes.len() >= RECORD_HEADER_BYTES + usize::from(u16::from_be_bytes([*high, *low]))
@@ -63,17 +62,17 @@ pub async fn record<S: AsyncRead + Unpin>(stream: S) -> io::Result<Opened<S>> {
     .await
 }
 
-/// Reads until `is_whole`, which is given all bytes and how many it has seen before; or until the
-/// client ends, or sends more than a head may have.
-async fn whole<S: AsyncRead + Unpin>(
+/// Reads until `is_complete` returns true, the client closes, or the size limit of a head is
+/// reached. `is_complete` receives all bytes and the number that it has already examined.
+async fn read_until<S: AsyncRead + Unpin>(
     mut stream: S,
-    is_whole: impl Fn(&[u8], usize) -> bool,
+    is_complete: impl Fn(&[u8], usize) -> bool,
 ) -> io::Result<Opened<S>> {
-    let mut first = BytesMut::with_capacity(FIRST_BYTES);
+    let mut first = BytesMut::with_capacity(INITIAL_BUFFER_BYTES);
     loop {
         let seen = first.len();
         let ended = stream.read_buf(&mut first).await? == 0;
-        if ended || first.len() >= limit::HEAD_BYTES_MAX || is_whole(&first, seen) {
+        if ended || first.len() >= limit::HEAD_BYTES_MAX || is_complete(&first, seen) {
             let first = first.freeze();
             return Ok(Opened { first, stream });
         }
@@ -83,23 +82,23 @@ async fn whole<S: AsyncRead + Unpin>(
     }
 }
 
-/// An empty line ends a head; a first line that is none of a request's ends the wait. Line ends
-/// before the first line are passed over.
-fn ends_head(bytes: &[u8], seen: usize) -> bool {
+/// Returns whether to stop waiting: an empty line has ended the head, or the first line is not a
+/// request line. Line breaks before the first line are skipped.
+fn is_head_complete(bytes: &[u8], seen: usize) -> bool {
     let start = bytes.iter().position(|byte| !b"\r\n".contains(byte));
     let Some(start) = start else {
         return false;
     };
     let from = seen.saturating_sub(2).max(start);
     let new = bytes.iter().enumerate().skip(from);
-    for (place, _) in new.filter(|(_, byte)| **byte == b'\n') {
-        if matches!(&bytes[place + 1..], [b'\n', ..] | [b'\r', b'\n', ..]) {
+    for (offset, _) in new.filter(|(_, byte)| **byte == b'\n') {
+        if matches!(&bytes[offset + 1..], [b'\n', ..] | [b'\r', b'\n', ..]) {
             return true;
         }
-        let is_first = !bytes[start..place].contains(&b'\n');
+        let is_first = !bytes[start..offset].contains(&b'\n');
         let mut fields = [];
         let mut request = httparse::Request::new(&mut fields);
-        if is_first && request.parse(&bytes[start..=place]).is_err() {
+        if is_first && request.parse(&bytes[start..=offset]).is_err() {
             return true;
         }
     }
@@ -166,11 +165,12 @@ mod tests {
 
     use super::*;
 
-    /// Whether a head is whole, of bytes that come in pieces of this size.
+    /// Feeds `bytes` in pieces of size `piece`, and returns the length at which the head is
+    /// complete.
     fn ends(bytes: &[u8], piece: usize) -> Option<usize> {
         let ends = (piece..bytes.len() + piece).step_by(piece);
         let mut ends = ends.map(|end| end.min(bytes.len()));
-        ends.find(|end| ends_head(&bytes[..*end], end.saturating_sub(piece)))
+        ends.find(|end| is_head_complete(&bytes[..*end], end.saturating_sub(piece)))
     }
 
     #[test]
@@ -195,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn a_first_line_of_nothing_known_is_not_waited_with() {
+    fn invalid_request_line_ends_the_wait() {
         for line in [
             "GET\r\n",
             "GET / HTTP/9.9\r\n",
@@ -208,7 +208,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn the_pieces_in_which_a_head_comes_do_not_matter(
+        fn head_detection_is_independent_of_chunking(
             text in "[\r\n]{0,3}(GET / HTTP/1.1)?[a:\r\n]{0,30}",
             piece in 1usize..9,
         ) {
@@ -220,7 +220,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_was_read_is_read_again_and_the_rest_after_it() {
+    async fn buffered_bytes_are_replayed_before_the_rest() {
         let (mut client, server) = tokio::io::duplex(64);
         let writing = tokio::spawn(async move {
             for piece in [&b"GET / HTTP/1.1\r\n"[..], b"A: b\r", b"\n\r\nbo", b"dy"] {
@@ -237,7 +237,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_long_head_goes_on_before_its_end() {
+    async fn oversized_head_is_passed_on_incomplete() {
         let (mut client, server) = tokio::io::duplex(64 * 1_024);
         let line = b"GET / HTTP/1.1\r\nA: ";
         client.write_all(line).await.unwrap();
@@ -253,7 +253,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_record_is_whole_when_its_length_is_there() {
+    async fn record_is_complete_at_its_declared_length() {
         let (mut client, server) = tokio::io::duplex(1_024);
         client.write_all(b"\x16\x03\x01\x00\x03ab").await.unwrap();
         let soon = Duration::from_millis(50);

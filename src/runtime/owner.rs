@@ -1,8 +1,9 @@
-//! Keeps the owner's credential: the file, the clock, the entropy and the thread that hashes.
+//! Stores the owner's credential, and provides the file, clock, entropy and hashing thread for it.
 //!
-//! One hash runs at a time and few wait for it, so that strangers cannot take the board's cores.
-//! What is allowed is `proto/owner`. When the board's authority becomes void, the driver calls
-//! [`Keeper::set_generation`]; a claim or change that began earlier then fails.
+//! One hash runs at a time and only a few may wait, so unauthenticated clients cannot occupy the
+//! board's cores. The policy is in `proto/owner`. When the board's authority is invalidated, the
+//! driver calls [`Keeper::set_generation`]; a claim or password change that began earlier then
+//! fails.
 //!
 //! ```text
 //! owner   `roundel-owner-1 VERSION HASH` and a line feed; mode 0600
@@ -26,11 +27,11 @@ use roundel_base::text::without_mark;
 use roundel_base::time::Time;
 use roundel_proto::owner::{CODE_BYTES, Code, Owner, TOKEN_BYTES, Token, check_length};
 use roundel_security::password::{self, PasswordError, SALT_BYTES};
-use roundel_service::owner::{Ask, Begun, Desk, DeskError};
+use roundel_service::owner::{OwnerError, OwnerRequest, OwnerStore, SessionFuture};
 
 const FILE: &str = "owner";
 const FORMAT: &str = "roundel-owner-1";
-/// Bytes of the file: format, a version of twenty digits, a hash.
+/// Maximum file size: the format name, a version of twenty digits and a hash.
 const FILE_BYTES_MAX: u64 = 64 + limit::OWNER_HASH_BYTES_MAX as u64;
 
 /// The credential and the sessions of one board.
@@ -42,23 +43,24 @@ pub struct Keeper {
     /// The generation in which the file was written; locked while the file is changed.
     file_generation: Mutex<u64>,
     start: Instant,
-    /// The hash under way.
+    /// Held while a hash is computed.
     hashing: tokio::sync::Mutex<()>,
-    /// Who may wait for it.
+    /// Limits the number of requests that compute a hash or wait to.
     waiting: Semaphore,
     changed: watch::Sender<Option<Credential>>,
 }
 
 impl Keeper {
-    /// Reads the credential of a data directory. A damaged file is as good as none: the code from
-    /// the console, or another board, replaces it. `card` has the code that is written on the card.
+    /// Loads the credential from a data directory. A damaged file is treated as missing: a claim
+    /// with the console code, or another board, replaces it. `card` is the file with the claim code
+    /// written on the SD card.
     ///
     /// # Errors
-    /// [`DeskError::NoEntropy`].
-    pub fn new(directory: &Path, card: Option<&Path>) -> Result<Arc<Self>, DeskError> {
+    /// [`OwnerError::NoEntropy`].
+    pub fn new(directory: &Path, card: Option<&Path>) -> Result<Arc<Self>, OwnerError> {
         let path = directory.join(FILE);
-        let kept = match read(&path) {
-            Ok(kept) => kept,
+        let stored = match read(&path) {
+            Ok(stored) => stored,
             Err(error) => {
                 tracing::warn!(
                     path = %path.display(), %error,
@@ -67,10 +69,10 @@ impl Keeper {
                 None
             }
         };
-        let (changed, _) = watch::channel(kept.clone());
-        let card = card.and_then(card_code);
+        let (changed, _) = watch::channel(stored.clone());
+        let card = card.and_then(read_claim_code);
         Ok(Arc::new(Keeper {
-            owner: Mutex::new(Owner::new(kept, random::<CODE_BYTES>()?).with_card(card)),
+            owner: Mutex::new(Owner::new(stored, random::<CODE_BYTES>()?).with_card(card)),
             generation: AtomicU64::new(0),
             path,
             file_generation: Mutex::new(0),
@@ -81,33 +83,33 @@ impl Keeper {
         }))
     }
 
-    /// The credential, whenever it changes.
+    /// Subscribes to changes of the credential.
     pub fn changes(&self) -> watch::Receiver<Option<Credential>> {
         self.changed.subscribe()
     }
 
-    /// The ring's credential, as the board says: a newer one replaces ours, and ours may count for
-    /// less. Blocks while the file is written.
+    /// Adopts the ring's credential, as reported by the board, if it takes precedence over the
+    /// local one. Blocks while the file is written.
     ///
     /// # Errors
-    /// [`DeskError::Storage`], [`PasswordError::Damaged`]; ours stands.
-    pub fn adopt(&self, theirs: Credential) -> Result<(), DeskError> {
+    /// [`OwnerError::Storage`], [`PasswordError::Damaged`]. The local credential stays in effect.
+    pub fn adopt(&self, theirs: Credential) -> Result<(), OwnerError> {
         self.adopt_in(self.generation(), theirs)
     }
 
     /// As [`Keeper::adopt`], for a credential that the board received in that generation.
-    pub(crate) fn adopt_in(&self, generation: u64, theirs: Credential) -> Result<(), DeskError> {
-        if !self.owner().is_to_replace(&theirs) {
+    pub(crate) fn adopt_in(&self, generation: u64, theirs: Credential) -> Result<(), OwnerError> {
+        if !self.owner().is_superseded_by(&theirs) {
             return Ok(());
         }
         if !theirs.is_bounded() || !password::is_hash(&theirs.phc) {
             return Err(PasswordError::Damaged.into());
         }
-        self.keep(generation, theirs)
+        self.persist(generation, theirs)
     }
 
-    /// Forgets the password and ends all sessions if the board's generation of authority has
-    /// changed. The file stays until [`Keeper::remove_void_file`].
+    /// Clears the password and ends all sessions if the board's generation of authority has
+    /// changed. The file stays until [`Keeper::remove_stale_file`].
     pub(crate) fn set_generation(&self, generation: u64) {
         let mut owner = self.owner();
         if self.generation.swap(generation, Ordering::SeqCst) == generation {
@@ -121,7 +123,7 @@ impl Keeper {
     }
 
     /// Deletes the file if it is from an earlier generation. Blocks until that is durable.
-    pub(crate) fn remove_void_file(&self) -> io::Result<()> {
+    pub(crate) fn remove_stale_file(&self) -> io::Result<()> {
         let mut file_generation = self.lock_file();
         let generation = self.generation();
         if *file_generation != generation {
@@ -144,7 +146,7 @@ impl Keeper {
         lock(&self.file_generation)
     }
 
-    /// Locks the machine, unless the board's authority has become void since `generation`.
+    /// Locks the state machine, unless the board's authority was invalidated since `generation`.
     fn owner_in(&self, generation: u64) -> Result<MutexGuard<'_, Owner>, Refused> {
         let owner = self.owner();
         match self.generation() == generation {
@@ -161,25 +163,29 @@ impl Keeper {
         Time::ZERO + self.start.elapsed()
     }
 
-    async fn begin(self: Arc<Self>, source: IpAddr, ask: Ask) -> Result<Token, DeskError> {
+    async fn authenticate(
+        self: Arc<Self>,
+        source: IpAddr,
+        ask: OwnerRequest,
+    ) -> Result<Token, OwnerError> {
         let generation = self.generation();
         self.owner().attempt(self.now(), source)?;
-        let _place = self.waiting.try_acquire().map_err(|_| DeskError::Busy)?;
-        let _alone = self.hashing.lock().await;
+        let _permit = self.waiting.try_acquire().map_err(|_| OwnerError::Busy)?;
+        let _hashing = self.hashing.lock().await;
         match ask {
-            Ask::LogIn { password } => self.check(password).await?,
-            Ask::Claim { code, password } => {
+            OwnerRequest::LogIn { password } => self.verify_password(password).await?,
+            OwnerRequest::Claim { code, password } => {
                 let code = code.as_deref();
                 self.owner().check_claim(self.now(), code, &password)?;
-                self.clone().set(generation, password).await?;
+                self.clone().set_password(generation, password).await?;
             }
-            Ask::Change {
+            OwnerRequest::Change {
                 password,
                 new_password,
             } => {
                 check_length(&new_password)?;
-                self.check(password).await?;
-                self.clone().set(generation, new_password).await?;
+                self.verify_password(password).await?;
+                self.clone().set_password(generation, new_password).await?;
             }
         }
         let token = random::<TOKEN_BYTES>()?;
@@ -187,47 +193,52 @@ impl Keeper {
         Ok(token)
     }
 
-    /// The password is the owner's.
-    async fn check(&self, password: String) -> Result<(), DeskError> {
+    /// Verifies that `password` is the owner's password.
+    async fn verify_password(&self, password: String) -> Result<(), OwnerError> {
         let phc = self.owner().hash()?.to_owned();
         if password.len() > limit::PASSWORD_BYTES_MAX {
             return Err(Refused::WrongPassword.into());
         }
         let verified = tokio::task::spawn_blocking(move || password::verify(&password, &phc));
-        match verified.await.map_err(|_| DeskError::Busy)?? {
+        match verified.await.map_err(|_| OwnerError::Busy)?? {
             true => Ok(()),
             false => Err(Refused::WrongPassword.into()),
         }
     }
 
-    /// Makes it the owner's.
-    async fn set(self: Arc<Self>, generation: u64, password: String) -> Result<(), DeskError> {
+    /// Hashes `password` and stores it as the owner's password.
+    async fn set_password(
+        self: Arc<Self>,
+        generation: u64,
+        password: String,
+    ) -> Result<(), OwnerError> {
         let salt = random::<SALT_BYTES>()?;
         let set = move || {
             let phc = password::hash(&password, salt)?;
             let credential = self.owner().next(phc);
-            self.keep(generation, credential)
+            self.persist(generation, credential)
         };
         let set = tokio::task::spawn_blocking(set).await;
-        set.map_err(|_| DeskError::Busy)?
+        set.map_err(|_| OwnerError::Busy)?
     }
 
-    /// On flash first: what is lost in a power cut must not have let anybody in.
-    fn keep(&self, generation: u64, credential: Credential) -> Result<(), DeskError> {
+    /// Persists the credential and then activates it, so that a credential lost in a power cut has
+    /// never let anyone in.
+    fn persist(&self, generation: u64, credential: Credential) -> Result<(), OwnerError> {
         let mut file_generation = self.lock_file();
         drop(self.owner_in(generation)?);
         let text = format!("{FORMAT} {} {}\n", credential.version, credential.phc);
         write_atomically(&self.path, text.as_bytes())
-            .map_err(|error| DeskError::Storage(error.kind()))?;
+            .map_err(|error| OwnerError::Storage(error.kind()))?;
         *file_generation = generation;
         let mut owner = self.owner_in(generation)?;
-        owner.handle_kept(credential.clone());
+        owner.handle_persisted(credential.clone());
         self.changed.send_replace(Some(credential));
         Ok(())
     }
 }
 
-impl Desk for Keeper {
+impl OwnerStore for Keeper {
     fn is_claimed(&self) -> bool {
         self.owner().is_claimed()
     }
@@ -244,20 +255,20 @@ impl Desk for Keeper {
         self.owner().log_out(token);
     }
 
-    fn code(&self) -> Result<String, DeskError> {
+    fn code(&self) -> Result<String, OwnerError> {
         let random = random()?;
         Ok(self.owner().code(self.now(), random))
     }
 
-    fn ask(self: Arc<Self>, source: IpAddr, ask: Ask) -> Begun {
-        Box::pin(self.begin(source, ask))
+    fn ask(self: Arc<Self>, source: IpAddr, ask: OwnerRequest) -> SessionFuture {
+        Box::pin(self.authenticate(source, ask))
     }
 }
 
-/// Deletes the owner's password from the data directory of a board that is given another key.
+/// Deletes the owner's password from the data directory, for a board that gets another cluster key.
 ///
 /// # Errors
-/// The system's.
+/// Any I/O error.
 pub fn remove_password(directory: &Path) -> io::Result<()> {
     remove_file(&directory.join(FILE))
 }
@@ -271,14 +282,14 @@ fn remove_file(path: &Path) -> io::Result<()> {
     fs::File::open(path.parent().ok_or(io::ErrorKind::InvalidInput)?)?.sync_all()
 }
 
-fn random<const N: usize>() -> Result<[u8; N], DeskError> {
+fn random<const N: usize>() -> Result<[u8; N], OwnerError> {
     let mut bytes = [0; N];
-    getrandom::fill(&mut bytes).map_err(|_| DeskError::NoEntropy)?;
+    getrandom::fill(&mut bytes).map_err(|_| OwnerError::NoEntropy)?;
     Ok(bytes)
 }
 
-/// The code of a file: its first line.
-fn card_code(path: &Path) -> Option<Code> {
+/// Reads the claim code from the first line of a file.
+fn read_claim_code(path: &Path) -> Option<Code> {
     let text = fs::read(path).ok();
     let text = text
         .as_ref()
@@ -291,7 +302,7 @@ fn card_code(path: &Path) -> Option<Code> {
     code
 }
 
-/// The credential of a file; none when there is no file.
+/// Reads the credential file. Returns `None` if there is no file.
 fn read(path: &Path) -> io::Result<Option<Credential>> {
     let bytes = match fs::metadata(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
@@ -323,28 +334,31 @@ fn read(path: &Path) -> io::Result<Option<Credential>> {
 mod tests {
     use super::*;
 
-    fn claim(keeper: &Arc<Keeper>) -> Begun {
+    fn claim(keeper: &Arc<Keeper>) -> SessionFuture {
         let (code, password) = (keeper.code().ok(), "correct horse".to_owned());
-        (keeper.clone()).ask([192, 0, 2, 1].into(), Ask::Claim { code, password })
+        (keeper.clone()).ask(
+            [192, 0, 2, 1].into(),
+            OwnerRequest::Claim { code, password },
+        )
     }
 
     #[tokio::test]
-    async fn a_new_generation_voids_the_password_its_sessions_and_its_file() {
+    async fn new_generation_invalidates_password_sessions_and_file() {
         let temp = tempfile::tempdir().unwrap();
         let keeper = Keeper::new(temp.path(), None).unwrap();
         let session = claim(&keeper).await.unwrap();
         let credential = keeper.changes().borrow().clone().unwrap();
         keeper.set_generation(0);
-        keeper.remove_void_file().unwrap();
+        keeper.remove_stale_file().unwrap();
         assert!(keeper.is_in_session(&session) && temp.path().join(FILE).exists());
         keeper.set_generation(1);
         assert!(!keeper.is_in_session(&session) && !keeper.is_claimed());
         assert!(keeper.adopt_in(0, credential.clone()).is_err());
-        keeper.remove_void_file().unwrap();
+        keeper.remove_stale_file().unwrap();
         assert!(!Keeper::new(temp.path(), None).unwrap().is_claimed());
         keeper.set_generation(2);
         keeper.adopt_in(2, credential).unwrap();
-        keeper.remove_void_file().unwrap();
+        keeper.remove_stale_file().unwrap();
         assert!(Keeper::new(temp.path(), None).unwrap().is_claimed());
     }
 
@@ -356,14 +370,14 @@ mod tests {
         let (claimed, ()) = tokio::join!(biased; claim(&keeper), change);
         assert!(matches!(
             claimed,
-            Err(DeskError::Refused(Refused::OtherRing))
+            Err(OwnerError::Refused(Refused::OtherRing))
         ));
-        keeper.remove_void_file().unwrap();
+        keeper.remove_stale_file().unwrap();
         assert!(!keeper.is_claimed() && !temp.path().join(FILE).exists());
     }
 
     #[test]
-    fn credential_broken_off_at_any_step_is_the_old_one_or_the_new_one() {
+    fn interrupted_credential_write_leaves_old_or_new() {
         let temp = tempfile::tempdir().unwrap();
         let path = temp.path().join("owner");
         let phc = password::hash("correct horse battery", [7; SALT_BYTES]).unwrap();
@@ -375,7 +389,7 @@ mod tests {
         for before in [None, Some(&old)] {
             let bytes = before.map(text);
             let bytes = bytes.as_ref().map(String::as_bytes);
-            super::super::datadir::break_off(
+            super::super::datadir::interrupt_at_each_step(
                 &path,
                 bytes,
                 text(&new).as_bytes(),

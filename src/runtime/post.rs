@@ -1,6 +1,6 @@
-//! Replies that go elsewhere than to the client that asked.
+//! Delivers replies that go to a third party instead of the requesting client.
 //!
-//! The service has charged the body of each post to the client, which bounds the tasks here.
+//! The service charges the body of each post to the client, which bounds the number of tasks here.
 
 use tokio::sync::mpsc;
 
@@ -10,10 +10,10 @@ use roundel_service::exchange::{Post, Transport, Work};
 use super::client::Connection;
 use super::dealer;
 
-/// The receiver's answer to a post is not used: more bytes than this end the connection.
-const RECEIPT_BYTES_MAX: usize = 4 * 1_024;
+/// The receiver's response is ignored. A larger one closes the connection.
+const RESPONSE_BYTES_MAX: usize = 4 * 1_024;
 
-/// Goes on with what an answer has left, and sends what comes of it.
+/// Finishes a request's remaining work in the background, and delivers the resulting post.
 pub(crate) fn finish(work: Work, posts: Option<mpsc::Sender<Post>>) {
     tokio::spawn(async move {
         if let Some(post) = work.finish().await {
@@ -22,13 +22,13 @@ pub(crate) fn finish(work: Work, posts: Option<mpsc::Sender<Post>>) {
     });
 }
 
-/// Sends a reply elsewhere; what becomes of it is that receiver's matter.
+/// Sends a reply to a third party. Delivery is best effort.
 pub(crate) fn deliver(post: Post, posts: Option<mpsc::Sender<Post>>) {
     match (post.transport, posts) {
         (Transport::Tcp, _) => {
             tokio::spawn(async move {
-                let mut connection = Connection::bounded(post.to, RECEIPT_BYTES_MAX);
-                // A clone: the body carries the charge, which must outlast the connection.
+                let mut connection = Connection::bounded(post.to, RESPONSE_BYTES_MAX);
+                // Cloned because the body carries the charge, which must outlive the connection.
                 let sent = connection.post(
                     &post.path,
                     "application/json",

@@ -1,9 +1,9 @@
-//! What a board started as root gives up once its ports are bound, and how many files it may open.
+//! Drops root privileges once the ports are bound, and raises the limit on open files.
 //!
-//! Every capability goes, from the bounding set too, and no program it starts gets any back. In a
-//! data directory of another user's it becomes that user, or its files would lock that user out.
-//! Capabilities belong to threads and are handed on to those started later, so this comes before
-//! the store's. Source: capabilities(7), prctl(2).
+//! All capabilities are dropped, from the bounding set too, and child processes cannot regain any.
+//! If the data directory belongs to another user, the process becomes that user; otherwise its
+//! files would lock that user out. Capabilities are per thread and are inherited by new threads, so
+//! this must run before the store's threads start. Source: capabilities(7), prctl(2).
 
 use std::io;
 use std::os::unix::fs::MetadataExt;
@@ -15,35 +15,36 @@ use nix::sys::prctl;
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use nix::unistd::{Gid, Uid, geteuid, setgroups, setresgid, setresuid};
 
-/// This process has become another user, and kept what it needs to reach that user's directory.
-static IS_ANOTHER: AtomicBool = AtomicBool::new(false);
+/// Set once the process has switched to another user, keeping the capabilities that it needs to
+/// reach that user's directory.
+static HAS_SWITCHED_USER: AtomicBool = AtomicBool::new(false);
 
-/// Gives up what is not needed any more. With a data directory of another user's the right to reach
-/// it stays, whatever lies above it.
+/// Drops all privileges that are no longer needed. If the data directory belongs to another user,
+/// keeps the right to reach it, whatever the permissions of its parents.
 ///
 /// # Errors
-/// The system's; some of it may have been given up then.
-pub fn give_up(data: &Path) -> io::Result<()> {
-    if IS_ANOTHER.load(Ordering::Relaxed) {
+/// Any system error. Some privileges may already have been dropped.
+pub fn drop_privileges(data: &Path) -> io::Result<()> {
+    if HAS_SWITCHED_USER.load(Ordering::Relaxed) {
         return Ok(());
     }
     prctl::set_no_new_privs()?;
-    let owner = std::fs::metadata(data).map(|facts| (facts.uid(), facts.gid()));
+    let owner = std::fs::metadata(data).map(|metadata| (metadata.uid(), metadata.gid()));
     let own = owner
         .as_ref()
         .is_ok_and(|(user, _)| *user == geteuid().as_raw());
-    let kept: CapsHashSet = match own {
+    let retained: CapsHashSet = match own {
         true => CapsHashSet::new(),
         false => [Capability::CAP_DAC_OVERRIDE, Capability::CAP_FOWNER].into(),
     };
-    let held = caps::read(None, CapSet::Permitted).map_err(io::Error::other)?;
-    if held.contains(&Capability::CAP_SETPCAP) {
+    let permitted = caps::read(None, CapSet::Permitted).map_err(io::Error::other)?;
+    if permitted.contains(&Capability::CAP_SETPCAP) {
         let bounding = caps::read(None, CapSet::Bounding).map_err(io::Error::other)?;
-        for capability in bounding.difference(&kept) {
+        for capability in bounding.difference(&retained) {
             caps::drop(None, CapSet::Bounding, *capability).map_err(io::Error::other)?;
         }
     }
-    let kept: CapsHashSet = kept.intersection(&held).copied().collect();
+    let retained: CapsHashSet = retained.intersection(&permitted).copied().collect();
     if let Ok((user, group)) = owner
         && !own
         && geteuid().is_root()
@@ -53,22 +54,28 @@ pub fn give_up(data: &Path) -> io::Result<()> {
         setgroups(&[group])?;
         setresgid(group, group, group)?;
         setresuid(user, user, user)?;
-        IS_ANOTHER.store(true, Ordering::Relaxed);
+        HAS_SWITCHED_USER.store(true, Ordering::Relaxed);
     }
     caps::clear(None, CapSet::Ambient).map_err(io::Error::other)?;
     caps::clear(None, CapSet::Inheritable).map_err(io::Error::other)?;
-    caps::set(None, CapSet::Effective, &kept).map_err(io::Error::other)?;
-    caps::set(None, CapSet::Permitted, &kept).map_err(io::Error::other)
+    caps::set(None, CapSet::Effective, &retained).map_err(io::Error::other)?;
+    caps::set(None, CapSet::Permitted, &retained).map_err(io::Error::other)
 }
 
-/// Lets the process open as many files as the system allows it: each link and each client is one.
+/// Raises the limit on open files to the hard limit: each link and each client needs one.
 ///
 /// # Errors
-/// The system's.
-pub fn raise_files() -> io::Result<()> {
+/// Any system error.
+pub fn raise_open_file_limit() -> io::Result<()> {
     let (soft, hard) = getrlimit(Resource::RLIMIT_NOFILE)?;
     if soft < hard {
         setrlimit(Resource::RLIMIT_NOFILE, hard, hard)?;
     }
     Ok(())
 }
+
+// Released names, kept for programs that use them.
+#[doc(hidden)]
+pub use self::drop_privileges as give_up;
+#[doc(hidden)]
+pub use self::raise_open_file_limit as raise_files;

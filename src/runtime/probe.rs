@@ -1,8 +1,8 @@
-//! Looks at what discovery depends on: interfaces, routes, port 1900, multicast, the firewall.
+//! Inspects the prerequisites of discovery: interfaces, routes, port 1900, multicast, the firewall.
 //!
-//! Plain data for `roundel doctor`, which puts it into words; changes nothing and joins nothing
-//! beyond the time it listens. What this user may not read is left out. Source: UDA 2.0 §1.3,
-//! proc(5).
+//! The result is plain data, which `roundel doctor` formats. The probe changes nothing and joins
+//! multicast groups only while it listens. Anything that this user may not read is omitted. Source:
+//! UDA 2.0 §1.3, proc(5).
 
 use std::collections::BTreeMap;
 use std::io;
@@ -24,14 +24,14 @@ use roundel_base::limit;
 use roundel_proto::ssdp::link::{LinkKey, PORT};
 use roundel_wire::ssdp::{Message, Search, Target};
 
-/// Sources listed for one link.
+/// Maximum number of sources listed per link.
 const SOURCES_MAX: usize = 256;
-/// Lines of a rule set that are listed.
+/// Maximum number of firewall rules listed.
 const RULES_MAX: usize = 32;
-/// A firewall's program has this long to list its rules.
+/// Timeout for the firewall's tool to list its rules.
 const RULES_TIME_MAX: Duration = Duration::from_secs(2);
 
-/// Everything that was looked at.
+/// The result of [`probe`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DiscoveryReport {
     /// Every interface of the host.
@@ -40,90 +40,90 @@ pub struct DiscoveryReport {
     pub routes: Vec<Route>,
     /// The address multicast leaves from when no interface is named.
     pub primary_address: Option<IpAddr>,
-    /// Sockets of any program on UDP port 1900.
+    /// Sockets of any program that are bound to UDP port 1900.
     pub port_holders: Vec<PortHolder>,
-    /// What filters packets.
+    /// The host's packet filters.
     pub firewall: Firewall,
 }
 
-/// One interface.
+/// The findings for one interface.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct InterfaceReport {
     /// Flags and addresses.
     pub interface: Interface,
-    /// Discovery runs on it.
+    /// Discovery runs on this interface.
     pub chosen: bool,
-    /// Each group on it; none when it is not chosen.
+    /// One entry per multicast group. Empty if the interface is not chosen.
     pub links: Vec<LinkReport>,
 }
 
-/// One group on one interface.
+/// The findings for one multicast group on one interface.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LinkReport {
-    /// Our address on it.
+    /// The local address on this link.
     pub address: IpAddr,
     /// Why the sockets could not be opened or the search not sent.
     pub error: Option<String>,
     /// Our own multicast came back.
     pub loops_back: bool,
-    /// Others whose multicast was heard, with the number of datagrams.
+    /// Other hosts whose multicast was received, with the number of datagrams.
     pub heard: BTreeMap<IpAddr, u32>,
-    /// Others who answered a search, with the number of datagrams.
+    /// Other hosts that replied to the search, with the number of datagrams.
     pub answered: BTreeMap<IpAddr, u32>,
 }
 
-/// A route that covers the group.
+/// A route that covers the SSDP multicast group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Route {
-    /// The interface it goes by.
+    /// The outgoing interface.
     pub interface: String,
     /// The destination network.
     pub destination: Ipv4Addr,
-    /// Its prefix length; 0 is the default route.
+    /// The destination's prefix length; 0 is the default route.
     pub bits: u8,
-    /// The lowest counts.
+    /// The route's metric; the lowest wins.
     pub metric: u32,
 }
 
 /// A socket on UDP port 1900.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PortHolder {
-    /// What it is bound to.
+    /// The address that the socket is bound to.
     pub address: Ipv4Addr,
-    /// Whose it is.
+    /// The user who owns the socket.
     pub uid: u32,
     /// The program, when this user may see it.
     pub program: Option<String>,
 }
 
-/// What filters packets, as far as this user may see.
+/// The host's packet filters, as far as this user may read them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Firewall {
-    /// Tables of the old iptables that are loaded.
+    /// The loaded tables of legacy iptables.
     pub iptables: Vec<String>,
-    /// Lines of the nftables rule set that drop or reject; none when it cannot be read.
+    /// The nftables rules that drop or reject. `None` if the rule set cannot be read.
     pub nft_drops: Option<Vec<String>>,
 }
 
-/// Looks at everything, listening on the chosen interfaces for `listen`.
+/// Runs all checks, listening on the chosen interfaces for `listen`.
 ///
 /// # Errors
-/// When the interfaces cannot be read; all else is part of the report.
+/// Fails if the interfaces cannot be listed. Other failures become part of the report.
 pub async fn probe(interfaces: &[String], listen: Duration) -> io::Result<DiscoveryReport> {
     let deadline = Instant::now() + listen;
-    // Looked at first, so that our own sockets are not among the holders.
+    // Read first, so that our own sockets are not listed.
     let port_holders = port_holders();
     let mut reports = Vec::new();
     let mut listeners = Vec::new();
     for interface in interface::list()? {
         let chosen = interface.is_chosen(interfaces);
         let mut links = Vec::new();
-        let made = if chosen {
+        let candidates = if chosen {
             interface.links(true, |_| None)
         } else {
             Vec::new()
         };
-        for (key, address) in made {
+        for (key, address) in candidates {
             let mut report = LinkReport {
                 address,
                 error: None,
@@ -148,7 +148,7 @@ pub async fn probe(interfaces: &[String], listen: Duration) -> io::Result<Discov
         loop {
             let (index, by_group, from) = receive(&listeners).await;
             let listener = &listeners[index];
-            let report = &mut reports[listener.place.0].links[listener.place.1];
+            let report = &mut reports[listener.position.0].links[listener.position.1];
             report.count(by_group, from, listener.address);
         }
     };
@@ -178,18 +178,18 @@ impl LinkReport {
     }
 }
 
-/// The two sockets of a link while it is looked at.
+/// The two sockets of a link during the probe.
 struct Listener {
     group: UdpSocket,
     own: UdpSocket,
     address: SocketAddr,
-    /// Interface and link of the report.
-    place: (usize, usize),
+    /// Indexes of the interface and of the link in the report.
+    position: (usize, usize),
 }
 
 impl Listener {
     /// Opens the sockets and sends one search, which every device answers.
-    fn open(key: LinkKey, address: IpAddr, place: (usize, usize)) -> io::Result<Self> {
+    fn open(key: LinkKey, address: IpAddr, position: (usize, usize)) -> io::Result<Self> {
         let group = open_group(key)?;
         let own = open_own(key, address, 0)?;
         let to = key.destination();
@@ -200,19 +200,20 @@ impl Listener {
             friendly_name: "roundel".parse().ok(),
             user_agent: software().parse().ok(),
         };
-        // A socket that was just opened is writable; the kernel's errors are the report's.
+        // A new socket is writable. Errors from the kernel go into the report.
         let socket = socket2::SockRef::from(&own);
         socket.send_to(&search.emit(), &to.into())?;
         Ok(Listener {
             address: own.local_addr()?,
             group,
             own,
-            place,
+            position,
         })
     }
 }
 
-/// The next SSDP message: which listener, whether by the group's socket, from whom.
+/// Waits for an SSDP message. Returns the listener's index, whether the message arrived on the
+/// group socket, and the sender.
 async fn receive(listeners: &[Listener]) -> (usize, bool, SocketAddr) {
     let mut buffer = vec![0; limit::HEAD_BYTES_MAX];
     first_of(|cx| {
@@ -233,20 +234,20 @@ async fn receive(listeners: &[Listener]) -> (usize, bool, SocketAddr) {
     .await
 }
 
-/// A table of this thread's network namespace; empty when it cannot be read.
+/// Reads a /proc table of this thread's network namespace. Empty if it is unreadable.
 fn table(name: &str) -> String {
     std::fs::read_to_string(format!("/proc/thread-self/net/{name}")).unwrap_or_default()
 }
 
 fn routes() -> Vec<Route> {
-    let mut routes: Vec<_> = table("route").lines().filter_map(route).collect();
+    let mut routes: Vec<_> = table("route").lines().filter_map(parse_route).collect();
     routes.sort_by_key(|route| (std::cmp::Reverse(route.bits), route.metric));
     routes
 }
 
-/// Reads a line of the route table: interface, destination, gateway, flags, reference count, use,
-/// metric, mask; addresses are in the host's byte order.
-fn route(line: &str) -> Option<Route> {
+/// Parses a line of the route table: interface, destination, gateway, flags, reference count, use,
+/// metric, mask. Addresses are in host byte order.
+fn parse_route(line: &str) -> Option<Route> {
     const UP: u32 = 0x1;
     const REJECT: u32 = 0x200;
     let fields: Vec<_> = line.split_ascii_whitespace().collect();
@@ -277,7 +278,7 @@ fn port_holders() -> Vec<PortHolder> {
     named.collect()
 }
 
-/// Reads a line of the UDP table whose local port is 1900, with the socket's inode.
+/// Parses a line of the UDP table if its local port is 1900. Also returns the socket's inode.
 fn holder(line: &str) -> Option<(PortHolder, u64)> {
     let fields: Vec<_> = line.split_ascii_whitespace().collect();
     let (address, port) = fields.get(1)?.split_once(':')?;
@@ -293,7 +294,7 @@ fn holder(line: &str) -> Option<(PortHolder, u64)> {
     Some((holder, fields.get(9)?.parse().ok()?))
 }
 
-/// The program that has each socket, by inode, as far as this user may see.
+/// Maps socket inodes to program names, as far as this user may see them.
 fn programs() -> BTreeMap<u64, String> {
     let mut programs = BTreeMap::new();
     let processes = std::fs::read_dir("/proc").into_iter().flatten().flatten();
@@ -334,17 +335,17 @@ async fn firewall() -> Firewall {
     };
     Firewall {
         iptables,
-        nft_drops: output.map(|stdout| drops(&String::from_utf8_lossy(&stdout))),
+        nft_drops: output.map(|stdout| drop_rules(&String::from_utf8_lossy(&stdout))),
     }
 }
 
 /// The lines of a rule set that drop or reject.
-fn drops(rules: &str) -> Vec<String> {
-    let words = |line: &&str| {
+fn drop_rules(rules: &str) -> Vec<String> {
+    let is_drop_rule = |line: &&str| {
         line.split(|c: char| !c.is_ascii_alphanumeric())
             .any(|word| word == "drop" || word == "reject")
     };
-    let lines = rules.lines().filter(words).take(RULES_MAX);
+    let lines = rules.lines().filter(is_drop_rule).take(RULES_MAX);
     lines.map(|line| line.trim().to_owned()).collect()
 }
 
@@ -356,15 +357,16 @@ mod tests {
     #[cfg(target_endian = "little")]
     fn routes_that_cover_the_group_are_read() {
         let default =
-            route("eth0\t00000000\t010200C0\t0003\t0\t0\t100\t00000000\t0\t0\t0").unwrap();
+            parse_route("eth0\t00000000\t010200C0\t0003\t0\t0\t100\t00000000\t0\t0\t0").unwrap();
         assert_eq!((default.bits, default.metric), (0, 100));
-        let multicast = route("lo\t000000E0\t00000000\t0001\t0\t0\t0\t000000F0\t0\t0\t0").unwrap();
+        let multicast =
+            parse_route("lo\t000000E0\t00000000\t0001\t0\t0\t0\t000000F0\t0\t0\t0").unwrap();
         assert_eq!((multicast.interface.as_str(), multicast.bits), ("lo", 4));
         let lan = "eth0\t000200C0\t00000000\t0001\t0\t0\t0\t00FFFFFF\t0\t0\t0";
         let rejected = "eth0\t00000000\t00000000\t0201\t0\t0\t0\t00000000\t0\t0\t0";
         let heading = "Iface\tDestination\tGateway\tFlags\tRefCnt\tUse\tMetric\tMask";
         for line in [lan, rejected, heading, "", "eth0"] {
-            assert_eq!(route(line), None, "{line}");
+            assert_eq!(parse_route(line), None, "{line}");
         }
     }
 
@@ -384,6 +386,6 @@ mod tests {
     fn dropping_rules_are_listed() {
         let rules = "table inet f {\n chain input {\n  policy drop;\n  tcp dport 22 accept\n  \
                      udp dport 1900 reject\n  iifname \"dropbox0\" accept\n }\n}\n";
-        assert_eq!(drops(rules), ["policy drop;", "udp dport 1900 reject"]);
+        assert_eq!(drop_rules(rules), ["policy drop;", "udp dport 1900 reject"]);
     }
 }

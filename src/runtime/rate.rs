@@ -1,4 +1,4 @@
-//! Limits how often each source address may do something: a token bucket for each.
+//! A rate limiter with one token bucket per source address.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -6,22 +6,22 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// Sources that have a bucket of their own; further ones share one.
+/// Maximum number of sources with their own bucket. Further sources share one.
 const SOURCES_MAX: usize = 256;
 
-/// The buckets.
+/// Token buckets by source address.
 #[derive(Debug)]
-pub(crate) struct Rate {
+pub(crate) struct RateLimiter {
     burst: u32,
     interval: Duration,
     /// When each bucket is full again. The key `None` is the shared bucket.
     full_at: BTreeMap<Option<IpAddr>, Instant>,
 }
 
-impl Rate {
+impl RateLimiter {
     /// Allows `burst` events at once, and then one in each `interval`.
     pub(crate) fn new(burst: u32, interval: Duration) -> Self {
-        Rate {
+        RateLimiter {
             burst,
             interval,
             full_at: BTreeMap::new(),
@@ -56,7 +56,7 @@ mod tests {
     #[test]
     fn each_source_has_its_own_rate_and_the_table_is_bounded() {
         let (second, start) = (Duration::from_secs(1), Instant::now());
-        let mut rate = Rate::new(3, second);
+        let mut rate = RateLimiter::new(3, second);
         let mut count = |now, number: u32| {
             let source = Some(IpAddr::from(number.to_be_bytes()));
             (0..9).filter(|_| rate.admit(now, source).is_ok()).count()

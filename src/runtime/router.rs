@@ -1,13 +1,13 @@
-//! ZeroMQ clients: this board is a ROUTER on its port.
+//! Serves ZeroMQ clients: the board acts as a ROUTER on its port.
 //!
-//! The last frame of a message is a request. The frames before it come back in front of the answer,
-//! so that REQ, which puts an empty one first, and DEALER, which puts none, both work. Messages of
-//! one connection are answered in their order. A REQ whose request has no answer gets an empty one,
-//! since it could not ask again otherwise. Messages of ZRE peers go to `zre`. Heartbeats are
-//! answered while a request waits, and the empty message of `ZMQ_PROBE_ROUTER` is skipped.
+//! The last frame of a message is the request. The preceding frames are echoed before the reply,
+//! which suits both REQ (one empty frame) and DEALER (none). Messages on one connection are
+//! answered in order. A REQ socket gets an empty reply to a request that has none, because it could
+//! not send again otherwise. Messages from ZRE peers go to `zre`. Heartbeats are answered while a
+//! request is pending, and the empty message of `ZMQ_PROBE_ROUTER` is skipped.
 //!
-//! Distress: a slow handshake, a slow message, one past the limits and an answer nobody reads end
-//! the connection. Silent clients stay, unless they have to make room for others.
+//! A slow handshake, a slow or oversized message, or an unread reply closes the connection. Idle
+//! clients stay connected unless they are evicted to make room for others.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -25,15 +25,15 @@ use roundel_wire::zmtp::SocketType;
 use roundel_wire::zre::Uuid;
 
 use super::post;
-use super::reception::{Client, Pace, Reception, canonical, stopped};
+use super::reception::{Client, Connections, Pace, canonical, stopped};
 use super::zmtp::Channel;
-use super::zre::{self, Heard};
+use super::zre::{self, PeerMessage};
 
-/// Why other sockets than REQ, DEALER and ROUTER are closed.
+/// The error sent to sockets other than REQ, DEALER and ROUTER.
 const OTHER_SOCKET: &str = "this board answers REQ, DEALER and ROUTER sockets";
 
-/// Serves a client until it ends, or `shutdown` is told.
-pub(crate) async fn connection<B: Backend>(client: Client, reception: Arc<Reception<B>>) {
+/// Serves a client until it disconnects or the board shuts down.
+pub(crate) async fn serve_connection<B: Backend>(client: Client, connections: Arc<Connections<B>>) {
     let Client {
         stream,
         deadline,
@@ -48,38 +48,38 @@ pub(crate) async fn connection<B: Backend>(client: Client, reception: Arc<Recept
     };
     let mut client = Socket::new(stream, deadline);
     loop {
-        let mut memory = reception.body(&slot, from);
-        let asked = tokio::select! {
-            asked = client.next(&mut memory, reception.options.pace()) => asked,
+        let mut memory = connections.request_memory(&slot, from);
+        let received = tokio::select! {
+            received = client.receive(&mut memory, connections.options.pace()) => received,
             () = stopped(&mut shutdown) => return,
         };
-        let Some(frames) = asked else {
+        let Some(frames) = received else {
             return;
         };
         let _busy = slot.busy();
         if zre::is_message(&frames) {
-            if let (Some(peer), Some(zre)) = (client.peer, &reception.options.zre) {
-                let heard = Heard {
+            if let (Some(peer), Some(zre)) = (client.peer, &connections.options.zre) {
+                let message = PeerMessage {
                     peer,
                     from,
                     local,
                     frames,
                 };
-                if zre.send(heard).await.is_err() {
+                if zre.send(message).await.is_err() {
                     return;
                 }
             }
             continue;
         }
-        let mut envelope_memory = reception.body(&slot, from);
+        let mut envelope_memory = connections.request_memory(&slot, from);
         let Some((envelope, request)) = split(frames, &mut envelope_memory) else {
             return client.channel.refuse(&Overload::Bodies.to_string()).await;
         };
         let request = Request::of_message(request, from, local);
         let work = async {
-            let answer = reception.attend(request, memory, &slot).await;
+            let answer = connections.handle_request(request, memory, &slot).await;
             if !answer.delay.is_zero() {
-                reception.service.sleep(answer.delay).await;
+                connections.service.sleep(answer.delay).await;
             }
             answer
         };
@@ -92,14 +92,14 @@ pub(crate) async fn connection<B: Backend>(client: Client, reception: Arc<Recept
         if let Some(post) = answer.post.clone() {
             post::deliver(post, posts.clone());
         }
-        if client.answer(&envelope, &answer).await.is_none() {
+        if client.send_reply(&envelope, &answer).await.is_none() {
             return;
         }
     }
 }
 
 /// Splits a message into its envelope and its request. The envelope outlives the request, so it is
-/// copied and charged to `memory`. None: there is no room for it.
+/// copied and charged to `memory`. Returns `None` if that exceeds the budget.
 fn split(mut frames: Vec<Bytes>, memory: &mut RequestMemory) -> Option<(Vec<Bytes>, Bytes)> {
     let request = frames.pop()?;
     memory.resize(frames.iter().map(Bytes::len).sum()).ok()?;
@@ -110,32 +110,33 @@ fn split(mut frames: Vec<Bytes>, memory: &mut RequestMemory) -> Option<(Vec<Byte
 /// A client's socket.
 struct Socket {
     channel: Channel,
-    /// It is a REQ, and asks again only once it was answered.
+    /// The client is a REQ socket, which sends again only after a reply.
     is_lockstep: bool,
     /// The client has sent no message yet, so an empty one is a probe.
     may_probe: bool,
-    /// The ZRE peer that it says it is.
+    /// The ZRE peer that the client claims to be.
     peer: Option<Uuid>,
-    handshake_by: Instant,
+    handshake_deadline: Instant,
 }
 
 impl Socket {
-    fn new(stream: TcpStream, handshake_by: Instant) -> Self {
+    fn new(stream: TcpStream, handshake_deadline: Instant) -> Self {
         let machine = Connection::new(SocketType::Router, Bytes::new());
         Socket {
             channel: Channel::new(stream, machine),
             is_lockstep: false,
             may_probe: true,
             peer: None,
-            handshake_by,
+            handshake_deadline,
         }
     }
 
-    /// The next message, charged to `memory`; none: the connection has ended.
-    async fn next(&mut self, memory: &mut RequestMemory, pace: Pace) -> Option<Vec<Bytes>> {
-        let mut begun = None;
+    /// Receives the next message and charges it to `memory`. Returns `None` if the connection
+    /// ended.
+    async fn receive(&mut self, memory: &mut RequestMemory, pace: Pace) -> Option<Vec<Bytes>> {
+        let mut started_at = None;
         loop {
-            match self.channel.arrived().await {
+            match self.channel.next_arrival().await {
                 Ok(Some(Arrival::Message(frames))) => {
                     let is_empty = matches!(&frames[..], [frame] if frame.is_empty());
                     if std::mem::take(&mut self.may_probe) && is_empty {
@@ -160,19 +161,21 @@ impl Socket {
                     return None;
                 }
             }
-            let held = self.channel.held_bytes();
+            let buffered = self.channel.held_bytes();
             self.charge(memory, 0).await?;
-            let by = match (self.channel.is_open(), held) {
-                (false, _) => Some(self.handshake_by),
+            let deadline = match (self.channel.is_open(), buffered) {
+                (false, _) => Some(self.handshake_deadline),
                 (true, 0) => {
-                    // A heartbeat that came in parts must not use up the next message's time.
-                    begun = None;
+                    // A fragmented heartbeat must not count against the next message's timeout.
+                    started_at = None;
                     None
                 }
-                (true, _) => Some(*begun.get_or_insert_with(Instant::now) + pace.allows(held)),
+                (true, _) => {
+                    Some(*started_at.get_or_insert_with(Instant::now) + pace.time_for(buffered))
+                }
             };
-            let read = match by {
-                Some(by) => timeout_at(by, self.channel.read()).await.ok()?,
+            let read = match deadline {
+                Some(deadline) => timeout_at(deadline, self.channel.read()).await.ok()?,
                 None => self.channel.read().await,
             };
             if !read.ok()? {
@@ -183,13 +186,14 @@ impl Socket {
 
     /// Answers heartbeats until it is cancelled.
     async fn keep_alive(&mut self) -> Infallible {
-        // The request completes even if the client has closed its end; `next` notices that later.
+        // The request completes even if the client has closed its end; `receive` notices that
+        // later.
         let _ = self.channel.keep_alive().await;
         std::future::pending().await
     }
 
-    /// Charges a message of `bytes` bytes and whatever has arrived after it. None: there is no
-    /// room, and the connection has ended.
+    /// Charges a message of `bytes` bytes plus any input buffered after it. Returns `None` if that
+    /// exceeds the budget, which ends the connection.
     async fn charge(&mut self, memory: &mut RequestMemory, bytes: usize) -> Option<()> {
         let charged = memory.resize(bytes + self.channel.held_bytes());
         if let Err(overload) = charged {
@@ -198,8 +202,8 @@ impl Socket {
         charged.ok()
     }
 
-    /// Sends an answer; none: the connection has ended.
-    async fn answer(&mut self, envelope: &[Bytes], answer: &Answer) -> Option<()> {
+    /// Sends a reply. Returns `None` if the connection ended.
+    async fn send_reply(&mut self, envelope: &[Bytes], answer: &Answer) -> Option<()> {
         if answer.body.is_empty() && !self.is_lockstep {
             return Some(());
         }

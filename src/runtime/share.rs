@@ -1,7 +1,9 @@
-//! Shares a limited resource between source addresses: bytes of ZRE, connections of the log.
+//! Fair sharing of a limited resource between source addresses. Used for ZRE bytes and for
+//! connections to the message log.
 //!
-//! Each source has a limit, and so have all together. When the total is used up, the heaviest
-//! source gives way: it is refused if it asks itself, and it loses a holder if a lighter one asks.
+//! There is a limit per source and a total limit. When the total is exhausted, the heaviest source
+//! loses: its own requests are refused, and a request from a lighter source evicts one of its
+//! consumers.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -13,13 +15,13 @@ use tokio::sync::Notify;
 
 use roundel_base::sync::lock;
 
-/// The resource. Clones count together.
+/// The shared resource. Clones share the same accounting.
 #[derive(Clone, Debug)]
 pub(crate) struct Shares(Arc<Mutex<State>>);
 
-/// A connection or a call that uses a part of the resource, and that can be evicted as a whole.
+/// A connection or call that uses part of the resource and can be evicted as a whole.
 #[derive(Clone, Debug)]
-pub(crate) struct Holder {
+pub(crate) struct Consumer {
     shares: Shares,
     source: IpAddr,
     evicted: Arc<Notify>,
@@ -40,7 +42,7 @@ struct State {
     source_max: usize,
     total_max: usize,
     total: usize,
-    /// Numbers charges and their uses.
+    /// A logical clock that numbers charges and orders their uses.
     clock: u64,
     sources: BTreeMap<IpAddr, usize>,
     charges: BTreeMap<u64, Record>,
@@ -72,9 +74,9 @@ impl Shares {
         })))
     }
 
-    /// A holder that uses nothing yet.
-    pub(crate) fn holder(&self, source: IpAddr) -> Holder {
-        Holder {
+    /// Creates a consumer that uses nothing yet.
+    pub(crate) fn consumer(&self, source: IpAddr) -> Consumer {
+        Consumer {
             shares: self.clone(),
             source: source.to_canonical(),
             evicted: Arc::default(),
@@ -86,13 +88,13 @@ impl Shares {
     }
 }
 
-impl Holder {
-    /// Takes an amount; none if the source has no room for it.
+impl Consumer {
+    /// Charges an amount. Returns `None` if the source has no room for it.
     pub(crate) fn charge(&self, amount: usize) -> Option<Charge> {
         self.take(amount, None)
     }
 
-    /// Takes an amount, if need be in place of the least recently used holder of the same source.
+    /// Charges an amount, evicting the least recently used consumer of the same source if needed.
     pub(crate) fn charge_or_replace(&self, amount: usize) -> Option<Charge> {
         self.charge(amount).or_else(|| {
             self.shares.state().evict(|source, _| source == self.source);
@@ -100,14 +102,14 @@ impl Holder {
         })
     }
 
-    /// The same bytes, charged for as long as they or a clone of them exist.
+    /// Returns the same bytes, charged for as long as they or a clone of them exist.
     pub(crate) fn hold(&self, bytes: Bytes) -> Option<Bytes> {
         let buffer = (bytes.as_ptr().addr(), bytes.len());
         let _charge = self.take(bytes.len(), Some(buffer))?;
         Some(Bytes::from_owner(ChargedBytes { bytes, _charge }))
     }
 
-    /// Returns once the holder was evicted. It must then drop what it holds.
+    /// Waits until this consumer is evicted. The caller must then drop its charges.
     pub(crate) async fn evicted(&self) {
         self.evicted.notified().await;
     }
@@ -170,8 +172,8 @@ impl State {
         self.sources.get(&source).copied().unwrap_or_default()
     }
 
-    /// Evicts a holder of the heaviest eligible source: the one with the largest charge, and among
-    /// equals the least recently used. Returns false if no source is eligible.
+    /// Evicts a consumer of the heaviest eligible source: the one with the largest charge, and
+    /// among equals the least recently used. Returns false if no source is eligible.
     fn evict(&mut self, is_eligible: impl Fn(IpAddr, usize) -> bool) -> bool {
         let sources = self.sources.iter().map(|(source, used)| (*source, *used));
         let eligible = sources.filter(|(source, used)| is_eligible(*source, *used));
@@ -213,7 +215,7 @@ impl AsRef<[u8]> for ChargedBytes {
     }
 }
 
-/// Lowers a count, and removes it at zero. Returns what is left.
+/// Lowers a count and removes the entry at zero. Returns the remaining count.
 fn subtract<K: Ord>(counts: &mut BTreeMap<K, usize>, key: K, amount: usize) -> usize {
     let left = counts.remove(&key).unwrap_or_default() - amount;
     if left > 0 {
@@ -232,15 +234,15 @@ mod tests {
         [192, 0, 2, last].into()
     }
 
-    async fn is_evicted(holder: &Holder) -> bool {
+    async fn is_evicted(holder: &Consumer) -> bool {
         let evicted = tokio::time::timeout(Duration::ZERO, holder.evicted());
         evicted.await.is_ok()
     }
 
     #[tokio::test]
-    async fn the_heaviest_source_gives_way() {
+    async fn heaviest_source_is_evicted() {
         let shares = Shares::new(6, 10);
-        let [heavy, middle, light] = [1, 2, 3].map(|last| shares.holder(ip(last)));
+        let [heavy, middle, light] = [1, 2, 3].map(|last| shares.consumer(ip(last)));
         let held = (heavy.charge(6).unwrap(), middle.charge(4).unwrap());
         assert!(heavy.charge(1).is_none(), "the limit of one source");
         let small = light.charge(1).unwrap();
@@ -253,9 +255,9 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_source_at_its_limit_replaces_its_own_idlest_holder() {
+    async fn source_at_limit_evicts_its_idlest_consumer() {
         let shares = Shares::new(2, 10);
-        let [first, second, third] = [1, 1, 1].map(|last| shares.holder(ip(last)));
+        let [first, second, third] = [1, 1, 1].map(|last| shares.consumer(ip(last)));
         let held = [&first, &second].map(|it| it.charge(1).unwrap());
         held[0].touch();
         assert!(third.charge_or_replace(1).is_some());
@@ -266,7 +268,7 @@ mod tests {
     fn a_buffer_in_many_queues_counts_once_in_the_total() {
         let shares = Shares::new(100, 150);
         let shout = Bytes::from(vec![7; 100]);
-        let hold = |last| shares.holder(ip(last)).hold(shout.clone()).unwrap();
+        let hold = |last| shares.consumer(ip(last)).hold(shout.clone()).unwrap();
         let mut queued: Vec<_> = (1..=20).map(hold).collect();
         queued.truncate(1);
         assert_eq!(shares.state().total, 100);

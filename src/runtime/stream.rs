@@ -1,11 +1,12 @@
-//! Streams to other boards: a task each that cuts what arrives into frames and writes what the
-//! board sends.
+//! TCP streams to other boards. Each has a task that splits the input into frames and writes the
+//! board's output.
 //!
-//! Until the board at the other end has proved who it is ([`Writer::trust`]) no more is read than a
-//! hello takes, and events wait while the driver has many: a stranger fills no memory.
+//! Until the peer has proved its identity ([`Writer::trust`]), at most one hello's worth of bytes
+//! is read. Reading also pauses while the driver's event queue is full. An unauthenticated client
+//! therefore cannot exhaust memory.
 //!
-//! Dropping a stream's [`Writer`] ends it after what was queued has been written. What waits to be
-//! written is bounded; a board too slow to take it loses the stream.
+//! Dropping a stream's [`Writer`] closes the stream once the queued frames are written. The write
+//! queue is bounded: a peer that reads too slowly loses the stream.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -25,56 +26,56 @@ use roundel_wire::frame::{self, Frame};
 
 /// Bytes read at a time; most frames are smaller.
 const READ_BYTES: usize = 4_096;
-/// The same of a stranger, who sends a hello and no more.
-const STRANGERS_READ_BYTES: usize = 512;
+/// Bytes read at a time from an unauthenticated peer, which sends only a hello.
+const UNTRUSTED_READ_BYTES: usize = 512;
 /// Bytes gathered for one write.
 const WRITE_BYTES: usize = 64 * 1_024;
-/// A buffer that grew beyond this is given back once it is empty.
-const BUFFER_KEPT_BYTES: usize = 64 * 1_024;
+/// A buffer that grew beyond this size is freed once it is empty.
+const BUFFER_RETAINED_BYTES_MAX: usize = 64 * 1_024;
 
-/// What a stream tells the driver.
+/// An event that a stream reports to the driver.
 #[derive(Debug)]
 pub enum StreamEvent {
-    /// The connection is there; give it to [`run`].
+    /// The connection is established; pass it to [`run`].
     Opened(TcpStream),
-    /// A whole frame.
+    /// A complete frame was received.
     Frame(Frame),
-    /// It has ended, or could not be opened.
+    /// The stream has closed, or could not be opened.
     Closed,
 }
 
-/// Where streams tell what happens; it is bounded, and a full one makes them wait.
+/// The channel for stream events. It is bounded: streams wait while it is full.
 pub type Events = mpsc::Sender<(LinkId, StreamEvent)>;
 
 /// The sending end of a stream.
 #[derive(Debug)]
 pub struct Writer {
     queue: Option<mpsc::UnboundedSender<Bytes>>,
-    waiting: Arc<AtomicUsize>,
+    queued_bytes: Arc<AtomicUsize>,
     trusted: watch::Sender<bool>,
-    /// Dropped together with the writer of a stream that is not open yet.
+    /// Cancels a pending connection attempt when the writer is dropped.
     _cancel: Option<oneshot::Sender<()>>,
 }
 
 impl Writer {
-    /// The board at the other end has proved who it is: it may send large frames.
+    /// Marks the peer as authenticated, which allows it to send large frames.
     pub fn trust(&self) {
         self.trusted.send_replace(true);
     }
 
-    /// Queues a frame. False: more waits than the other side takes, and the stream is to be
-    /// given up.
+    /// Queues a frame. Returns false if the queue exceeds its limit or the stream has ended; the
+    /// caller must then close the stream.
     pub fn send(&self, bytes: Bytes) -> bool {
         let Some(queue) = &self.queue else {
             return true;
         };
         let length = bytes.len();
-        let waiting = self.waiting.fetch_add(length, Ordering::Relaxed) + length;
-        waiting <= limit::LINK_QUEUE_BYTES_MAX && queue.send(bytes).is_ok()
+        let queued_bytes = self.queued_bytes.fetch_add(length, Ordering::Relaxed) + length;
+        queued_bytes <= limit::LINK_QUEUE_BYTES_MAX && queue.send(bytes).is_ok()
     }
 }
 
-/// Connects; the events say how that went.
+/// Starts connecting to `to`. The outcome is reported through `events`.
 pub fn open(id: LinkId, to: SocketAddr, events: Events) -> Writer {
     let (cancel, cancelled) = oneshot::channel();
     tokio::spawn(async move {
@@ -92,27 +93,27 @@ pub fn open(id: LinkId, to: SocketAddr, events: Events) -> Writer {
     });
     Writer {
         queue: None,
-        waiting: Arc::default(),
+        queued_bytes: Arc::default(),
         trusted: watch::channel(false).0,
         _cancel: Some(cancel),
     }
 }
 
-/// A small message does not wait for the acknowledgement of the one before, and an end that takes
-/// nothing for so long loses the connection. Neither matters enough to refuse it when the system
-/// will not do it.
-pub fn prepare(socket: &TcpStream, untaken_max: Duration) {
+/// Sets `TCP_NODELAY` and `TCP_USER_TIMEOUT`: small messages are sent at once, and a peer that
+/// accepts no data for `user_timeout` is disconnected. Failures are ignored, since neither option
+/// is essential.
+pub fn prepare(socket: &TcpStream, user_timeout: Duration) {
     let socket = SockRef::from(socket);
     let _ = socket.set_tcp_nodelay(true);
-    let _ = socket.set_tcp_user_timeout(Some(untaken_max));
+    let _ = socket.set_tcp_user_timeout(Some(user_timeout));
 }
 
-/// Runs an open stream.
+/// Spawns the task of an established stream and returns its writer.
 pub fn run(id: LinkId, socket: TcpStream, events: Events) -> Writer {
-    prepare(&socket, limit::LINK_UNTAKEN_TIME_MAX);
+    prepare(&socket, limit::LINK_STALL_TIME_MAX);
     let (queue, queued) = mpsc::unbounded_channel();
-    let waiting = Arc::new(AtomicUsize::new(0));
-    let left = waiting.clone();
+    let queued_bytes = Arc::new(AtomicUsize::new(0));
+    let left = queued_bytes.clone();
     let (trusted, trust) = watch::channel(false);
     let (read_half, write_half) = socket.into_split();
     tokio::spawn(async move {
@@ -124,7 +125,7 @@ pub fn run(id: LinkId, socket: TcpStream, events: Events) -> Writer {
     });
     Writer {
         queue: Some(queue),
-        waiting,
+        queued_bytes,
         trusted,
         _cancel: None,
     }
@@ -145,7 +146,7 @@ async fn read(
         buffer.reserve(if trusted {
             READ_BYTES.max(frame::missing(&buffer))
         } else {
-            STRANGERS_READ_BYTES
+            UNTRUSTED_READ_BYTES
         });
         match socket.read_buf(&mut buffer).await {
             Ok(0) | Err(_) => return,
@@ -165,7 +166,7 @@ async fn read(
                 }
             }
         }
-        if buffer.is_empty() && buffer.capacity() > BUFFER_KEPT_BYTES {
+        if buffer.is_empty() && buffer.capacity() > BUFFER_RETAINED_BYTES_MAX {
             buffer = BytesMut::new();
         }
     }
@@ -174,7 +175,7 @@ async fn read(
 async fn write(
     mut socket: OwnedWriteHalf,
     mut queued: mpsc::UnboundedReceiver<Bytes>,
-    waiting: Arc<AtomicUsize>,
+    queued_bytes: Arc<AtomicUsize>,
 ) {
     while let Some(first) = queued.recv().await {
         let mut length = first.len();
@@ -200,7 +201,7 @@ async fn write(
                 socket.write_all(&gathered).await
             }
         };
-        waiting.fetch_sub(length, Ordering::Relaxed);
+        queued_bytes.fetch_sub(length, Ordering::Relaxed);
         if sent.is_err() {
             return;
         }
@@ -215,13 +216,13 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_link_that_takes_nothing_is_given_up_before_tombstones_go() {
+    async fn stalled_link_times_out_before_tombstones_expire() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let socket = TcpStream::connect(listener.local_addr().unwrap()).await;
         let socket = socket.unwrap();
-        prepare(&socket, limit::LINK_UNTAKEN_TIME_MAX);
+        prepare(&socket, limit::LINK_STALL_TIME_MAX);
         let set = SockRef::from(&socket).tcp_user_timeout().unwrap();
-        assert_eq!(set, Some(limit::LINK_UNTAKEN_TIME_MAX));
-        assert!(limit::LINK_UNTAKEN_TIME_MAX < limit::TOMBSTONE_AGE);
+        assert_eq!(set, Some(limit::LINK_STALL_TIME_MAX));
+        assert!(limit::LINK_STALL_TIME_MAX < limit::TOMBSTONE_AGE);
     }
 }

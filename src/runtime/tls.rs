@@ -1,10 +1,10 @@
-//! TLS 1.3 on the board's port and in the command line: keys are pinned, names are not believed.
+//! TLS 1.3 for the board's port and for the command line. Keys are pinned; names are ignored.
 //!
-//! A board proves who it is by its identity key: the SHA-256 of the certificate's public key is the
-//! board's id (`security/certificate.rs`). Whoever connects from here knows that id beforehand
-//! ([`Pin`]) or gets no connection; there is no list of authorities and no trust on first use.
-//! Older versions than 1.3 are refused, sessions are not resumed (nothing is kept for a client that
-//! is gone), and without AES in the CPU ChaCha20 is chosen, which is several times faster there.
+//! A board authenticates with its identity key: the SHA-256 of the certificate's public key is the
+//! board's id (`security/certificate.rs`). A client must know that id in advance ([`Pin`]); there
+//! are no certificate authorities and no trust on first use. Versions before 1.3 are refused.
+//! Sessions are not resumed, so no state is kept for a disconnected client. On a CPU without AES
+//! instructions ChaCha20 is preferred, which is several times faster there.
 //!
 //! Source: RFC 8446; RFC 7469 §2.4 (the form `sha256//…` of a pin, as curl writes it).
 
@@ -39,63 +39,66 @@ use super::opening::Opened;
 /// The first byte of a TLS record that carries a handshake (RFC 8446 §5.1).
 pub const HANDSHAKE_BYTE: u8 = 0x16;
 
-/// A board that is busy with other handshakes lets a client wait this long at most.
+/// The longest time that a client waits while the board is busy with other handshakes.
 pub const HANDSHAKE_WAIT_MAX: Duration = Duration::from_secs(10);
-/// A TCP connection on a LAN opens within this.
+/// Timeout for opening a TCP connection on a LAN.
 const CONNECT_TIME_MAX: Duration = Duration::from_secs(3);
 /// Bytes that TLS buffers for a client that does not read: one record.
 const SEND_BUFFER_BYTES_MAX: usize = 16 * 1_024;
 
-/// The one protocol that is spoken within (RFC 7301).
+/// The only ALPN protocol (RFC 7301).
 const HTTP: &[u8] = b"http/1.1";
 
-/// Why TLS cannot be spoken: the identity key or the certificate does not serve.
+/// TLS cannot be set up: the identity key or the certificate is unusable.
 #[derive(Debug, thiserror::Error)]
 #[error("TLS cannot be set up: {0}")]
 pub struct TlsError(#[from] rustls::Error);
 
-/// What a board answers TLS clients with; clones share the certificate.
+/// The server side of TLS on a board. Clones share the certificate.
 #[derive(Clone)]
 pub struct Terminator {
     acceptor: TlsAcceptor,
-    own: Arc<Own>,
+    own: Arc<ServerIdentity>,
 }
 
 #[derive(Debug)]
-struct Own {
+struct ServerIdentity {
     key: Arc<dyn rustls::sign::SigningKey>,
     certified: RwLock<Arc<CertifiedKey>>,
 }
 
 impl Terminator {
-    /// Answers with this identity key, its PKCS#8 document, and this certificate of it.
+    /// Creates a terminator from the identity key, as a PKCS#8 document, and its certificate.
     ///
     /// # Errors
     /// [`TlsError`].
     pub fn new(document: &[u8], certificate: Vec<u8>) -> Result<Self, TlsError> {
         let key = PrivateKeyDer::Pkcs8(PrivatePkcs8KeyDer::from(document));
         let key = ring::sign::any_ecdsa_type(&key)?;
-        let own = Arc::new(Own {
+        let own = Arc::new(ServerIdentity {
             certified: RwLock::new(certified(&key, certificate)),
             key,
         });
         Ok(Terminator {
-            acceptor: TlsAcceptor::from(Arc::new(answering(own.clone(), has_aes_instructions())?)),
+            acceptor: TlsAcceptor::from(Arc::new(server_config(
+                own.clone(),
+                has_aes_instructions(),
+            )?)),
             own,
         })
     }
 
-    /// New connections are answered with this certificate of the same key.
+    /// Replaces the certificate for new connections. It must be for the same key.
     pub fn set_certificate(&self, certificate: Vec<u8>) {
         let certified = certified(&self.own.key, certificate);
         *write_lock(&self.own.certified) = certified;
     }
 
-    /// Shakes hands; the caller bounds the time.
+    /// Performs the handshake. The caller applies the timeout.
     ///
     /// # Errors
-    /// The client's: it broke off, speaks no TLS 1.3, or no `http/1.1` within.
-    pub async fn accept(&self, stream: Opened<TcpStream>) -> io::Result<Shaken> {
+    /// Fails if the client disconnects, or does not support TLS 1.3 or `http/1.1`.
+    pub async fn accept(&self, stream: Opened<TcpStream>) -> io::Result<EstablishedTls> {
         let mut stream = self.acceptor.accept(stream).await?;
         let (_, connection) = stream.get_mut();
         connection.set_buffer_limit(Some(SEND_BUFFER_BYTES_MAX));
@@ -103,7 +106,7 @@ impl Terminator {
     }
 }
 
-impl ResolvesServerCert for Own {
+impl ResolvesServerCert for ServerIdentity {
     fn resolve(&self, _: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
         Some(read_lock(&self.certified).clone())
     }
@@ -114,9 +117,9 @@ fn certified(key: &Arc<dyn rustls::sign::SigningKey>, certificate: Vec<u8>) -> A
     Arc::new(CertifiedKey::new(chain, key.clone()))
 }
 
-/// What clients are answered with. Without AES in this CPU its order counts, otherwise the
-/// client's: a phone without it names ChaCha20 first.
-fn answering(own: Arc<Own>, has_aes: bool) -> Result<ServerConfig, TlsError> {
+/// Builds the server configuration. Without AES instructions the server's cipher order wins;
+/// otherwise the client's does, because a phone without AES lists ChaCha20 first.
+fn server_config(own: Arc<ServerIdentity>, has_aes: bool) -> Result<ServerConfig, TlsError> {
     let provider = Arc::new(provider(has_aes));
     let mut config = ServerConfig::builder_with_provider(provider)
         .with_protocol_versions(&[&rustls::version::TLS13])?
@@ -129,7 +132,7 @@ fn answering(own: Arc<Own>, has_aes: bool) -> Result<ServerConfig, TlsError> {
     Ok(config)
 }
 
-/// The primitives, in the order in which we prefer them.
+/// Returns the crypto provider, with its cipher suites in order of preference.
 fn provider(has_aes: bool) -> CryptoProvider {
     let mut provider = ring::default_provider();
     if !has_aes {
@@ -139,11 +142,11 @@ fn provider(has_aes: bool) -> CryptoProvider {
     provider
 }
 
-/// Which board a client means: the one whose id is the SHA-256 of its public key.
+/// The id of the board that a client expects: the SHA-256 of its public key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Pin(pub Id);
 
-/// Why a text is no pin.
+/// The text is not a valid pin.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "'{0}' is no board's id; write its 64 hex digits, or sha256// and the same in Base64 \
@@ -166,33 +169,33 @@ impl FromStr for Pin {
 }
 
 impl Pin {
-    /// As curl's `--pinnedpubkey` takes it.
+    /// Formats the pin for curl's `--pinnedpubkey`.
     pub fn to_curl(self) -> String {
         format!("sha256//{}", STANDARD.encode(self.0.as_bytes()))
     }
 }
 
-/// Why a board cannot be asked over TLS.
+/// The reason why a connection to a board failed.
 #[derive(Debug, thiserror::Error)]
 pub enum ConnectError {
-    /// Nobody listens there, or the way is blocked.
+    /// Nothing listens at the address, or the route is blocked.
     #[error("{0}")]
     Tcp(#[source] io::Error),
-    /// It proved another id than the pinned one, or none was pinned.
+    /// The board's id differs from the pinned one, or no id was pinned.
     #[error("it has the id {found}")]
     OtherKey {
-        /// Its id.
+        /// The id that the board presented.
         found: Id,
     },
-    /// It speaks no TLS 1.3, or broke off.
+    /// The server does not support TLS 1.3, or disconnected.
     #[error("{0}")]
     Handshake(#[source] io::Error),
-    /// Our own set-up.
+    /// The local TLS configuration is unusable.
     #[error(transparent)]
     Setup(#[from] TlsError),
 }
 
-/// Connects in the clear.
+/// Connects without TLS.
 ///
 /// # Errors
 /// [`ConnectError::Tcp`].
@@ -205,15 +208,16 @@ async fn open(to: SocketAddr) -> Result<TcpStream, ConnectError> {
     let connected = tokio::time::timeout(CONNECT_TIME_MAX, TcpStream::connect(to)).await;
     let connected = connected.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
     let stream = connected.map_err(ConnectError::Tcp)?;
-    // Without it small requests only wait longer.
+    // A failure only adds latency to small requests.
     let _ = stream.set_nodelay(true);
     Ok(stream)
 }
 
-/// Connects to the board of that id; without one only to learn which is there.
+/// Connects to the board with the pinned id. Without a pin, it only learns the board's id, which
+/// the error reports.
 ///
 /// # Errors
-/// [`ConnectError`]; without a pin always an error. Nothing was sent but the handshake.
+/// [`ConnectError`], always if there is no pin. Only the handshake was sent.
 pub async fn connect(to: SocketAddr, pin: Option<Pin>) -> Result<Channel, ConnectError> {
     let provider = Arc::new(provider(has_aes_instructions()));
     let verifier = Arc::new(PinnedKey {
@@ -232,8 +236,8 @@ pub async fn connect(to: SocketAddr, pin: Option<Pin>) -> Result<Channel, Connec
     let stream = open(to).await?;
     let name = ServerName::IpAddress(to.ip().into());
     let connector = TlsConnector::from(Arc::new(config));
-    let shaken = connector.connect(name, Opened::fresh(stream)).await;
-    shaken
+    let established = connector.connect(name, Opened::fresh(stream)).await;
+    established
         .map(|stream| Channel::Tls(Box::new(Opened::fresh(stream.into()))))
         .map_err(|error| match verifier.found() {
             Some(found) if pin != Some(Pin(found)) => ConnectError::OtherKey { found },
@@ -241,11 +245,11 @@ pub async fn connect(to: SocketAddr, pin: Option<Pin>) -> Result<Channel, Connec
         })
 }
 
-/// Takes the certificate of one key, whatever else is in it.
+/// A verifier that accepts any certificate for the pinned key, whatever else it contains.
 #[derive(Debug)]
 struct PinnedKey {
     pin: Option<Pin>,
-    /// Whose certificate came.
+    /// The id derived from the certificate that was presented.
     found: RwLock<Option<Id>>,
     provider: Arc<CryptoProvider>,
 }
@@ -300,17 +304,17 @@ impl ServerCertVerifier for PinnedKey {
     }
 }
 
-/// TLS whose handshake is over.
-pub type Shaken = TlsStream<Opened<TcpStream>>;
+/// A TLS stream whose handshake is complete.
+pub type EstablishedTls = TlsStream<Opened<TcpStream>>;
 
-/// A TCP connection, as it is or within TLS; one type, so that what is spoken over it is compiled
-/// once.
+/// A TCP connection with or without TLS. It is one type, so that the protocol code on top is
+/// compiled only once.
 #[derive(Debug)]
 pub enum Channel {
-    /// As it is.
+    /// Plain TCP.
     Plain(Opened<TcpStream>),
-    /// Within TLS.
-    Tls(Box<Opened<Shaken>>),
+    /// TLS over TCP.
+    Tls(Box<Opened<EstablishedTls>>),
 }
 
 impl AsyncRead for Channel {
@@ -371,6 +375,10 @@ impl AsyncWrite for Channel {
     }
 }
 
+// Released names, kept for programs that use them.
+#[doc(hidden)]
+pub use self::EstablishedTls as Shaken;
+
 #[cfg(test)]
 mod tests {
     use rustls::CipherSuite;
@@ -384,7 +392,7 @@ mod tests {
     const CHACHA: CipherSuite = CipherSuite::TLS13_CHACHA20_POLY1305_SHA256;
     const AES: CipherSuite = CipherSuite::TLS13_AES_128_GCM_SHA256;
 
-    /// What a board and a client that offers these, in this order, agree on.
+    /// Returns the suite negotiated between a board and a client that offers these, in this order.
     fn negotiated(board_has_aes: bool, offered: [CipherSuite; 2]) -> Option<CipherSuite> {
         let document = Identity::generate().unwrap();
         let identity = Identity::from_pkcs8(&document).unwrap();
@@ -393,15 +401,15 @@ mod tests {
             hosts: [].into(),
             addresses: ["192.0.2.1".parse().unwrap()].into(),
         };
-        let shown = certificate::make(&identity, &subject, [1; SERIAL_BYTES]);
-        let terminator = Terminator::new(&document, shown).unwrap();
-        let config = answering(terminator.own, board_has_aes).unwrap();
+        let der = certificate::make(&identity, &subject, [1; SERIAL_BYTES]);
+        let terminator = Terminator::new(&document, der).unwrap();
+        let config = server_config(terminator.own, board_has_aes).unwrap();
         let mut board = ServerConnection::new(Arc::new(config)).unwrap();
 
         let mut ours = ring::default_provider();
-        let place = |suite: CipherSuite| offered.iter().position(|it| *it == suite);
-        ours.cipher_suites.retain(|it| place(it.suite()).is_some());
-        ours.cipher_suites.sort_by_key(|it| place(it.suite()));
+        let rank = |suite: CipherSuite| offered.iter().position(|it| *it == suite);
+        ours.cipher_suites.retain(|it| rank(it.suite()).is_some());
+        ours.cipher_suites.sort_by_key(|it| rank(it.suite()));
         let ours = Arc::new(ours);
         let verifier = PinnedKey {
             pin: Some(Pin(identity.id())),
@@ -418,13 +426,13 @@ mod tests {
         let name = ServerName::try_from("192.0.2.1").unwrap();
         let mut client = ClientConnection::new(Arc::new(config), name).unwrap();
         while client.is_handshaking() || board.is_handshaking() {
-            let mut said = Vec::new();
-            client.write_tls(&mut said).unwrap();
-            board.read_tls(&mut &said[..]).unwrap();
+            let mut records = Vec::new();
+            client.write_tls(&mut records).unwrap();
+            board.read_tls(&mut &records[..]).unwrap();
             board.process_new_packets().unwrap();
-            let mut said = Vec::new();
-            board.write_tls(&mut said).unwrap();
-            client.read_tls(&mut &said[..]).unwrap();
+            let mut records = Vec::new();
+            board.write_tls(&mut records).unwrap();
+            client.read_tls(&mut &records[..]).unwrap();
             client.process_new_packets().unwrap();
         }
         client.negotiated_cipher_suite().map(|it| it.suite())
@@ -439,7 +447,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pin_is_an_id_in_hex_or_as_curl_writes_it() {
+    fn pin_parses_from_hex_and_curl_format() {
         let pin = Pin(Id::of(b"key"));
         assert_eq!(pin.0.to_string().parse(), Ok(pin));
         assert_eq!(pin.to_curl().parse(), Ok(pin));

@@ -1,11 +1,12 @@
-//! The node's datagram sockets, on the node's port: two for IPv4, two for IPv6 where there is any.
+//! The datagram sockets on the board's port: two for IPv4, and two for IPv6 if it is available.
 //!
-//! They carry frames of other boards and HTTPU; SSDP has sockets of its own (`runtime/discovery`).
-//! The system sorts what comes in by its first byte: frames wait in a buffer of their own, and are
-//! read first. Whatever else is sent here, at whatever rate, takes no room from them.
+//! They carry frames from other boards and HTTPU; SSDP has its own sockets (`runtime/discovery`).
+//! The kernel routes each datagram by its first byte. Frames have their own socket buffer and are
+//! read first, so no amount of other traffic can crowd them out.
 //!
-//! A machine has several addresses, and a client believes an answer only from the one it asked: of
-//! all that is no frame the system tells where it was sent, and the answer leaves from there.
+//! A host has several addresses, and a client accepts a reply only from the one that it sent to.
+//! For datagrams other than frames, the kernel reports the destination address, and the reply is
+//! sent from there.
 //!
 //! Source: socket(7), SO_ATTACH_REUSEPORT_CBPF; ip(7), IP_PKTINFO; ipv6(7), IPV6_PKTINFO.
 
@@ -26,25 +27,25 @@ use tokio::io::unix::AsyncFd;
 /// Room for bursts: 30 boards that probe at once.
 const RECEIVE_BUFFER_BYTES: usize = 256 * 1_024;
 
-/// Nobody is woken because there is room to send again, as tokio's own sockets do after each
-/// datagram: what does not fit is lost.
+/// A socket registered for reading only. Tokio's own sockets also wake for writability after each
+/// datagram; here a datagram that does not fit is dropped.
 type Readable = AsyncFd<UdpSocket>;
 
-/// The sockets of one address: for frames, and for all else where the system can sort.
+/// The sockets of one address: one for frames and, if the kernel can route, one for the rest.
 type Pair<S> = [Option<S>; 2];
 
-/// A datagram that came.
+/// The metadata of a received datagram.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Received {
-    /// Its bytes in the buffer.
+    /// The datagram's length in the buffer.
     pub length: usize,
-    /// Who sent it, or says so.
+    /// The source address, which may be spoofed.
     pub from: SocketAddr,
-    /// Our address it was sent to; none of a frame.
+    /// The local address that the datagram was sent to. `None` for a frame.
     pub to: Option<IpAddr>,
 }
 
-/// The sockets, bound; they outlive the event loop in which they are read.
+/// The bound sockets. They outlive the event loop that reads them.
 #[derive(Debug)]
 pub struct Sockets {
     v4: Pair<UdpSocket>,
@@ -55,7 +56,7 @@ impl Sockets {
     /// Binds the address; with the unspecified IPv4 address, IPv6 as well where it is available.
     ///
     /// # Errors
-    /// The system's, when the port is taken or the address is not this machine's.
+    /// Fails if the port is in use or the address is not local.
     pub fn bind(address: SocketAddr) -> io::Result<Sockets> {
         let first = bind_pair(address)?;
         if address.is_ipv6() {
@@ -75,7 +76,7 @@ impl Sockets {
     }
 }
 
-/// The sockets as one event loop reads them.
+/// The sockets, registered with one event loop.
 #[derive(Debug)]
 pub struct Udp {
     v4: Pair<Readable>,
@@ -83,10 +84,10 @@ pub struct Udp {
 }
 
 impl Udp {
-    /// Reads these sockets in the event loop this is called in.
+    /// Registers the sockets with the current event loop.
     ///
     /// # Errors
-    /// The system's.
+    /// Any I/O error.
     pub fn new(sockets: &Sockets) -> io::Result<Udp> {
         let readable = |socket: &Option<UdpSocket>| -> io::Result<Option<Readable>> {
             let socket = socket.as_ref().map(UdpSocket::try_clone).transpose()?;
@@ -103,12 +104,12 @@ impl Udp {
         })
     }
 
-    /// IPv6 datagrams are received.
+    /// Returns whether IPv6 datagrams are received.
     pub fn has_v6(&self) -> bool {
         self.v6[0].is_some()
     }
 
-    /// Sends one datagram; what the network refuses is lost, as datagrams are.
+    /// Sends one datagram. If sending fails, the datagram is dropped.
     pub fn send(&self, bytes: &[u8], to: SocketAddr) {
         let [socket, _] = if to.is_ipv4() { &self.v4 } else { &self.v6 };
         if let Some(socket) = socket
@@ -118,7 +119,8 @@ impl Udp {
         }
     }
 
-    /// Sends a datagram from one of our addresses: an answer from where it was asked.
+    /// Sends a datagram from a given local address, so that a reply comes from the address that
+    /// received the request.
     pub fn send_from(&self, bytes: &[u8], to: SocketAddr, from: Option<IpAddr>) {
         let [socket, _] = if to.is_ipv4() { &self.v4 } else { &self.v6 };
         let (Some(socket), Some(from)) = (socket, from) else {
@@ -157,7 +159,7 @@ impl Udp {
     /// Waits for a datagram.
     ///
     /// # Errors
-    /// The system's; errors of earlier sends show up here and are to be passed over.
+    /// Any I/O error. Errors of earlier sends surface here, and the caller should ignore them.
     pub async fn receive(&self, buffer: &mut [u8]) -> io::Result<Received> {
         let [[v4, v4_others], [v6, v6_others]] = [&self.v4, &self.v6];
         loop {
@@ -174,7 +176,7 @@ impl Udp {
         }
     }
 
-    /// Takes a datagram that is there already, a frame before anything else.
+    /// Returns a datagram that has already arrived, frames first.
     pub fn try_receive(&self, buffer: &mut [u8]) -> Option<Received> {
         let [[v4, v4_others], [v6, v6_others]] = [&self.v4, &self.v6];
         let mut frames = [v4, v6].into_iter().flatten();
@@ -188,22 +190,24 @@ impl Udp {
         }
         let mut others = [v4_others, v6_others].into_iter().flatten();
         others.find_map(|socket| {
-            let received = socket.try_io(Interest::READABLE, |socket| receive_at(socket, buffer));
+            let received = socket.try_io(Interest::READABLE, |socket| {
+                receive_with_destination(socket, buffer)
+            });
             received.ok()
         })
     }
 }
 
-/// Receives a datagram, and where it was sent to.
-fn receive_at(socket: &UdpSocket, buffer: &mut [u8]) -> io::Result<Received> {
+/// Receives a datagram together with its destination address.
+fn receive_with_destination(socket: &UdpSocket, buffer: &mut [u8]) -> io::Result<Received> {
     let mut space = nix::cmsg_space!(in6_pktinfo);
     let mut into = [IoSliceMut::new(buffer)];
     let none = MsgFlags::empty();
     let message =
         recvmsg::<SockaddrStorage>(socket.as_raw_fd(), &mut into, Some(&mut space), none)?;
     let from = message.address.as_ref().and_then(address_of);
-    let to = message.cmsgs().ok().and_then(|mut told| {
-        told.find_map(|it| match it {
+    let to = message.cmsgs().ok().and_then(|mut cmsgs| {
+        cmsgs.find_map(|it| match it {
             ControlMessageOwned::Ipv4PacketInfo(info) => {
                 Some(Ipv4Addr::from(u32::from_be(info.ipi_spec_dst.s_addr)).into())
             }
@@ -231,7 +235,7 @@ fn address_of(storage: &SockaddrStorage) -> Option<SocketAddr> {
     })
 }
 
-/// Waits until there may be something to read; for ever without a socket.
+/// Waits until the socket may be readable, or forever if there is none.
 async fn readable(socket: &Option<Readable>) -> io::Result<()> {
     match socket {
         Some(socket) => {
@@ -242,13 +246,13 @@ async fn readable(socket: &Option<Readable>) -> io::Result<()> {
     }
 }
 
-/// Two sockets at one address, or one where the system does not sort.
+/// Binds two sockets to one address, or one if the kernel cannot route between them.
 fn bind_pair(address: SocketAddr) -> io::Result<Pair<UdpSocket>> {
     let frames = bind(address)?;
     let address = frames.local_addr()?;
     let others = bind(address).and_then(|others| {
-        sort(&frames)?;
-        // Best effort: without it answers leave from the machine's first address.
+        attach_frame_filter(&frames)?;
+        // Best effort: without this, replies leave from the host's first address.
         let _ = match address {
             SocketAddr::V4(_) => setsockopt(&others, sockopt::Ipv4PacketInfo, &true),
             SocketAddr::V6(_) => setsockopt(&others, sockopt::Ipv6RecvPacketInfo, &true),
@@ -258,9 +262,9 @@ fn bind_pair(address: SocketAddr) -> io::Result<Pair<UdpSocket>> {
     Ok([Some(frames), others.ok()])
 }
 
-/// Has the system hand datagrams that begin as frames do to the first socket of an address, and all
-/// others to the second.
-fn sort(first: &UdpSocket) -> io::Result<()> {
+/// Makes the kernel deliver datagrams that begin like a frame to the first socket of an address,
+/// and all others to the second.
+fn attach_frame_filter(first: &UdpSocket) -> io::Result<()> {
     let step = |code, jt, jf, k| sock_filter { code, jt, jf, k };
     // Classic BPF: load the first byte, compare, return the number of a socket.
     let mut steps = [
@@ -288,7 +292,7 @@ fn bind(address: SocketAddr) -> io::Result<UdpSocket> {
     socket.set_nonblocking(true)?;
     socket.set_reuse_port(true)?;
     if address.is_ipv4() {
-        // What is sent to a group is for the sockets that joined it (`httpmu`).
+        // Multicast is only for the sockets that joined the group (`httpmu`).
         socket.set_multicast_all_v4(false)?;
     }
     // Best effort: the system may allow less.
@@ -302,7 +306,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_flood_takes_no_room_from_frames() {
+    async fn flood_does_not_crowd_out_frames() {
         for any in ["127.0.0.1:0", "[::1]:0"] {
             let sockets = Sockets::bind(any.parse().unwrap()).unwrap();
             let udp = Udp::new(&sockets).unwrap();
@@ -312,7 +316,7 @@ mod tests {
                 .next();
             let to = bound.unwrap().local_addr().unwrap();
             let sender = UdpSocket::bind(any).unwrap();
-            // Several times what a buffer holds.
+            // Several times the size of the receive buffer.
             for _ in 0..4 * RECEIVE_BUFFER_BYTES / 1_000 {
                 sender.send_to(&[b'G'; 1_000], to).unwrap();
             }
@@ -330,7 +334,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_answer_leaves_from_the_address_that_was_asked() {
+    async fn reply_is_sent_from_the_request_destination() {
         let sockets = Sockets::bind("0.0.0.0:0".parse().unwrap()).unwrap();
         let udp = Udp::new(&sockets).unwrap();
         let port = sockets.v4[0].as_ref().unwrap().local_addr().unwrap().port();

@@ -1,6 +1,6 @@
-//! A ZeroMQ connection on a socket: the machine of `proto/zmtp` with its bytes.
+//! A ZeroMQ connection: drives the machine of `proto/zmtp` over a TCP socket.
 //!
-//! `router` answers clients over it, `dealer` sends over it.
+//! `router` uses it to serve clients, and `dealer` to send messages.
 
 use std::collections::VecDeque;
 use std::io;
@@ -17,19 +17,21 @@ use roundel_wire::zmtp::ZmtpError;
 
 /// Bytes read at a time; most messages are smaller.
 const READ_BYTES: usize = 512;
-/// A buffer that grew beyond this is given back once its message was taken.
-const BUFFER_KEPT_BYTES: usize = 16 * 1_024;
-/// Clients may be silent for as long as they like. Whether one is still there is asked this often.
+/// A buffer that grew beyond this size is freed once its message has been taken.
+const BUFFER_RETAINED_BYTES_MAX: usize = 16 * 1_024;
+/// Idle time before TCP keep-alive checks that a client is still there. Clients may stay idle
+/// indefinitely.
 const KEEP_ALIVE_TIME: Duration = Duration::from_secs(60);
 /// Bytes of further requests that are read while one is served, to find the PINGs between them.
 const READ_AHEAD_BYTES_MAX: usize = 8 * 1_024;
-/// Beyond these the client's PINGs are out of reach, and the board sends its own this often.
+/// Interval of the board's own PINGs while the read-ahead is full and the client's PINGs cannot be
+/// reached.
 const PING_PERIOD: Duration = Duration::from_millis(250);
 
-/// Why a connection ends.
+/// The reason why a connection failed.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ChannelError {
-    /// The other end speaks something else, or too much of it.
+    /// The peer violated the protocol or exceeded a limit.
     #[error(transparent)]
     Protocol(#[from] ZmtpError),
     /// The connection broke.
@@ -37,30 +39,30 @@ pub(crate) enum ChannelError {
     Socket(#[from] io::Error),
 }
 
-/// The connection.
+/// A ZMTP connection with its socket and buffers.
 pub(crate) struct Channel {
     stream: TcpStream,
     machine: Connection,
     buffer: BytesMut,
-    /// The allocation behind the buffer is large, though what is left of it may be small.
+    /// The buffer's allocation is large, even if its remaining capacity is small.
     is_grown: bool,
     /// Input that [`Channel::keep_alive`] has read ahead. Nothing follows an error.
     ahead: VecDeque<Result<Arrival, ZmtpError>>,
-    /// The memory that this takes.
+    /// Memory used by `ahead`.
     ahead_bytes: usize,
     /// The rest of a write that was cancelled.
     unsent: Bytes,
 }
 
 impl Channel {
-    /// On a stream of which nothing was read.
+    /// Wraps a stream from which nothing has been read.
     pub(crate) fn new(stream: TcpStream, machine: Connection) -> Self {
         super::stream::prepare(&stream, limit::UNREAD_TIME_MAX);
-        let asking = TcpKeepalive::new()
+        let keepalive = TcpKeepalive::new()
             .with_time(KEEP_ALIVE_TIME)
             .with_interval(KEEP_ALIVE_TIME / 4);
-        // Nothing is lost but time where the system will not do it.
-        let _ = SockRef::from(&stream).set_tcp_keepalive(&asking);
+        // If this fails, a dead peer is only noticed later.
+        let _ = SockRef::from(&stream).set_tcp_keepalive(&keepalive);
         Channel {
             stream,
             machine,
@@ -72,11 +74,11 @@ impl Channel {
         }
     }
 
-    /// What has arrived and was not taken yet, once what is to be said for it was written.
+    /// Returns the next input that has already arrived, after writing any protocol output for it.
     ///
     /// # Errors
-    /// [`ChannelError`]; the other end was told why.
-    pub(crate) async fn arrived(&mut self) -> Result<Option<Arrival>, ChannelError> {
+    /// [`ChannelError`]. The reason for a protocol error is sent to the peer.
+    pub(crate) async fn next_arrival(&mut self) -> Result<Option<Arrival>, ChannelError> {
         let arrival = match self.ahead.pop_front() {
             Some(arrival) => {
                 self.ahead_bytes -= memory_bytes(&arrival);
@@ -84,7 +86,7 @@ impl Channel {
             }
             None => self.machine.next(&mut self.buffer),
         };
-        if self.is_grown && self.buffer.len() < BUFFER_KEPT_BYTES / 2 {
+        if self.is_grown && self.buffer.len() < BUFFER_RETAINED_BYTES_MAX / 2 {
             (self.buffer, self.is_grown) = (BytesMut::from(&self.buffer[..]), false);
         }
         if let Err(error) = &arrival {
@@ -94,21 +96,21 @@ impl Channel {
         Ok(arrival?)
     }
 
-    /// Waits for more bytes; false: the other end has ended.
+    /// Waits for more bytes. Returns false if the peer has closed the connection.
     ///
     /// # Errors
-    /// The socket's.
+    /// Any socket error.
     pub(crate) async fn read(&mut self) -> io::Result<bool> {
         self.buffer.reserve(READ_BYTES.max(self.buffer.len()));
-        self.is_grown |= self.buffer.capacity() > BUFFER_KEPT_BYTES;
+        self.is_grown |= self.buffer.capacity() > BUFFER_RETAINED_BYTES_MAX;
         Ok(self.stream.read_buf(&mut self.buffer).await? > 0)
     }
 
-    /// Answers heartbeats while a request is served, and keeps further messages for
-    /// [`Channel::arrived`]. It can be cancelled at any time. Returns when the stream has ended.
+    /// Answers heartbeats while a request is served, and queues further messages for
+    /// [`Channel::next_arrival`]. Cancel-safe. Returns when the stream has ended.
     ///
     /// # Errors
-    /// The socket's.
+    /// Any socket error.
     pub(crate) async fn keep_alive(&mut self) -> io::Result<()> {
         loop {
             while self.ahead_bytes < READ_AHEAD_BYTES_MAX
@@ -137,7 +139,7 @@ impl Channel {
         self.buffer.len() + self.machine.held_bytes() + self.ahead_bytes
     }
 
-    /// The handshake is done.
+    /// Returns whether the handshake is complete.
     pub(crate) fn is_open(&self) -> bool {
         self.machine.is_open()
     }
@@ -145,7 +147,7 @@ impl Channel {
     /// Sends a message of these frames.
     ///
     /// # Errors
-    /// The socket's.
+    /// Any socket error.
     pub(crate) async fn send<'a>(
         &mut self,
         frames: impl IntoIterator<Item = &'a [u8]>,
@@ -157,9 +159,9 @@ impl Channel {
     /// Sends a message without copying its frames, which other connections may be sending too.
     ///
     /// # Errors
-    /// The socket's.
+    /// Any socket error.
     pub(crate) async fn send_shared(&mut self, frames: &[Bytes]) -> io::Result<()> {
-        if frames.iter().map(Bytes::len).sum::<usize>() <= BUFFER_KEPT_BYTES {
+        if frames.iter().map(Bytes::len).sum::<usize>() <= BUFFER_RETAINED_BYTES_MAX {
             return self.send(frames.iter().map(|frame| &frame[..])).await;
         }
         self.flush().await?;
@@ -171,17 +173,17 @@ impl Channel {
         Ok(())
     }
 
-    /// Tells the other end why the connection ends.
+    /// Sends the peer the reason for closing the connection.
     pub(crate) async fn refuse(&mut self, reason: &str) {
         self.machine.refuse(reason);
-        // It may be gone already.
+        // The peer may have disconnected already.
         let _ = self.flush().await;
     }
 
-    /// Ends the connection once all was taken.
+    /// Shuts down the write side, after all data has been sent.
     ///
     /// # Errors
-    /// The socket's.
+    /// Any socket error.
     pub(crate) async fn end(mut self) -> io::Result<()> {
         self.stream.shutdown().await
     }
@@ -197,7 +199,7 @@ impl Channel {
     }
 }
 
-/// The memory of a message that was read ahead. Empty frames take some too.
+/// Returns the memory used by a message that was read ahead. Empty frames use some too.
 fn memory_bytes(arrival: &Result<Arrival, ZmtpError>) -> usize {
     let frames = match arrival {
         Ok(Arrival::Message(frames)) => &frames[..],

@@ -1,15 +1,16 @@
-//! What a board and a worker process tell each other: u32 length (big-endian), then postcard.
+//! Frames between a board and a worker process: u32 length (big-endian), then postcard.
 //!
-//! The board trusts no frame of a worker: whoever has broken the engine can send any. It can ask
-//! for what the run in progress may do, and make up that run's result.
+//! The board trusts no frame from a worker, since code that escapes the engine can send any. A
+//! compromised worker can make the calls that the current run is permitted, and forge that run's
+//! result.
 //!
 //! ```text
 //! board             ── Load ──▶ ── Run ──▶            ── Answer ──▶              worker
 //!       ◀── Ready ──                        ◀── Ask ──             ◀── Done ──
 //! ```
 //!
-//! While a run waits for its answer the board may send another `Run`, which the first one waits
-//! for. So runs of one worker nest, and the last one that began ends first.
+//! While a run waits for a reply, the board may send another `Run`, which the first one waits for.
+//! The runs of one worker therefore nest, and the last one to start ends first.
 
 use std::time::Duration;
 
@@ -17,100 +18,100 @@ use serde::{Deserialize, Serialize};
 
 use roundel_base::limit;
 
-use super::{Answered, Asked, Fault, Realm, RunId};
+use super::{Fault, HostCall, HostReply, Realm, RunId};
 
-/// Bytes of a frame: a request of a client, and what it is wrapped in.
+/// The maximum bytes of a frame: a client's request and its envelope.
 pub const FRAME_BYTES_MAX: usize = 2 * limit::MESSAGE_BYTES_MAX;
 
-/// To a worker.
+/// A message from the board to a worker.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Order {
-    /// Compile this and keep it.
+    /// Compiles and caches code.
     Load {
-        /// Its name.
+        /// The realm that identifies the code.
         realm: Realm,
-        /// JavaScript.
+        /// The JavaScript source.
         code: String,
-        /// The function that is called; none: the code is run as a whole, each time anew.
+        /// The function to call. With `None` the whole code is evaluated on each run.
         function: Option<String>,
-        /// JSON: the board.
+        /// The board's description, as JSON.
         me: String,
     },
-    /// Run it.
+    /// Runs loaded code.
     Run {
-        /// The run.
+        /// The id of the run.
         run: RunId,
-        /// What was loaded.
+        /// The realm of the loaded code.
         realm: Realm,
-        /// JSON.
+        /// The parameters, as JSON.
         params: String,
-        /// JSON.
+        /// The event that caused the run, as JSON.
         event: String,
-        /// Milliseconds that it has.
+        /// The timeout in milliseconds.
         time_ms: u64,
-        /// It comes after the run in progress, and is no part of its answer.
+        /// The run is pipelined: it follows the current run and is not nested in it.
         is_ahead: bool,
     },
-    /// Compile it, but do not call its function.
+    /// Compiles loaded code without calling its function.
     Check {
-        /// The run: it may ask and print, if its code does so outside of functions.
+        /// The id of the run. Top-level code may make calls and print.
         run: RunId,
-        /// What was loaded.
+        /// The realm of the loaded code.
         realm: Realm,
-        /// Milliseconds that it has.
+        /// The timeout in milliseconds.
         time_ms: u64,
     },
-    /// Others do what came ahead of its turn.
+    /// Discards the pipelined runs, which other workers will execute.
     Drop,
-    /// What the run in progress has asked for.
-    Answer(Answered),
-    /// This realm is not used any more.
+    /// The reply to the current run's call.
+    Answer(HostReply),
+    /// Unloads a realm that is no longer used.
     Forget(Realm),
-    /// The runs in progress have this much more time. It comes before an `Answer`.
+    /// Extends the timeouts of the runs in progress. It precedes an `Answer`.
     Extend(Duration),
 }
 
-/// From a worker.
+/// A message from a worker to the board.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Report {
-    /// It is confined and waits for orders. Nothing comes before this.
+    /// The worker is sandboxed and waits for orders. No frame precedes this.
     Ready,
-    /// It cannot be confined here, for this reason, and has ended.
+    /// The worker cannot be sandboxed here, for this reason, and has exited.
     Unfit(String),
-    /// A run wants something, and waits for it.
+    /// A run makes a call and waits for the reply.
     Ask {
-        /// The run.
+        /// The id of the run.
         run: RunId,
-        /// What it wants.
-        asked: Asked,
+        /// The call.
+        asked: HostCall,
     },
     /// A run has printed a line.
     Line {
-        /// The run.
+        /// The id of the run.
         run: RunId,
-        /// The line.
+        /// The printed line.
         text: String,
     },
     /// A run has ended.
     Done {
-        /// The run.
+        /// The id of the run.
         run: RunId,
-        /// Its result.
+        /// The run's result.
         result: Result<String, Fault>,
     },
-    /// It tried the forbidden system call of this number, and exits.
+    /// The worker attempted the forbidden system call with this number, and exits.
     Forbidden(u32),
 }
 
-/// Bytes that are no frame: the other side is to blame, or broken.
+/// The bytes are not a valid frame: the other side is malicious or broken.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("a frame between board and worker is damaged")]
 pub struct Damaged;
 
-/// A frame's bytes, its length first.
+/// Encodes a frame, including its length prefix.
 ///
 /// # Errors
-/// [`Damaged`] when it would be longer than a frame may be.
+/// [`Damaged`] if the frame would be too long.
 pub fn encode(value: &impl Serialize) -> Result<Vec<u8>, Damaged> {
     let mut bytes = vec![0; 4];
     bytes = postcard::to_extend(value, bytes).map_err(|_| Damaged)?;
@@ -131,16 +132,16 @@ pub fn encode_forbidden(number: u32, buffer: &mut [u8; 16]) -> &[u8] {
     &buffer[..4 + length]
 }
 
-/// The length that a frame's first bytes name.
+/// Parses a frame's length prefix.
 ///
 /// # Errors
-/// [`Damaged`] when no frame is so long.
+/// [`Damaged`] if the length exceeds the limit.
 pub fn length(head: [u8; 4]) -> Result<usize, Damaged> {
     let length = u32::from_be_bytes(head) as usize;
     (length <= FRAME_BYTES_MAX).then_some(length).ok_or(Damaged)
 }
 
-/// Reads a frame without its length.
+/// Decodes a frame without its length prefix.
 ///
 /// # Errors
 /// [`Damaged`].
@@ -157,7 +158,7 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn frames_are_read_back() {
+    fn frames_round_trip() {
         let order = Order::Run {
             run: RunId(7),
             realm: Realm("wake".into()),

@@ -1,11 +1,12 @@
-//! JavaScript that owners bring: jobs, what runs them, and what a job asks of its board.
+//! The interface for running the owner's JavaScript: jobs, engines, and calls from a job to its
+//! board.
 //!
-//! An [`Engine`] runs a [`Job`] apart from the board's own process. All that the code can reach is
-//! the [`Host`] that comes with the job: it carries out what the code asks, with the rights of that
-//! run and no others. An engine promises to end a job soon after its time, whatever its code does.
+//! An [`Engine`] runs a [`Job`] outside the board's own process. The code can reach only the
+//! [`Host`] that comes with the job, which executes its calls with the permissions of that run and
+//! no others. An engine must terminate a job soon after its timeout, whatever the code does.
 //!
-//! `runtime/worker` is the engine of a board. [`frame`] is what it and its processes tell each
-//! other.
+//! `runtime/worker` is the engine of a board. [`frame`] defines the messages between it and its
+//! worker processes.
 
 pub mod frame;
 pub mod queue;
@@ -17,84 +18,85 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-/// Names the code of a job. An engine keeps what it has compiled, and its top-level variables,
-/// for as long as it pleases; whatever has another name has neither.
+/// Identifies the code of a job. An engine may cache the compiled code and its top-level variables
+/// for any length of time. Different realms share neither.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Realm(pub String);
 
-/// A run of some code.
+/// A request to run some code.
 #[derive(Clone, Debug)]
 pub struct Job {
-    /// What the code is compiled under; none: it is compiled for this job alone.
+    /// The realm in which the code is compiled. With `None` it is compiled for this job alone.
     pub realm: Option<Realm>,
-    /// JavaScript.
+    /// The JavaScript source.
     pub code: Arc<str>,
-    /// The function of the code that is called with `params` and `event`; none: the answer is the
-    /// value of its last statement, which sees both as variables.
+    /// The function that is called with `params` and `event`. With `None` the result is the value
+    /// of the code's last statement, which sees both as variables.
     pub function: Option<Arc<str>>,
-    /// JSON.
+    /// The parameters, as JSON.
     pub params: String,
-    /// JSON: why it runs.
+    /// The event that caused the run, as JSON.
     pub event: String,
-    /// JSON: this board, as the code sees it in `ring.me`.
+    /// This board as JSON, which the code sees as `ring.me`.
     pub me: Arc<str>,
-    /// It is ended after this, not counting the waits that [`Host::pause_limit`] exempts.
+    /// The job's timeout, not counting the waits that [`Host::pause_limit`] exempts.
     pub time_max: Duration,
-    /// The run that waits for this one on the same board. An engine that is full has room for it.
+    /// The parent run on the same board, which waits for this one. Even a full engine accepts such
+    /// a nested job.
     pub within: Option<RunId>,
 }
 
-/// Names a run for as long as it lasts.
+/// Identifies a run while it is in progress.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct RunId(pub u64);
 
-/// What a job came to, and what it cost.
+/// The result of a job and its cost.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Ran {
-    /// JSON. Of `undefined`: null.
+pub struct JobResult {
+    /// The result as JSON. `undefined` becomes null.
     pub result: Result<String, Fault>,
-    /// Processor time.
+    /// The CPU time used.
     pub cpu: Duration,
 }
 
-/// Why a job has no result.
+/// The reason why a job has no result.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
 pub enum Fault {
-    /// Nothing could run it: the environment.
+    /// No engine could run the job; the environment is at fault.
     #[error("{0}")]
     Engine(String),
-    /// It is not JavaScript, or has no such function: its author.
+    /// The code is not valid JavaScript, or lacks the function; its author is at fault.
     #[error("{reason}")]
     Compile {
-        /// What is wrong.
+        /// The error message.
         reason: String,
-        /// Counted from 1.
+        /// The line, counted from 1.
         line: Option<u32>,
     },
-    /// It threw: its author, or whoever called it.
+    /// The code threw an exception; its author or its caller is at fault.
     #[error("{reason}")]
     Thrown {
-        /// What it threw, as text.
+        /// The thrown value, as text.
         reason: String,
-        /// Where, counted from 1.
+        /// The line, counted from 1.
         line: Option<u32>,
-        /// An error with a code that it did not catch, as the host's are: JSON of JSON-RPC's error
-        /// object.
+        /// For an uncaught error with a code, such as the host's: the JSON-RPC error object as
+        /// JSON.
         error: Option<String>,
     },
-    /// Its time was up.
+    /// The job timed out.
     #[error("it was ended after {} ms, its time", .0.as_millis())]
     Late(Duration),
-    /// It wanted more memory, or nested calls deeper, than it may.
+    /// The job exceeded its memory limit or the limit on nested calls.
     #[error("{0}")]
     Room(String),
-    /// Its process died, or had to be killed. What it had asked for before was done.
+    /// The worker process died or had to be killed. The job's earlier calls have taken effect.
     #[error("{0}")]
     Crashed(String),
-    /// As many jobs wait as may.
+    /// The queue of waiting jobs is full.
     #[error("too many scripts are waiting to run; try again")]
     Busy,
-    /// It reached the limit from [`Host::pause_limit`].
+    /// The job reached the limit from [`Host::pause_limit`].
     #[error(
         "it was ended after {} ms, the most that it may take with its waits for devices; see that \
          they are on, or ask fewer of them in one run",
@@ -103,40 +105,40 @@ pub enum Fault {
     Waited(Duration),
 }
 
-/// What a job asks of its board: a call of JSON-RPC, or a word of the host's own.
+/// A call from a job to its board: a JSON-RPC method, or a command of the host itself.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Asked {
-    /// The method.
+pub struct HostCall {
+    /// The method's name.
     pub method: String,
-    /// JSON; none: none.
+    /// The parameters as JSON, if any.
     pub params: Option<String>,
-    /// As in a request's `dest`.
+    /// The destination, like `dest` in a JSON-RPC request.
     pub dest: Option<String>,
-    /// As in a request.
+    /// The quorum, like `quorum` in a JSON-RPC request.
     pub quorum: Option<u32>,
 }
 
-/// The answer: JSON of the result, or of JSON-RPC's error object.
-pub type Answered = Result<String, String>;
+/// The reply to a [`HostCall`]: the JSON of the result, or of the JSON-RPC error object.
+pub type HostReply = Result<String, String>;
 
-/// The future of a trait that is an object.
-pub type Later<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
+/// A boxed future, for traits that are used as `dyn`.
+pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
-/// Carries out what one job asks for.
+/// Executes the calls of one job.
 pub trait Host: Send + Sync {
-    /// Does it. The job waits meanwhile. `run` is the run that asks.
-    fn ask(&self, run: RunId, asked: Asked) -> Later<'_, Answered>;
+    /// Executes a call made by `run`. The job waits for the reply.
+    fn ask(&self, run: RunId, call: HostCall) -> BoxFuture<'_, HostReply>;
 
-    /// The code has printed a line.
+    /// Receives a line that the code has printed.
     fn print(&self, line: String);
 
-    /// Whether the wait for this answer is left out of the job's time, as that for a device is.
-    /// Returns how long the job may then last in all.
-    fn pause_limit(&self, _asked: &Asked) -> Option<Duration> {
+    /// Whether the wait for this call is excluded from the job's timeout, as for a device. If so,
+    /// returns the job's maximum total duration.
+    fn pause_limit(&self, _call: &HostCall) -> Option<Duration> {
         None
     }
 
-    /// Who the job is charged to while it waits for the engine.
+    /// The source that the job is charged to while it waits for the engine.
     fn source(&self) -> queue::Source {
         queue::Source::BOARD
     }
@@ -147,45 +149,55 @@ pub fn line_bytes(line: &str) -> usize {
     line.len().max(32)
 }
 
-/// Runs jobs.
+/// Runs JavaScript jobs.
 pub trait Engine: Send + Sync {
-    /// Runs a job to its end.
-    fn run(&self, job: Job, host: Arc<dyn Host>) -> Later<'static, Ran>;
+    /// Runs a job to completion.
+    fn run(&self, job: Job, host: Arc<dyn Host>) -> BoxFuture<'static, JobResult>;
 
-    /// Compiles a job's code and looks for its function, as [`run`](Engine::run) would, but does
-    /// not call it. The result is null. By default nothing is found wrong.
-    fn check(&self, _job: Job, _host: Arc<dyn Host>) -> Later<'static, Ran> {
+    /// Compiles a job's code and looks up its function, as [`run`](Engine::run) would, but does not
+    /// call it. The result is null. The default implementation accepts any code.
+    fn check(&self, _job: Job, _host: Arc<dyn Host>) -> BoxFuture<'static, JobResult> {
         let result = Ok("null".to_owned());
         let cpu = Duration::ZERO;
-        Box::pin(async move { Ran { result, cpu } })
+        Box::pin(async move { JobResult { result, cpu } })
     }
 
     /// Makes `Date` follow this POSIX rule in jobs that begin from now on; `None` is the system's
     /// zone.
     fn set_zone(&self, _rule: Option<&Arc<str>>) {}
 
-    /// Why the last job could not be run although scripts are on.
+    /// The reason why the last job could not be run although scripts are enabled.
     fn trouble(&self) -> Option<String> {
         None
     }
 }
 
-/// Runs nothing, for the reason that it was given.
+/// An engine that refuses every job with the given reason.
 #[derive(Clone, Debug)]
 pub struct Off(pub String);
 
 impl Engine for Off {
-    fn check(&self, job: Job, host: Arc<dyn Host>) -> Later<'static, Ran> {
+    fn check(&self, job: Job, host: Arc<dyn Host>) -> BoxFuture<'static, JobResult> {
         self.run(job, host)
     }
 
-    fn run(&self, _: Job, _: Arc<dyn Host>) -> Later<'static, Ran> {
+    fn run(&self, _: Job, _: Arc<dyn Host>) -> BoxFuture<'static, JobResult> {
         let result = Err(Fault::Engine(self.0.clone()));
         Box::pin(async move {
-            Ran {
+            JobResult {
                 result,
                 cpu: Duration::ZERO,
             }
         })
     }
 }
+
+// Released names, kept for programs that use them.
+#[doc(hidden)]
+pub use self::BoxFuture as Later;
+#[doc(hidden)]
+pub use self::HostCall as Asked;
+#[doc(hidden)]
+pub use self::HostReply as Answered;
+#[doc(hidden)]
+pub use self::JobResult as Ran;

@@ -7,11 +7,11 @@
 use std::collections::VecDeque;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
-/// The bytes of one place in a queue. An entry takes at least one place, so a capacity bounds both
+/// The bytes of one slot in a queue. An entry takes at least one slot, so a capacity bounds both
 /// the number of entries and their bytes.
-pub const PLACE_BYTES: usize = 128 * 1_024;
+pub const SLOT_BYTES: usize = 128 * 1_024;
 
-/// Who a run is charged to: a client, a timer, a trigger or an event.
+/// The party that a run is charged to: a client, a timer, a trigger or an event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Source {
     /// False for a client without credentials, and for all that it causes.
@@ -38,10 +38,10 @@ impl Source {
     }
 }
 
-/// See the module.
+/// A queue that serves its sources in turn and sheds entries of the heaviest one.
 #[derive(Debug)]
 pub struct Queue<T> {
-    /// None is empty. The one that was served longest ago is first.
+    /// One non-empty lane per source, the least recently served first.
     lanes: VecDeque<Lane<T>>,
     /// The source that was served last. It also yields to sources that have arrived since.
     last: Option<Source>,
@@ -50,7 +50,7 @@ pub struct Queue<T> {
 #[derive(Debug)]
 struct Lane<T> {
     source: Source,
-    /// With the bytes that each is charged.
+    /// The entries, each with the bytes that it is charged.
     entries: VecDeque<(T, usize)>,
 }
 
@@ -73,21 +73,21 @@ impl<T> Queue<T> {
 
     /// Adds an entry that holds `bytes` of memory, after the others of its source.
     pub fn push(&mut self, source: Source, bytes: usize, entry: T) {
-        let entry = (entry, bytes.max(PLACE_BYTES));
+        let entry = (entry, bytes.max(SLOT_BYTES));
         self.lane(source).entries.push_back(entry);
     }
 
     /// Puts an entry back, before the others of its source.
     pub fn push_front(&mut self, source: Source, bytes: usize, entry: T) {
-        let entry = (entry, bytes.max(PLACE_BYTES));
+        let entry = (entry, bytes.max(SLOT_BYTES));
         self.lane(source).entries.push_front(entry);
     }
 
     /// Takes the first entry that is ready, of the source whose turn it is.
     pub fn pop(&mut self, is_ready: impl Fn(Source, &T) -> bool) -> Option<T> {
-        let (lane, place) = self.next(is_ready)?;
+        let (lane, position) = self.next_ready(is_ready)?;
         let mut lane = self.lanes.remove(lane)?;
-        let (entry, _) = lane.entries.remove(place)?;
+        let (entry, _) = lane.entries.remove(position)?;
         self.last = Some(lane.source);
         if !lane.entries.is_empty() {
             self.lanes.push_back(lane);
@@ -97,21 +97,21 @@ impl<T> Queue<T> {
 
     /// The entry whose turn it is, if all are ready.
     pub fn peek(&self) -> Option<&T> {
-        let (lane, place) = self.next(|_, _| true)?;
-        Some(&self.lanes[lane].entries[place].0)
+        let (lane, position) = self.next_ready(|_, _| true)?;
+        Some(&self.lanes[lane].entries[position].0)
     }
 
-    /// Takes entries out until the rest fits into `places`: first those that nobody waits for any
-    /// more, then the newest of the heaviest source.
-    pub fn shed(&mut self, places: usize, is_abandoned: impl Fn(&T) -> bool) -> Vec<T> {
+    /// Removes entries until the rest fits into `slots`: first abandoned ones, then the newest of
+    /// the heaviest source.
+    pub fn shed(&mut self, slots: usize, is_abandoned: impl Fn(&T) -> bool) -> Vec<T> {
         let mut shed = Vec::new();
-        while self.lanes.iter().map(Lane::bytes).sum::<usize>() > places * PLACE_BYTES {
-            let abandoned = self.next(|_, entry| is_abandoned(entry));
-            let Some((lane, place)) = abandoned.or_else(|| self.newest_of_heaviest()) else {
+        while self.lanes.iter().map(Lane::bytes).sum::<usize>() > slots * SLOT_BYTES {
+            let abandoned = self.next_ready(|_, entry| is_abandoned(entry));
+            let Some((lane, position)) = abandoned.or_else(|| self.newest_of_heaviest()) else {
                 break;
             };
             let entries = &mut self.lanes[lane].entries;
-            shed.extend(entries.remove(place).map(|(entry, _)| entry));
+            shed.extend(entries.remove(position).map(|(entry, _)| entry));
             self.lanes.retain(|lane| !lane.entries.is_empty());
         }
         shed
@@ -129,15 +129,15 @@ impl<T> Queue<T> {
         Some((index, lane.entries.len().checked_sub(1)?))
     }
 
-    /// The lane and the place in it of the next entry that is ready.
-    fn next(&self, is_ready: impl Fn(Source, &T) -> bool) -> Option<(usize, usize)> {
+    /// Returns the lane of the next ready entry and its position in that lane.
+    fn next_ready(&self, is_ready: impl Fn(Source, &T) -> bool) -> Option<(usize, usize)> {
         let find = |was_last: bool| {
             let lanes = self.lanes.iter().enumerate();
             let mut lanes = lanes.filter(|(_, lane)| (Some(lane.source) == self.last) == was_last);
             lanes.find_map(|(index, lane)| {
                 let mut entries = lane.entries.iter();
-                let place = entries.position(|(entry, _)| is_ready(lane.source, entry))?;
-                Some((index, place))
+                let position = entries.position(|(entry, _)| is_ready(lane.source, entry))?;
+                Some((index, position))
             })
         };
         find(false).or_else(|| find(true))
@@ -192,7 +192,7 @@ mod tests {
     #[test]
     fn the_heaviest_source_in_bytes_loses_its_newest_entry() {
         let mut queue = Queue::default();
-        (0..2).for_each(|n| queue.push(Source::new(false, "large"), 3 * PLACE_BYTES, n));
+        (0..2).for_each(|n| queue.push(Source::new(false, "large"), 3 * SLOT_BYTES, n));
         (10..13).for_each(|n| queue.push(Source::new(false, "small"), 10, n));
         assert_eq!(queue.shed(8, |_| false), [1]);
         assert_eq!(queue.shed(5, |n| *n == 11), [11]);

@@ -1,19 +1,20 @@
 //! The X.509 certificate of a board: self-signed by its identity key, so that the SHA-256 of the
 //! certificate's public key is the board's id.
 //!
-//! Nothing in it is believed by who pins the id; names and dates are there for browsers. Boards
-//! have no clock that could be trusted, and a certificate that expires needs an owner who looks:
-//! it is valid from 1970 until 9999-12-31, which stands for "no end" (RFC 5280 §4.1.2.5).
+//! A client that pins the id relies on nothing else in the certificate; the names and dates are for
+//! browsers. Boards have no reliable clock, and an expiring certificate would need the owner's
+//! attention. It is therefore valid from 1970 until 9999-12-31, which means "no expiry" (RFC 5280
+//! §4.1.2.5).
 //!
-//! Only what is written here is read here ([`fits`]); it is no X.509 parser. Source: RFC 5280,
-//! RFC 5480, RFC 5758 §3.2, X.690.
+//! This is not a general X.509 parser: [`fits`] reads only certificates that this module wrote.
+//! Source: RFC 5280, RFC 5480, RFC 5758 §3.2, X.690.
 
 use std::collections::BTreeSet;
 
 use super::identity::{self, Signer};
 use roundel_base::endpoint::IpAddr;
 
-/// Bytes of a serial number.
+/// The length of a serial number.
 pub const SERIAL_BYTES: usize = 16;
 
 const INTEGER: u8 = 0x02;
@@ -47,19 +48,19 @@ const EXTENDED_KEY_USAGE: [u8; 3] = [0x55, 0x1d, 0x25];
 /// serverAuth, 1.3.6.1.5.5.7.3.1.
 const SERVER_AUTH: [u8; 8] = [0x2b, 0x06, 0x01, 0x05, 0x05, 0x07, 0x03, 0x01];
 
-/// Who a certificate is for.
+/// The names for which a certificate is issued.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Subject {
-    /// What people call the board; at most 64 characters (RFC 5280, ub-common-name).
+    /// The board's display name; at most 64 characters (RFC 5280, ub-common-name).
     pub name: String,
-    /// DNS names it answers to.
+    /// The board's DNS names.
     pub hosts: BTreeSet<String>,
-    /// Addresses it answers at.
+    /// The board's IP addresses.
     pub addresses: BTreeSet<IpAddr>,
 }
 
-/// The DER of a certificate that `signer` gives itself. `serial` must be fresh: browsers refuse two
-/// certificates of one issuer that share it.
+/// Returns a self-signed certificate for `signer` in DER. `serial` must be fresh, because browsers
+/// refuse two certificates with the same issuer and serial.
 pub fn make(signer: &dyn Signer, subject: &Subject, serial: [u8; SERIAL_BYTES]) -> Vec<u8> {
     let body = body(signer, subject, &serial);
     let mut signature = vec![0];
@@ -68,7 +69,7 @@ pub fn make(signer: &dyn Signer, subject: &Subject, serial: [u8; SERIAL_BYTES]) 
     der(SEQUENCE, &parts.concat())
 }
 
-/// The certificate is one that [`make`] made of this key and subject.
+/// Returns whether [`make`] created this certificate for this key and subject.
 pub fn fits(certificate: &[u8], signer: &dyn Signer, subject: &Subject) -> bool {
     read(certificate).is_some_and(|(serial, signed, signature)| {
         signed == body(signer, subject, &serial)
@@ -76,36 +77,36 @@ pub fn fits(certificate: &[u8], signer: &dyn Signer, subject: &Subject) -> bool 
     })
 }
 
-/// Serial, signed part and signature.
+/// Splits a certificate into its serial number, signed part and signature.
 fn read(certificate: &[u8]) -> Option<([u8; SERIAL_BYTES], &[u8], &[u8])> {
-    let (inner, rest) = take(certificate, SEQUENCE)?;
-    let (body, after) = take(inner, SEQUENCE)?;
+    let (inner, rest) = split_element(certificate, SEQUENCE)?;
+    let (body, after) = split_element(inner, SEQUENCE)?;
     let signed = &inner[..inner.len() - after.len()];
     let after_algorithm = after.strip_prefix(&algorithm()[..])?;
-    let (signature, end) = take(after_algorithm, BIT_STRING)?;
+    let (signature, end) = split_element(after_algorithm, BIT_STRING)?;
     let signature = signature.strip_prefix(&[0])?;
-    let (_, after_version) = take(body, VERSION)?;
-    let (serial, _) = take(after_version, INTEGER)?;
+    let (_, after_version) = split_element(body, VERSION)?;
+    let (serial, _) = split_element(after_version, INTEGER)?;
     let whole = rest.is_empty() && end.is_empty();
     whole.then_some((serial.try_into().ok()?, signed, signature))
 }
 
-/// TBSCertificate.
+/// Encodes the TBSCertificate.
 fn body(signer: &dyn Signer, subject: &Subject, serial: &[u8; SERIAL_BYTES]) -> Vec<u8> {
     let mut serial = *serial;
-    // Positive, and of the same length whatever was drawn.
+    // Make the serial positive and of fixed length, whatever its random bytes.
     serial[0] = serial[0] & 0x3f | 0x40;
     let attribute = |kind: &[u8], text: &str| {
         let pair = [der(OBJECT, kind), der(UTF8, text.as_bytes())].concat();
         der(SET, &der(SEQUENCE, &pair))
     };
     let name: String = subject.name.chars().take(64).collect();
-    let whom = [
+    let distinguished_name = [
         attribute(&ORGANIZATION, "roundel"),
         attribute(&UNIT, &signer.id().short()),
         attribute(&COMMON_NAME, &name),
     ];
-    let whom = der(SEQUENCE, &whom.concat());
+    let distinguished_name = der(SEQUENCE, &distinguished_name.concat());
     let validity = [
         der(UTC_TIME, b"700101000000Z"),
         der(GENERALIZED_TIME, b"99991231235959Z"),
@@ -114,9 +115,9 @@ fn body(signer: &dyn Signer, subject: &Subject, serial: &[u8; SERIAL_BYTES]) -> 
         der(VERSION, &der(INTEGER, &[2])),
         der(INTEGER, &serial),
         algorithm(),
-        whom.clone(),
+        distinguished_name.clone(),
         der(SEQUENCE, &validity.concat()),
-        whom,
+        distinguished_name,
         signer.public_key().to_vec(),
         der(EXTENSIONS, &der(SEQUENCE, &extensions(subject))),
     ];
@@ -156,7 +157,7 @@ fn algorithm() -> Vec<u8> {
     der(SEQUENCE, &der(OBJECT, &ECDSA_SHA256))
 }
 
-/// Tag, length and content, of at most 64 KiB.
+/// Encodes a DER element with content of at most 64 KiB.
 fn der(tag: u8, content: &[u8]) -> Vec<u8> {
     let length = u16::try_from(content.len()).expect("names and addresses are few and short");
     let [high, low] = length.to_be_bytes();
@@ -169,8 +170,8 @@ fn der(tag: u8, content: &[u8]) -> Vec<u8> {
     bytes
 }
 
-/// The content of the element at the start, and what follows it.
-fn take(bytes: &[u8], tag: u8) -> Option<(&[u8], &[u8])> {
+/// Splits off the first DER element. Returns its content and the remaining bytes.
+fn split_element(bytes: &[u8], tag: u8) -> Option<(&[u8], &[u8])> {
     let (length, rest) = match *bytes {
         [found, ..] if found != tag => return None,
         [_, length @ 0..=0x7f, ref rest @ ..] => (usize::from(length), rest),

@@ -1,9 +1,9 @@
 //! Authenticated encryption of one direction of an ordered stream: AES-256-GCM (NIST SP 800-38D) or
 //! ChaCha20-Poly1305 (RFC 8439).
 //!
-//! The nonce is the number of the message in the stream and is not transmitted, as in TLS 1.3
-//! (RFC 8446 §5.3). A message that is replayed, dropped or reordered therefore fails its tag. Both
-//! ends replace the key after [`KEY_USE_BYTES_MAX`], without a message to say so.
+//! The nonce is the number of the message in the stream and is not transmitted, as in TLS 1.3 (RFC
+//! 8446 §5.3). A message that is replayed, dropped or reordered therefore fails verification. Both
+//! ends replace the key after `KEY_USE_BYTES_MAX` bytes, without signalling it.
 
 use ring::aead::{self, Aad, LessSafeKey, Nonce, UnboundKey};
 use zeroize::Zeroizing;

@@ -1,8 +1,9 @@
-//! Hexadecimal text of keys, tags and key ids; lower case out, either case in.
+//! Hexadecimal encoding of keys, tags and key ids. Output is lower case; input may be either case.
 
-/// What is no digit.
+/// Marks a byte that is not a hex digit.
 const NONE: u8 = 0xff;
-/// The value of each digit: credentials of every call are read and written here.
+/// The value of each digit. A table is used because the credentials of every call pass through
+/// here.
 const VALUES: [u8; 256] = {
     let mut values = [NONE; 256];
     let mut value = 0;
@@ -16,7 +17,7 @@ const VALUES: [u8; 256] = {
 };
 const DIGITS: &[u8; 16] = b"0123456789abcdef";
 
-/// Two digits a byte.
+/// Encodes bytes as two digits each.
 pub fn encode(bytes: &[u8]) -> String {
     let mut digits = vec![0; 2 * bytes.len()];
     for (pair, byte) in digits.chunks_exact_mut(2).zip(bytes) {
@@ -26,7 +27,7 @@ pub fn encode(bytes: &[u8]) -> String {
     String::from_utf8(digits).expect("digits are ASCII")
 }
 
-/// Exactly `N` bytes, or none.
+/// Decodes exactly `N` bytes. Returns `None` for any other length or an invalid digit.
 pub fn decode<const N: usize>(text: &str) -> Option<[u8; N]> {
     let digits = text.as_bytes();
     if digits.len() != 2 * N {
@@ -43,7 +44,7 @@ pub fn decode<const N: usize>(text: &str) -> Option<[u8; N]> {
     (wrong == 0).then_some(bytes)
 }
 
-/// As many bytes as there are, or none.
+/// Decodes any number of bytes. Returns `None` for an odd length or an invalid digit.
 pub fn decode_all(text: &str) -> Option<Vec<u8>> {
     let (pairs, rest) = text.as_bytes().as_chunks::<2>();
     let byte = |pair: &[u8; 2]| {
@@ -58,7 +59,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn text_is_read_back_and_anything_else_is_refused() {
+    fn round_trips_and_refuses_invalid_text() {
         assert_eq!(encode(&[0, 0x9f, 255]), "009fff");
         assert_eq!(decode("009Fff"), Some([0, 0x9f, 255]));
         for wrong in ["", "009ff", "009fff0", "00 9ff", "é9ff"] {

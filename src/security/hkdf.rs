@@ -1,4 +1,4 @@
-//! HKDF-SHA256 (RFC 5869): session and purpose keys from a secret.
+//! HKDF-SHA256 (RFC 5869), which derives session keys and single-purpose keys from a secret.
 
 use ring::hkdf::{HKDF_SHA256, KeyType, Salt};
 
@@ -10,9 +10,10 @@ impl KeyType for Length {
     }
 }
 
-/// Extracts from `secret` with `salt` and expands with `info` (its parts, one after the other).
+/// Derives 32 bytes: extracts from `secret` with `salt`, and expands with the concatenated parts of
+/// `info`.
 ///
-/// Parts of `info` that vary in length need a length prefix by their caller.
+/// The caller must prefix variable-length parts of `info` with their length.
 pub fn derive(secret: &[u8], salt: &[u8], info: &[&[u8]]) -> [u8; 32] {
     let mut out = [0; 32];
     expand(secret, salt, info, &mut out);
@@ -69,7 +70,7 @@ mod tests {
     }
 
     #[test]
-    fn info_in_parts_is_info_whole() {
+    fn info_parts_are_concatenated() {
         assert_eq!(
             derive(b"secret", b"salt", &[b"ab", b"c"]),
             derive(b"secret", b"salt", &[b"abc"])

@@ -1,30 +1,30 @@
 //! HMAC-SHA256 (RFC 2104) over messages given in parts, with tags compared in constant time.
 //!
-//! A [`MacKey`] holds the two hash states of its key, so that it is made once a session and a tag
-//! costs the message's blocks and two more.
+//! A [`MacKey`] holds the two precomputed hash states of its key. It is created once per session,
+//! and a tag then costs the message's blocks plus two.
 
 use hmac::{Hmac, KeyInit, Mac};
 use sha2::Sha256;
 use subtle::ConstantTimeEq;
 
-/// Bytes of a tag; it is never truncated.
+/// The length of a tag, which is never truncated.
 pub const TAG_BYTES: usize = 32;
 
-/// A tag.
+/// An HMAC-SHA256 authentication tag.
 pub type Tag = [u8; TAG_BYTES];
 
-/// A key made ready for use. It is not printed.
+/// A precomputed HMAC key. `Debug` does not print it.
 #[derive(Clone)]
 pub struct MacKey(Hmac<Sha256>);
 
 impl MacKey {
-    /// Makes a key of any length ready; 32 random bytes are meant.
+    /// Prepares a key. Any length works, but it should be 32 random bytes.
     pub fn new(secret: &[u8]) -> Self {
         MacKey(Hmac::new_from_slice(secret).expect("HMAC takes keys of any length"))
     }
 
-    /// The tag of the parts, one after the other. Parts of variable length need a length prefix
-    /// by their caller.
+    /// Returns the tag of the concatenated parts. The caller must prefix variable-length parts with
+    /// their length.
     pub fn tag(&self, parts: &[&[u8]]) -> Tag {
         let mut context = self.0.clone();
         for part in parts {
@@ -33,7 +33,7 @@ impl MacKey {
         context.finalize().into_bytes().into()
     }
 
-    /// The tag is that of the parts. Takes the same time wherever it differs.
+    /// Verifies the tag of the parts in constant time.
     pub fn verify(&self, parts: &[&[u8]], tag: &[u8]) -> bool {
         equal(&self.tag(parts), tag)
     }
@@ -45,7 +45,7 @@ impl std::fmt::Debug for MacKey {
     }
 }
 
-/// Both are the same bytes; the time it takes depends on the lengths alone.
+/// Compares two byte strings in a time that depends only on their lengths.
 pub fn equal(a: &[u8], b: &[u8]) -> bool {
     a.ct_eq(b).into()
 }

@@ -1,7 +1,7 @@
 //! A board's identity: an ECDSA P-256 key pair and the id derived from it.
 //!
-//! The private key never leaves this type but as the PKCS#8 document the runtime keeps on flash.
-//! Signatures are ASN.1 DER over SHA-256 (FIPS 186-4); public keys travel as the DER
+//! The private key is exported only as the PKCS#8 document that the runtime stores on disk.
+//! Signatures are ASN.1 DER over SHA-256 (FIPS 186-4). Public keys are sent as the DER
 //! SubjectPublicKeyInfo (RFC 5480), whose SHA-256 is the board's id.
 
 use ring::rand::SystemRandom;
@@ -17,22 +17,22 @@ const SPKI_PREFIX: [u8; 26] = [
 /// Bytes of an uncompressed P-256 point: 0x04 ‖ x ‖ y.
 const POINT_BYTES: usize = 65;
 
-/// Why an identity cannot be used.
+/// The reason why an identity cannot be created or loaded.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum IdentityError {
     /// The document is not a P-256 key in PKCS#8; the file was damaged or replaced.
     #[error("not a P-256 private key in PKCS#8 form ({0})")]
     BadKey(String),
-    /// The system gave no random bytes.
+    /// The system's random source failed.
     #[error("the system's random source failed")]
     NoEntropy,
 }
 
-/// Signs for one board.
+/// Signs messages with a board's identity key.
 pub trait Signer: Send {
-    /// The board's id: SHA-256 of [`Signer::public_key`].
+    /// Returns the board's id: the SHA-256 of [`Signer::public_key`].
     fn id(&self) -> Id;
-    /// DER SubjectPublicKeyInfo, 91 bytes.
+    /// Returns the DER SubjectPublicKeyInfo, 91 bytes.
     fn public_key(&self) -> &[u8];
     /// Signs `message`; ASN.1 DER, at most 72 bytes.
     fn sign(&self, message: &[u8]) -> Vec<u8>;
@@ -47,7 +47,7 @@ pub struct Identity {
 }
 
 impl Identity {
-    /// Draws a new key pair and returns its PKCS#8 document, to be kept with mode 0600.
+    /// Generates a key pair and returns its PKCS#8 document, which must be stored with mode 0600.
     ///
     /// # Errors
     /// [`IdentityError::NoEntropy`].
@@ -102,7 +102,8 @@ impl Signer for Identity {
     }
 }
 
-/// Checks `signature` over `message` against a DER SubjectPublicKeyInfo; false for anything wrong.
+/// Verifies `signature` over `message` against a DER SubjectPublicKeyInfo. Returns false for any
+/// invalid input.
 pub fn verify(public_key: &[u8], message: &[u8], signature: &[u8]) -> bool {
     match public_key.strip_prefix(&SPKI_PREFIX[..]) {
         Some(point) if point.len() == POINT_BYTES => {

@@ -1,10 +1,11 @@
-//! The key of a cluster: what every board of it holds and nobody else, and the ring of its epochs.
+//! The cluster key, which is the secret shared by all boards of a ring, and the keyring of its
+//! epochs.
 //!
-//! A [`ClusterKey`] is 32 random bytes and the number of its epoch; its [`Kid`] names it in the
-//! open. A [`Keyring`] holds the key that is signed with (`current`), the one before it, which
-//! boards that have been away still hold, and the next one while a rotation is under way. Keys are
-//! wiped when dropped, compared in constant time and never printed; they leave only as the text of
-//! a `cluster.key` file. Nothing here draws random bytes.
+//! A [`ClusterKey`] is 32 random bytes and an epoch number; its [`Kid`] identifies it publicly. A
+//! [`Keyring`] holds the signing key (`current`), the previous key, which boards that were offline
+//! still use, and the next key during a rotation. Keys are wiped when dropped, compared in constant
+//! time and never printed. They are exported only as the text of a `cluster.key` file. This module
+//! generates no random bytes.
 
 use std::fmt;
 
@@ -14,16 +15,16 @@ use zeroize::Zeroize;
 
 use super::{hex, hmac};
 
-/// Bytes of a key.
+/// The length of a cluster key.
 pub const KEY_BYTES: usize = 32;
-/// First word of the line that a `cluster.key` file consists of.
+/// The first word of the key line in a `cluster.key` file.
 pub const KEY_MARK: &str = "roundel-key-1";
 
-/// Names a key: the first 8 bytes of SHA-256("kid" ‖ key). Tells nothing about the key.
+/// A key id: the first 8 bytes of SHA-256("kid" ‖ key). It reveals nothing about the key.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Kid(pub [u8; 8]);
 
-/// A cluster's key of one epoch.
+/// The cluster key of one epoch.
 #[derive(Clone)]
 pub struct ClusterKey {
     epoch: u32,
@@ -34,36 +35,36 @@ pub struct ClusterKey {
 /// The keys a board holds.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Keyring {
-    /// What `current` replaced; accepted still.
+    /// The key that `current` replaced; still accepted.
     pub previous: Option<ClusterKey>,
-    /// What this board signs with.
+    /// The key that this board signs with.
     pub current: ClusterKey,
-    /// What will replace `current`; accepted already.
+    /// The key that will replace `current`; already accepted.
     pub next: Option<ClusterKey>,
 }
 
-/// Why text is not a key; whoever wrote the file is to blame.
+/// The reason why a key file is invalid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum KeyError {
-    /// No line but comments and blank ones.
+    /// The file has only comments and blank lines.
     #[error("it holds no key; expected one line '{KEY_MARK} <epoch> <64 hex digits>'")]
     Empty,
-    /// The line has another form.
+    /// A line is malformed.
     #[error("line {line} is not '{KEY_MARK} <epoch> <64 hex digits>'")]
     Form {
-        /// Counted from 1.
+        /// The line number, counted from 1.
         line: usize,
     },
-    /// A second key follows.
+    /// The file has a second key.
     #[error("line {line} is a second key; a file holds one")]
     Second {
-        /// Counted from 1.
+        /// The line number, counted from 1.
         line: usize,
     },
 }
 
 impl ClusterKey {
-    /// A key of these bytes, which are to be random.
+    /// Creates a key from `secret`, which must be random.
     pub fn new(epoch: u32, secret: [u8; KEY_BYTES]) -> Self {
         let digest: [u8; 32] = Sha256::new()
             .chain_update(b"kid")
@@ -79,36 +80,37 @@ impl ClusterKey {
         }
     }
 
-    /// Counts the keys of a cluster; the higher is the newer.
+    /// Returns the epoch, which numbers a cluster's keys. A higher epoch is newer.
     pub fn epoch(&self) -> u32 {
         self.epoch
     }
 
-    /// Its name.
+    /// Returns the key id.
     pub fn kid(&self) -> Kid {
         self.kid
     }
 
-    /// The key itself, for derivation, sealing and the keyring's file.
+    /// Returns the secret bytes, for derivation, sealing and the keyring file.
     pub fn secret(&self) -> &[u8; KEY_BYTES] {
         &self.secret
     }
 
-    /// A key for one purpose, which the words of `info` name (RFC 5869 with an empty salt).
+    /// Derives a key for the purpose named in `info` (RFC 5869 with an empty salt).
     pub fn derive(&self, info: &[&[u8]]) -> [u8; 32] {
         super::hkdf::derive(&self.secret, &[], info)
     }
 
-    /// The line of a `cluster.key` file, with its end: `roundel-key-1 <epoch> <64 hex>`.
+    /// Returns the line of a `cluster.key` file, including its newline: `roundel-key-1 <epoch> <64
+    /// hex>`.
     pub fn to_text(&self) -> String {
         format!("{KEY_MARK} {} {}\n", self.epoch, hex::encode(&self.secret))
     }
 
-    /// Reads a `cluster.key` file: one line as [`ClusterKey::to_text`] writes it; blank lines and
-    /// lines that begin with `#` are passed over.
+    /// Parses a `cluster.key` file: one line as [`ClusterKey::to_text`] writes it. Blank lines and
+    /// lines that begin with `#` are ignored.
     ///
     /// # Errors
-    /// [`KeyError`], with the line; it never repeats what the line holds.
+    /// [`KeyError`], which gives the line number but never quotes the line.
     pub fn from_text(text: &str) -> Result<Self, KeyError> {
         let mut found = None;
         for (line, content) in (1..).zip(text.lines()) {
@@ -157,7 +159,7 @@ impl fmt::Debug for ClusterKey {
 }
 
 impl Keyring {
-    /// A ring of one key.
+    /// Creates a keyring with a single key.
     pub fn new(current: ClusterKey) -> Self {
         Keyring {
             previous: None,
@@ -166,7 +168,7 @@ impl Keyring {
         }
     }
 
-    /// Every key that is accepted, the one that is signed with first.
+    /// Returns all accepted keys, the current one first.
     pub fn keys(&self) -> impl Iterator<Item = &ClusterKey> {
         [&self.current]
             .into_iter()
@@ -174,7 +176,7 @@ impl Keyring {
             .chain(&self.previous)
     }
 
-    /// The key of this name.
+    /// Returns the key with this id.
     pub fn find(&self, kid: &Kid) -> Option<&ClusterKey> {
         self.keys().find(|key| key.kid == *kid)
     }
@@ -205,7 +207,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn key_file_is_read_back_with_its_comments() {
+    fn key_file_round_trips_and_allows_comments() {
         let key = ClusterKey::new(3, [0xab; 32]);
         let text = format!("# the key of home\n\n  {}", key.to_text());
         assert_eq!(ClusterKey::from_text(&text), Ok(key.clone()));
@@ -217,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn anything_else_is_refused_with_its_line() {
+    fn malformed_key_file_is_refused_with_its_line() {
         let line = ClusterKey::new(0, [1; 32]).to_text();
         let form = |line| Err(KeyError::Form { line });
         assert_eq!(ClusterKey::from_text("# nothing\n"), Err(KeyError::Empty));
@@ -239,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_are_found_by_name_and_never_printed() {
+    fn keys_are_found_by_id_and_never_printed() {
         let [old, now, next] = [1, 2, 3].map(|n| ClusterKey::new(n, [n as u8; 32]));
         let mut ring = Keyring::new(now.clone());
         assert_eq!(ring.find(&now.kid()), Some(&now));

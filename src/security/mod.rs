@@ -1,4 +1,5 @@
-//! L1: cryptographic primitives, wrapped so that the machines name values and not a library.
+//! L1: cryptographic primitives, wrapped so that the state machines use typed values rather than a
+//! particular library.
 
 pub mod certificate;
 pub mod cipher;

@@ -1,9 +1,9 @@
-//! Argon2id over a password, as a PHC string.
+//! Password hashing with Argon2id, encoded as a PHC string.
 //!
-//! The cost is one of those that OWASP's Password Storage Cheat Sheet calls equal, with the least
-//! memory: 7 MiB are there beside everything else on a board of 512 MB. It takes a board's core for
-//! up to a second, so that callers run one at a time, away from the event loop. Sources: RFC 9106;
-//! PHC string format, as the reference implementation prints it.
+//! Of the equivalent settings in OWASP's Password Storage Cheat Sheet, this uses the one with the
+//! least memory: a board with 512 MB can spare 7 MiB. A hash occupies one of its cores for up to a
+//! second, so callers run one at a time, outside the event loop. Sources: RFC 9106; the PHC string
+//! format, as the reference implementation prints it.
 
 use argon2::{Algorithm, Argon2, Params, Version};
 use base64::Engine;
@@ -11,33 +11,34 @@ use base64::engine::general_purpose::STANDARD_NO_PAD;
 
 use super::hmac::equal;
 
-/// Bytes of a salt, to be drawn anew for each hash.
+/// The length of a salt, which must be newly generated for each hash.
 pub const SALT_BYTES: usize = 16;
 
 const HASH_BYTES: usize = 32;
 const MEMORY_KIB: u32 = 7 * 1_024;
 const PASSES: u32 = 5;
-/// No hash of ours costs more; another board's could be meant to keep this one busy.
+/// The highest accepted cost. A more expensive hash from another board could be meant to keep this
+/// one busy.
 const MEMORY_KIB_MAX: u32 = 4 * MEMORY_KIB;
 const PASSES_MAX: u32 = 4 * PASSES;
 
-/// Why a password cannot be hashed or checked.
+/// The reason why a password cannot be hashed or checked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PasswordError {
-    /// The text is no argon2id hash, or one that costs more than ours may.
+    /// The text is not an Argon2id hash, or its cost exceeds the limit.
     #[error("the kept hash of the password is damaged, or of a newer release")]
     Damaged,
-    /// The system has no memory for it.
+    /// There is not enough memory.
     #[error("there is not enough memory to check a password")]
     Memory,
 }
 
-/// The hash of a password.
+/// Hashes a password and returns the PHC string.
 ///
 /// # Errors
 /// [`PasswordError::Memory`].
 pub fn hash(password: &str, salt: [u8; SALT_BYTES]) -> Result<String, PasswordError> {
-    let output = run(password, &salt, MEMORY_KIB, PASSES)?;
+    let output = run_argon2(password, &salt, MEMORY_KIB, PASSES)?;
     Ok(format!(
         "$argon2id$v=19$m={MEMORY_KIB},t={PASSES},p=1${}${}",
         STANDARD_NO_PAD.encode(salt),
@@ -45,17 +46,17 @@ pub fn hash(password: &str, salt: [u8; SALT_BYTES]) -> Result<String, PasswordEr
     ))
 }
 
-/// The password is the one of this hash; the comparison takes the same time wherever they differ.
+/// Returns whether the password matches the hash. The comparison takes constant time.
 ///
 /// # Errors
 /// [`PasswordError`].
 pub fn verify(password: &str, phc: &str) -> Result<bool, PasswordError> {
     let (memory_kib, passes, salt, expected) = parse(phc).ok_or(PasswordError::Damaged)?;
-    let output = run(password, &salt, memory_kib, passes)?;
+    let output = run_argon2(password, &salt, memory_kib, passes)?;
     Ok(equal(&output, &expected))
 }
 
-/// The text is a hash that [`verify`] takes.
+/// Returns whether the text is a hash that [`verify`] accepts.
 pub fn is_hash(phc: &str) -> bool {
     parse(phc).is_some()
 }
@@ -75,7 +76,7 @@ fn parse(phc: &str) -> Option<(u32, u32, Vec<u8>, Vec<u8>)> {
     legal.then_some((memory_kib, passes, salt, output))
 }
 
-fn run(
+fn run_argon2(
     password: &str,
     salt: &[u8],
     memory_kib: u32,
@@ -95,7 +96,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn password_fits_its_hash_alone() {
+    fn only_the_right_password_matches() {
         let phc = hash("correct horse", [7; SALT_BYTES]).unwrap();
         assert!(
             is_hash(&phc) && phc.len() <= roundel_base::limit::OWNER_HASH_BYTES_MAX,
@@ -116,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn text_that_is_no_hash_or_costs_too_much_is_damaged() {
+    fn malformed_or_too_expensive_hash_is_refused() {
         let phc = hash("password", [0; SALT_BYTES]).unwrap();
         let costly = phc.replace("m=7168", "m=4000000");
         let endless = phc.replace("t=5", "t=4000000");

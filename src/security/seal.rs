@@ -1,4 +1,5 @@
-//! Sealing for one board: X25519 (RFC 7748) agreement, HKDF-SHA256, ChaCha20-Poly1305 (RFC 8439).
+//! Sealing, which encrypts a message for one board: X25519 (RFC 7748) key agreement, HKDF-SHA256
+//! and ChaCha20-Poly1305 (RFC 8439).
 //!
 //! ```text
 //! shared = X25519(own secret, other's share)
@@ -7,10 +8,11 @@
 //! sealed = ChaCha20-Poly1305(key, nonce, plain, additional data = context)
 //! ```
 //!
-//! Both shares live for one start of their board and come from the generator that machines are
-//! handed. That a share belongs to an identity is the caller's to know: hellos carry shares and
-//! are signed (`proto/session`), and `context` is the digest of both. A key's direction is in its
-//! derivation, so that a nonce counts one side's messages of one link.
+//! A share is an X25519 public key. Each lasts for one boot of its board and comes from the random
+//! generator that is passed to the state machines. The caller must establish that a share belongs
+//! to an identity: hellos carry shares and are signed (`proto/session`), and `context` is the
+//! digest of both hellos. The direction is part of the key derivation, so the nonce counts one
+//! side's messages on one link.
 
 use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, Nonce, UnboundKey};
 use x25519_dalek::{PublicKey, StaticSecret};
@@ -19,10 +21,10 @@ use zeroize::{Zeroize, Zeroizing};
 use super::hkdf;
 
 const DOMAIN: &[u8] = b"roundel seal 1";
-/// Bytes of a share.
+/// The length of a share.
 pub const SHARE_BYTES: usize = 32;
 
-/// A board's secret of this start.
+/// A board's X25519 secret for the current boot.
 #[derive(Clone)]
 pub struct Secret {
     secret: StaticSecret,
@@ -30,27 +32,27 @@ pub struct Secret {
 }
 
 impl Secret {
-    /// From 32 random bytes.
+    /// Creates the secret from 32 random bytes.
     pub fn new(random: [u8; 32]) -> Self {
         let secret = StaticSecret::from(random);
         let share = PublicKey::from(&secret).to_bytes();
         Secret { secret, share }
     }
 
-    /// What the others need to seal for this board.
+    /// Returns the public share, which other boards need to seal messages for this one.
     pub fn share(&self) -> [u8; SHARE_BYTES] {
         self.share
     }
 
-    /// The X25519 secret shared with the board that has the other share. None for a share of low
-    /// order, for which anybody could compute the result.
+    /// Returns the X25519 secret shared with the owner of `other`. Returns `None` for a low-order
+    /// share, for which anybody could compute the result.
     pub fn agree(&self, other: &[u8; SHARE_BYTES]) -> Option<Zeroizing<[u8; 32]>> {
         let shared = self.secret.diffie_hellman(&PublicKey::from(*other));
         (shared.was_contributory()).then(|| Zeroizing::new(shared.to_bytes()))
     }
 
-    /// Seals `plain` for the board with the other share. `nonce` is never repeated with the same
-    /// context. None: the share is one of the few that agree on nothing.
+    /// Seals `plain` for the board with the share `to`. `nonce` must never repeat with the same
+    /// context. Returns `None` for a low-order share.
     pub fn seal(
         &self,
         to: &[u8; SHARE_BYTES],
@@ -60,12 +62,13 @@ impl Secret {
     ) -> Option<Vec<u8>> {
         let key = self.key(to, context, (&self.share, to))?;
         let mut bytes = plain.to_vec();
-        key.seal_in_place_append_tag(counted(nonce), Aad::from(context), &mut bytes)
+        key.seal_in_place_append_tag(counter_nonce(nonce), Aad::from(context), &mut bytes)
             .ok()?;
         Some(bytes)
     }
 
-    /// Opens what the board with the other share sealed for this one; none: it is not that.
+    /// Opens a message that the board with the share `from` sealed for this one. Returns `None` if
+    /// it does not verify.
     pub fn open(
         &self,
         from: &[u8; SHARE_BYTES],
@@ -76,7 +79,7 @@ impl Secret {
         let key = self.key(from, context, (from, &self.share))?;
         let mut bytes = sealed.to_vec();
         let length = key
-            .open_in_place(counted(nonce), Aad::from(context), &mut bytes)
+            .open_in_place(counter_nonce(nonce), Aad::from(context), &mut bytes)
             .ok()?
             .len();
         bytes.truncate(length);
@@ -97,20 +100,22 @@ impl Secret {
     }
 }
 
-/// Seals by a key that both sides have, in place. `nonce` is never repeated with the same key.
+/// Encrypts in place under a symmetric key and appends the tag. `nonce` must never repeat with the
+/// same key.
 pub fn seal_with(key: &[u8; 32], nonce: u64, bytes: &mut Vec<u8>) {
-    let sealed = shared(key).seal_in_place_append_tag(counted(nonce), Aad::empty(), bytes);
+    let sealed =
+        symmetric_key(key).seal_in_place_append_tag(counter_nonce(nonce), Aad::empty(), bytes);
     sealed.expect("a message is shorter than what one key seals");
 }
 
-/// Opens what [`seal_with`] has sealed. False: it is not that.
+/// Decrypts the output of [`seal_with`] in place. Returns false if it does not verify.
 pub fn open_with(key: &[u8; 32], nonce: u64, bytes: &mut Vec<u8>) -> bool {
-    let opened = shared(key).open_in_place(counted(nonce), Aad::empty(), bytes);
+    let opened = symmetric_key(key).open_in_place(counter_nonce(nonce), Aad::empty(), bytes);
     let length = opened.map(|plain| plain.len());
     length.map(|length| bytes.truncate(length)).is_ok()
 }
 
-fn shared(key: &[u8; 32]) -> LessSafeKey {
+fn symmetric_key(key: &[u8; 32]) -> LessSafeKey {
     let unbound = UnboundKey::new(&CHACHA20_POLY1305, key);
     LessSafeKey::new(unbound.expect("a key of 32 bytes"))
 }
@@ -121,7 +126,7 @@ impl std::fmt::Debug for Secret {
     }
 }
 
-fn counted(nonce: u64) -> Nonce {
+fn counter_nonce(nonce: u64) -> Nonce {
     let mut bytes = [0; 12];
     bytes[4..].copy_from_slice(&nonce.to_be_bytes());
     Nonce::assume_unique_for_key(bytes)
@@ -160,7 +165,7 @@ mod tests {
         assert_eq!(b.open(&c.share(), b"link", 0, &sealed), None);
         assert_eq!(b.open(&a.share(), b"another", 0, &sealed), None);
         assert_eq!(b.open(&a.share(), b"link", 1, &sealed), None);
-        // It is not taken for one of the other direction.
+        // A message cannot be reflected to its sender.
         assert_eq!(a.open(&b.share(), b"link", 0, &sealed), None);
         for bit in 0..8 * sealed.len() {
             let mut forged = sealed.clone();
@@ -170,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn shares_that_agree_on_nothing_are_refused() {
+    fn low_order_shares_are_refused() {
         let a = Secret::new([1; 32]);
         assert_eq!(a.seal(&[0; 32], b"", 0, b"the key"), None);
     }

@@ -1,5 +1,5 @@
-//! Proof of a one-time code that tells the other side nothing but whether it has the same: SPAKE2
-//! over edwards25519, confirmed by both.
+//! Proof of a one-time code that reveals only whether both sides have the same one: SPAKE2 over
+//! edwards25519, with mutual key confirmation.
 //!
 //! ```text
 //! newcomer → member   X = x·B + w·M
@@ -10,15 +10,14 @@
 //! member → newcomer   cB = HMAC(second key, the same)
 //! ```
 //!
-//! Whoever does not know the code and takes part once has tried one code and learns whether it was
-//! right; nothing that went over the wire can be tried again later. `context` is the digest of both
-//! hellos of the link: somebody in between has two links with two contexts, and so two keys.
-//! An element of small order in a share helps nobody: it leaves the sender with more keys to try,
-//! not with fewer codes.
+//! An attacker without the code can test one guess per exchange, and a recorded exchange allows no
+//! offline guessing. `context` is the digest of both hellos of the link, so a man in the middle has
+//! two links with two contexts and two keys. A small-order component in a share does not help: it
+//! gives the sender more keys to try, not fewer codes.
 //!
-//! Sources: RFC 9382 §3.3, §4 (shares and confirmation); the group, the constants M and N and the
-//! derivation of K are those of the `spake2` crate, which has none of the RFC's cipher suites. It
-//! does not wipe what it holds; an exchange lasts seconds.
+//! Sources: RFC 9382 §3.3, §4 (shares and confirmation). The group, the constants M and N and the
+//! derivation of K are those of the `spake2` crate, which implements none of the RFC's cipher
+//! suites. The crate does not wipe its state, but an exchange lasts only seconds.
 
 use rand_core::{CryptoRng, RngCore};
 use spake2::{Ed25519Group, Identity, Password, Spake2};
@@ -30,34 +29,35 @@ use roundel_base::code::JoinCode;
 use roundel_base::id::Id;
 
 const DOMAIN: &[u8] = b"roundel code 1";
-/// Bytes of a share.
+/// The length of a share.
 pub const SHARE_BYTES: usize = 32;
-/// Random bytes that an exchange takes.
+/// The number of random bytes that an exchange needs.
 pub const RANDOM_BYTES: usize = 64;
-/// The first byte of a share, as the library has it, by its sender; here the role says it.
-const MARKS: [u8; 2] = [b'A', b'B'];
+/// The byte that the library puts before a share to identify its side. It is not transmitted,
+/// because the role implies it.
+const SIDE_PREFIXES: [u8; 2] = [b'A', b'B'];
 
-/// Which of the two a board is.
+/// A board's side in the exchange.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
-    /// It would come in; a person entered the code there.
+    /// The board that wants to join, on which a person entered the code.
     Newcomer,
-    /// It made the code.
+    /// The board that generated the code.
     Member,
 }
 
-/// Between whom, on which link.
+/// The two boards and the link that an exchange is bound to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Parties {
-    /// Who would come in.
+    /// The board that wants to join.
     pub newcomer: Id,
-    /// Who made the code.
+    /// The board that generated the code.
     pub member: Id,
     /// Digest of both hellos of their link.
     pub context: [u8; 32],
 }
 
-/// One side of an exchange that has its share and waits for the other's.
+/// One side of an exchange, waiting for the peer's share.
 pub struct Exchange {
     role: Role,
     parties: Parties,
@@ -65,7 +65,8 @@ pub struct Exchange {
     spake: Spake2<Ed25519Group>,
 }
 
-/// What both sides have to show for it. The sides' tags are the same when their codes are.
+/// The confirmation tags of both sides. The two boards compute the same tags if their codes are
+/// equal.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Agreed {
     role: Role,
@@ -82,13 +83,13 @@ impl Exchange {
     ) -> Self {
         let password = Password::new(code.digits());
         let [a, b] = [&parties.newcomer, &parties.member].map(|id| Identity::new(id.as_bytes()));
-        let rng = Drawn(&random[..]);
-        let (spake, marked) = match role {
+        let rng = FixedRng(&random[..]);
+        let (spake, prefixed) = match role {
             Role::Newcomer => Spake2::start_a_with_rng(&password, &a, &b, rng),
             Role::Member => Spake2::start_b_with_rng(&password, &a, &b, rng),
         };
         let mut share = [0; SHARE_BYTES];
-        share.copy_from_slice(&marked[1..]);
+        share.copy_from_slice(&prefixed[1..]);
         Exchange {
             role,
             parties,
@@ -97,23 +98,24 @@ impl Exchange {
         }
     }
 
-    /// What the other side is sent.
+    /// Returns the share to send to the peer.
     pub fn share(&self) -> [u8; SHARE_BYTES] {
         self.share
     }
 
-    /// Takes the other side's share. None: it is none, or this side's own come back.
+    /// Completes the key agreement with the peer's share. Returns `None` if the share is invalid or
+    /// is this side's own, reflected.
     pub fn agree(self, theirs: &[u8; SHARE_BYTES]) -> Option<Agreed> {
         if *theirs == self.share {
             return None;
         }
-        let (x, y, mark) = match self.role {
-            Role::Newcomer => (&self.share, theirs, MARKS[1]),
-            Role::Member => (theirs, &self.share, MARKS[0]),
+        let (x, y, prefix) = match self.role {
+            Role::Newcomer => (&self.share, theirs, SIDE_PREFIXES[1]),
+            Role::Member => (theirs, &self.share, SIDE_PREFIXES[0]),
         };
-        let mut marked = vec![mark];
-        marked.extend_from_slice(theirs);
-        let key = Zeroizing::new(self.spake.finish(&marked).ok()?);
+        let mut prefixed = vec![prefix];
+        prefixed.extend_from_slice(theirs);
+        let key = Zeroizing::new(self.spake.finish(&prefixed).ok()?);
         let Parties {
             newcomer,
             member,
@@ -131,12 +133,12 @@ impl Exchange {
 }
 
 impl Agreed {
-    /// What this side shows the other.
+    /// Returns the confirmation tag to send to the peer.
     pub fn mine(&self) -> Tag {
         self.tags[usize::from(self.role == Role::Member)]
     }
 
-    /// The other side has the same code. Takes the same time wherever the tag differs.
+    /// Verifies in constant time that the peer's tag proves the same code.
     pub fn is_theirs(&self, tag: &Tag) -> bool {
         hmac::equal(&self.tags[usize::from(self.role == Role::Newcomer)], tag)
     }
@@ -154,10 +156,11 @@ impl std::fmt::Debug for Agreed {
     }
 }
 
-/// Bytes that were drawn already, in the form the library asks for: it takes one scalar's.
-struct Drawn<'a>(&'a [u8]);
+/// Presents pre-generated random bytes as the generator that the library requires. It reads one
+/// scalar's worth.
+struct FixedRng<'a>(&'a [u8]);
 
-impl RngCore for Drawn<'_> {
+impl RngCore for FixedRng<'_> {
     fn next_u32(&mut self) -> u32 {
         rand_core::impls::next_u32_via_fill(self)
     }
@@ -178,7 +181,7 @@ impl RngCore for Drawn<'_> {
     }
 }
 
-impl CryptoRng for Drawn<'_> {}
+impl CryptoRng for FixedRng<'_> {}
 
 #[cfg(test)]
 mod tests {
@@ -200,7 +203,7 @@ mod tests {
         Exchange::new(role, &code.parse().unwrap(), parties, &random.into())
     }
 
-    /// Both sides' tags, and whether each is taken by the other.
+    /// Returns both sides' tags, and whether the peer accepts each.
     fn run(newcomer: Exchange, member: Exchange) -> ([Tag; 2], [bool; 2]) {
         let (x, y) = (newcomer.share(), member.share());
         let (a, b) = (newcomer.agree(&y).unwrap(), member.agree(&x).unwrap());
@@ -213,14 +216,14 @@ mod tests {
         let code = "1234-5678";
         let a = side(Role::Newcomer, code, parties());
         let b = side(Role::Member, code, parties());
-        let (tags, taken) = run(a, b);
-        assert_eq!(taken, [true, true]);
+        let (tags, accepted) = run(a, b);
+        assert_eq!(accepted, [true, true]);
         assert_ne!(tags[0], tags[1], "a tag sent back is not the other side's");
         for other in ["1234-5679", "0234-5678", "8765-4321"] {
             let a = side(Role::Newcomer, other, parties());
             let b = side(Role::Member, code, parties());
-            let (_, taken) = run(a, b);
-            assert_eq!(taken, [false, false], "{other}");
+            let (_, accepted) = run(a, b);
+            assert_eq!(accepted, [false, false], "{other}");
         }
     }
 
@@ -244,13 +247,13 @@ mod tests {
         ];
         for theirs in changed {
             let a = side(Role::Newcomer, code, parties());
-            let (_, taken) = run(a, side(Role::Member, code, theirs));
-            assert_eq!(taken, [false, false], "{theirs:?}");
+            let (_, accepted) = run(a, side(Role::Member, code, theirs));
+            assert_eq!(accepted, [false, false], "{theirs:?}");
         }
     }
 
     #[test]
-    fn a_share_that_comes_back_is_refused_and_one_of_the_wrong_side_proves_nothing() {
+    fn reflected_or_same_role_share_proves_nothing() {
         let code = "1234-5678";
         let a = side(Role::Newcomer, code, parties());
         let own = a.share();
@@ -264,8 +267,8 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_point_is_refused() {
-        // Half of all strings are no y-coordinate of the curve.
+    fn share_that_is_not_a_curve_point_is_refused() {
+        // Half of all byte strings are not the y-coordinate of a curve point.
         let refused = (0..=255u8).filter(|first| {
             let mut share = [0x5a; SHARE_BYTES];
             share[0] = *first;
@@ -289,8 +292,8 @@ mod tests {
             let (x, mut y) = (a.share(), b.share());
             y[bit / 8] ^= 1 << (bit % 8);
             let b = b.agree(&x).unwrap();
-            let taken = a.agree(&y).is_some_and(|a| b.is_theirs(&a.mine()));
-            assert!(!taken, "share bit {bit}");
+            let accepted = a.agree(&y).is_some_and(|a| b.is_theirs(&a.mine()));
+            assert!(!accepted, "share bit {bit}");
         }
         let (a, b) = sides();
         let (x, y) = (a.share(), b.share());

@@ -1,16 +1,17 @@
-//! Bearer tokens: what a script shows in place of the cluster's key.
+//! Bearer tokens, which a script presents instead of the cluster key.
 //!
-//! A token says by itself what it grants and until when, under a tag that every board of the
-//! cluster can check; nothing is kept of it anywhere. It ends with its time, or with the key it
-//! was made under: when a rotation's overlap is over. Its text is `roundel-token-1.` and the
-//! base64url, without padding, of
+//! A token carries its own scope and expiry, under a tag that every board of the ring can verify;
+//! it is not stored anywhere. It becomes invalid when it expires, or when the key that signed it is
+//! dropped after a rotation's overlap. Its text is `roundel-token-1.` followed by the unpadded
+//! base64url of
 //!
 //! ```text
 //! kid 8 ‖ id 8 ‖ scope u8 (0 read, 1 write, 2 admin) ‖ expires u64be ‖ tag 32
 //! ```
 //!
-//! `expires` is in seconds since 1970, 0: never. The tag is HMAC-SHA256 of all before it under a
-//! key derived from the cluster's. The id tells tokens apart and is for people and logs.
+//! `expires` is in seconds since 1970; 0 means never. The tag is the HMAC-SHA256 of all preceding
+//! bytes, under a key derived from the cluster key. The id distinguishes tokens for people and in
+//! logs.
 
 use std::fmt;
 
@@ -23,12 +24,12 @@ use super::key::{ClusterKey, Keyring, Kid};
 use roundel_base::access::Scope;
 use roundel_base::time::WallTime;
 
-/// What every token begins with.
-const MARK: &str = "roundel-token-1.";
-/// Bytes before the tag.
+/// The prefix of every token.
+const PREFIX: &str = "roundel-token-1.";
+/// The length of the signed part, before the tag.
 const CLAIM_BYTES: usize = 8 + 8 + 1 + 8;
 
-/// What a token grants.
+/// A bearer token: a scope and an expiry, authenticated with the cluster key.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct Token {
     kid: Kid,
@@ -39,16 +40,16 @@ pub struct Token {
     tag: Tag,
 }
 
-/// Why a token grants nothing; its bearer is to blame, but for `Unset`.
+/// The reason why a token is refused. Only `Unset` is the board's fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TokenError {
-    /// Not a token, not this cluster's, or changed: which of them is not told.
+    /// The token is malformed, forged or from another cluster. The client is not told which.
     #[error("the token is not one of this cluster's; make one with `roundel key token`")]
     Foreign,
-    /// Its time is over.
+    /// The token has expired.
     #[error("the token has expired; make a new one with `roundel key token`")]
     Expired,
-    /// Whether its time is over cannot be known.
+    /// The board's clock is not set, so expiry cannot be checked.
     #[error(
         "the board's clock is not set, so the token may have expired; set the clock, use --key, or \
          make a token with --expires never"
@@ -57,7 +58,7 @@ pub enum TokenError {
 }
 
 impl Token {
-    /// Makes a token under a key; `id` is to be random, `expires` in seconds since 1970.
+    /// Creates a token under `key`. `id` should be random; `expires` is in seconds since 1970.
     pub fn new(key: &ClusterKey, id: [u8; 8], scope: Scope, expires: Option<u64>) -> Self {
         let mut token = Token {
             kid: key.kid(),
@@ -70,8 +71,8 @@ impl Token {
         token
     }
 
-    /// What the text grants at this time, checked against the keys of the board. The time may be
-    /// later than that unless the clock `is_set`.
+    /// Verifies a token against the board's keys and returns its scope. Unless the clock `is_set`,
+    /// the real time may be later than `now`.
     ///
     /// # Errors
     /// [`TokenError`].
@@ -93,9 +94,9 @@ impl Token {
         }
     }
 
-    /// Reads the text without checking it.
+    /// Parses a token without verifying it.
     fn parse(text: &str) -> Option<Self> {
-        let bytes = URL_SAFE_NO_PAD.decode(text.strip_prefix(MARK)?).ok()?;
+        let bytes = URL_SAFE_NO_PAD.decode(text.strip_prefix(PREFIX)?).ok()?;
         let (claim, tag) = bytes.split_at_checked(CLAIM_BYTES)?;
         let (kid, rest) = claim.split_first_chunk()?;
         let (id, rest) = rest.split_first_chunk()?;
@@ -110,7 +111,7 @@ impl Token {
         })
     }
 
-    /// Tells it from others.
+    /// Returns the token's id in hex.
     pub fn id(&self) -> String {
         hex::encode(&self.id)
     }
@@ -124,10 +125,10 @@ impl Token {
         claim
     }
 
-    /// The text a bearer shows. It is a secret.
+    /// Returns the text that a client presents, which is a secret.
     pub fn to_text(&self) -> String {
         let bytes = [&self.claim()[..], &self.tag].concat();
-        format!("{MARK}{}", URL_SAFE_NO_PAD.encode(bytes))
+        format!("{PREFIX}{}", URL_SAFE_NO_PAD.encode(bytes))
     }
 }
 
@@ -179,12 +180,12 @@ mod tests {
         let check = |text: &str, ms| Token::check(text, &keyring, WallTime(ms), false);
         assert_eq!(check(&expiring, 5), Err(TokenError::Unset));
         assert_eq!(check(&lasting, 5), Ok(Scope::Read));
-        // It was later than this already.
+        // Even the unset clock is past the expiry.
         assert_eq!(check(&expiring, 2_000_000), Err(TokenError::Expired));
     }
 
     #[test]
-    fn a_token_ends_with_the_key_it_was_made_under() {
+    fn token_is_invalid_once_its_key_is_dropped() {
         let text = Token::new(&key(1), [7; 8], Scope::Admin, None).to_text();
         let mut keyring = Keyring::new(key(2));
         let checked = |keyring: &Keyring| Token::check(&text, keyring, WallTime(5), true);
@@ -199,7 +200,7 @@ mod tests {
             let token = Token::new(&key(1), [7; 8], Scope::Read, Some(EXPIRES));
             let mut bytes = [&token.claim()[..], &token.tag].concat();
             bytes[bit / 8] ^= 1 << (bit % 8);
-            let text = format!("{MARK}{}", URL_SAFE_NO_PAD.encode(bytes));
+            let text = format!("{PREFIX}{}", URL_SAFE_NO_PAD.encode(bytes));
             prop_assert_eq!(check(&text, 1_500_000), Err(TokenError::Foreign));
         }
 

@@ -1,47 +1,47 @@
-//! Which numbers of a session have been seen: a sliding window, as IPsec has it.
+//! A sliding anti-replay window over a session's sequence numbers, as in IPsec.
 //!
 //! Source: RFC 4303 §3.4.3.
 
-/// Numbers behind the highest that may still come, once each.
+/// The width of the window. A number less than this far behind the highest is still accepted, once.
 pub const WINDOW_WIDTH: u64 = 1_024;
 const WORDS: usize = (WINDOW_WIDTH / 64) as usize;
 
-/// The numbers seen so far.
+/// The sequence numbers accepted so far.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Window {
-    /// The highest seen; 0: none.
-    top: u64,
-    /// Bit `n % 1,024`: the number n of the window was seen.
+    /// The highest number accepted; 0 if none.
+    highest: u64,
+    /// Bit `n % 1,024` is set if the number n within the window was accepted.
     seen: [u64; WORDS],
 }
 
 impl Default for Window {
     fn default() -> Self {
         Window {
-            top: 0,
+            highest: 0,
             seen: [0; WORDS],
         }
     }
 }
 
 impl Window {
-    /// Takes a number once; false for one that was taken, is behind the window, or is 0.
+    /// Accepts a number once. Returns false if it is a duplicate, behind the window, or 0.
     ///
-    /// To be asked only of numbers that were authenticated.
+    /// Call this only for authenticated numbers.
     pub fn take(&mut self, number: u64) -> bool {
-        if number == 0 || self.top.saturating_sub(number) >= WINDOW_WIDTH {
+        if number == 0 || self.highest.saturating_sub(number) >= WINDOW_WIDTH {
             return false;
         }
-        if number > self.top {
-            if number - self.top >= WINDOW_WIDTH {
+        if number > self.highest {
+            if number - self.highest >= WINDOW_WIDTH {
                 self.seen = [0; WORDS];
             } else {
-                for passed in self.top + 1..number {
+                for passed in self.highest + 1..number {
                     self.seen[word(passed)] &= !bit(passed);
                 }
                 self.seen[word(number)] &= !bit(number);
             }
-            self.top = number;
+            self.highest = number;
         }
         let fresh = self.seen[word(number)] & bit(number) == 0;
         self.seen[word(number)] |= bit(number);
@@ -64,7 +64,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     #[test]
-    fn a_number_is_taken_once_and_late_ones_within_the_window() {
+    fn numbers_within_the_window_are_accepted_once() {
         let mut window = Window::default();
         assert!(!window.take(0));
         assert!(window.take(1) && !window.take(1));
@@ -82,9 +82,9 @@ mod tests {
         ) {
             let (mut window, mut set) = (Window::default(), BTreeSet::new());
             for number in numbers {
-                let top = set.last().copied().unwrap_or_default();
-                let expected = top < number + WINDOW_WIDTH && set.insert(number);
-                prop_assert_eq!(window.take(number), expected, "{} after {}", number, top);
+                let highest = set.last().copied().unwrap_or_default();
+                let expected = highest < number + WINDOW_WIDTH && set.insert(number);
+                prop_assert_eq!(window.take(number), expected, "{} after {}", number, highest);
             }
         }
     }

@@ -1,32 +1,32 @@
-//! Addresses in requests: `ip:port`, or with a scheme in front, as in ring messages.
+//! Addresses in requests: `ip:port`, optionally with a scheme, as in ring messages.
 //!
-//! Names are never looked up: boards speak numeric addresses to each other.
+//! Host names are never resolved: boards exchange only numeric addresses.
 
 use roundel_base::endpoint::SocketAddr;
 
-/// How a reply is to travel.
+/// The transport of a request or a reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Transport {
     /// HTTP over TCP.
     Tcp,
-    /// One HTTP message a datagram.
+    /// HTTPU: one HTTP message per datagram.
     Udp,
-    /// A message of ZeroMQ.
+    /// A ZeroMQ message.
     Zmq,
 }
 
-/// An address with the transport it names, if it names one.
+/// An address, and the transport that its scheme selects, if it has one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Address {
     /// The IP address and port.
     pub endpoint: SocketAddr,
-    /// `httpu://` is UDP, `http://` is TCP, and `tcp://` is ZeroMQ's.
+    /// `httpu://` is UDP, `http://` is TCP, and `tcp://` is ZeroMQ.
     pub transport: Option<Transport>,
 }
 
 impl Address {
-    /// Reads `ip:port`, `http://ip:port`, `httpu://ip:port` or `tcp://ip:port`; a path may only
-    /// be `/` or that of ring messages, so that nobody can aim a reply at another one.
+    /// Parses `ip:port`, `http://ip:port`, `httpu://ip:port` or `tcp://ip:port`. The path may only
+    /// be `/` or `/chord`, so that a client cannot direct a reply at any other path.
     pub fn parse(text: &str) -> Option<Self> {
         let (transport, rest) = match text.split_once("://") {
             None => (None, text),
@@ -43,12 +43,12 @@ impl Address {
         })
     }
 
-    /// How a reply travels there that was asked for by `asked`. Only who speaks ZeroMQ means it by
-    /// `tcp://`.
-    pub fn reply_by(&self, asked: Transport) -> Transport {
-        match (asked, self.transport) {
+    /// Returns the transport for a reply to this address, given the transport of the request.
+    /// `tcp://` means ZeroMQ only if the request came over ZeroMQ.
+    pub fn reply_by(&self, request_transport: Transport) -> Transport {
+        match (request_transport, self.transport) {
             (Transport::Tcp | Transport::Udp, Some(Transport::Zmq)) => Transport::Tcp,
-            (asked, named) => named.unwrap_or(asked),
+            (request_transport, named) => named.unwrap_or(request_transport),
         }
     }
 }
@@ -58,7 +58,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn schemes_name_the_transport_and_other_texts_are_refused() {
+    fn scheme_selects_transport_and_invalid_addresses_are_rejected() {
         let read = |text| Address::parse(text).map(|a| (a.endpoint.to_string(), a.transport));
         let plain = "127.0.0.1:80".to_owned();
         assert_eq!(read("127.0.0.1:80"), Some((plain.clone(), None)));

@@ -2,7 +2,7 @@
 
 use serde::{Serialize, Serializer};
 
-use roundel_base::program::occasion::{Cause, Change};
+use roundel_base::program::firing::{Cause, Change};
 
 /// The kind of thing that started a run.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -1,7 +1,7 @@
-//! HTTP requests and answers as plain values, whatever carried them.
+//! HTTP requests and responses as plain values, independent of the transport.
 //!
-//! The runtime reads a [`Request`] from a connection or a datagram and carries out an [`Answer`]:
-//! wait `delay`, then write it back, or post what `post` says. Nothing here writes bytes.
+//! The runtime reads a [`Request`] from a connection or a datagram and executes an [`Answer`]: it
+//! waits for `delay`, then writes the response, or sends `post`. This module does no I/O.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -14,56 +14,56 @@ use bytes::Bytes;
 
 use roundel_base::endpoint::SocketAddr;
 use roundel_base::sync::lock;
-use roundel_security::rnd1::{Awaited, Credentials, Party};
+use roundel_security::rnd1::{Credentials, Party, ResponseSigner};
 
 pub use super::address::Transport;
 
-/// The header fields the product looks at; each may occur once.
+/// The header fields that roundel uses. Each may occur once, unless noted.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Fields {
-    /// Host.
+    /// The Host header.
     pub host: Option<String>,
-    /// Origin.
+    /// The Origin header.
     pub origin: Option<String>,
-    /// Authorization.
+    /// The Authorization header.
     pub authorization: Option<String>,
-    /// Content-Type.
+    /// The Content-Type header.
     pub content_type: Option<String>,
-    /// Content-Encoding.
+    /// The Content-Encoding header.
     pub content_encoding: Option<String>,
     /// Accept; several fields are joined with a comma.
     pub accept: Option<String>,
     /// If-None-Match; several fields are joined with a comma.
     pub if_none_match: Option<String>,
-    /// X-Async-Location, or as Round also spells it.
+    /// X-Async-Location, or Round's spelling X-Aync-Location.
     pub async_location: Option<String>,
     /// Cookie; several fields are joined with a semicolon.
     pub cookie: Option<String>,
-    /// SOAPACTION.
+    /// The SOAPACTION header.
     pub soap_action: Option<String>,
-    /// NT.
+    /// GENA's NT header (notification type).
     pub nt: Option<String>,
-    /// CALLBACK.
+    /// GENA's CALLBACK header.
     pub callback: Option<String>,
-    /// TIMEOUT.
+    /// GENA's TIMEOUT header.
     pub timeout: Option<String>,
-    /// SID.
+    /// GENA's SID header (subscription id).
     pub sid: Option<String>,
 }
 
-/// A header field that cannot stand as it is; the client is to blame.
+/// An invalid header field; a client error.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FieldError {
-    /// It occurs twice.
+    /// The field occurs twice.
     #[error("header {0} occurs twice; send it once")]
     Repeated(&'static str),
-    /// It is not UTF-8.
+    /// The value is not UTF-8.
     #[error("header {0} is not UTF-8; encode it anew")]
     Encoding(&'static str),
 }
 
 impl Fields {
-    /// Picks the fields from all of a message.
+    /// Collects the known fields from all header fields of a message.
     ///
     /// # Errors
     /// [`FieldError`].
@@ -121,7 +121,7 @@ impl Fields {
     }
 }
 
-/// A request.
+/// A client request.
 #[derive(Clone, Debug)]
 pub struct Request {
     /// GET, POST, …, as sent.
@@ -130,22 +130,22 @@ pub struct Request {
     pub target: String,
     /// 0 or 1: HTTP/1.0 or HTTP/1.1.
     pub minor: u8,
-    /// The header fields that matter, or why they cannot be read.
+    /// The known header fields, or the reason why they are invalid.
     pub fields: Result<Fields, FieldError>,
     /// The body.
     pub body: Bytes,
-    /// Who asks.
+    /// The client's address.
     pub from: SocketAddr,
-    /// At which of our HTTP addresses.
+    /// The local HTTP address at which the request arrived.
     pub local: SocketAddr,
-    /// It came within TLS.
+    /// Whether the request came over TLS.
     pub secure: bool,
-    /// How it came.
+    /// The transport that carried the request.
     pub transport: Transport,
 }
 
 impl Request {
-    /// Bytes of its target and of the header fields that are kept.
+    /// Returns the size in bytes of the target and the retained header fields.
     pub fn head_bytes(&self) -> usize {
         let fields = self.fields.as_ref().map_or(0, |it| {
             let all = [
@@ -170,32 +170,32 @@ impl Request {
     }
 }
 
-/// A reply to be sent somewhere else than to the client.
+/// A reply to be sent to an address other than the request's connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Post {
-    /// Where; checked already.
+    /// The destination, already validated.
     pub to: SocketAddr,
-    /// How.
+    /// The transport to use.
     pub transport: Transport,
-    /// The path there.
+    /// The request path at the destination.
     pub path: Cow<'static, str>,
-    /// JSON.
+    /// The JSON body.
     pub body: Bytes,
 }
 
-/// Work that goes on after an answer, until there is a reply to post. Whoever takes it first has
-/// it.
+/// Work that continues after the response and produces a reply to post. Only the first clone to
+/// call [`Work::finish`] runs it.
 #[derive(Clone)]
-pub struct Work(Arc<Mutex<Option<Working>>>);
+pub struct Work(Arc<Mutex<Option<WorkFuture>>>);
 
-type Working = Pin<Box<dyn Future<Output = Post> + Send>>;
+type WorkFuture = Pin<Box<dyn Future<Output = Post> + Send>>;
 
 impl Work {
-    pub(super) fn new(work: Working) -> Self {
+    pub(super) fn new(work: WorkFuture) -> Self {
         Work(Arc::new(Mutex::new(Some(work))))
     }
 
-    /// Does it. None: somebody else has it.
+    /// Runs the work. Returns `None` if another clone has taken it.
     pub async fn finish(self) -> Option<Post> {
         let work = {
             let mut work = lock(&self.0);
@@ -219,41 +219,41 @@ impl PartialEq for Work {
 
 impl Eq for Work {}
 
-/// An answer, and what to do for it.
+/// A response, and the work that the runtime must do for it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Answer {
-    /// The status.
+    /// The HTTP status.
     pub status: u16,
     /// Content-Type of the body, when there is one.
     pub content_type: &'static str,
-    /// More header fields.
+    /// Additional header fields.
     pub headers: Vec<(&'static str, String)>,
-    /// The body; the transport leaves it out for HEAD.
+    /// The body; the transport omits it for HEAD.
     pub body: Bytes,
-    /// Wait so long before anything is sent.
+    /// The time to wait before anything is sent.
     pub delay: Duration,
-    /// Send this as well.
+    /// An additional reply to send to another address.
     pub post: Option<Post>,
-    /// Go on with this once the answer is on its way, and send what comes of it.
+    /// Work to run once the response is on its way; its result is posted.
     pub later: Option<Work>,
-    /// Over UDP nothing is sent back.
+    /// Whether the response is suppressed over UDP.
     pub silent_over_udp: bool,
-    /// The body goes on as the board's feed (`service/web/feed.rs`); over TCP alone.
+    /// Whether the body continues as the event feed (`service/web/feed.rs`). TCP only.
     pub feed: bool,
-    /// Proves the answer to a caller that proved itself.
+    /// Signs the response for a caller that signed its request.
     pub seal: Option<Arc<Seal>>,
 }
 
-/// What the answer to a genuine request is proved with, once the answer is known to the last byte.
+/// The state needed to sign the response to a signed request, once its bytes are final.
 #[derive(Debug)]
 pub struct Seal {
-    pub(super) awaited: Awaited,
-    pub(super) shown: Credentials,
+    pub(super) awaited: ResponseSigner,
+    pub(super) credentials: Credentials,
 }
 
 impl PartialEq for Seal {
     fn eq(&self, other: &Self) -> bool {
-        self.shown == other.shown
+        self.credentials == other.credentials
     }
 }
 
@@ -263,19 +263,19 @@ impl Seal {
     /// The header that carries the proof.
     pub const FIELD: &'static str = "Authentication-Info";
 
-    /// The value of [`Seal::FIELD`] for an answer as it is sent; the body is empty for HEAD.
+    /// Returns the value of [`Seal::FIELD`] for a response as it is sent; `body` is empty for HEAD.
     pub fn proof(&self, status: u16, content_type: &str, body: &[u8]) -> String {
         self.awaited.proof(status, content_type, body).to_string()
     }
 
-    /// The session of the request.
+    /// Returns the session of the request.
     pub(super) fn session(&self) -> Party {
-        self.shown.session
+        self.credentials.session
     }
 }
 
 impl Answer {
-    /// An answer with a body.
+    /// Creates a response with a body.
     pub fn new(status: u16, content_type: &'static str, body: impl Into<Bytes>) -> Self {
         Answer {
             status,
@@ -291,12 +291,12 @@ impl Answer {
         }
     }
 
-    /// A JSON answer.
+    /// Creates a JSON response.
     pub fn json(status: u16, body: impl Into<Bytes>) -> Self {
         Answer::new(status, "application/json", body)
     }
 
-    /// An answer without a body, and over UDP none at all.
+    /// Creates a response without a body, which is not sent at all over UDP.
     pub fn silent(status: u16) -> Self {
         Answer {
             silent_over_udp: true,
@@ -304,8 +304,8 @@ impl Answer {
         }
     }
 
-    /// The same with its proof, if it has one to show. Nothing of it may be changed from then on;
-    /// of an answer to HEAD the body is not sent.
+    /// Adds the proof, if the response has a seal. The response must not change afterwards. The
+    /// proof of a response to HEAD covers an empty body.
     pub fn sealed(mut self, is_head: bool) -> Self {
         let Some(seal) = self.seal.take() else {
             return self;
@@ -315,7 +315,7 @@ impl Answer {
         self.with(Seal::FIELD, proof)
     }
 
-    /// The same with one more header field.
+    /// Adds a header field.
     pub fn with(mut self, name: &'static str, value: impl Into<String>) -> Self {
         self.headers.push((name, value.into()));
         self

@@ -1,5 +1,5 @@
-//! What a request that failed is answered with: a code, its fixed text, and data that always has
-//! a `reason`: a sentence that ends with what to do next.
+//! Error responses: a code, its fixed message, and data with a `reason`, which is a sentence that
+//! ends with what to do next.
 //!
 //! This is the only place where errors of the board become JSON-RPC codes.
 
@@ -18,9 +18,9 @@ use roundel_wire::jsonrpc::{Code, ErrorObject, Json};
 /// A failed request.
 #[derive(Clone, Debug)]
 pub struct Failure {
-    /// The code; another board's may be unknown here.
+    /// The JSON-RPC error code. A code from another board may be unknown here.
     pub code: i64,
-    /// The fixed text of the code.
+    /// The fixed message of the code.
     pub message: Cow<'static, str>,
     /// An object with at least `reason`.
     pub data: Option<Box<RawValue>>,
@@ -48,18 +48,18 @@ struct Unmet<'a> {
     reason: &'a str,
     #[serde(skip_serializing_if = "Option::is_none")]
     key: Option<&'a Key>,
-    /// What stands there; null: nothing.
+    /// The key's current version; null if the key does not exist.
     version: Option<Version>,
 }
 
 impl Failure {
-    /// A failure that is explained by a sentence.
+    /// Creates a failure with a reason.
     pub fn new(code: Code, reason: impl AsRef<str>) -> Self {
         let reason = reason.as_ref();
         Failure::with(code, &Reason { reason })
     }
 
-    /// A failure with more data; `data` has a `reason`.
+    /// Creates a failure with additional data, which must include a `reason`.
     pub fn with(code: Code, data: &impl Serialize) -> Self {
         Failure {
             code: code.number(),
@@ -68,12 +68,12 @@ impl Failure {
         }
     }
 
-    /// -32602 with a sentence.
+    /// Creates a -32602 (invalid params) failure with a reason.
     pub fn params(reason: impl AsRef<str>) -> Self {
         Failure::new(Code::InvalidParams, reason)
     }
 
-    /// A board that does not answer.
+    /// Creates a -32003 failure for a board that is offline.
     pub fn absent(reason: &str, absent: Id) -> Self {
         Failure::with(
             Code::Unavailable,
@@ -87,7 +87,7 @@ impl Failure {
         )
     }
 
-    /// Takes over what another board answered.
+    /// Creates a failure from another board's error response.
     pub fn relayed(error: &ErrorObject<'_>) -> Self {
         Failure {
             code: error.code,
@@ -96,7 +96,7 @@ impl Failure {
         }
     }
 
-    /// The sentence that explains it.
+    /// Returns the reason, or the fixed message if there is none.
     pub fn reason(&self) -> String {
         let data = self.data.as_deref().map(Json::from_raw);
         let members = data.and_then(|data| data.members()).unwrap_or_default();
@@ -105,26 +105,26 @@ impl Failure {
         reason.map_or_else(|| self.message.to_string(), |reason| reason.into_owned())
     }
 
-    /// The same of an entry of a list.
-    pub(crate) fn within(self, list: &str, entry: usize) -> Self {
+    /// Prefixes the reason with the position of an entry in a list.
+    pub(crate) fn in_entry(self, list: &str, entry: usize) -> Self {
         self.about(&format!("entry {entry} of '{list}'"))
     }
 
-    /// The same, with the name of what it is about.
-    pub(crate) fn about(self, what: &str) -> Self {
-        let reason = format!("{what}: {}", self.reason());
+    /// Prefixes the reason with the name of its subject.
+    pub(crate) fn about(self, subject: &str) -> Self {
+        let reason = format!("{subject}: {}", self.reason());
         Failure {
             data: to_raw_value(&Reason { reason: &reason }).ok(),
             ..self
         }
     }
 
-    /// The HTTP status of a single request that failed so.
+    /// Returns the HTTP status for a single request with this failure.
     pub fn status(&self) -> u16 {
         Code::status_of(self.code)
     }
 
-    /// As it is written into a response.
+    /// Returns the failure as a JSON-RPC error object.
     pub fn error_object(&self) -> ErrorObject<'_> {
         ErrorObject {
             code: self.code,
@@ -232,7 +232,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_unavailable_write_says_what_became_of_it_and_who_was_absent() {
+    fn unavailable_write_reports_outcome_and_offline_boards() {
         let absent = Id::of(b"absent");
         let failure = Failure::from(CallError::Unavailable {
             reason: "one of two copies is absent; wait".into(),
@@ -266,7 +266,7 @@ mod tests {
     }
 
     #[test]
-    fn every_error_of_the_board_has_a_code_and_a_reason() {
+    fn every_call_error_has_a_code_and_a_reason() {
         let id = Id::ZERO;
         for (error, code) in [
             (CallError::unavailable("starting; wait"), -32003),

@@ -1,7 +1,8 @@
-//! The journal: what happened to the ring lately, with time and cause, as this board saw it.
+//! The journal: the ring's recent events, with time and cause, as this board observed them.
 //!
-//! Kept in memory alone, bounded, and gone with the process: an event writes no flash. The node
-//! notes each event of the board; `get_node_events` and the page's feed read it.
+//! The journal is bounded and held only in memory, so an event causes no disk write and is lost
+//! when the process exits. The node records each event of the board; `get_node_events` and the web
+//! page's feed read them.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::{Mutex, MutexGuard};
@@ -12,11 +13,11 @@ use roundel_base::call::Event;
 use roundel_base::id::Id;
 use roundel_base::limit;
 use roundel_base::member::Standing;
-use roundel_base::strong::{Salvage, is_strong};
+use roundel_base::strong::{RecoverySource, is_strong};
 use roundel_base::sync::lock;
 use roundel_base::time::{Now, UNSET_BELOW_MS};
 
-/// What routes and triggers can wait for. Events of the ring are those that are noted here.
+/// The events that routes and triggers can subscribe to. Only the ring's events are journaled.
 pub(super) const EVENTS: [&str; 25] = [
     "founded",
     "joined",
@@ -45,73 +46,73 @@ pub(super) const EVENTS: [&str; 25] = [
     "log_occurred",
 ];
 
-/// Characters of a key that an entry shows.
+/// The number of characters of a key that an entry shows.
 const SHOWN_KEY_CHARS: usize = 48;
 
-/// An event as it is shown.
+/// A journaled event.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Entry {
-    /// Counts from 1 since the start.
+    /// The sequence number, counted from 1 since the board started.
     pub number: u64,
-    /// Milliseconds after the start.
+    /// Milliseconds since the board started.
     pub uptime_ms: u64,
-    /// Milliseconds since 1970; none when the clock is not set.
+    /// Milliseconds since 1970; `None` if the clock is not set.
     pub time_ms: Option<u64>,
-    /// Its name, as triggers name it.
+    /// The event's name, as used in triggers.
     pub event: &'static str,
-    /// The board it is about.
+    /// The board that the event concerns.
     pub node: Option<Id>,
-    /// What happened and why: a sentence, or what goes on from the board's name.
+    /// A description: a full sentence, or a phrase that follows the board's name.
     pub text: String,
 }
 
-/// The last events.
+/// A bounded list of the most recent events.
 #[derive(Debug, Default)]
-pub struct Journal(Mutex<Kept>);
+pub struct Journal(Mutex<JournalState>);
 
 #[derive(Debug, Default)]
-struct Kept {
+struct JournalState {
     entries: VecDeque<Entry>,
-    noted: u64,
-    /// Boards that were last heard of as absent.
+    last_number: u64,
+    /// Boards that were last reported offline.
     down: BTreeSet<Id>,
 }
 
 impl Journal {
-    /// Remembers an event. Returns its name, and the board that it is about.
+    /// Records an event. Returns its name and the board that it concerns.
     pub fn note(&self, now: Now, event: &Event) -> (&'static str, Option<Id>) {
-        let mut kept = self.kept();
-        let (event, node, text) = kept.words(event);
-        kept.noted += 1;
+        let mut state = self.state();
+        let (event, node, text) = state.describe(event);
+        state.last_number += 1;
         let entry = Entry {
-            number: kept.noted,
+            number: state.last_number,
             uptime_ms: now.time.0 / 1_000,
             time_ms: Some(now.wall.0).filter(|ms| *ms >= UNSET_BELOW_MS),
             event,
             node,
             text,
         };
-        if kept.entries.len() >= limit::EVENTS_KEPT_MAX {
-            kept.entries.pop_front();
+        if state.entries.len() >= limit::EVENTS_KEPT_MAX {
+            state.entries.pop_front();
         }
-        kept.entries.push_back(entry);
+        state.entries.push_back(entry);
         (event, node)
     }
 
-    /// The entries after that number, oldest first.
+    /// Returns the entries after sequence number `number`, oldest first.
     pub fn after(&self, number: u64) -> Vec<Entry> {
-        let kept = self.kept();
-        let later = kept.entries.iter().filter(|entry| entry.number > number);
+        let state = self.state();
+        let later = state.entries.iter().filter(|entry| entry.number > number);
         later.cloned().collect()
     }
 
-    fn kept(&self) -> MutexGuard<'_, Kept> {
+    fn state(&self) -> MutexGuard<'_, JournalState> {
         lock(&self.0)
     }
 }
 
-impl Kept {
-    fn words(&mut self, event: &Event) -> (&'static str, Option<Id>, String) {
+impl JournalState {
+    fn describe(&mut self, event: &Event) -> (&'static str, Option<Id>, String) {
         match event {
             Event::NodeAdded(id) => {
                 self.down.remove(id);
@@ -146,15 +147,15 @@ impl Kept {
                 ("node_up", Some(*id), text.to_owned())
             }
             _ => {
-                let (name, text) = sentence(event);
+                let (name, text) = describe_ring_event(event);
                 (name, None, text)
             }
         }
     }
 }
 
-/// The name of an event that is about this board, its ring or a key, and what it means.
-fn sentence(event: &Event) -> (&'static str, String) {
+/// Returns the name and description of an event that concerns this board, its ring or a key.
+fn describe_ring_event(event: &Event) -> (&'static str, String) {
     match event {
         Event::Founded(_) => (
             "founded",
@@ -196,7 +197,7 @@ fn sentence(event: &Event) -> (&'static str, String) {
             };
             ("conflict", text)
         }
-        Event::Recovered { from, keys } => ("recovered", recovery(*from, *keys)),
+        Event::Recovered { from, keys } => ("recovered", describe_recovery(*from, *keys)),
         Event::OwnerChanged(_) => (
             "owner_changed",
             "The owner's password is that of the ring.".to_owned(),
@@ -217,17 +218,19 @@ fn sentence(event: &Event) -> (&'static str, String) {
     }
 }
 
-fn recovery(from: Salvage, keys: usize) -> String {
+fn describe_recovery(from: RecoverySource, keys: usize) -> String {
     let rest = match from {
-        Salvage::Whole => format!(
+        RecoverySource::Whole => format!(
             "They go on from this board's card, which has {keys}. Check the latest writes: they \
              may be missing."
         ),
-        Salvage::Damaged => format!(
+        RecoverySource::Damaged => format!(
             "They go on from this board's damaged card, which has {keys}. Check them: any may be \
              old or missing."
         ),
-        Salvage::Nothing => "No card has any, so they begin empty. Put them again.".to_owned(),
+        RecoverySource::Nothing => {
+            "No card has any, so they begin empty. Put them again.".to_owned()
+        }
     };
     format!("Too many cards with strong keys have failed. {rest}")
 }
@@ -245,7 +248,7 @@ mod tests {
     }
 
     #[test]
-    fn entries_carry_time_and_cause_and_are_read_on_from_any() {
+    fn entries_have_time_and_cause_and_can_be_read_from_any_number() {
         let (journal, id) = (Journal::default(), Id::of(b"board"));
         journal.note(at(5), &Event::NodeUp(id));
         journal.note(at(7), &Event::NodeDown(id));
@@ -260,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn the_roster_says_how_a_board_went_whatever_this_one_saw_of_it() {
+    fn removal_is_described_by_roster_state_not_by_liveness() {
         let (journal, gone, left) = (Journal::default(), Id::of(b"gone"), Id::of(b"left"));
         for event in [
             Event::NodeDown(left),
@@ -275,14 +278,14 @@ mod tests {
     }
 
     #[test]
-    fn a_clock_that_is_not_set_gives_no_time() {
+    fn unset_clock_gives_no_wall_time() {
         let journal = Journal::default();
         journal.note(Now::default(), &Event::Departed);
         assert_eq!(journal.after(0)[0].time_ms, None);
     }
 
     #[test]
-    fn what_is_kept_is_bounded() {
+    fn journal_is_bounded() {
         let journal = Journal::default();
         for _ in 0..limit::EVENTS_KEPT_MAX + 10 {
             journal.note(at(0), &Event::Departed);

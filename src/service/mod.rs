@@ -1,4 +1,4 @@
-//! L3: requests to calls on the board, and back.
+//! L3: turns client requests into calls on the board, and its replies into responses.
 //!
 //! A [`Service`] answers all requests of clients, over HTTP and HTTPU: JSON-RPC at `/rpc` and
 //! `/jsonrpc`, ring messages at `/chord`, health, metrics, the page, and UPnP (descriptions, SOAP,
@@ -20,21 +20,22 @@
 //! | [`call`], [`quota`] | the typed entry: rights, counter, audit, triggers; limits per source |
 //! | [`program`], `cause`, `registry`, `dry` | scripts: their causes, memory and dry runs |
 //! | [`exchange`], [`address`] | requests and answers as values; addresses in them |
-//! | `visitor`, `asker` | the authenticated sender; the context of its calls |
+//! | `visitor`, `context` | the authenticated sender; the context of its calls |
 //! | `failure`, `words` | errors as JSON-RPC codes; messages for people |
 //! | [`journal`], [`relay`], [`zre`] | recent events; the message log; ZRE peers |
 
 pub mod address;
-mod asker;
 pub mod call;
 mod cause;
-mod dry;
+mod context;
+mod dry_run;
 pub mod exchange;
 mod failure;
 pub mod http;
 pub mod journal;
 pub mod method;
 pub mod owner;
+mod principal;
 pub mod program;
 pub mod quota;
 mod registry;
@@ -42,7 +43,6 @@ pub mod relay;
 mod rpc;
 pub mod update;
 pub mod upnp;
-mod visitor;
 pub mod web;
 mod words;
 pub mod zre;
@@ -69,151 +69,152 @@ use roundel_base::rng::{Rng, RngExt, seeded};
 use roundel_base::sync::lock;
 use roundel_proto::clock::lamport::Lamport;
 use roundel_proto::clock::vector::Vector;
-use roundel_proto::gena::{Ask, Granted, Refused};
+use roundel_proto::gena::{Granted, Refused, SubscribeRequest};
 use roundel_script::Engine;
 use roundel_wire::jsonrpc::{BOARDS_MAX, Stamps};
 use roundel_wire::ssdp::ConfigId;
 
-use http::caller::Entrance;
+use http::caller::AccessPolicy;
 use journal::Journal;
 use method::Table;
-use program::device::Speaker;
+use program::device::DeviceClient;
 use roundel_proto::admission::Admission;
 use web::feed::Feed;
 
-/// The board behind a service. The driver's handle implements this, and so do tests.
+/// The board behind a service. Implemented by the driver's handle and by tests.
 pub trait Backend: Clone + Send + Sync + 'static {
-    /// Has the board carry out a call. Every call ends within the limits of `base/limit.rs`.
+    /// Executes a call on the board. Every call completes within the limits of `base/limit.rs`.
     fn call(&self, call: Call) -> impl Future<Output = Result<Reply, CallError>> + Send;
 
-    /// Waits for that long. It bounds the wait for other boards.
+    /// Sleeps for `duration`. Used to time out waits for other boards.
     fn sleep(&self, duration: Duration) -> impl Future<Output = ()> + Send;
 }
 
-/// What a board's own description is made of, by the local address it was asked at.
+/// Returns the board's UPnP description for the local address at which it was requested.
 pub type DescriptionSource = Arc<dyn Fn(SocketAddr) -> Bytes + Send + Sync>;
-/// The boards discovery hears of: cluster, id, address.
+/// Returns the boards known to discovery: cluster name, id and address.
 pub type DiscoverySource = Arc<dyn Fn() -> Vec<(Name, Id, SocketAddr)> + Send + Sync>;
-/// Resident bytes of the process, when the system tells.
+/// Returns the resident memory of the process in bytes, if the system reports it.
 pub type MemorySource = Arc<dyn Fn() -> Option<u64> + Send + Sync>;
 
-/// Bytes the process has had written to storage since its start, when the system tells.
+/// Returns the bytes that the process has written to storage, if the system reports them.
 pub type WrittenSource = Arc<dyn Fn() -> Option<u64> + Send + Sync>;
-/// The answer to a subscriber, when it is there.
-pub type Granting = Pin<Box<dyn Future<Output = Result<Granted, Refused>> + Send>>;
-/// Whoever keeps the subscriptions to events.
-pub type Publisher = Arc<dyn Fn(Ask) -> Granting + Send + Sync>;
+/// The pending response to a GENA subscription request.
+pub type SubscribeFuture = Pin<Box<dyn Future<Output = Result<Granted, Refused>> + Send>>;
+/// Passes a subscription request to the GENA publisher, which holds the subscriptions.
+pub type Publisher = Arc<dyn Fn(SubscribeRequest) -> SubscribeFuture + Send + Sync>;
 
-/// Facts that do not change while the board runs, and the sources of those that do.
+/// The environment of a service: values that are constant while the board runs, and sources of the
+/// values that change.
 #[derive(Clone)]
-pub struct Facts {
-    /// This board.
+pub struct Environment {
+    /// The id of this board.
     pub id: Id,
-    /// What people call it.
+    /// The name of this board.
     pub name: Name,
-    /// The software's version.
+    /// The software version.
     pub version: String,
-    /// Its HTTP address; for the `from` of ring messages and the Host check.
+    /// The board's HTTP address, used for the `from` of ring messages and for the Host check.
     pub endpoint: SocketAddr,
-    /// Its cluster's name.
+    /// The cluster name.
     pub cluster_name: Name,
-    /// Durable count of starts.
+    /// The persistent boot counter.
     pub boot: u64,
-    /// The configuration, for get_node_config; holds no secret.
+    /// The configuration as returned by `get_node_config`. Contains no secrets.
     pub config: Box<RawValue>,
-    /// Problems of its start; they last until the next one.
+    /// Problems found at startup. They are reported until the next start.
     pub problems: Arc<[Problem]>,
-    /// The mount of its store; none when the system does not tell.
+    /// The mount that holds the store, or `None` if the system does not report it.
     pub medium: Option<Mount>,
-    /// Host names a client may use besides our addresses: those of the board's certificate.
+    /// Host names that clients may use besides the board's addresses: those in its certificate.
     pub hosts: Vec<String>,
-    /// `/description.xml`.
+    /// Produces `/description.xml`.
     pub description_xml: DescriptionSource,
-    /// The configId of the descriptions.
+    /// The configId of the UPnP descriptions.
     pub config_id: ConfigId,
-    /// SERVER: OS/version UPnP/1.1 roundel/version.
+    /// The SERVER header: `OS/version UPnP/1.1 roundel/version`.
     pub server: String,
-    /// Where subscribers' requests go.
+    /// Receives GENA subscription requests.
     pub publisher: Publisher,
-    /// Who keeps the owner's credential.
-    pub owner: Arc<dyn owner::Desk>,
-    /// Who takes updates of the image.
+    /// Stores the owner's credential and sessions.
+    pub owner: Arc<dyn owner::OwnerStore>,
+    /// Installs image updates.
     pub installer: Arc<dyn update::Installer>,
-    /// Whoever speaks with ZRE peers.
+    /// Sends requests to the ZRE peers.
     pub peers: zre::Peers,
     /// The message log.
     pub log: relay::Log,
-    /// For get_network_state.
+    /// The discovered boards, for `get_network_state`.
     pub discovered: DiscoverySource,
-    /// For get_node_stats.
+    /// Resident memory, for `get_node_stats`.
     pub memory_bytes: MemorySource,
-    /// For get_node_stats.
+    /// Bytes written to storage, for `get_node_stats`.
     pub written_bytes: WrittenSource,
-    /// What is defined in this ring.
+    /// The ring's program: its scripts, rules and other definitions.
     pub program: watch::Receiver<Arc<Program>>,
-    /// What runs scripts.
+    /// The script engine.
     pub engine: Arc<dyn Engine>,
-    /// What speaks to devices for them.
-    pub devices: Arc<dyn Speaker>,
-    /// What happened lately.
+    /// The client through which scripts reach devices.
+    pub devices: Arc<dyn DeviceClient>,
+    /// Recent events.
     pub journal: Arc<Journal>,
-    /// Who may come in.
-    pub entrance: Entrance,
-    /// Answers tell what this board knew of others (`vts`).
+    /// The access policy.
+    pub entrance: AccessPolicy,
+    /// Whether responses carry a vector timestamp (`vts`).
     pub has_vector_clock: bool,
-    /// Mean delay of replies to ring messages, milliseconds; 0: none.
+    /// Mean delay of replies to ring messages, in milliseconds; 0 for no delay.
     pub reply_delay_mean_ms: u64,
-    /// Of the reply delay and of the choice of a random board.
+    /// Random seed for the reply delay, the choice of a random board and the RND1 challenge secret.
     pub seed: [u8; 32],
 }
 
-/// Answers requests for one board.
+/// Handles client requests for one board.
 #[derive(Clone)]
 pub struct Service<B> {
     board: B,
     shared: Arc<Shared>,
-    /// The request that this clone works for; none: the board's own work.
+    /// The ticket of the request that this clone serves; `None` for the board's own work.
     ticket: Option<Arc<quota::Ticket>>,
 }
 
 struct Shared {
-    facts: Facts,
+    env: Environment,
     table: Table,
     clock: Mutex<Lamport>,
-    /// None: the owner wants no vector time.
+    /// `None` if the vector clock is disabled.
     vector: Option<Mutex<Vector>>,
     rng: Mutex<Rng>,
     feed: Feed,
     quota: Arc<quota::Quota>,
     watches: call::watches::Watches,
     admission: Mutex<Admission>,
-    retries: Mutex<rpc::retry::Retries>,
-    desk: program::Desk,
-    /// JSON: this board, as scripts see it.
+    retries: Mutex<rpc::retry::RetryCache>,
+    scripts: program::ScriptState,
+    /// The id and name of this board as JSON, for scripts.
     me: Arc<str>,
 }
 
 impl<B: Backend> Service<B> {
-    /// A service with the product's methods.
-    pub fn new(board: B, facts: Facts) -> Self {
-        Service::with_table(board, facts, Table::standard())
+    /// Creates a service with the standard method table.
+    pub fn new(board: B, env: Environment) -> Self {
+        Service::with_table(board, env, Table::standard())
     }
 
-    /// A service with these methods.
-    pub fn with_table(board: B, facts: Facts, table: Table) -> Self {
-        let vector = Vector::new(facts.id, facts.boot, BOARDS_MAX);
-        let vector = facts.has_vector_clock.then(|| Mutex::new(vector));
+    /// Creates a service with the given method table.
+    pub fn with_table(board: B, env: Environment, table: Table) -> Self {
+        let vector = Vector::new(env.id, env.boot, BOARDS_MAX);
+        let vector = env.has_vector_clock.then(|| Mutex::new(vector));
         Service {
             board,
             shared: Arc::new(Shared {
-                rng: Mutex::new(seeded(facts.seed, 0)),
-                admission: Mutex::new(http::caller::admission(&facts)),
+                rng: Mutex::new(seeded(env.seed, 0)),
+                admission: Mutex::new(http::caller::admission(&env)),
                 retries: Mutex::default(),
-                desk: program::Desk::default(),
-                me: serde_json::json!({"id": facts.id, "name": facts.name})
+                scripts: program::ScriptState::default(),
+                me: serde_json::json!({"id": env.id, "name": env.name})
                     .to_string()
                     .into(),
-                facts,
+                env,
                 table,
                 clock: Mutex::default(),
                 vector,
@@ -225,17 +226,17 @@ impl<B: Backend> Service<B> {
         }
     }
 
-    /// What the service was made with.
-    pub fn facts(&self) -> &Facts {
-        &self.shared.facts
+    /// Returns the environment that the service was created with.
+    pub fn env(&self) -> &Environment {
+        &self.shared.env
     }
 
-    /// The methods.
+    /// Returns the method table.
     pub fn table(&self) -> &Table {
         &self.shared.table
     }
 
-    /// Waits by the board's clock.
+    /// Sleeps for `duration` on the board's clock.
     pub fn sleep(&self, duration: Duration) -> impl Future<Output = ()> + Send + '_ {
         self.board.sleep(duration)
     }
@@ -252,7 +253,7 @@ impl<B: Backend> Service<B> {
         }
     }
 
-    /// The Lamport clock; a panic elsewhere leaves it as good as it was.
+    /// Locks the Lamport clock. Poisoning is ignored, since a panic elsewhere leaves it valid.
     fn clock(&self) -> MutexGuard<'_, Lamport> {
         lock(&self.shared.clock)
     }
@@ -262,13 +263,13 @@ impl<B: Backend> Service<B> {
         Some(lock(vector))
     }
 
-    /// The vector time of something that happens here now.
-    fn tick(&self) -> Option<Stamps> {
+    /// Advances the vector clock for a local event and returns its value, if it is enabled.
+    fn tick_vector(&self) -> Option<Stamps> {
         self.vector().map(|mut vector| vector.tick().clone())
     }
 
-    /// A random part of that time.
-    pub fn moment(&self, max: Duration) -> Duration {
+    /// Returns a random duration between zero and `max`.
+    pub fn jitter(&self, max: Duration) -> Duration {
         max.mul_f64(self.rng().random())
     }
 
@@ -277,7 +278,7 @@ impl<B: Backend> Service<B> {
     }
 }
 
-/// The first future's output, or none when the second ends before it.
+/// Returns the output of `work`, or `None` if `timeout` completes first.
 async fn race<T>(work: impl Future<Output = T>, bound: impl Future<Output = ()>) -> Option<T> {
     let (mut work, mut bound) = (pin!(work), pin!(bound));
     poll_fn(|context| match work.as_mut().poll(context) {
@@ -289,3 +290,21 @@ async fn race<T>(work: impl Future<Output = T>, bound: impl Future<Output = ()>)
 
 #[doc(hidden)]
 pub use {http::caller, upnp::control, upnp::device};
+
+// Released names, kept for programs that use them.
+impl<B: Backend> Service<B> {
+    #[doc(hidden)]
+    pub fn facts(&self) -> &Environment {
+        self.env()
+    }
+
+    #[doc(hidden)]
+    pub fn moment(&self, max: Duration) -> Duration {
+        self.jitter(max)
+    }
+}
+
+#[doc(hidden)]
+pub use self::Environment as Facts;
+#[doc(hidden)]
+pub use self::SubscribeFuture as Granting;

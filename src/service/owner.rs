@@ -1,12 +1,12 @@
-//! The owner at the page: claims it, logs in and out, changes the password.
+//! The owner's endpoints on the web page: claim the board, log in and out, change the password.
 //!
-//! Secrets are taken and sessions are honoured only where nobody on the LAN can read them: within
-//! TLS, or from the board itself (`is_private`). The cookie is HttpOnly and
-//! SameSite=Strict, Secure within TLS, and named after the board: cookies know no ports, and
-//! several boards may run on one machine. Requests that change something are POSTs of JSON, which
-//! no other site can send without asking first; the Origin is checked besides (`guard`).
+//! Secrets and sessions are accepted only where nobody on the LAN can read them: over TLS, or from
+//! the board itself (`is_confidential`). The cookie is HttpOnly and SameSite=Strict, and Secure
+//! over TLS. It is named after the board, because cookies ignore ports and several boards may run
+//! on one machine. Modifying requests are JSON POSTs, which another site cannot send without a
+//! preflight; the Origin is checked as well (`guard`).
 //!
-//! | path below `/presentation/` | takes | answers |
+//! | Path below `/presentation/` | Request | Response |
 //! |---|---|---|
 //! | `session` (GET) | – | [`SessionView`] |
 //! | `claim` | `{"code", "password"}`; see `claimed_by` | [`SessionView`], cookie |
@@ -25,8 +25,8 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde::{Deserialize, Serialize};
 
 use super::exchange::{Answer, Fields, Request, Transport};
-use super::http::guard::admit_json;
-use super::visitor::{Refusal, is_here, is_private, refuse};
+use super::http::guard::check_json;
+use super::principal::{Refusal, is_confidential, is_local, refuse};
 use super::web::PRESENTATION_PATH;
 use super::{Backend, Service};
 use roundel_base::access::{Access, Caller, Scope};
@@ -37,108 +37,109 @@ use roundel_base::text::without_mark;
 use roundel_proto::owner::Token;
 use roundel_security::password::PasswordError;
 
-/// What whoever keeps the credential is asked; each counts as an attempt of its source.
+/// A request to the [`OwnerStore`]. Each counts as a login attempt of its source address.
 #[derive(Clone, PartialEq, Eq)]
-pub enum Ask {
-    /// Set the first password, or a new one, with the code from the console or the card.
+pub enum OwnerRequest {
+    /// Sets the first password, or resets it, with the code from the console or the SD card.
     Claim {
-        /// The code; none: as the first who comes.
+        /// The owner code; `None` to claim the board as the first visitor.
         code: Option<String>,
         /// The password.
         password: String,
     },
-    /// Begin a session.
+    /// Begins a session.
     LogIn {
         /// The password.
         password: String,
     },
-    /// Set a new password with the old one.
+    /// Replaces the password, given the current one.
     Change {
-        /// The old one.
+        /// The current password.
         password: String,
-        /// The new one.
+        /// The new password.
         new_password: String,
     },
 }
 
-/// Why the owner is not let in.
+/// The reason why an owner request failed.
 #[derive(Debug, thiserror::Error)]
-pub enum DeskError {
-    /// By the rules.
+pub enum OwnerError {
+    /// The login rules refused the request.
     #[error(transparent)]
     Refused(#[from] Refused),
-    /// By the hash; the board is to blame.
+    /// Password hashing failed; a fault of the board.
     #[error(transparent)]
     Password(#[from] PasswordError),
-    /// Too many others are waiting.
+    /// Too many other attempts are waiting.
     #[error("other attempts are being checked; try again in a moment")]
     Busy,
-    /// The password cannot be kept: nothing has changed.
+    /// The password could not be stored. Nothing has changed.
     #[error("the password could not be kept ({0}); free some room or check the card")]
     Storage(std::io::ErrorKind),
-    /// The system gave no random bytes.
+    /// The system's random source failed.
     #[error("the system's random source failed; restart the board")]
     NoEntropy,
 }
 
-impl DeskError {
+impl OwnerError {
     fn status(&self) -> u16 {
         match self {
-            DeskError::Refused(Refused::TooMany { .. }) => 429,
-            DeskError::Refused(Refused::Length { .. }) => 400,
-            DeskError::Refused(Refused::Unclaimed) => 409,
-            DeskError::Refused(_) => 401,
-            DeskError::Busy | DeskError::Storage(_) => 503,
-            DeskError::Password(_) | DeskError::NoEntropy => 500,
+            OwnerError::Refused(Refused::TooMany { .. }) => 429,
+            OwnerError::Refused(Refused::Length { .. }) => 400,
+            OwnerError::Refused(Refused::Unclaimed) => 409,
+            OwnerError::Refused(_) => 401,
+            OwnerError::Busy | OwnerError::Storage(_) => 503,
+            OwnerError::Password(_) | OwnerError::NoEntropy => 500,
         }
     }
 }
 
-/// A new session, when the hash is done.
-pub type Begun = Pin<Box<dyn Future<Output = Result<Token, DeskError>> + Send>>;
+/// Resolves to a new session token once the password is hashed.
+pub type SessionFuture = Pin<Box<dyn Future<Output = Result<Token, OwnerError>> + Send>>;
 
-/// Whoever keeps the credential and the sessions: the runtime, since that takes files and threads.
-pub trait Desk: Send + Sync {
-    /// Somebody owns the board.
+/// Stores the owner's credential and sessions. The runtime implements it, since it needs files and
+/// threads.
+pub trait OwnerStore: Send + Sync {
+    /// Returns whether the board has an owner.
     fn is_claimed(&self) -> bool;
-    /// The board runs from a card that has a code written on it.
+    /// Returns whether the board runs from an SD card that has an owner code written on it.
     fn has_card(&self) -> bool;
-    /// The token is of a session that lasts; asking prolongs it.
+    /// Returns whether the token belongs to a live session, and extends that session.
     fn is_in_session(&self, token: &Token) -> bool;
     /// Ends a session.
     fn log_out(&self, token: &Token);
-    /// The code that claims the board; drawn when none holds.
+    /// Returns the code that claims the board, and generates one if none is valid.
     ///
     /// # Errors
-    /// [`DeskError::NoEntropy`].
-    fn code(&self) -> Result<String, DeskError>;
-    /// Begins a session.
-    fn ask(self: Arc<Self>, source: IpAddr, ask: Ask) -> Begun;
+    /// [`OwnerError::NoEntropy`].
+    fn code(&self) -> Result<String, OwnerError>;
+    /// Handles a request and, on success, begins a session.
+    fn ask(self: Arc<Self>, source: IpAddr, ask: OwnerRequest) -> SessionFuture;
 }
 
-/// What the page is told of its reader.
+/// The session state that the web page receives.
 #[derive(Debug, Serialize)]
 struct SessionView {
-    /// Somebody owns the board.
+    /// The board has an owner.
     claimed: bool,
-    /// It is the reader.
+    /// The client is logged in as the owner.
     owner: bool,
-    /// The scope of what the reader may call: `read`, `write`, `admin` or `nothing`.
+    /// The client's scope: `read`, `write`, `admin` or `nothing`.
     may: &'static str,
-    /// How far the cluster keeps strangers out: `keyed`, `provisional` or `open`.
+    /// The ring's access level: `keyed`, `provisional` or `open`.
     access: &'static str,
-    /// Secrets may be sent here.
+    /// Secrets may be sent over this connection.
     private: bool,
     /// The ring is private.
     private_ring: bool,
-    /// The ring is private, and the reader must log in to see anything.
+    /// The ring is private, and the client must log in to see anything.
     locked: bool,
-    /// Where the page is private.
+    /// The HTTPS URL of the page.
     https: String,
-    /// The board's id: the SHA-256 of its key, also of its certificate's.
+    /// The board's id: the SHA-256 of its public key, which is also its certificate's key.
     fingerprint: Id,
-    /// Whose the board becomes: the `first` who comes, or whoever has the code from its `card` or
-    /// its `console`.
+    /// The way to claim the board: be the `first` visitor, or have the code from its `card` or its
+    /// `console`.
     claimed_by: ClaimMethod,
 }
 
@@ -176,14 +177,14 @@ struct Change {
 }
 
 impl<B: Backend> Service<B> {
-    /// The request comes in a session of the owner.
+    /// Returns whether the request belongs to a session of the owner.
     pub(super) fn is_owner(&self, request: &Request, fields: &Fields) -> bool {
-        let token = self.token(request, fields);
-        token.is_some_and(|token| self.facts().owner.is_in_session(&token))
+        let token = self.session_token(request, fields);
+        token.is_some_and(|token| self.env().owner.is_in_session(&token))
     }
 
-    /// Answers a path of the owner's; none at another.
-    pub(super) async fn owner(
+    /// Handles one of the owner's paths. Returns `None` for any other path.
+    pub(super) async fn handle_owner(
         &self,
         request: &Request,
         name: &str,
@@ -191,55 +192,58 @@ impl<B: Backend> Service<B> {
         caller: Caller,
     ) -> Option<Answer> {
         let method = request.method.as_str();
-        let answered = match name {
-            "session" if matches!(method, "GET" | "HEAD") => Ok(self.session(request, fields)),
+        let result = match name {
+            "session" if matches!(method, "GET" | "HEAD") => {
+                Ok(self.handle_session(request, fields))
+            }
             "session" => return Some(self.not_allowed("GET, HEAD")),
             "claim" | "login" | "password" | "logout" | "owner-code" => match method {
-                "POST" => self.owner_asks(request, name, fields, caller).await,
+                "POST" => self.handle_owner_post(request, name, fields, caller).await,
                 _ => return Some(self.not_allowed("POST")),
             },
             _ => return None,
         };
         let answer =
-            answered.unwrap_or_else(|refusal| self.refuse_with(refusal.status, &refusal.reason));
+            result.unwrap_or_else(|refusal| self.refuse_with(refusal.status, &refusal.reason));
         Some(answer.with("Cache-Control", "no-store"))
     }
 
-    async fn owner_asks(
+    async fn handle_owner_post(
         &self,
         request: &Request,
         name: &str,
         fields: &Fields,
         caller: Caller,
     ) -> Result<Answer, Refusal> {
-        admit_json(fields)?;
-        if request.transport == Transport::Udp || !is_private(request) {
-            let there = https(request, fields);
+        check_json(fields)?;
+        if request.transport == Transport::Udp || !is_confidential(request) {
+            let url = https_url(request, fields);
             return refuse(
                 403,
-                format!("secrets are taken only over TLS or on the board itself; open {there}"),
+                format!("secrets are taken only over TLS or on the board itself; open {url}"),
             );
         }
         let ask = match name {
             "logout" => {
-                if let Some(token) = self.token(request, fields) {
-                    self.facts().owner.log_out(&token);
+                if let Some(token) = self.session_token(request, fields) {
+                    self.env().owner.log_out(&token);
                 }
-                let gone = format!("{}=; Max-Age=0", self.cookie_name());
-                let view = self.view(request, fields, false);
-                return Ok(view.with("Set-Cookie", cookie(request, &gone)));
+                let expired = format!("{}=; Max-Age=0", self.cookie_name());
+                let view = self.session_view(request, fields, false);
+                return Ok(view.with("Set-Cookie", cookie(request, &expired)));
             }
             "owner-code" => return self.owner_code(request, caller),
             "claim" => {
-                let Claim { code, password } = read(request, r#"{"code": …, "password": …}"#)?;
+                let Claim { code, password } =
+                    parse_body(request, r#"{"code": …, "password": …}"#)?;
                 if code.is_none() && self.claimed_by() != ClaimMethod::First {
                     return refused(Refused::WrongCode.into());
                 }
-                Ask::Claim { code, password }
+                OwnerRequest::Claim { code, password }
             }
             "login" => {
-                let LogIn { password } = read(request, r#"{"password": …}"#)?;
-                Ask::LogIn { password }
+                let LogIn { password } = parse_body(request, r#"{"password": …}"#)?;
+                OwnerRequest::LogIn { password }
             }
             _ if !self.is_owner(request, fields) => return refused(Refused::NoSession.into()),
             _ => {
@@ -247,40 +251,40 @@ impl<B: Backend> Service<B> {
                 let Change {
                     password,
                     new_password,
-                } = read(request, shape)?;
-                Ask::Change {
+                } = parse_body(request, shape)?;
+                OwnerRequest::Change {
                     password,
                     new_password,
                 }
             }
         };
-        match self.facts().owner.clone().ask(request.from.ip(), ask).await {
+        match self.env().owner.clone().ask(request.from.ip(), ask).await {
             Err(error) => refused(error),
             Ok(token) => {
                 let pair = format!("{}={}", self.cookie_name(), URL_SAFE_NO_PAD.encode(token));
-                let view = self.view(request, fields, true);
+                let view = self.session_view(request, fields, true);
                 Ok(view.with("Set-Cookie", cookie(request, &pair)))
             }
         }
     }
 
-    /// The code is for who is on the board already, and may do anything there: an address alone may
-    /// be that of a proxy, behind which anybody is.
+    /// Reveals the code only to a local caller with the admin scope. A local address alone is not
+    /// enough, since it may be a proxy with anybody behind it.
     fn owner_code(&self, request: &Request, caller: Caller) -> Result<Answer, Refusal> {
-        if !is_here(request) {
+        if !is_local(request) {
             return refuse(
                 403,
                 "the code is shown on the board itself alone; run `roundel key owner-code` there",
             );
         }
-        if self.granted(caller) < Scope::Admin {
+        if self.granted_scope(caller) < Scope::Admin {
             return refuse(
                 403,
                 "processes on this board may not have the code, as `loopback` says; prove the \
                  cluster's key: `roundel key owner-code --key cluster.key`",
             );
         }
-        let code = self.facts().owner.code();
+        let code = self.env().owner.code();
         code.map_or_else(refused, |code| {
             Ok(Answer::json(
                 200,
@@ -289,9 +293,9 @@ impl<B: Backend> Service<B> {
         })
     }
 
-    /// A ring that has a key is claimed by nobody who just comes by.
+    /// Returns how the board can be claimed. A ring with a cluster key always requires the code.
     fn claimed_by(&self) -> ClaimMethod {
-        let owner = &self.facts().owner;
+        let owner = &self.env().owner;
         match owner.has_card() {
             true if !owner.is_claimed() && self.keys().access != Access::Keyed => {
                 ClaimMethod::First
@@ -301,30 +305,30 @@ impl<B: Backend> Service<B> {
         }
     }
 
-    fn session(&self, request: &Request, fields: &Fields) -> Answer {
-        self.view(request, fields, self.is_owner(request, fields))
+    fn handle_session(&self, request: &Request, fields: &Fields) -> Answer {
+        self.session_view(request, fields, self.is_owner(request, fields))
     }
 
-    fn view(&self, request: &Request, fields: &Fields, owner: bool) -> Answer {
+    fn session_view(&self, request: &Request, fields: &Fields, owner: bool) -> Answer {
         let caller = match owner {
             true => Caller::Owner,
-            false => self.by_address(request).caller,
+            false => self.identify_by_address(request).caller,
         };
         let locked = self.is_locked_for(request, caller);
         let view = SessionView {
-            claimed: self.facts().owner.is_claimed(),
+            claimed: self.env().owner.is_claimed(),
             owner,
             may: if locked {
                 "nothing"
             } else {
-                self.granted(caller).as_str()
+                self.granted_scope(caller).as_str()
             },
             access: self.keys().access.as_str(),
-            private: is_private(request),
+            private: is_confidential(request),
             private_ring: self.is_private(),
             locked,
-            https: https(request, fields),
-            fingerprint: self.facts().id,
+            https: https_url(request, fields),
+            fingerprint: self.env().id,
             claimed_by: self.claimed_by(),
         };
         let text = serde_json::to_string(&view).expect("a view is JSON");
@@ -332,12 +336,12 @@ impl<B: Backend> Service<B> {
     }
 
     fn cookie_name(&self) -> String {
-        format!("roundel-{}", self.facts().id.short())
+        format!("roundel-{}", self.env().id.short())
     }
 
-    /// The session's token, where it can be honoured.
-    fn token(&self, request: &Request, fields: &Fields) -> Option<Token> {
-        if !is_private(request) {
+    /// Returns the session token, if the connection is confidential enough to accept it.
+    fn session_token(&self, request: &Request, fields: &Fields) -> Option<Token> {
+        if !is_confidential(request) {
             return None;
         }
         let name = self.cookie_name();
@@ -347,7 +351,7 @@ impl<B: Backend> Service<B> {
     }
 }
 
-fn refused<T>(error: DeskError) -> Result<T, Refusal> {
+fn refused<T>(error: OwnerError) -> Result<T, Refusal> {
     refuse(error.status(), error.to_string())
 }
 
@@ -356,8 +360,8 @@ fn cookie(request: &Request, pair: &str) -> String {
     format!("{pair}; Path=/; HttpOnly; SameSite=Strict{secure}")
 }
 
-/// The page within TLS: at the same host and port.
-fn https(request: &Request, fields: &Fields) -> String {
+/// Returns the HTTPS URL of the page, at the same host and port.
+fn https_url(request: &Request, fields: &Fields) -> String {
     let host = match &fields.host {
         Some(host) => host.clone(),
         None => request.local.to_string(),
@@ -365,8 +369,18 @@ fn https(request: &Request, fields: &Fields) -> String {
     format!("https://{host}{PRESENTATION_PATH}")
 }
 
-fn read<'r, T: Deserialize<'r>>(request: &'r Request, shape: &str) -> Result<T, Refusal> {
-    // What was sent is a secret: the error does not repeat it.
+fn parse_body<'r, T: Deserialize<'r>>(request: &'r Request, shape: &str) -> Result<T, Refusal> {
+    // The body holds a secret, so the error does not quote it.
     serde_json::from_slice(without_mark(&request.body))
         .or_else(|_| refuse(400, format!("the body does not fit; send {shape} as JSON")))
 }
+
+// Released names, kept for programs that use them.
+#[doc(hidden)]
+pub use self::OwnerError as DeskError;
+#[doc(hidden)]
+pub use self::OwnerRequest as Ask;
+#[doc(hidden)]
+pub use self::OwnerStore as Desk;
+#[doc(hidden)]
+pub use self::SessionFuture as Begun;

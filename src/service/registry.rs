@@ -1,4 +1,4 @@
-//! Round's registry: texts that a board keeps in its memory, for scripts.
+//! Round's registry: an in-memory key-value map on each board, for scripts.
 
 use std::collections::BTreeMap;
 
@@ -6,30 +6,30 @@ use serde_json::value::RawValue;
 
 use roundel_base::limit;
 
-/// A value and its times.
+/// A registry value and the time at which it was set.
 #[derive(Clone, Debug)]
-pub(super) struct Kept {
-    /// As it was given.
+pub(super) struct RegistryEntry {
+    /// The value, exactly as it was given.
     pub(super) value: Box<RawValue>,
-    /// Milliseconds since 1970, as far as the clock is right.
+    /// Milliseconds since 1970, if the clock is correct.
     pub(super) wall_ms: u64,
     /// Lamport time.
     pub(super) lamport: u64,
 }
 
-/// The memory of an entry beside its key and its value.
+/// The memory overhead of an entry, besides its key and value.
 const ENTRY_BYTES: usize = 64;
 
-/// See the module.
+/// The registry's entries, limited to `REGISTRY_BYTES_MAX` in total.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Registry {
-    entries: BTreeMap<String, Kept>,
+    entries: BTreeMap<String, RegistryEntry>,
     bytes: usize,
 }
 
 impl Registry {
-    /// False: there is no room.
-    pub(super) fn set(&mut self, key: &str, new: Kept) -> bool {
+    /// Inserts or replaces an entry. Returns `false` if the registry would exceed its limit.
+    pub(super) fn set(&mut self, key: &str, new: RegistryEntry) -> bool {
         let before = self.entries.get(key).map_or(0, |old| size(key, old));
         let bytes = self.bytes - before + size(key, &new);
         let fits = bytes <= limit::REGISTRY_BYTES_MAX;
@@ -40,7 +40,7 @@ impl Registry {
         fits
     }
 
-    pub(super) fn get(&self, key: &str) -> Option<Kept> {
+    pub(super) fn get(&self, key: &str) -> Option<RegistryEntry> {
         self.entries.get(key).cloned()
     }
 
@@ -50,8 +50,8 @@ impl Registry {
     }
 }
 
-fn size(key: &str, kept: &Kept) -> usize {
-    ENTRY_BYTES + key.len() + kept.value.get().len()
+fn size(key: &str, entry: &RegistryEntry) -> usize {
+    ENTRY_BYTES + key.len() + entry.value.get().len()
 }
 
 #[cfg(test)]
@@ -59,8 +59,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn small_entries_fill_it_too_and_give_their_room_back() {
-        let null = || Kept {
+    fn small_entries_count_towards_the_limit_and_free_it_on_removal() {
+        let null = || RegistryEntry {
             value: RawValue::NULL.to_owned(),
             wall_ms: 0,
             lamport: 0,

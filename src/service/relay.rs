@@ -1,4 +1,4 @@
-//! The message log of the ring, as methods need it. `runtime/relay` keeps it.
+//! The interface through which methods use the ring's message log. `runtime/relay` implements it.
 
 use std::future::Future;
 use std::net::IpAddr;
@@ -16,33 +16,34 @@ use roundel_wire::jsonrpc::Code;
 
 use super::Failure;
 
-/// The method by which boards pass messages on.
+/// The method with which boards relay messages to each other.
 pub(super) const PASS: &str = "pass_message";
 
-/// What is asked of the log.
+/// A request to the message log.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Ask {
-    /// Tell every board.
+pub enum LogRequest {
+    /// Logs a message on every board.
     Log(String),
-    /// Another board passes a message on.
+    /// Handles a message that another board relayed.
     Pass(Message),
-    /// Write it down on this board alone.
+    /// Logs a message on this board only.
     Note(String),
-    /// Messages after this number, so many at most; the latest ones when no number is given.
+    /// Reads at most the given number of messages after a sequence number, or the latest messages
+    /// if no sequence number is given.
     Read(Option<u64>, usize),
-    /// The same, of one kind only.
+    /// As `Read`, for entries of one kind.
     ReadKind(EntryKind, Option<u64>, usize),
-    /// Record an administrative call on this board. The keeper queues the line at once, unless its
-    /// queue is full: the answer need not be awaited.
+    /// Records an administrative call on this board. The log queues the line at once unless its
+    /// queue is full, so the reply need not be awaited.
     Audit(Audit),
 }
 
-/// What an entry is. This is the mark of audit lines: it is never taken from a client's text or
+/// The kind of a log entry. It identifies audit lines, so it is never taken from a client's text or
 /// from another board.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum EntryKind {
-    /// Text of a client, a script, a ZRE peer or another board.
+    /// Text from a client, a script, a ZRE peer or another board.
     Message,
     /// This board's record of an administrative call that was permitted.
     Audit,
@@ -57,22 +58,22 @@ pub struct Audit {
     pub kind: EntryKind,
     /// The caller's address, if it is known.
     pub source: Option<IpAddr>,
-    /// The line. No part of it is chosen by the caller.
+    /// The log line. No part of it is chosen by the caller.
     pub text: String,
 }
 
-/// A message that was logged.
+/// A logged message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry {
-    /// Counts the messages that this board has logged since its start.
+    /// The sequence number, counted on this board since it started.
     pub number: u64,
-    /// When; none: the clock was not set.
+    /// The time of logging; `None` if the clock was not set.
     pub time: Option<WallTime>,
-    /// The board that was given it.
+    /// The board on which the message originated.
     pub board: Id,
     /// A client's message, or a record of this board.
     pub kind: EntryKind,
-    /// What it says.
+    /// The text of the message.
     pub text: String,
 }
 
@@ -98,36 +99,36 @@ impl<'a> From<&'a Entry> for EntryRow<'a> {
     }
 }
 
-/// The entries that were asked for; none for what is no question.
-pub type Answering = Pin<Box<dyn Future<Output = Result<Vec<Entry>, Failure>> + Send>>;
+/// Resolves to the requested entries, which are empty for a request that does not read.
+pub type LogFuture = Pin<Box<dyn Future<Output = Result<Vec<Entry>, Failure>> + Send>>;
 
-/// Whoever keeps the log.
+/// A handle to the message log.
 #[derive(Clone)]
 pub struct Log {
-    /// Asks it. None: the log is off.
-    pub keeper: Option<Arc<dyn Fn(Ask) -> Answering + Send + Sync>>,
+    /// Sends a request to the log; `None` if the log is disabled.
+    pub keeper: Option<Arc<dyn Fn(LogRequest) -> LogFuture + Send + Sync>>,
 }
 
 impl Log {
-    /// Nobody keeps any.
+    /// The handle of a disabled log.
     pub const OFF: Log = Log { keeper: None };
 
-    /// This board keeps one.
+    /// Returns whether the log is enabled on this board.
     pub fn is_on(&self) -> bool {
         self.keeper.is_some()
     }
 
-    /// Writes something down on this board, if it keeps a log.
+    /// Logs a message on this board only, if the log is enabled.
     pub async fn note(&self, text: String) {
         if self.keeper.is_some() {
-            // Nothing is held up by a log that has ended.
-            let _ = self.ask(Ask::Note(text)).await;
+            // A log that has stopped must not hold up the caller.
+            let _ = self.request(LogRequest::Note(text)).await;
         }
     }
 
-    pub(super) fn ask(&self, ask: Ask) -> Answering {
+    pub(super) fn request(&self, request: LogRequest) -> LogFuture {
         if let Some(keeper) = &self.keeper {
-            return keeper(ask);
+            return keeper(request);
         }
         let reason = "the message log is off on this board; write `on = true` into [relay] of its \
                       configuration and restart it";
@@ -135,7 +136,8 @@ impl Log {
     }
 }
 
-/// A message as boards pass it on: a call without an answer, in the name of the board.
+/// Encodes a message for relaying to another board, as a JSON-RPC notification with the admin
+/// scope.
 pub fn request(message: &Message) -> Bytes {
     let params = json!({
         "origin": message.origin, "number": message.number, "wrap": message.wrap,
@@ -144,3 +146,9 @@ pub fn request(message: &Message) -> Bytes {
     let text = json!({"jsonrpc": "2.0", "method": PASS, "params": params, "granted": "admin"});
     text.to_string().into()
 }
+
+// Released names, kept for programs that use them.
+#[doc(hidden)]
+pub use self::LogFuture as Answering;
+#[doc(hidden)]
+pub use self::LogRequest as Ask;

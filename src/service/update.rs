@@ -1,8 +1,8 @@
-//! Updates of the image: what whoever keeps the card is asked, and what it refuses.
+//! Image updates: the requests to the installer, and its errors.
 //!
-//! An update comes in parts over JSON-RPC, so that every way to prove oneself, and the bounds of
-//! a request, hold for it as for all else. Nothing here trusts a byte of it: the signature is
-//! checked by the runtime before the first is kept, and again by the system before it is started.
+//! An update is uploaded in parts over JSON-RPC, so that all authentication methods and request
+//! limits apply to it too. This module trusts none of its bytes. The runtime verifies the signature
+//! before it stores the first byte, and the system verifies it again before it boots the update.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -16,70 +16,70 @@ use roundel_wire::update::{Unfit, UpdateError};
 
 use super::Failure;
 
-/// What is asked, in this order: one `Begin`, all bytes by `Write`, one `Finish`.
+/// A request to the installer. The order is one `Begin`, a `Write` for each part, and one `Finish`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Ask {
-    /// Take an update with this head.
+pub enum UpdateRequest {
+    /// Starts an update with this header.
     Begin {
-        /// Its first 4,096 bytes.
+        /// The first 4,096 bytes of the update file.
         head: Bytes,
-        /// It may be older than what runs.
+        /// Whether the update may be older than the running image.
         downgrade: bool,
     },
-    /// Keep a part of its root.
+    /// Stores a part of the update's root file system.
     Write {
-        /// Bytes of the root before it.
+        /// The offset of the part in the root file system, in bytes.
         offset: u64,
         /// The part.
         bytes: Bytes,
     },
-    /// All of it was sent: check it, and have it tried.
+    /// Ends the upload: verifies the update and schedules a trial boot.
     Finish,
 }
 
-/// How far it is.
+/// The progress of an upload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
-pub struct Taken {
-    /// Bytes of the root that are kept.
+pub struct UploadProgress {
+    /// Bytes of the root file system stored so far.
     pub written: u64,
-    /// Bytes that it has.
+    /// The total size of the root file system in bytes.
     pub length: u64,
 }
 
-/// What a board that was started from an image says of it.
+/// The image from which a board was booted.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Image {
-    /// The board's name, as `image/build.sh` takes it.
+    /// The board type, as passed to `image/build.sh`.
     pub board: String,
     /// The image's version.
     pub version: String,
-    /// Its commit.
+    /// The commit from which the image was built.
     pub commit: String,
-    /// Its kernel.
+    /// The image's kernel.
     pub kernel: String,
-    /// The slot it was started from, `a` or `b`.
+    /// The boot slot, `a` or `b`.
     pub slot: String,
-    /// It is tried, and not found good yet.
+    /// The image is on a trial boot, and not yet confirmed as good.
     pub trial: bool,
-    /// How the last update went.
+    /// The outcome of the last update.
     pub last_update: Option<LastUpdate>,
 }
 
-/// How an update went.
+/// The outcome of an update.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct LastUpdate {
-    /// `waiting` for the system to take it, `trying`, `good`, `back`: the board fell back to what
-    /// ran before, `refused`: it was not tried.
+    /// One of `waiting` (for the system to pick it up), `trying`, `good`, `back` (rolled back to
+    /// the previous image) and `refused` (never booted).
     pub outcome: String,
     /// The update's version.
     pub version: String,
-    /// Why it was refused or fell back.
+    /// The reason why the update was refused or rolled back.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
 }
 
 impl LastUpdate {
-    /// Reads `OUTCOME VERSION [REASON]`, a line.
+    /// Parses a line of the form `OUTCOME VERSION [REASON]`.
     pub fn parse(line: &str) -> Option<Self> {
         let mut words = line.trim_end().splitn(3, ' ').map(str::to_owned);
         let (outcome, version) = (words.next()?, words.next()?);
@@ -92,10 +92,10 @@ impl LastUpdate {
     }
 }
 
-/// Why an update is not taken; the slot that runs is as it was in every case.
+/// The reason why an update is refused. The running slot is unchanged in every case.
 #[derive(Debug, thiserror::Error)]
 pub enum Refused {
-    /// The program was installed some other way.
+    /// The program was not installed from an image.
     #[error("this board was not started from an image; update its package")]
     NoImage,
     /// The image has no public key.
@@ -104,50 +104,50 @@ pub enum Refused {
              card anew, built with --sign"
     )]
     NoKey,
-    /// Nothing can be kept.
+    /// The board has no data partition to store the update on.
     #[error("this board has no data partition to keep an update on; write its card anew")]
     Diskless,
-    /// The head is none.
+    /// The header is invalid.
     #[error("this is no update file: {0}; take one of image/build.sh --sign")]
     Head(#[from] UpdateError),
-    /// The signature does not hold.
+    /// The signature is invalid.
     #[error("the update is not signed with the key of this board's image; nothing was written")]
     Signature,
-    /// It does not fit this board.
+    /// The update is not suitable for this board.
     #[error(transparent)]
     Unfit(#[from] Unfit),
-    /// Another upload is under way, or an update waits or is tried.
+    /// Another upload is in progress, or an update is pending or on a trial boot.
     #[error("{0}; try again in a minute")]
     Busy(&'static str),
-    /// No update was begun, or it was given up.
+    /// No update was begun, or it was abandoned.
     #[error("no update was begun here; begin with its head (begin_update)")]
     NotBegun,
-    /// A part that does not follow the one before.
+    /// A part does not follow the previous one.
     #[error("the next part begins at byte {expected}, not {got}; go on from there")]
     Offset {
-        /// Where it begins.
+        /// The offset at which the next part must begin.
         expected: u64,
-        /// Where it was said to.
+        /// The offset in the request.
         got: u64,
     },
-    /// More bytes than the head says.
+    /// The upload is longer than the header declares.
     #[error("the update has {length} bytes; leave out what comes after")]
     TooLong {
-        /// What the head says.
+        /// The length in the header, in bytes.
         length: u64,
     },
-    /// Not all of it came.
+    /// The upload is shorter than the header declares.
     #[error("{written} of {length} bytes came; send the others first")]
     Incomplete {
-        /// Bytes that came.
+        /// Bytes received.
         written: u64,
-        /// What the head says.
+        /// The length in the header, in bytes.
         length: u64,
     },
-    /// The bytes are not those that were signed.
+    /// The uploaded bytes do not match the signed ones.
     #[error("the update was damaged on its way or in its file; copy the file anew and try again")]
     Damaged,
-    /// It could not be kept.
+    /// The update could not be stored.
     #[error("the update could not be kept ({0}); free some room or check the card")]
     Storage(std::io::ErrorKind),
 }
@@ -164,13 +164,21 @@ impl From<Refused> for Failure {
     }
 }
 
-/// How far it is, when that is on the medium.
-pub type Taking = Pin<Box<dyn Future<Output = Result<Taken, Refused>> + Send>>;
+/// Resolves to the progress once the request's effect is on disk.
+pub type ProgressFuture = Pin<Box<dyn Future<Output = Result<UploadProgress, Refused>> + Send>>;
 
-/// Whoever keeps the card: the runtime, since that takes files and threads.
+/// Installs updates on the SD card. The runtime implements it, since it needs files and threads.
 pub trait Installer: Send + Sync {
-    /// The image; none: the board was not started from one.
+    /// Returns the running image, or `None` if the board was not booted from one.
     fn image(&self) -> Option<Image>;
-    /// Goes on with an update; dropping the future undoes nothing.
-    fn ask(self: Arc<Self>, ask: Ask) -> Taking;
+    /// Performs the next step of an update. Dropping the future does not undo it.
+    fn ask(self: Arc<Self>, ask: UpdateRequest) -> ProgressFuture;
 }
+
+// Released names, kept for programs that use them.
+#[doc(hidden)]
+pub use self::ProgressFuture as Taking;
+#[doc(hidden)]
+pub use self::UpdateRequest as Ask;
+#[doc(hidden)]
+pub use self::UploadProgress as Taken;

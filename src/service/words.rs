@@ -1,8 +1,8 @@
-//! The troubles of a board in words: each says what is wrong, and what to do.
+//! User-facing descriptions of a board's problems. Each states what is wrong and what to do.
 //!
-//! Errors of calls carry their sentence, since boards tell each other of them.
+//! Call errors carry their own text, since boards send them to each other.
 
-use roundel_base::call::{GivingUp, Risk, Trouble, VotersView};
+use roundel_base::call::{HealthProblem, RemovalProgress, Risk, VotersView};
 use roundel_base::id::Id;
 
 fn script_fails(name: &str, failures: u32, wait_s: u64) -> String {
@@ -20,7 +20,7 @@ fn trigger_overflowed(name: &str) -> String {
     )
 }
 
-/// Definitions that are named; the rest is counted.
+/// The number of definitions that a message lists by name; the rest are only counted.
 const NAMED_MAX: usize = 4;
 
 fn unreadable(boards: &[String], definitions: &[String]) -> String {
@@ -50,105 +50,105 @@ fn names_unknown(lacking: &[(String, String)]) -> String {
     )
 }
 
-/// A sentence or more about a trouble.
-// Long function: one arm for each trouble.
-pub(super) fn trouble(trouble: &Trouble) -> String {
+/// Describes a problem in one or more sentences.
+// Long function: one arm for each problem.
+pub(super) fn describe_problem(trouble: &HealthProblem) -> String {
     match trouble {
-        Trouble::StoreUnusable(reason) => {
+        HealthProblem::StoreUnusable(reason) => {
             format!("The store cannot be used: {reason}. Put it right and start the board again.")
         }
-        Trouble::NotAdmitted(reason) => {
+        HealthProblem::NotAdmitted(reason) => {
             format!("The ring that was asked does not admit it: {reason}.")
         }
-        Trouble::Absent {
+        HealthProblem::Absent {
             names,
             alone,
             giving_up,
             holders,
-        } => absent(names, *alone, *giving_up, *holders),
-        Trouble::VotersAbsent {
+        } => boards_offline(names, *alone, *giving_up, *holders),
+        HealthProblem::VotersAbsent {
             names,
             voters,
             needed,
-        } => voters_absent(names, *voters, *needed),
-        Trouble::LogsAbsent(names) => logs_absent(names),
-        Trouble::ScriptFails {
+        } => voters_offline(names, *voters, *needed),
+        HealthProblem::LogsAbsent(names) => logs_offline(names),
+        HealthProblem::ScriptFails {
             name,
             failures,
             wait,
         } => script_fails(name, *failures, wait.as_secs()),
-        Trouble::TriggerOverflowed(name) => trigger_overflowed(name),
-        Trouble::NamesUnknown(lacking) => names_unknown(lacking),
-        Trouble::ProgramPassedOver(names) => format!(
+        HealthProblem::TriggerOverflowed(name) => trigger_overflowed(name),
+        HealthProblem::NamesUnknown(lacking) => names_unknown(lacking),
+        HealthProblem::ProgramPassedOver(names) => format!(
             "No script runs on {}, of an older release, and what is written there sets off no \
              trigger. Update it.",
             names.join(", ")
         ),
-        Trouble::DefinitionsUnreadable {
+        HealthProblem::DefinitionsUnreadable {
             boards,
             definitions,
         } => unreadable(boards, definitions),
-        Trouble::StrongKeysPassedOver(names) => format!(
+        HealthProblem::StrongKeysPassedOver(names) => format!(
             "Strong keys are unknown to {}, of an older release: a get there misses them, and a \
              put there does not change them. Ask another board, and update that one.",
             names.join(", ")
         ),
-        Trouble::StrongKeysWait(count) => format!(
+        HealthProblem::StrongKeysWait(count) => format!(
             "{count} strong keys of a ring that this one met wait on this board: there is no room \
              for them among 16,384 keys and 8 MiB. Remove strong keys that nobody needs, and they \
              follow within ten minutes."
         ),
-        Trouble::StrongKeysOrdinary { names, count } => format!(
+        HealthProblem::StrongKeysOrdinary { names, count } => format!(
             "{count} keys below strong/ are from an older release and have no room among 16,384 \
              strong keys and 8 MiB: {}{}. They stay ordinary keys. Remove strong keys that nobody \
              needs, and put these again.",
             names.join(", "),
             if *count > names.len() { ", ..." } else { "" }
         ),
-        Trouble::StrongPutsNotAdopted { names, count } => puts_not_adopted(names, *count),
-        Trouble::StrongKeysNearLimit { limit, percent } => format!(
+        HealthProblem::StrongPutsNotAdopted { names, count } => puts_not_adopted(names, *count),
+        HealthProblem::StrongKeysNearLimit { limit, percent } => format!(
             "The strong keys use {percent} % of their limit of {limit}. Puts fail when it is \
              reached: {}.",
             limit.remedy()
         ),
-        Trouble::Diskless(reason) => format!(
+        HealthProblem::Diskless(reason) => format!(
             "This board has no data partition: {reason}. It keeps no copies, and when the power \
              goes it forgets everything, its identity too. Check the card (`dmesg`), replace it if \
              it is worn out, and restart the board."
         ),
-        Trouble::DisklessMember(name) => format!(
+        HealthProblem::DisklessMember(name) => format!(
             "{name} runs without a data partition and keeps no copies. Check its card; its own \
              `roundel status` says more."
         ),
-        Trouble::Unreached { name, id, endpoint } => format!(
+        HealthProblem::Unreached { name, id, endpoint } => format!(
             "{name} ({}) would join and stays outside: it hears this board, and does not answer at \
              {endpoint}. Let port {} (TCP and UDP) through its firewall, or give both boards \
              addresses of one network.",
             id.short(),
             endpoint.port()
         ),
-        Trouble::Unencrypted(name) => format!(
+        HealthProblem::Unencrypted(name) => format!(
             "{name} runs older software that cannot encrypt its links, so this private ring \
              refuses it. That board does not protect the values it still has. Update it, or run \
              `roundel key private off`."
         ),
-        Trouble::Clone(endpoint) => format!(
+        HealthProblem::Clone(endpoint) => format!(
             "Another board with this board's identity answered at {endpoint}: its card is a clone \
              of this one, and it ended. Remove identity.pk8 and the rest of its data directory, so \
              that it starts as a board of its own."
         ),
-        Trouble::RosterNotStored(reason) => {
+        HealthProblem::RosterNotStored(reason) => {
             format!("The roster could not be stored: {reason}. Check the medium.")
         }
-        Trouble::KeysNotStored(reason) => format!(
+        HealthProblem::KeysNotStored(reason) => format!(
             "The cluster's keys could not be stored: {reason}. Check the medium; a restart now may \
              lock this board out."
         ),
-        Trouble::Lacking(keys) => {
+        HealthProblem::Lacking(keys) => {
             format!("{keys} keys held here lack a copy until the absent are back.")
         }
-        Trouble::Store { state, reason } => format!("The store is {state}: {reason}"),
-        Trouble::MediumFull {
+        HealthProblem::Store { state, reason } => format!("The store is {state}: {reason}"),
+        HealthProblem::MediumFull {
             free_bytes,
             needed_bytes,
         } => format!(
@@ -157,18 +157,18 @@ pub(super) fn trouble(trouble: &Trouble) -> String {
             free_bytes >> 20,
             needed_bytes >> 20
         ),
-        Trouble::Corrupt(records) => format!(
+        HealthProblem::Corrupt(records) => format!(
             "{records} records failed their check and are not served; a new write heals each."
         ),
-        Trouble::InDoubt
-        | Trouble::NoRing
-        | Trouble::NoRingToFound
-        | Trouble::Left { .. }
-        | Trouble::Damaged { .. } => fixed(trouble).to_owned(),
+        HealthProblem::InDoubt
+        | HealthProblem::NoRing
+        | HealthProblem::NoRingToFound
+        | HealthProblem::Left { .. }
+        | HealthProblem::Damaged { .. } => fixed_text(trouble).to_owned(),
     }
 }
 
-fn voters_absent(names: &[String], voters: usize, needed: usize) -> String {
+fn voters_offline(names: &[String], voters: usize, needed: usize) -> String {
     let casting = match voters {
         2 => ", the one with the casting vote",
         _ => "",
@@ -191,7 +191,7 @@ fn puts_not_adopted(names: &[String], count: usize) -> String {
     )
 }
 
-fn logs_absent(names: &[String]) -> String {
+fn logs_offline(names: &[String]) -> String {
     format!(
         "Strong keys and locks stand still: too few of the boards that are there have them, and \
          another may have newer ones. Absent: {}. Bring it back, or strike it off with `roundel \
@@ -200,31 +200,33 @@ fn logs_absent(names: &[String]) -> String {
     )
 }
 
-/// The sentences in which nothing varies.
-fn fixed(trouble: &Trouble) -> &'static str {
+/// Describes the problems whose text is constant.
+fn fixed_text(trouble: &HealthProblem) -> &'static str {
     match trouble {
-        Trouble::InDoubt => {
+        HealthProblem::InDoubt => {
             "Its card was damaged, or put back from a copy: what it holds may be long overwritten. \
              It drops that and takes its share anew once it meets the others; if there are none, \
              it goes on with what it has after the grace time."
         }
-        Trouble::NoRing => "This board is in no ring yet; `roundel doctor` says what it hears.",
-        Trouble::NoRingToFound => {
+        HealthProblem::NoRing => {
+            "This board is in no ring yet; `roundel doctor` says what it hears."
+        }
+        HealthProblem::NoRingToFound => {
             "This board is in no ring: without a data partition it founds none and waits for one; \
              `roundel doctor` says what it hears."
         }
-        Trouble::Left { handed_over: true } => {
+        HealthProblem::Left { handed_over: true } => {
             "This board has left. Bring it back with `roundel join ADDRESS`, or unplug it."
         }
-        Trouble::Left { handed_over: false } => {
+        HealthProblem::Left { handed_over: false } => {
             "This board has left without handing over. Bring it back with `roundel join ADDRESS`: \
              some of what it holds may be nowhere else."
         }
-        Trouble::Damaged { lost: true } => {
+        HealthProblem::Damaged { lost: true } => {
             "A part of its store was damaged and is lost: no other board had it. It goes on with \
              the rest; if this comes again, replace the card."
         }
-        Trouble::Damaged { lost: false } => {
+        HealthProblem::Damaged { lost: false } => {
             "A part of its store was damaged and is taken anew from the others; if this comes \
              again, replace the card."
         }
@@ -232,7 +234,12 @@ fn fixed(trouble: &Trouble) -> &'static str {
     }
 }
 
-fn absent(names: &[String], alone: bool, first: Option<GivingUp>, holders: usize) -> String {
+fn boards_offline(
+    names: &[String],
+    alone: bool,
+    first: Option<RemovalProgress>,
+    holders: usize,
+) -> String {
     let alone = match alone {
         true => " Until it is back, what this board is given has one copy.",
         false => "",
@@ -256,7 +263,7 @@ fn absent(names: &[String], alone: bool, first: Option<GivingUp>, holders: usize
     )
 }
 
-/// Why the board should not be unplugged; empty: it may be.
+/// Returns why the board should not be unplugged, or an empty string if it is safe to.
 pub(super) fn unplug_reason(risk: Option<&Risk>) -> String {
     let fixed = match risk {
         None => "",
@@ -283,7 +290,7 @@ pub(super) fn unplug_reason(risk: Option<&Risk>) -> String {
     fixed.to_owned()
 }
 
-/// The service that stops without this board, though no data is lost.
+/// Returns which service stops without this board, even though no data is lost.
 pub(super) fn unplug_caveat(board: &Id, strong: &VotersView) -> Option<&'static str> {
     let is_needed = strong.voters.len() == 2 && strong.voters[0] == *board;
     is_needed.then_some("strong keys and locks stand still without it: it has the casting vote")
@@ -295,14 +302,14 @@ mod tests {
 
     use super::*;
 
-    fn told(after_s: u64, present: usize) -> String {
-        let giving_up = GivingUp {
+    fn describe_offline(after_s: u64, present: usize) -> String {
+        let giving_up = RemovalProgress {
             after: Duration::from_secs(after_s),
             votes: 1,
             present,
             needed: 2,
         };
-        trouble(&Trouble::Absent {
+        describe_problem(&HealthProblem::Absent {
             names: vec!["cellar".into(), "shed".into()],
             alone: false,
             giving_up: Some(giving_up),
@@ -311,31 +318,34 @@ mod tests {
     }
 
     #[test]
-    fn absent_boards_are_named_with_what_becomes_of_them() {
-        assert!(told(9, 2).starts_with("Absent: cellar, shed. Plug it in again"));
-        assert!(told(9, 2).ends_with(" It will be given up in 9 s."));
-        assert!(told(0, 2).ends_with(" It is being given up: 1 of the 2 boards needed agree."));
+    fn offline_boards_are_named_with_their_removal_status() {
+        assert!(describe_offline(9, 2).starts_with("Absent: cellar, shed. Plug it in again"));
+        assert!(describe_offline(9, 2).ends_with(" It will be given up in 9 s."));
+        assert!(
+            describe_offline(0, 2)
+                .ends_with(" It is being given up: 1 of the 2 boards needed agree.")
+        );
         let nobody = " Nobody is given up: 1 of 3 boards are there, 2 would have to agree.";
-        assert!(told(9, 1).ends_with(nobody));
+        assert!(describe_offline(9, 1).ends_with(nobody));
     }
 
     #[test]
-    fn every_trouble_without_figures_has_a_sentence() {
+    fn every_constant_problem_has_a_description() {
         for it in [
-            Trouble::InDoubt,
-            Trouble::NoRing,
-            Trouble::NoRingToFound,
-            Trouble::Left { handed_over: true },
-            Trouble::Left { handed_over: false },
-            Trouble::Damaged { lost: true },
-            Trouble::Damaged { lost: false },
+            HealthProblem::InDoubt,
+            HealthProblem::NoRing,
+            HealthProblem::NoRingToFound,
+            HealthProblem::Left { handed_over: true },
+            HealthProblem::Left { handed_over: false },
+            HealthProblem::Damaged { lost: true },
+            HealthProblem::Damaged { lost: false },
         ] {
-            assert!(trouble(&it).ends_with('.'));
+            assert!(describe_problem(&it).ends_with('.'));
         }
     }
 
     #[test]
-    fn only_the_first_of_two_voters_stops_strong_keys_by_itself() {
+    fn only_the_first_of_two_voters_has_an_unplug_caveat() {
         let ids = [b"a", b"b", b"c"].map(|name| Id::of(name));
         let warned = |count: usize| {
             let strong = VotersView {
@@ -350,7 +360,7 @@ mod tests {
     }
 
     #[test]
-    fn board_that_may_be_unplugged_has_no_reason_against_it() {
+    fn unplug_reason_is_empty_when_safe() {
         assert_eq!(unplug_reason(None), "");
         let copying = unplug_reason(Some(&Risk::Copying(Some(7))));
         assert_eq!(

@@ -1,4 +1,4 @@
-//! The ZRE peers of a board, as methods need them. `runtime/zre` speaks with them.
+//! The interface through which methods reach a board's ZRE peers. `runtime/zre` implements it.
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -13,47 +13,47 @@ use roundel_wire::jsonrpc::Code;
 
 use super::Failure;
 
-/// What is asked of them.
+/// A request to the ZRE peers.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Ask {
-    /// Who is there?
+pub enum ZreRequest {
+    /// Lists the online peers.
     Peers,
-    /// To one of them, by id, the start of an id, or name.
+    /// Sends a message to one peer, selected by id, id prefix or name.
     Whisper(String, Bytes),
-    /// To a group.
+    /// Sends a message to a group.
     Shout(String, Bytes),
 }
 
-/// The answer.
+/// The reply to a [`ZreRequest`].
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Told {
-    /// Those that are there.
+pub enum ZreReply {
+    /// The online peers.
     Peers(Vec<Peer>),
-    /// So many have been told.
+    /// The number of peers to which the message was sent.
     Heard(usize),
 }
 
-/// A peer that is there.
+/// An online peer.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Peer {
-    /// Its id, of this start of its program.
+    /// The peer's id, which changes each time its program starts.
     pub id: String,
-    /// What it calls itself.
+    /// The name that the peer announces.
     pub name: String,
-    /// Where it is.
+    /// The peer's address.
     pub address: SocketAddr,
-    /// The groups that it is in.
+    /// The groups that the peer has joined.
     pub groups: Vec<String>,
-    /// More about it.
+    /// The headers that the peer announces.
     pub headers: BTreeMap<String, String>,
 }
 
-/// An answer that is on its way.
-pub type Answering = Pin<Box<dyn Future<Output = Result<Told, Failure>> + Send>>;
-/// Whoever speaks with the peers.
-pub type Peers = Arc<dyn Fn(Ask) -> Answering + Send + Sync>;
+/// A pending reply.
+pub type ZreFuture = Pin<Box<dyn Future<Output = Result<ZreReply, Failure>> + Send>>;
+/// Sends a request to the board's ZRE node.
+pub type Peers = Arc<dyn Fn(ZreRequest) -> ZreFuture + Send + Sync>;
 
-/// Nobody does: ZRE is off.
+/// Returns the handle for a board with ZRE disabled, which fails every request.
 pub fn off() -> Peers {
     Arc::new(|_| {
         let reason = "ZRE is off on this board; write `on = true` into [zre] of its configuration \
@@ -61,3 +61,11 @@ pub fn off() -> Peers {
         Box::pin(async move { Err(Failure::new(Code::Unavailable, reason)) })
     })
 }
+
+// Released names, kept for programs that use them.
+#[doc(hidden)]
+pub use self::ZreFuture as Answering;
+#[doc(hidden)]
+pub use self::ZreReply as Told;
+#[doc(hidden)]
+pub use self::ZreRequest as Ask;

@@ -1,8 +1,8 @@
-//! L1: counters anyone may name, and their Prometheus text.
+//! L1: global counters that any layer may increment, and their Prometheus text format.
 //!
-//! Names and labels are fixed here, so that their number is bounded. One table a process, since a
-//! process is one board; its figures are in the overview, and `/metrics` adds them. Operations of
-//! the bucket are counted in [`operation`].
+//! Metric names and labels are fixed here, so their number is bounded. The counters are per
+//! process, because a process is one board. The board's own statistics are in its overview, and
+//! `/metrics` adds them. Bucket operations are counted in [`operation`].
 
 pub mod operation;
 
@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use roundel_base::sync::lock;
 
-/// What was counted of one name, by the values of its two labels.
+/// A counter metric with two labels.
 struct Counter {
     name: &'static str,
     help: &'static str,
@@ -52,7 +52,8 @@ impl Counter {
         *counts.entry(values).or_default() += 1;
     }
 
-    /// `known`: what is shown before it has happened, so that the first time is a rise.
+    /// Appends the counter to `page`. Label values in `known` are shown even at zero, so that the
+    /// first event appears as an increase.
     fn render(&self, page: &mut String, known: impl Iterator<Item = [&'static str; 2]>) {
         let counts = lock(&self.counts);
         let Counter { name, labels, .. } = self;
@@ -67,13 +68,13 @@ impl Counter {
     }
 }
 
-/// What Prometheus is told before the figures of a name.
+/// Appends the HELP and TYPE lines of a metric.
 pub fn head(page: &mut String, kind: &str, name: &str, help: &str) {
     writeln!(page, "# HELP {name} {help}\n# TYPE {name} {kind}")
         .expect("a String takes all that is written");
 }
 
-/// Everything counted so far, as Prometheus text.
+/// Renders this module's counters in the Prometheus text format.
 pub fn render() -> String {
     let mut page = String::new();
     REQUESTS.render(&mut page, std::iter::empty());
@@ -92,9 +93,9 @@ pub fn render() -> String {
     page
 }
 
-/// A request of a known method ended: with a code, or 0 for a result.
+/// Counts a finished request to a known method. `code` is the error code, or 0 for success.
 pub fn count_request(method: &'static str, code: i64) {
-    // Codes of other boards are any number; labels are few.
+    // Other boards can return any code, so map them to a few labels.
     let outcome = match code {
         0 => "ok",
         -32602 => "invalid_params",
@@ -106,17 +107,17 @@ pub fn count_request(method: &'static str, code: i64) {
     REQUESTS.count([method, outcome]);
 }
 
-/// An HTTP exchange ended with this status.
+/// Counts an HTTP response with this status.
 pub fn count_http(udp: bool, status: u16) {
-    count_answer(TRANSPORTS[usize::from(udp)], status);
+    count_response(TRANSPORTS[usize::from(udp)], status);
 }
 
-/// A message of a ZeroMQ client was answered; the status is what HTTP would have.
+/// Counts a response to a ZeroMQ client, under the equivalent HTTP status.
 pub fn count_zmq(status: u16) {
-    count_answer(TRANSPORTS[2], status);
+    count_response(TRANSPORTS[2], status);
 }
 
-fn count_answer(transport: &'static str, status: u16) {
+fn count_response(transport: &'static str, status: u16) {
     let class = match status {
         ..200 => CLASSES[0],
         200..300 => CLASSES[1],
@@ -127,7 +128,7 @@ fn count_answer(transport: &'static str, status: u16) {
     RESPONSES.count([transport, class]);
 }
 
-/// A connection was turned away: too many of one source, or in all.
+/// Counts a connection that was refused by the per-source or total limit.
 pub fn count_refused_connection() {
     *lock(&REFUSED) += 1;
 }
@@ -142,7 +143,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_counted_is_rendered() {
+    fn counts_are_rendered() {
         count_request("echo", 0);
         count_request("echo", 0);
         count_http(true, 413);
@@ -152,7 +153,7 @@ mod tests {
             "# TYPE roundel_rpc_requests_total counter",
             r#"roundel_rpc_requests_total{method="echo",outcome="ok"} 2"#,
             r#"roundel_http_responses_total{transport="udp",status="4xx"} 1"#,
-            // It has not happened yet.
+            // Shown although it has not occurred.
             r#"roundel_http_responses_total{transport="tcp",status="5xx"} 0"#,
             "roundel_http_connections_refused_total 1",
         ] {

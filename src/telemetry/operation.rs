@@ -1,8 +1,8 @@
-//! Client operations on the bucket: how many there were, how they ended and how long they took.
+//! Metrics of client operations on the bucket: their number, outcome and latency.
 //!
-//! One table a process, since a process is one board. Latencies are counted in classes whose
-//! bounds grow by √2, so that a quantile read from them is at most a fifth off; a reader that
-//! wants those of the last minute subtracts an older reading, as Prometheus does.
+//! The table is per process, because a process is one board. Latencies are counted in histogram
+//! classes whose bounds grow by √2, so a quantile read from them is off by at most 20 %. For the
+//! last minute's figures, a reader subtracts an older reading, as Prometheus does.
 
 use std::fmt::Write;
 use std::sync::Mutex;
@@ -10,27 +10,27 @@ use std::time::Duration;
 
 use roundel_base::sync::lock;
 
-/// Classes with an upper bound; one more takes what is slower than all.
+/// The number of histogram classes with an upper bound. One more counts everything slower.
 pub const CLASSES: usize = 36;
-/// The least upper bound, microseconds.
+/// The upper bound of the first class, in microseconds.
 const FIRST_US: u64 = 50;
 
-/// An operation of the bucket that a client waits for.
+/// A bucket operation that a client waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Operation {
-    /// A value is stored.
+    /// Stores a value.
     Put,
-    /// A value is read.
+    /// Reads a value.
     Get,
-    /// A key is removed.
+    /// Removes a key.
     Remove,
 }
 
 impl Operation {
-    /// All of them.
+    /// All operations.
     pub const ALL: [Operation; 3] = [Operation::Put, Operation::Get, Operation::Remove];
 
-    /// The word of metrics and results.
+    /// Returns the operation's name in metrics and results.
     pub fn as_str(self) -> &'static str {
         match self {
             Operation::Put => "put",
@@ -40,7 +40,7 @@ impl Operation {
     }
 }
 
-/// What was counted since the start.
+/// Operation counts and the latency histogram since the start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Operations {
     done: [u64; 3],
@@ -51,18 +51,18 @@ pub struct Operations {
 
 static TABLE: Mutex<Operations> = Mutex::new(Operations::NONE);
 
-/// An operation ended.
+/// Counts a finished operation in the global table.
 pub fn count(operation: Operation, ok: bool, took: Duration) {
     let mut table = lock(&TABLE);
     table.count(operation, ok, took);
 }
 
-/// What was counted since the start.
+/// Returns a snapshot of the global table.
 pub fn read() -> Operations {
     *lock(&TABLE)
 }
 
-/// The upper bound of a class, microseconds.
+/// Returns the upper bound of a class, in microseconds.
 pub fn bound_us(class: usize) -> u64 {
     let octave = FIRST_US << (class / 2);
     match class % 2 {
@@ -72,7 +72,7 @@ pub fn bound_us(class: usize) -> u64 {
 }
 
 impl Operations {
-    /// Nothing.
+    /// An empty table.
     pub const NONE: Operations = Operations {
         done: [0; 3],
         failed: [0; 3],
@@ -80,7 +80,7 @@ impl Operations {
         sum_us: 0,
     };
 
-    /// Counts one more.
+    /// Counts a finished operation.
     pub fn count(&mut self, operation: Operation, ok: bool, took: Duration) {
         let counts = if ok { &mut self.done } else { &mut self.failed };
         counts[operation as usize] += 1;
@@ -90,17 +90,19 @@ impl Operations {
         self.sum_us = self.sum_us.saturating_add(us);
     }
 
-    /// Those that ended well.
+    /// Returns the number of successful operations of this kind.
     pub fn done(&self, operation: Operation) -> u64 {
         self.done[operation as usize]
     }
 
-    /// Those that ended with an error, a key that was not found among them.
+    /// Returns the number of failed operations of all kinds, including those whose key was not
+    /// found.
     pub fn failed(&self) -> u64 {
         self.failed.iter().sum()
     }
 
-    /// The classes that are not empty: upper bound in microseconds (none: no bound), operations.
+    /// Returns the non-empty classes: the upper bound in microseconds (`None` for the last) and the
+    /// count.
     pub fn latencies(&self) -> impl Iterator<Item = (Option<u64>, u64)> + '_ {
         let classes = self.classes.iter().enumerate();
         classes
@@ -108,7 +110,7 @@ impl Operations {
             .map(|(class, count)| ((class < CLASSES).then(|| bound_us(class)), *count))
     }
 
-    /// As Prometheus text.
+    /// Renders the table in the Prometheus text format.
     pub fn render(&self) -> String {
         let mut page = String::new();
         let help = "Puts, gets and removes that clients waited for, and how they ended.";

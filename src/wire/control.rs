@@ -1,28 +1,30 @@
-//! UPnP from the other side: what a device offers, an action as it is called, and its answer.
+//! The control point side of UPnP: lists a device's services, encodes action calls and parses their
+//! responses.
 //!
-//! Devices in homes are less strict than this one: prefixes, white space and the order of
-//! arguments are theirs. Source: UDA 2.0 §2.3, §3.2.
+//! Parsing is lenient, because devices in homes vary in their prefixes, white space and order of
+//! arguments. Source: UDA 2.0 §2.3, §3.2.
 
 use std::collections::BTreeMap;
 
 use super::xml::{Element, XmlError, push_text};
 
-/// Devices in devices that are looked at.
+/// Deepest nesting of embedded devices that is searched for services.
 const DEPTH_MAX: usize = 8;
 
 /// A service that a device offers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Offered {
-    /// Its type.
+    /// The `serviceType` URN.
     pub service_type: String,
-    /// Its id.
+    /// The `serviceId`, or empty if the description has none.
     pub service_id: String,
-    /// Where it takes actions, as the device wrote it.
+    /// The `controlURL` as the device wrote it, so it may be relative.
     pub control_url: String,
 }
 
 impl Offered {
-    /// People name a service by its type, its id, or the last word of either.
+    /// Whether `name` is the service's type, its id, or the short name in either (in any letter
+    /// case).
     pub fn is(&self, name: &str) -> bool {
         let word = |text: &str, from_end: usize| {
             let word = text.rsplit(':').nth(from_end);
@@ -35,30 +37,30 @@ impl Offered {
     }
 }
 
-/// A child by its name alone: devices mix namespaces up.
-fn inner<'e>(element: &'e Element, name: &str) -> Option<&'e Element> {
+/// Finds a child by its local name only, because devices mix up namespaces.
+fn find_child<'e>(element: &'e Element, name: &str) -> Option<&'e Element> {
     element.children.iter().find(|child| child.name == name)
 }
 
-fn inner_text<'e>(element: &'e Element, name: &str) -> Option<&'e str> {
-    inner(element, name).map(|child| child.text.trim())
+fn find_child_text<'e>(element: &'e Element, name: &str) -> Option<&'e str> {
+    find_child(element, name).map(|child| child.text.trim())
 }
 
-/// Reads the services of a description, those of devices within it among them.
+/// Returns the services of a device description, including those of embedded devices.
 ///
 /// # Errors
-/// [`XmlError`] when it is no document.
+/// [`XmlError`] if the description is not valid XML.
 pub fn services(description: &[u8]) -> Result<Vec<Offered>, XmlError> {
     let root = Element::parse(description)?;
     let mut services = Vec::new();
-    let mut devices: Vec<_> = inner(&root, "device")
+    let mut devices: Vec<_> = find_child(&root, "device")
         .into_iter()
         .map(|it| (it, 0))
         .collect();
     while let Some((device, depth)) = devices.pop() {
-        let list = inner(device, "serviceList").into_iter();
+        let list = find_child(device, "serviceList").into_iter();
         for service in list.flat_map(|list| &list.children) {
-            let text = |name| inner_text(service, name).map(str::to_owned);
+            let text = |name| find_child_text(service, name).map(str::to_owned);
             if let (Some(service_type), Some(control_url)) =
                 (text("serviceType"), text("controlURL"))
             {
@@ -69,7 +71,7 @@ pub fn services(description: &[u8]) -> Result<Vec<Offered>, XmlError> {
                 });
             }
         }
-        let inner = inner(device, "deviceList").into_iter();
+        let inner = find_child(device, "deviceList").into_iter();
         let inner = inner.flat_map(|list| &list.children);
         devices.extend(
             inner
@@ -84,17 +86,18 @@ pub fn services(description: &[u8]) -> Result<Vec<Offered>, XmlError> {
 /// §2.1).
 pub fn url_base(description: &[u8]) -> Option<String> {
     let root = Element::parse(description).ok()?;
-    let base = inner_text(&root, "URLBase").filter(|base| !base.is_empty());
+    let base = find_child_text(&root, "URLBase").filter(|base| !base.is_empty());
     base.map(str::to_owned)
 }
 
-/// The body of a call. None: a name or a value has a character that XML cannot carry.
+/// Encodes the SOAP body of an action call. Returns `None` if a name or a value has a character
+/// that is not allowed in its place in XML.
 pub fn call(service_type: &str, action: &str, arguments: &[(String, String)]) -> Option<String> {
     let is_name = |name: &str| {
         let fits = |c: char| c.is_ascii_alphanumeric() || "_-.".contains(c);
         name.starts_with(|c: char| c.is_ascii_alphabetic() || c == '_') && name.chars().all(fits)
     };
-    // It stands in an attribute.
+    // The service type is written into an attribute without escaping.
     let is_type = |text: &str| {
         text.bytes()
             .all(|b| b.is_ascii_graphic() && !b"\"<>&".contains(&b))
@@ -121,22 +124,22 @@ pub fn call(service_type: &str, action: &str, arguments: &[(String, String)]) ->
     Some(out)
 }
 
-/// What a device has answered.
+/// A device's response to an action call.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Answer {
-    /// Its out-arguments.
+    /// Success, with the out-arguments by name.
     Done(BTreeMap<String, String>),
-    /// It refused: the code of UPnP, if it named one, and its words.
+    /// A fault: the UPnP error code, if there is one, and the error description.
     Refused(Option<u16>, String),
 }
 
-/// Reads the answer to a call.
+/// Parses the response to an action call.
 ///
 /// # Errors
-/// [`XmlError`] when it is no document.
+/// [`XmlError`] if the body is not valid XML.
 pub fn answer(body: &[u8]) -> Result<Answer, XmlError> {
     let root = Element::parse(body)?;
-    let first = inner(&root, "Body").and_then(|body| body.children.first());
+    let first = find_child(&root, "Body").and_then(|body| body.children.first());
     let Some(first) = first else {
         return Ok(Answer::Refused(None, "it answered nothing".into()));
     };
@@ -145,11 +148,14 @@ pub fn answer(body: &[u8]) -> Result<Answer, XmlError> {
         let arguments = arguments.map(|it| (it.name.clone(), it.text.clone()));
         return Ok(Answer::Done(arguments.collect()));
     }
-    let error = inner(first, "detail").and_then(|detail| detail.children.first());
-    let text = |name| error.and_then(|error| inner_text(error, name));
+    let error = find_child(first, "detail").and_then(|detail| detail.children.first());
+    let text = |name| error.and_then(|error| find_child_text(error, name));
     let code = text("errorCode").and_then(|code| code.parse().ok());
-    let words = text("errorDescription").or(inner_text(first, "faultstring"));
-    Ok(Answer::Refused(code, words.unwrap_or_default().to_owned()))
+    let description = text("errorDescription").or(find_child_text(first, "faultstring"));
+    Ok(Answer::Refused(
+        code,
+        description.unwrap_or_default().to_owned(),
+    ))
 }
 
 #[cfg(test)]
@@ -158,7 +164,7 @@ mod tests {
     use crate::soap;
 
     #[test]
-    fn what_is_called_is_what_a_device_reads() {
+    fn call_and_response_round_trip() {
         let kind = "urn:schemas-upnp-org:service:SwitchPower:1";
         let arguments = [("newTargetValue".to_owned(), "<1>".to_owned())];
         let body = call(kind, "SetTarget", &arguments).unwrap();
@@ -174,14 +180,14 @@ mod tests {
     }
 
     #[test]
-    fn names_that_would_break_out_are_refused() {
+    fn names_that_would_inject_xml_are_refused() {
         assert_eq!(call("urn:x", "Set><Other", &[]), None);
         assert_eq!(call("urn:x", "Set", &[("a b".into(), "1".into())]), None);
         assert_eq!(call("\"><x", "Set", &[]), None);
     }
 
     #[test]
-    fn services_are_found_by_the_words_that_people_use() {
+    fn services_are_found_by_short_name() {
         let text = "<root><device><deviceList><device><serviceList><service>\
             <serviceType>urn:schemas-upnp-org:service:Dimming:1</serviceType>\
             <serviceId>urn:upnp-org:serviceId:Dimming.0001</serviceId>\

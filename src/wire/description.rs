@@ -1,7 +1,7 @@
-//! The UPnP device description: what a board says it is, as XML and back.
+//! The UPnP device description of a board, encoded as XML and parsed from it.
 //!
-//! Does not fetch or serve anything, and knows no address: URLs are paths, so that one document
-//! holds on every interface. Source: UDA 2.0 §2.3.
+//! This module does no I/O and knows no address. URLs are paths, so one document is valid on every
+//! interface. Source: UDA 2.0 §2.3.
 
 use ssdp_client::URN;
 
@@ -17,7 +17,7 @@ pub const PATH: &str = "/description.xml";
 pub const PRESENTATION_PATH: &str = "/presentation";
 /// The type of the root device.
 pub const RING_NODE: URN = URN::device("roundel-org", "RingNode", 1);
-/// The type of the embedded device: Round's.
+/// The type of the embedded device, as Round defines it.
 pub const ROUND: URN = URN::device("cybergarage-org", "round", 1);
 
 const NAMESPACE: &str = "urn:schemas-upnp-org:device-1-0";
@@ -26,35 +26,35 @@ const MANUFACTURER: &str = "roundel";
 /// A service of a device.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Service {
-    /// Its type.
+    /// The `serviceType` URN.
     pub service_type: URN,
     /// `urn:…:serviceId:name`.
     pub service_id: String,
-    /// Where its own description is; starts with `/`.
+    /// Path of the service description (SCPD); starts with `/`.
     pub scpd_path: String,
-    /// Where it is called; starts with `/`.
+    /// Path for action calls; starts with `/`.
     pub control_path: String,
-    /// Where its events are subscribed to; starts with `/`.
+    /// Path for event subscriptions; starts with `/`.
     pub event_path: String,
 }
 
 /// A square icon, PNG with 24 bits of colour.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Icon {
-    /// Pixels of its width, and of its height.
+    /// Width and height, in pixels.
     pub size: u32,
-    /// Where it is; starts with `/`.
+    /// Path of the image; starts with `/`.
     pub path: String,
 }
 
-/// A device and those embedded in it.
+/// A device with its services and embedded devices.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Device {
-    /// Its type.
+    /// The `deviceType` URN.
     pub device_type: URN,
-    /// What people call it; under 64 characters.
+    /// The name shown to users; under 64 characters.
     pub friendly_name: String,
-    /// What it is; may be empty.
+    /// A longer description for users; may be empty.
     pub model_description: String,
     /// The model; under 32 characters.
     pub model_name: String,
@@ -62,13 +62,13 @@ pub struct Device {
     pub model_number: String,
     /// A UUID, without `uuid:`.
     pub udn: String,
-    /// Square PNG icons; those of other kinds are left out when a description is read.
+    /// Square PNG icons. Parsing skips icons of other kinds.
     pub icons: Vec<Icon>,
-    /// Those whose URLs answer.
+    /// The services that the device serves.
     pub services: Vec<Service>,
     /// Embedded devices.
     pub devices: Vec<Device>,
-    /// The page, when there is one; starts with `/`.
+    /// Path of the web page, if there is one; starts with `/`.
     pub presentation_path: Option<String>,
 }
 
@@ -81,48 +81,49 @@ pub struct Description {
     pub device: Device,
 }
 
-/// What a list of devices shows of one, foreign ones that keep few rules included.
+/// The fields that a list of devices shows. They can also be read from third-party devices that do
+/// not conform to UDA.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Summary {
-    /// The root device's type, as it was written.
+    /// The root device's type, not validated.
     pub device_type: String,
-    /// What people call it, as it was written.
+    /// The root device's `friendlyName`, not validated.
     pub friendly_name: String,
 }
 
 impl Summary {
-    /// Reads a document of any version.
+    /// Parses a description of any UDA version.
     ///
     /// # Errors
-    /// Says what is missing.
+    /// [`DescriptionError`] names the missing element.
     pub fn parse(bytes: &[u8]) -> Result<Self, DescriptionError> {
         let root = Element::parse(bytes)?;
         let device = root
             .child("device")
             .ok_or(DescriptionError::Element("device"))?;
         Ok(Summary {
-            device_type: need(device, "deviceType")?.to_owned(),
-            friendly_name: need(device, "friendlyName")?.to_owned(),
+            device_type: required(device, "deviceType")?.to_owned(),
+            friendly_name: required(device, "friendlyName")?.to_owned(),
         })
     }
 }
 
-/// Why a document is not a description; its device is to blame.
+/// Why a document is not a valid device description.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DescriptionError {
-    /// Not a document we read.
+    /// The XML is malformed or exceeds a limit.
     #[error(transparent)]
     Xml(#[from] XmlError),
-    /// An element or attribute that must be there is not, or holds something else.
+    /// The named element or attribute is required, and is missing or malformed.
     #[error("{0} is missing or malformed")]
     Element(&'static str),
 }
 
 impl Description {
-    /// The bare description of a board: the ring node, and Round's device in it. What they serve
-    /// is added by `service/device`.
+    /// The basic description of a board: the RingNode root device with Round's device embedded.
+    /// `service/device` adds their services.
     ///
-    /// The document depends on nothing but the two and the software's version.
+    /// The document depends only on `node`, `name` and the software version.
     pub fn of_board(node: &Id, name: &Name) -> Self {
         let device = |device_type, udn, devices| Device {
             device_type,
@@ -148,8 +149,9 @@ impl Description {
         description
     }
 
-    /// Draws the configId from the document itself and from the `others` that share it, each as it
-    /// is with the configId they are given, so that it changes when a document does.
+    /// Derives the configId from a hash of this document and of the others that share it, so that
+    /// it changes whenever one of them does. `others` returns those documents, encoded with the
+    /// configId that it is passed.
     pub fn draw_config_id(&mut self, others: impl FnOnce(ConfigId) -> Vec<u8>) {
         self.config_id = ConfigId::default();
         let documents = [self.emit(), others(self.config_id)].concat();
@@ -157,7 +159,7 @@ impl Description {
         self.config_id = ConfigId::new(u32::from_be_bytes([0, a, b, c]));
     }
 
-    /// The document.
+    /// Encodes the description as XML.
     pub fn emit(&self) -> Vec<u8> {
         let version = Element::new(NAMESPACE, "specVersion")
             .leaf("major", "1")
@@ -165,14 +167,14 @@ impl Description {
         Element::new(NAMESPACE, "root")
             .attribute("configId", self.config_id.get())
             .with(version)
-            .with(self.device.element())
+            .with(self.device.to_element())
             .emit()
     }
 
-    /// Reads a document of UDA 1.0, 1.1 or 2.0; what this product has no use for is left out.
+    /// Parses a description of UDA 1.0, 1.1 or 2.0. Elements that roundel does not use are ignored.
     ///
     /// # Errors
-    /// Says what is missing or malformed.
+    /// [`DescriptionError`] names the missing or malformed element.
     pub fn parse(bytes: &[u8]) -> Result<Self, DescriptionError> {
         let root = Element::parse(bytes)?;
         if root.name != "root" || root.namespace != NAMESPACE {
@@ -190,13 +192,13 @@ impl Description {
             .ok_or(DescriptionError::Element("device"))?;
         Ok(Description {
             config_id,
-            device: Device::read(device)?,
+            device: Device::from_element(device)?,
         })
     }
 }
 
 impl Device {
-    fn element(&self) -> Element {
+    fn to_element(&self) -> Element {
         let mut device = Element::new(NAMESPACE, "device")
             .leaf("deviceType", &self.device_type.to_string())
             .leaf("friendlyName", &self.friendly_name)
@@ -205,20 +207,20 @@ impl Device {
             .leaf("modelName", &self.model_name)
             .leaf("modelNumber", &self.model_number)
             .leaf("UDN", &format!("uuid:{}", self.udn));
-        // An empty list is against the schema: the element is there with a first entry only.
+        // The schema forbids empty lists, so a list without entries is omitted.
         if !self.icons.is_empty() {
             let list = Element::new(NAMESPACE, "iconList");
-            let icons = self.icons.iter().map(Icon::element);
+            let icons = self.icons.iter().map(Icon::to_element);
             device = device.with(icons.fold(list, Element::with));
         }
         if !self.services.is_empty() {
             let list = Element::new(NAMESPACE, "serviceList");
-            let services = self.services.iter().map(Service::element);
+            let services = self.services.iter().map(Service::to_element);
             device = device.with(services.fold(list, Element::with));
         }
         if !self.devices.is_empty() {
             let list = Element::new(NAMESPACE, "deviceList");
-            let devices = self.devices.iter().map(Device::element);
+            let devices = self.devices.iter().map(Device::to_element);
             device = device.with(devices.fold(list, Element::with));
         }
         match &self.presentation_path {
@@ -227,15 +229,15 @@ impl Device {
         }
     }
 
-    fn read(element: &Element) -> Result<Self, DescriptionError> {
-        let udn = need(element, "UDN")?;
+    fn from_element(element: &Element) -> Result<Self, DescriptionError> {
+        let udn = required(element, "UDN")?;
         let list = |name| {
             let children = element.child(name).map(|list| list.children.as_slice());
             children.unwrap_or_default().iter()
         };
         Ok(Device {
-            device_type: need_urn(element, "deviceType")?,
-            friendly_name: need(element, "friendlyName")?.to_owned(),
+            device_type: required_urn(element, "deviceType")?,
+            friendly_name: required(element, "friendlyName")?.to_owned(),
             model_description: optional(element, "modelDescription"),
             model_name: optional(element, "modelName"),
             model_number: optional(element, "modelNumber"),
@@ -243,14 +245,14 @@ impl Device {
                 .strip_prefix("uuid:")
                 .ok_or(DescriptionError::Element("UDN"))?
                 .to_owned(),
-            icons: list("iconList").filter_map(Icon::read).collect(),
+            icons: list("iconList").filter_map(Icon::from_element).collect(),
             services: list("serviceList")
                 .filter(|child| child.name == "service")
-                .map(Service::read)
+                .map(Service::from_element)
                 .collect::<Result<_, _>>()?,
             devices: list("deviceList")
                 .filter(|child| child.name == "device")
-                .map(Device::read)
+                .map(Device::from_element)
                 .collect::<Result<_, _>>()?,
             presentation_path: element.child_text("presentationURL").map(str::to_owned),
         })
@@ -258,7 +260,7 @@ impl Device {
 }
 
 impl Icon {
-    fn element(&self) -> Element {
+    fn to_element(&self) -> Element {
         let size = self.size.to_string();
         Element::new(NAMESPACE, "icon")
             .leaf("mimetype", "image/png")
@@ -268,7 +270,7 @@ impl Icon {
             .leaf("url", &self.path)
     }
 
-    fn read(element: &Element) -> Option<Self> {
+    fn from_element(element: &Element) -> Option<Self> {
         let size = element.child_text("width")?;
         let png = element.child_text("mimetype") == Some("image/png");
         let square = png && element.child_text("height") == Some(size);
@@ -280,7 +282,7 @@ impl Icon {
 }
 
 impl Service {
-    fn element(&self) -> Element {
+    fn to_element(&self) -> Element {
         Element::new(NAMESPACE, "service")
             .leaf("serviceType", &self.service_type.to_string())
             .leaf("serviceId", &self.service_id)
@@ -289,25 +291,25 @@ impl Service {
             .leaf("eventSubURL", &self.event_path)
     }
 
-    fn read(element: &Element) -> Result<Self, DescriptionError> {
+    fn from_element(element: &Element) -> Result<Self, DescriptionError> {
         Ok(Service {
-            service_type: need_urn(element, "serviceType")?,
-            service_id: need(element, "serviceId")?.to_owned(),
-            scpd_path: need(element, "SCPDURL")?.to_owned(),
-            control_path: need(element, "controlURL")?.to_owned(),
+            service_type: required_urn(element, "serviceType")?,
+            service_id: required(element, "serviceId")?.to_owned(),
+            scpd_path: required(element, "SCPDURL")?.to_owned(),
+            control_path: required(element, "controlURL")?.to_owned(),
             event_path: optional(element, "eventSubURL"),
         })
     }
 }
 
-fn need<'a>(element: &'a Element, name: &'static str) -> Result<&'a str, DescriptionError> {
+fn required<'a>(element: &'a Element, name: &'static str) -> Result<&'a str, DescriptionError> {
     element
         .child_text(name)
         .ok_or(DescriptionError::Element(name))
 }
 
-fn need_urn(element: &Element, name: &'static str) -> Result<URN, DescriptionError> {
-    let text = need(element, name)?;
+fn required_urn(element: &Element, name: &'static str) -> Result<URN, DescriptionError> {
+    let text = required(element, name)?;
     text.parse().map_err(|_| DescriptionError::Element(name))
 }
 
@@ -377,13 +379,13 @@ mod tests {
 
     proptest! {
         #[test]
-        fn every_description_is_read_back(device in devices(), config in 0..=ConfigId::MAX) {
+        fn description_round_trips(device in devices(), config in 0..=ConfigId::MAX) {
             let description = Description { config_id: ConfigId::new(config), device };
             prop_assert_eq!(Description::parse(&description.emit()), Ok(description));
         }
 
         #[test]
-        fn no_text_makes_the_parser_panic(text in "[ -~]{0,200}") {
+        fn parser_never_panics(text in "[ -~]{0,200}") {
             let _ = Description::parse(text.as_bytes());
         }
     }
@@ -393,7 +395,7 @@ mod tests {
     }
 
     #[test]
-    fn board_shows_the_ring_node_with_round_embedded() {
+    fn board_is_a_ring_node_with_round_embedded() {
         let text = String::from_utf8(board("kitchen").emit()).unwrap();
         for part in [
             "<deviceType>urn:roundel-org:device:RingNode:1</deviceType>",
@@ -425,7 +427,7 @@ mod tests {
     }
 
     #[test]
-    fn summary_is_read_of_devices_that_keep_few_rules() {
+    fn summary_parses_nonconforming_devices() {
         let text = "<root><device><deviceType>urn:x:device:Cam</deviceType>\
                     <friendlyName> \u{1f4f7} &lt;b&gt; </friendlyName></device></root>";
         let summary = Summary::parse(text.as_bytes()).unwrap();
@@ -436,8 +438,8 @@ mod tests {
     }
 
     #[test]
-    fn description_without_what_must_be_there_is_refused() {
-        let sound = String::from_utf8(board("kitchen").emit()).unwrap();
+    fn description_without_required_elements_is_refused() {
+        let valid = String::from_utf8(board("kitchen").emit()).unwrap();
         for (from, to, expected) in [
             ("<root", "<Root", None),
             ("device-1-0", "device-9-0", Some("root")),
@@ -450,8 +452,8 @@ mod tests {
                 Some("deviceType"),
             ),
         ] {
-            let text = sound.replace(from, to);
-            assert_ne!(text, sound, "{from} must be there to be replaced");
+            let text = valid.replace(from, to);
+            assert_ne!(text, valid, "{from} must be there to be replaced");
             let error = match expected {
                 Some(name) => DescriptionError::Element(name),
                 None => DescriptionError::Xml(XmlError::Malformed),

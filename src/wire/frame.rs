@@ -1,19 +1,20 @@
-//! Node-to-node frames: the eight-byte header, its checksum, and cutting a stream into frames.
+//! Frames between boards: the eight-byte header, its checksum, and the splitting of a stream into
+//! frames.
 //!
 //! ```text
 //! [version u8][type u8][length u32][checksum u16][payload]      big-endian
 //! ```
 //!
-//! `length` counts the payload; `checksum` is CRC-16/CCITT-FALSE over header bytes 0..6 and the
-//! payload. What a payload means is `wire::peer`. Version 0x02 (compression) is not spoken yet
-//! and is refused. Source: DeCube's network protocol, "Binary Protocol".
+//! `length` counts the payload. `checksum` is CRC-16/CCITT-FALSE over header bytes 0..6 and the
+//! payload. `wire::peer` defines the payloads. Version 0x02 (compression) is not supported and is
+//! refused. Source: DeCube's network protocol, "Binary Protocol".
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use crc::{CRC_16_IBM_3740, Crc, Table};
 
 use roundel_base::limit;
 
-/// The version every frame we send carries.
+/// The version byte of every frame that a board sends.
 pub const VERSION: u8 = 0x01;
 /// Bytes before the payload.
 pub const HEADER_BYTES: usize = 8;
@@ -21,16 +22,16 @@ pub const HEADER_BYTES: usize = 8;
 /// A frame: its type byte and its payload.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Frame {
-    /// See `wire::peer`; any value may arrive.
+    /// The message type, as `wire::peer` defines it. Not validated here.
     pub kind: u8,
-    /// At most 1 MiB, and on a link or datagram of members what authenticates it.
+    /// At most 1 MiB, plus the authentication trailer on links and datagrams between members.
     pub payload: Bytes,
 }
 
-/// Why bytes are not a frame; the peer is to blame and a stream cannot be resynchronised.
+/// Why received bytes are not a valid frame. A stream cannot be resynchronised after such an error.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum FrameError {
-    /// A version we do not speak.
+    /// The version is not supported.
     #[error("frame version {got:#04x}, expected {VERSION:#04x}")]
     Version {
         /// The byte received.
@@ -39,10 +40,10 @@ pub enum FrameError {
     /// The payload is longer than a message may be.
     #[error("frame payload of {got} bytes, at most {max} fit", max = limit::FRAME_BYTES_MAX)]
     TooLong {
-        /// Its announced length.
+        /// The payload length in the header, in bytes.
         got: usize,
     },
-    /// The bytes were damaged on the way.
+    /// The frame was corrupted in transit.
     #[error("frame checksum {got:#06x}, expected {expected:#06x}")]
     Checksum {
         /// As received.
@@ -55,22 +56,23 @@ pub enum FrameError {
     Length {
         /// Bytes received.
         got: usize,
-        /// Bytes announced.
+        /// Bytes that the header announces.
         expected: usize,
     },
 }
 
 impl Frame {
-    /// The frame's bytes. The size is not checked here: `wire::peer` refuses to encode a message
+    /// Encodes the frame. The size is not checked here: `wire::peer` refuses to encode a message
     /// that is too large, and [`take`] refuses to read one.
     pub fn encode(&self) -> Bytes {
         assemble(self.kind, &[&self.payload])
     }
 
-    /// The same frame with a longer payload: what was there, and `trailer`.
+    /// Appends `trailer` to the payload of an encoded frame, and updates the length and the
+    /// checksum.
     ///
     /// # Panics
-    /// When `bytes` are not what [`Frame::encode`] made, or the trailer is too long.
+    /// If `bytes` do not come from [`Frame::encode`], or the trailer is too long.
     pub fn extend(bytes: &[u8], trailer: &[u8]) -> Bytes {
         assert!(
             trailer.len() <= limit::SEAL_BYTES_MAX,
@@ -79,7 +81,7 @@ impl Frame {
         assemble(bytes[1], &[&bytes[HEADER_BYTES..], trailer])
     }
 
-    /// Reads a datagram that is exactly one frame.
+    /// Parses a datagram that consists of exactly one frame.
     ///
     /// # Errors
     /// Any [`FrameError`].
@@ -111,8 +113,8 @@ fn assemble(kind: u8, payload: &[&[u8]]) -> Bytes {
     bytes.freeze()
 }
 
-/// Bytes that the frame at the front of a stream's buffer still lacks, as far as its header is
-/// there and announces no more than a frame may have.
+/// Returns how many bytes the first frame in a stream's buffer still lacks. Returns 0 if its length
+/// has not arrived yet or exceeds the limit.
 pub fn missing(buffer: &[u8]) -> usize {
     let Some(length) = buffer.get(2..6).and_then(|it| it.first_chunk()) else {
         return 0;
@@ -122,10 +124,10 @@ pub fn missing(buffer: &[u8]) -> usize {
     whole.unwrap_or(0).saturating_sub(buffer.len())
 }
 
-/// Takes the next whole frame off the front of a stream's buffer; none: more bytes are needed.
+/// Removes the first frame from a stream's buffer. Returns `None` if more bytes are needed.
 ///
 /// # Errors
-/// Any [`FrameError`] but `Length`; the stream is then beyond repair.
+/// Any [`FrameError`] except `Length`. The stream is unusable afterwards.
 pub fn take(buffer: &mut BytesMut) -> Result<Option<Frame>, FrameError> {
     if buffer.first().is_some_and(|&version| version != VERSION) {
         return Err(FrameError::Version { got: buffer[0] });
@@ -154,10 +156,10 @@ pub fn take(buffer: &mut BytesMut) -> Result<Option<Frame>, FrameError> {
     }))
 }
 
-/// CRC-16/CCITT-FALSE (polynomial 0x1021, no reflection), sixteen bytes a step.
+/// CRC-16/CCITT-FALSE (polynomial 0x1021, no reflection), computed sixteen bytes at a time.
 const CRC: Crc<u16, Table<16>> = Crc::<u16, Table<16>>::new(&CRC_16_IBM_3740);
 
-/// The checksum of a frame in whose header the checksum itself is still missing.
+/// Computes a frame's checksum. `header` is the six bytes before the checksum field.
 fn checksum<'a>(header: &[u8], payload: impl IntoIterator<Item = &'a [u8]>) -> u16 {
     let mut digest = CRC.digest();
     digest.update(header);
@@ -176,20 +178,20 @@ mod tests {
     }
 
     #[test]
-    fn foreign_version_is_refused_by_its_first_byte() {
+    fn unknown_version_is_refused_at_the_first_byte() {
         let mut buffer = BytesMut::from(&[2u8][..]);
         assert_eq!(take(&mut buffer), Err(FrameError::Version { got: 2 }));
     }
 
     #[test]
-    fn announced_length_over_the_limit_is_refused_before_it_is_awaited() {
+    fn oversized_length_is_refused_before_the_payload_arrives() {
         let mut buffer = BytesMut::from(&[1u8, 1, 0xff, 0, 0, 0, 0, 0][..]);
         assert!(matches!(take(&mut buffer), Err(FrameError::TooLong { .. })));
     }
 
     proptest! {
         #[test]
-        fn frames_are_read_back_however_the_stream_is_cut(
+        fn frames_round_trip_however_the_stream_is_split(
             frames in proptest::collection::vec(
                 (any::<u8>(), proptest::collection::vec(any::<u8>(), 0..300)),
                 0..5,
@@ -213,7 +215,7 @@ mod tests {
         }
 
         #[test]
-        fn any_flipped_bit_is_noticed(
+        fn any_flipped_bit_is_detected(
             kind: u8,
             payload in proptest::collection::vec(any::<u8>(), 0..100),
             position: prop::sample::Index,
@@ -227,7 +229,7 @@ mod tests {
         }
 
         #[test]
-        fn any_bytes_are_survived(bytes in proptest::collection::vec(any::<u8>(), 0..200)) {
+        fn parser_never_panics(bytes in proptest::collection::vec(any::<u8>(), 0..200)) {
             let _ = Frame::from_datagram(&bytes);
         }
     }

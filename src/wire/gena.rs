@@ -1,7 +1,7 @@
-//! GENA: the header fields of SUBSCRIBE and UNSUBSCRIBE read, the property set of an event written.
+//! GENA messages: parses the headers of SUBSCRIBE and UNSUBSCRIBE, and encodes the property set of
+//! an event.
 //!
-//! Does not know who subscribed or when it ends: that is `proto/gena`. Source: UDA 2.0 §4.1 and
-//! §4.3.
+//! `proto/gena` tracks the subscribers and their expiry. Source: UDA 2.0 §4.1 and §4.3.
 
 use std::fmt;
 use std::str::FromStr;
@@ -10,12 +10,12 @@ use super::ssdp::Location;
 use super::xml::push_text;
 use roundel_base::limit;
 
-/// Names a subscription: `uuid:…`.
+/// A subscription identifier: `uuid:…`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Sid(String);
 
 impl Sid {
-    /// Of 16 random bytes (RFC 9562 §5.4).
+    /// Creates a SID from 16 random bytes (RFC 9562 §5.4).
     pub fn new(random: [u8; 16]) -> Self {
         let uuid = uuid::Builder::from_random_bytes(random).into_uuid();
         Sid(format!("uuid:{}", uuid.hyphenated()))
@@ -28,65 +28,65 @@ impl fmt::Display for Sid {
     }
 }
 
-/// The fields of a request as they were sent.
+/// The unparsed GENA headers of a request.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Fields<'a> {
-    /// NT.
+    /// `NT`, the notification type.
     pub nt: Option<&'a str>,
-    /// CALLBACK.
+    /// `CALLBACK`, the delivery URLs.
     pub callback: Option<&'a str>,
-    /// TIMEOUT.
+    /// `TIMEOUT`, the requested duration.
     pub timeout: Option<&'a str>,
-    /// SID.
+    /// `SID`, the subscription identifier.
     pub sid: Option<&'a str>,
 }
 
-/// What a subscriber asks.
+/// A valid request from a subscriber.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Request {
     /// A new subscription.
     Subscribe {
-        /// Where events go, in the order to try.
+        /// Delivery URLs for events, in the order in which to try them.
         callbacks: Vec<Location>,
-        /// For how long it is wanted.
+        /// The requested duration.
         timeout: Timeout,
     },
-    /// A subscription is to go on.
+    /// Renews a subscription.
     Renew {
-        /// Which one.
+        /// The subscription to renew.
         sid: Sid,
-        /// For how much longer.
+        /// The requested duration, from now.
         timeout: Timeout,
     },
-    /// A subscription is to end.
+    /// Cancels a subscription.
     Cancel {
-        /// Which one.
+        /// The subscription to cancel.
         sid: Sid,
     },
 }
 
-/// Why a request is none; the subscriber is to blame.
+/// Why a subscriber's request is invalid. Each variant names its HTTP status.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum GenaError {
-    /// SID beside NT or CALLBACK (400).
+    /// SID is combined with NT or CALLBACK (400).
     #[error("SID stands beside NT or CALLBACK; renew by SID alone")]
     Incompatible,
-    /// SID is missing, or not one (412).
+    /// SID is missing or malformed (412).
     #[error("SID is missing or malformed; send the one of the subscription")]
     Sid,
     /// NT is not `upnp:event` (412).
     #[error("NT is missing or not upnp:event")]
     Nt,
-    /// CALLBACK is missing, or has no http URL with an address (412).
+    /// CALLBACK is missing, or has no http URL whose host is an IP address (412).
     #[error("CALLBACK is missing, or has no http URL with an address for host, in <>; send one")]
     Callback,
 }
 
 impl Request {
-    /// Reads the fields of a SUBSCRIBE.
+    /// Parses the headers of a SUBSCRIBE.
     ///
     /// # Errors
-    /// [`GenaError`] says which field.
+    /// [`GenaError`] names the invalid header.
     pub fn subscribe(fields: Fields<'_>) -> Result<Self, GenaError> {
         let timeout = fields.timeout.map_or(Timeout::DEFAULT, Timeout::read);
         match (fields.sid, fields.nt, fields.callback) {
@@ -96,7 +96,7 @@ impl Request {
             }),
             (Some(_), _, _) => Err(GenaError::Incompatible),
             (None, Some("upnp:event"), Some(callback)) => Ok(Request::Subscribe {
-                callbacks: callbacks(callback)?,
+                callbacks: parse_callbacks(callback)?,
                 timeout,
             }),
             (None, None, None) => Err(GenaError::Sid),
@@ -105,10 +105,10 @@ impl Request {
         }
     }
 
-    /// Reads the fields of an UNSUBSCRIBE.
+    /// Parses the headers of an UNSUBSCRIBE.
     ///
     /// # Errors
-    /// [`GenaError`] says which field.
+    /// [`GenaError`] names the invalid header.
     pub fn unsubscribe(fields: Fields<'_>) -> Result<Self, GenaError> {
         if fields.nt.is_some() || fields.callback.is_some() {
             return Err(GenaError::Incompatible);
@@ -128,15 +128,15 @@ impl FromStr for Sid {
     }
 }
 
-/// For how long a subscription is wanted, seconds; `infinite` counts as long.
+/// The requested duration of a subscription, in seconds. `infinite` is stored as the largest value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Timeout(u32);
 
 impl Timeout {
-    /// What a request without the field gets.
+    /// The duration for a request without a valid TIMEOUT header.
     const DEFAULT: Timeout = Timeout(limit::GENA_SECONDS_MAX);
 
-    /// For how long it holds: within the limits.
+    /// The granted duration: the requested one, clamped to the limits.
     pub fn seconds(self) -> u32 {
         self.0
             .clamp(limit::GENA_SECONDS_MIN, limit::GENA_SECONDS_MAX)
@@ -144,7 +144,7 @@ impl Timeout {
 }
 
 impl Timeout {
-    /// Reads `Second-N` or `Second-infinite`; whatever else it is, the default is granted.
+    /// Parses `Second-N` or `Second-infinite`. Any other text gives the default.
     pub fn read(text: &str) -> Self {
         let text = text.trim();
         let rest = text
@@ -153,7 +153,7 @@ impl Timeout {
             .map(|start| text[start.len()..].trim());
         match rest {
             Some(rest) if rest.eq_ignore_ascii_case("infinite") => Timeout(u32::MAX),
-            // More digits than a number has are a long time.
+            // A number that overflows counts as infinite.
             Some(rest) if !rest.is_empty() && rest.bytes().all(|byte| byte.is_ascii_digit()) => {
                 Timeout(rest.parse().unwrap_or(u32::MAX))
             }
@@ -162,8 +162,8 @@ impl Timeout {
     }
 }
 
-/// Reads `<URL><URL>…`, and passes over what events cannot be sent to.
-fn callbacks(text: &str) -> Result<Vec<Location>, GenaError> {
+/// Parses `<URL><URL>…`, and skips URLs to which events cannot be sent.
+fn parse_callbacks(text: &str) -> Result<Vec<Location>, GenaError> {
     if text.len() > limit::GENA_CALLBACK_BYTES_MAX {
         return Err(GenaError::Callback);
     }
@@ -177,7 +177,8 @@ fn callbacks(text: &str) -> Result<Vec<Location>, GenaError> {
     }
 }
 
-/// The body of an event: each variable and its value. What XML cannot carry is left out.
+/// Encodes the body of an event from variable names and values. Characters that XML cannot carry
+/// are dropped.
 pub fn property_set<'a>(values: impl IntoIterator<Item = (&'a str, &'a str)>) -> Vec<u8> {
     let mut out = String::from(
         "<?xml version=\"1.0\" encoding=\"utf-8\"?>\n\
@@ -186,7 +187,7 @@ pub fn property_set<'a>(values: impl IntoIterator<Item = (&'a str, &'a str)>) ->
     for (name, value) in values {
         out.push_str(&format!("<e:property><{name}>"));
         for c in value.chars() {
-            // An event must not fail.
+            // Drop the character rather than fail the event.
             let _ = push_text(&mut out, c.encode_utf8(&mut [0; 4]));
         }
         out.push_str(&format!("</{name}></e:property>\n"));
@@ -203,7 +204,7 @@ mod tests {
     const URL: &str = "<http://192.0.2.7:5000/notify>";
     const SID: &str = "uuid:6f1d3c5e-8a1b-4c70-9d52-726f756e6465";
 
-    fn fresh(callback: &str) -> Result<Request, GenaError> {
+    fn new_subscription(callback: &str) -> Result<Request, GenaError> {
         Request::subscribe(Fields {
             nt: Some("upnp:event"),
             callback: Some(callback),
@@ -212,8 +213,8 @@ mod tests {
     }
 
     #[test]
-    fn subscription_renewal_and_cancellation_are_told_apart() {
-        let Ok(Request::Subscribe { callbacks, timeout }) = fresh(URL) else {
+    fn subscribe_renew_and_cancel_are_distinguished() {
+        let Ok(Request::Subscribe { callbacks, timeout }) = new_subscription(URL) else {
             panic!("a subscription");
         };
         assert_eq!(callbacks[0].to_string(), "http://192.0.2.7:5000/notify");
@@ -231,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn every_wrong_field_is_refused() {
+    fn invalid_headers_are_refused() {
         let fields = |nt, callback, sid, timeout| Fields {
             nt,
             callback,
@@ -265,8 +266,8 @@ mod tests {
     }
 
     #[test]
-    fn the_good_ones_of_several_callbacks_are_used() {
-        let count = |text: &str| match fresh(text) {
+    fn unusable_callbacks_are_skipped() {
+        let count = |text: &str| match new_subscription(text) {
             Ok(Request::Subscribe { callbacks, .. }) => callbacks.len(),
             other => panic!("{other:?} for {text}"),
         };
@@ -293,12 +294,16 @@ mod tests {
             "<http://192.0.2.7/a b>",
             &format!("<http://192.0.2.7/{}>", "x".repeat(2_000)),
         ] {
-            assert_eq!(fresh(text), Err(GenaError::Callback), "{text:.60}");
+            assert_eq!(
+                new_subscription(text),
+                Err(GenaError::Callback),
+                "{text:.60}"
+            );
         }
     }
 
     #[test]
-    fn timeouts_are_brought_within_the_limits() {
+    fn timeouts_are_clamped_to_the_limits() {
         for (text, expected) in [
             ("Second-0", 30),
             ("second-60", 60),
@@ -315,7 +320,7 @@ mod tests {
     }
 
     #[test]
-    fn event_says_each_value_as_text() {
+    fn event_values_are_escaped() {
         let body = property_set([("State", "<a>&\u{1}"), ("MemberCount", "3")]);
         let root = Element::parse(&body).unwrap();
         assert_eq!(root.namespace, "urn:schemas-upnp-org:event-1-0");
@@ -328,7 +333,7 @@ mod tests {
     }
 
     #[test]
-    fn sids_of_other_random_bytes_differ_and_are_read_back() {
+    fn sids_are_distinct_and_round_trip() {
         let sid = Sid::new([7; 16]);
         assert_eq!(sid.to_string().parse(), Ok(sid.clone()));
         assert_ne!(sid, Sid::new([8; 16]));

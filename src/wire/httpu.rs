@@ -1,8 +1,8 @@
-//! HTTP over UDP: one whole HTTP/1.x message a datagram, read from bytes and written to them.
+//! HTTP over UDP: parses and encodes one complete HTTP/1.x message per datagram.
 //!
-//! Requests and responses are read into types that hold only what the product uses: request line
-//! or status, header fields in order, body. Chunked bodies are refused (a datagram delimits its
-//! message). What a request means is `service`; SSDP has its own messages in `wire/ssdp`.
+//! The types hold only what roundel uses: the request line or status, the header fields in order,
+//! and the body. Chunked bodies are refused, since the datagram delimits the message. `service`
+//! handles the requests, and `wire/ssdp` has the SSDP messages.
 //!
 //! Source: UDA 2.0 §1 (HTTPU), RFC 9112 §2 to §6.
 
@@ -12,10 +12,10 @@ use bytes::Bytes;
 
 use roundel_base::limit;
 
-/// A request of one datagram.
+/// An HTTP request in one datagram.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Request {
-    /// The method: letters, as sent.
+    /// The method, in upper case.
     pub method: String,
     /// Path and query.
     pub target: String,
@@ -27,7 +27,7 @@ pub struct Request {
     pub body: Bytes,
 }
 
-/// A response of one datagram.
+/// An HTTP response in one datagram.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Response {
     /// 100 to 599.
@@ -43,7 +43,8 @@ pub struct Response {
 pub struct Headers(pub Vec<(String, String)>);
 
 impl Headers {
-    /// The value of the only field of that name, whatever its case.
+    /// Returns the value of a field that may occur only once. Names are compared
+    /// case-insensitively.
     ///
     /// # Errors
     /// [`HttpuError::Repeated`] when there are several.
@@ -57,13 +58,13 @@ impl Headers {
     }
 }
 
-/// Why a datagram is not a message we read; its sender is to blame.
+/// Why a datagram is not a valid HTTP message.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum HttpuError {
-    /// Not an HTTP message at all: it is not answered.
+    /// Not an HTTP message of the expected kind. Such a datagram gets no reply.
     #[error("the datagram does not start with an HTTP message of this kind")]
     Foreign,
-    /// It starts like a message and does not go on as one.
+    /// The datagram starts like a message, but is invalid for the given reason.
     #[error(
         "the datagram is not a whole HTTP/1.1 message: {0}; send head and body in one datagram"
     )]
@@ -77,30 +78,31 @@ pub enum HttpuError {
 }
 
 impl Request {
-    /// Reads a datagram.
+    /// Parses a datagram as a request.
     ///
     /// # Errors
-    /// [`HttpuError`]; only for [`HttpuError::Foreign`] the sender did not mean to ask anything.
+    /// [`HttpuError`]. Only [`HttpuError::Foreign`] means that the datagram was not meant as a
+    /// request.
     pub fn parse(datagram: &Bytes) -> Result<Self, HttpuError> {
-        // A response must never be answered: two boards would answer each other for ever.
+        // Never reply to a response: two boards would reply to each other for ever.
         if !starts_like_a_request(datagram) {
             return Err(HttpuError::Foreign);
         }
         let mut fields = [httparse::EMPTY_HEADER; limit::HEADERS_MAX];
         let mut request = httparse::Request::new(&mut fields);
         let head = head_length(request.parse(datagram))?;
-        let headers = own(request.headers)?;
+        let headers = owned_headers(request.headers)?;
         Ok(Request {
             method: request.method.unwrap_or_default().to_owned(),
             target: request.path.unwrap_or_default().to_owned(),
             minor: request.version.unwrap_or_default(),
-            body: body(datagram, head, &headers)?,
+            body: extract_body(datagram, head, &headers)?,
             headers,
         })
     }
 
-    /// Writes the request with the length of its body. Reading it back gives the same request
-    /// and that length, which counts among the 64 fields that are read.
+    /// Encodes the request and adds Content-Length. Parsing the result gives the same request plus
+    /// that field, which counts towards the limit of 64 fields.
     pub fn emit(&self) -> Vec<u8> {
         let line = format!("{} {} HTTP/1.{}", self.method, self.target, self.minor);
         emit(&line, &self.headers, &self.body)
@@ -108,7 +110,7 @@ impl Request {
 }
 
 impl Response {
-    /// Reads a datagram.
+    /// Parses a datagram as a response.
     ///
     /// # Errors
     /// [`HttpuError`].
@@ -123,8 +125,8 @@ impl Response {
         if status < 100 {
             return Err(HttpuError::Malformed("its status is below 100"));
         }
-        let mut headers = own(response.headers)?;
-        let body = body(datagram, head, &headers)?;
+        let mut headers = owned_headers(response.headers)?;
+        let body = extract_body(datagram, head, &headers)?;
         headers
             .0
             .retain(|(name, _)| !name.eq_ignore_ascii_case("content-length"));
@@ -135,15 +137,15 @@ impl Response {
         })
     }
 
-    /// Writes the response; the reason phrase is left empty but for the commonest. The length of
-    /// its body counts among the 64 fields that are read.
+    /// Encodes the response. Only common statuses get a reason phrase. The added Content-Length
+    /// counts towards the parser's limit of 64 fields.
     pub fn emit(&self) -> Vec<u8> {
         let line = format!("HTTP/1.1 {} {}", self.status, reason(self.status));
         emit(&line, &self.headers, &self.body)
     }
 }
 
-/// RFC 9110's phrase for the statuses this product answers.
+/// RFC 9110's reason phrase for the statuses that roundel sends.
 fn reason(status: u16) -> &'static str {
     match status {
         200 => "OK",
@@ -190,7 +192,7 @@ fn head_length(
     }
 }
 
-fn own(fields: &[httparse::Header<'_>]) -> Result<Headers, HttpuError> {
+fn owned_headers(fields: &[httparse::Header<'_>]) -> Result<Headers, HttpuError> {
     fields
         .iter()
         .map(|field| {
@@ -202,7 +204,7 @@ fn own(fields: &[httparse::Header<'_>]) -> Result<Headers, HttpuError> {
         .map(Headers)
 }
 
-fn body(datagram: &Bytes, head: usize, headers: &Headers) -> Result<Bytes, HttpuError> {
+fn extract_body(datagram: &Bytes, head: usize, headers: &Headers) -> Result<Bytes, HttpuError> {
     if headers.only("transfer-encoding")?.is_some() {
         return Err(HttpuError::Malformed("a datagram has no transfer coding"));
     }
@@ -262,7 +264,7 @@ mod tests {
     }
 
     #[test]
-    fn the_length_counts_among_the_fields() {
+    fn content_length_counts_towards_the_field_limit() {
         let fields = |count: usize| "X-A: 1\r\n".repeat(count);
         for (count, length, good) in [
             (limit::HEADERS_MAX, "", true),
@@ -295,7 +297,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_request_written_is_read_back(
+        fn request_round_trips(
             method in "[A-Z]{3,9}", target in "/[a-z]{0,9}(\\?[a-z=&%0-9]{0,20})?",
             minor in 0u8..2, headers in any_headers(), body in any_body(),
         ) {
@@ -307,7 +309,7 @@ mod tests {
         }
 
         #[test]
-        fn a_response_written_is_read_back(
+        fn response_round_trips(
             status in 100u16..600, headers in any_headers(), body in any_body(),
         ) {
             let response = Response { status, headers, body };
@@ -323,7 +325,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_starts_like_a_request_is_one() {
+    fn non_requests_are_reported_as_foreign() {
         for text in [
             "HTTP/1.1 200 OK\r\n\r\n",
             "\x01\x02",
@@ -340,7 +342,7 @@ mod tests {
     }
 
     #[test]
-    fn a_message_that_is_not_whole_is_refused() {
+    fn malformed_message_is_refused() {
         for text in [
             "POST /rpc HTTP/1.1\r\nHost: a\r\n",
             "POST /rpc HTTP/1.1\r\nContent-Length: 5\r\n\r\nabc",

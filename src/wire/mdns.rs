@@ -1,8 +1,7 @@
-//! Multicast DNS: a packet read into the questions and records this product acts on, and one
-//! written.
+//! Multicast DNS packets: parses and encodes the questions and records that roundel uses.
 //!
-//! The `simple-dns` crate reads and writes the bytes; records of other types are left out. What is
-//! answered is `proto/mdns`. Source: RFC 1035 §4, RFC 6762 §18, RFC 6763.
+//! The `simple-dns` crate handles the bytes, and records of other types are dropped. `proto/mdns`
+//! decides what to answer. Source: RFC 1035 §4, RFC 6762 §18, RFC 6763.
 
 use std::net::IpAddr;
 
@@ -10,34 +9,34 @@ use simple_dns::rdata::{A, AAAA, NSEC, PTR, RData, SRV, TXT};
 use simple_dns::{CLASS, Label, Name, Packet, PacketFlag, QCLASS, QTYPE, Question, TYPE};
 use simple_dns::{OPCODE, RCODE, ResourceRecord, SimpleDnsError};
 
-/// Bytes of a packet (RFC 6762 §17).
+/// Largest packet, in bytes (RFC 6762 §17).
 pub const PACKET_BYTES_MAX: usize = 9_000;
-/// Bytes of one label of a name (RFC 1035 §2.3.4).
+/// Longest label of a name, in bytes (RFC 1035 §2.3.4).
 pub const LABEL_BYTES_MAX: usize = 63;
 /// Bytes of the header, after which the questions begin (RFC 1035 §4.1.1).
 const HEADER_BYTES: usize = 12;
 
-/// What a record says of its name.
+/// The data of a resource record (RDATA).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Data {
     /// A or AAAA.
     Address(IpAddr),
     /// PTR: the labels of another name.
     Pointer(Vec<String>),
-    /// SRV, of a host's port.
+    /// SRV: the host and port of a service.
     Service {
         /// The labels of the host's name.
         host: Vec<String>,
-        /// Its port.
+        /// The service's port.
         port: u16,
     },
-    /// TXT of one string, `key=value`.
+    /// TXT with one string, `key=value`.
     Text(String),
-    /// NSEC: there are records of these types, and no others.
+    /// NSEC: the name has records of these types only.
     Only(Vec<Kind>),
 }
 
-/// A type of records, or what a question asks for.
+/// A record type, or the type in a question (QTYPE).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
     /// A.
@@ -50,59 +49,60 @@ pub enum Kind {
     Service,
     /// TXT.
     Text,
-    /// Whatever there is.
+    /// ANY: records of every type. Occurs only in questions.
     Any,
     /// Another type, such as HTTPS, by its number.
     Other(u16),
 }
 
-/// A record.
+/// A resource record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Record {
-    /// The labels of its name; compared without letter case.
+    /// The labels of the record's name; compared case-insensitively.
     pub name: Vec<String>,
-    /// Seconds for which it holds; 0 takes it back.
+    /// Time to live, in seconds. 0 withdraws the record.
     pub ttl: u32,
-    /// It stands alone: others of its name and type are out of date.
+    /// The cache-flush bit: this record replaces others with the same name and type.
     pub unique: bool,
-    /// What it says.
+    /// The record's type and data.
     pub data: Data,
 }
 
-/// A question.
+/// A question in a DNS packet.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Asked {
+pub struct DnsQuestion {
     /// The labels of the name.
     pub name: Vec<String>,
-    /// What is wanted of it.
+    /// The requested record type.
     pub kind: Kind,
-    /// An answer to the asker alone would do.
+    /// The QU bit: the querier accepts a unicast response.
     pub unicast: bool,
 }
 
-/// A packet.
+/// A DNS message.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Message {
-    /// 0 but for clients that know plain DNS only.
+    /// The query id: 0, except with legacy unicast DNS clients.
     pub id: u16,
-    /// It answers.
+    /// Whether this is a response rather than a query.
     pub is_response: bool,
-    /// What is asked.
-    pub questions: Vec<Asked>,
-    /// What answers, or with questions what the asker knows.
+    /// The question section.
+    pub questions: Vec<DnsQuestion>,
+    /// The answer section. In a query, these are the known answers.
     pub answers: Vec<Record>,
-    /// What is claimed by a question before it is used, or goes with an answer.
+    /// The authority and additional sections: the records that a probe proposes, or those that
+    /// accompany an answer.
     pub others: Vec<Record>,
 }
 
 /// A record of any type, in the form that conflict resolution compares (RFC 6762 §8.2).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RawRecord {
-    /// The labels of its name.
+    /// The labels of the record's name.
     pub name: Vec<String>,
-    /// Its lifetime in seconds.
+    /// Time to live, in seconds.
     pub ttl: u32,
-    /// The number of its type.
+    /// The numeric record type.
     pub type_code: u16,
     /// The uncompressed data of an A, AAAA, SRV or TXT record. Empty for other types, which a
     /// board only compares by their number.
@@ -112,7 +112,7 @@ pub struct RawRecord {
 /// A received packet, with the details that only a responder needs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Received {
-    /// Its questions, and its records of known types.
+    /// The packet's questions, and its records of known types.
     pub message: Message,
     /// More known answers follow in another packet (RFC 6762 §7.2).
     pub is_truncated: bool,
@@ -120,7 +120,7 @@ pub struct Received {
     pub claims: Vec<RawRecord>,
 }
 
-/// The bytes are not a DNS packet, or the message does not fit one.
+/// The bytes are not a valid DNS packet, or a message cannot be encoded as one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("not a packet of DNS")]
 pub struct MdnsError;
@@ -132,7 +132,7 @@ impl From<SimpleDnsError> for MdnsError {
 }
 
 impl Data {
-    /// The type of its record; none of one that says what there is not.
+    /// The record type, or `None` for NSEC.
     pub fn kind(&self) -> Option<Kind> {
         Some(match self {
             Data::Address(IpAddr::V4(_)) => Kind::V4,
@@ -145,21 +145,22 @@ impl Data {
     }
 }
 
-/// Names are equal without regard to letter case (RFC 6762 §16).
+/// Compares two names case-insensitively (RFC 6762 §16).
 pub fn is_same(name: &[String], other: &[String]) -> bool {
     let pairs = name.iter().zip(other);
     name.len() == other.len() && pairs.into_iter().all(|(a, b)| a.eq_ignore_ascii_case(b))
 }
 
 impl Record {
-    /// The form in which it is compared. None for NSEC, and for a record that cannot be written.
+    /// Converts the record to the form that conflict resolution compares. Returns `None` for NSEC,
+    /// and for a record that cannot be encoded.
     pub fn raw(&self) -> Option<RawRecord> {
-        raw_record(&resource(self).ok()?)
+        raw_record(&to_resource_record(self).ok()?)
     }
 }
 
 impl Received {
-    /// Reads a packet as [`Message::parse`] does.
+    /// Parses a packet as [`Message::parse`] does.
     ///
     /// # Errors
     /// [`MdnsError`].
@@ -181,9 +182,11 @@ impl Received {
             message: Message {
                 id: packet.id(),
                 is_response,
-                questions: questions.filter_map(|(it, code)| asked(it, code)).collect(),
-                answers: packet.answers.iter().filter_map(record).collect(),
-                others: others.filter_map(record).collect(),
+                questions: questions
+                    .filter_map(|(it, code)| parse_question(it, code))
+                    .collect(),
+                answers: packet.answers.iter().filter_map(parse_record).collect(),
+                others: others.filter_map(parse_record).collect(),
             },
             is_truncated: packet.has_flags(PacketFlag::TRUNCATION),
             claims: claims.into_iter().filter_map(raw_record).collect(),
@@ -192,8 +195,8 @@ impl Received {
 }
 
 impl Message {
-    /// Reads a packet; records of other types are left out, and so are questions whose name is not
-    /// UTF-8 (RFC 6762 §16). A packet with an opcode or a response code is refused (§18).
+    /// Parses a packet. Drops records of other types, and questions whose name is not UTF-8 (RFC
+    /// 6762 §16). Refuses a packet with a non-zero opcode or response code (§18).
     ///
     /// # Errors
     /// [`MdnsError`].
@@ -201,12 +204,12 @@ impl Message {
         Received::parse(bytes).map(|received| received.message)
     }
 
-    /// The bytes; empty where [`Message::try_emit`] fails.
+    /// Encodes the message. The result is empty if [`Message::try_emit`] fails.
     pub fn emit(&self) -> Vec<u8> {
         self.try_emit().unwrap_or_default()
     }
 
-    /// The bytes.
+    /// Encodes the message, with name compression.
     ///
     /// # Errors
     /// [`MdnsError`] when a label is empty, or a label, a text or the packet is too long.
@@ -219,16 +222,20 @@ impl Message {
             packet.set_flags(PacketFlag::AUTHORITATIVE_ANSWER);
         }
         for asked in &self.questions {
-            let (kind, class) = (asked.kind.asks(), QCLASS::CLASS(CLASS::IN));
-            let question = Question::new(name(&asked.name)?, kind, class, asked.unicast);
+            let (kind, class) = (asked.kind.qtype(), QCLASS::CLASS(CLASS::IN));
+            let question = Question::new(to_dns_name(&asked.name)?, kind, class, asked.unicast);
             packet.questions.push(question);
         }
         packet.answers = self
             .answers
             .iter()
-            .map(resource)
+            .map(to_resource_record)
             .collect::<Result<_, _>>()?;
-        let others = self.others.iter().map(resource).collect::<Result<_, _>>()?;
+        let others = self
+            .others
+            .iter()
+            .map(to_resource_record)
+            .collect::<Result<_, _>>()?;
         match self.is_response {
             true => packet.additional_records = others,
             false => packet.name_servers = others,
@@ -241,7 +248,7 @@ impl Message {
 }
 
 impl Kind {
-    fn asks(self) -> QTYPE {
+    fn qtype(self) -> QTYPE {
         match self {
             Kind::Any => QTYPE::ANY,
             kind => QTYPE::TYPE(kind.code()),
@@ -266,7 +273,7 @@ fn labels(name: &Name<'_>) -> Vec<String> {
     name.iter().map(ToString::to_string).collect()
 }
 
-fn name(labels: &[String]) -> Result<Name<'_>, MdnsError> {
+fn to_dns_name(labels: &[String]) -> Result<Name<'_>, MdnsError> {
     let labels = labels.iter().map(|text| Label::new(text.as_bytes()));
     Ok(Name::new_with_labels(
         &labels.collect::<Result<Vec<_>, _>>()?,
@@ -274,7 +281,8 @@ fn name(labels: &[String]) -> Result<Name<'_>, MdnsError> {
 }
 
 /// Returns the type of each question and replaces it with A, because `simple-dns` refuses a whole
-/// packet for one question of a type that it does not know. None: the packet is cut short.
+/// packet for one question of a type that it does not know. Returns `None` if the packet is
+/// truncated.
 fn take_question_types(bytes: &mut [u8]) -> Option<Vec<u16>> {
     const POINTER: u8 = 0xc0;
     let count = u16::from_be_bytes(*bytes.get(4..)?.first_chunk()?);
@@ -286,13 +294,13 @@ fn take_question_types(bytes: &mut [u8]) -> Option<Vec<u16>> {
         at += if bytes[at] == 0 { 1 } else { 2 };
         let code = bytes.get_mut(at..)?.first_chunk_mut()?;
         types.push(u16::from_be_bytes(std::mem::replace(code, [0, 1])));
-        // The type and the class.
+        // Skip the type and the class.
         at += 4;
     }
     Some(types)
 }
 
-fn asked(question: &Question<'_>, code: u16) -> Option<Asked> {
+fn parse_question(question: &Question<'_>, code: u16) -> Option<DnsQuestion> {
     // Replacement characters would change the name and could make a label too long to repeat.
     if question
         .qname
@@ -302,8 +310,8 @@ fn asked(question: &Question<'_>, code: u16) -> Option<Asked> {
         return None;
     }
     let mut known = KINDS.into_iter().chain([Kind::Any]);
-    let kind = known.find(|kind| u16::from(kind.asks()) == code);
-    Some(Asked {
+    let kind = known.find(|kind| u16::from(kind.qtype()) == code);
+    Some(DnsQuestion {
         name: labels(&question.qname),
         kind: kind.unwrap_or(Kind::Other(code)),
         unicast: question.unicast_response,
@@ -311,13 +319,16 @@ fn asked(question: &Question<'_>, code: u16) -> Option<Asked> {
 }
 
 fn raw_record(record: &ResourceRecord<'_>) -> Option<RawRecord> {
-    let counted = |bytes: &[u8]| [&[bytes.len() as u8], bytes].concat();
+    let length_prefixed = |bytes: &[u8]| [&[bytes.len() as u8], bytes].concat();
     let data = match &record.rdata {
         RData::A(it) => it.address.to_be_bytes().to_vec(),
         RData::AAAA(it) => it.address.to_be_bytes().to_vec(),
         RData::SRV(it) => {
             let numbers = [it.priority, it.weight, it.port].map(u16::to_be_bytes);
-            let target = it.target.iter().flat_map(|label| counted(label.as_ref()));
+            let target = it
+                .target
+                .iter()
+                .flat_map(|label| length_prefixed(label.as_ref()));
             numbers
                 .into_iter()
                 .flatten()
@@ -327,8 +338,8 @@ fn raw_record(record: &ResourceRecord<'_>) -> Option<RawRecord> {
         }
         RData::TXT(it) => {
             let strings = it.iter_raw().flat_map(|(key, value)| match value {
-                Some(value) => counted(&[key, b"=", value].concat()),
-                None => counted(key),
+                Some(value) => length_prefixed(&[key, b"=", value].concat()),
+                None => length_prefixed(key),
             });
             strings.collect()
         }
@@ -343,7 +354,7 @@ fn raw_record(record: &ResourceRecord<'_>) -> Option<RawRecord> {
     })
 }
 
-fn record(record: &ResourceRecord<'_>) -> Option<Record> {
+fn parse_record(record: &ResourceRecord<'_>) -> Option<Record> {
     let data = match &record.rdata {
         RData::A(it) => Data::Address(IpAddr::V4(it.address.into())),
         RData::AAAA(it) => Data::Address(IpAddr::V6(it.address.into())),
@@ -371,26 +382,30 @@ fn record(record: &ResourceRecord<'_>) -> Option<Record> {
     })
 }
 
-fn resource(record: &Record) -> Result<ResourceRecord<'_>, MdnsError> {
+fn to_resource_record(record: &Record) -> Result<ResourceRecord<'_>, MdnsError> {
     let data = match &record.data {
         Data::Address(IpAddr::V4(v4)) => RData::A(A::from(*v4)),
         Data::Address(IpAddr::V6(v6)) => RData::AAAA(AAAA::from(*v6)),
-        Data::Pointer(to) => RData::PTR(PTR(name(to)?)),
+        Data::Pointer(to) => RData::PTR(PTR(to_dns_name(to)?)),
         Data::Service { host, port } => RData::SRV(SRV {
             priority: 0,
             weight: 0,
             port: *port,
-            target: name(host)?,
+            target: to_dns_name(host)?,
         }),
         Data::Text(text) => RData::TXT(TXT::new().with_string(text)?),
         Data::Only(kinds) => {
             let codes: Vec<TYPE> = kinds.iter().map(|kind| kind.code()).collect();
-            RData::NSEC(NSEC::from_types(name(&record.name)?, &codes))
+            RData::NSEC(NSEC::from_types(to_dns_name(&record.name)?, &codes))
         }
     };
-    let resource = ResourceRecord::new(name(&record.name)?, CLASS::IN, record.ttl, data);
+    let resource = ResourceRecord::new(to_dns_name(&record.name)?, CLASS::IN, record.ttl, data);
     Ok(resource.with_cache_flush(record.unique))
 }
+
+// Released names, kept for programs that use them.
+#[doc(hidden)]
+pub use self::DnsQuestion as Asked;
 
 #[cfg(test)]
 mod tests {
@@ -447,28 +462,28 @@ mod tests {
 
     proptest! {
         #[test]
-        fn every_packet_is_read_back(
+        fn message_round_trips(
             id: u16, is_response: bool,
             questions in prop::collection::vec((names(), kinds(), any::<bool>()), 0..3),
             answers in prop::collection::vec(records(), 0..4),
             others in prop::collection::vec(records(), 0..4),
         ) {
             let questions = questions.into_iter();
-            let questions = questions.map(|(name, kind, unicast)| Asked { name, kind, unicast });
+            let questions = questions.map(|(name, kind, unicast)| DnsQuestion { name, kind, unicast });
             let message =
                 Message { id, is_response, questions: questions.collect(), answers, others };
             prop_assert_eq!(Message::parse(&message.emit()), Ok(message));
         }
 
         #[test]
-        fn no_bytes_make_the_parser_panic(bytes: Vec<u8>, at: prop::sample::Index, byte: u8) {
+        fn parser_never_panics(bytes: Vec<u8>, at: prop::sample::Index, byte: u8) {
             let _ = Message::parse(&bytes);
             let name = vec!["a".into(), "local".into()];
-            let asked = Asked { name, kind: Kind::V4, unicast: false };
-            let mut sound = Message { questions: vec![asked], ..Message::default() }.emit();
-            let at = at.index(sound.len());
-            sound[at] = byte;
-            let _ = Message::parse(&sound);
+            let asked = DnsQuestion { name, kind: Kind::V4, unicast: false };
+            let mut valid = Message { questions: vec![asked], ..Message::default() }.emit();
+            let at = at.index(valid.len());
+            valid[at] = byte;
+            let _ = Message::parse(&valid);
         }
     }
 }

@@ -1,4 +1,5 @@
-//! L1: bytes to valid types and back; no state, no time.
+//! Layer 1: wire formats. Parses bytes into valid types and encodes them again, without state or
+//! time.
 
 pub mod control;
 pub mod description;

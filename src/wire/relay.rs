@@ -1,54 +1,54 @@
-//! Lines of the message log: what clients and daemons send.
+//! The line protocol of the message log, as clients and daemons speak it.
 //!
 //! ```text
 //! client   HELLO · KEEPALIVE · QUIT · SHUTDOWN · text · MSG text
 //! daemon   HELLO · KEEPALIVE · a wrapping digit (0, 1 or 2) and text
 //! ```
 //!
-//! A line ends with CRLF or LF and has less than 512 bytes. Commands have no letter case. Source:
-//! the seed, and the program pzog.
+//! A line ends with CRLF or LF and has less than 512 bytes. Commands are case-insensitive. Source:
+//! the project's seed document, and the program pzog.
 
 use roundel_base::limit;
 
-/// The answer to a message and to a greeting.
+/// The reply to a message and to HELLO.
 pub const OK: &[u8] = b"ok\r\n";
-/// The answer to KEEPALIVE.
+/// The reply to KEEPALIVE.
 pub const ACK: &[u8] = b"ack\r\n";
 
-/// What a line says.
+/// A parsed line.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Line {
-    /// Nothing but good day.
+    /// HELLO: a greeting without any effect.
     Hello,
-    /// The connection is to stay.
+    /// KEEPALIVE: keeps the connection open.
     KeepAlive,
-    /// It is to end; so it is with SHUTDOWN, which ends no board.
+    /// QUIT or SHUTDOWN: closes the connection. SHUTDOWN does not stop the board.
     Quit,
-    /// A message.
+    /// A message for the log.
     Text(String),
 }
 
-/// Why a line is no message; whoever sent it is to blame.
+/// Why a received line is invalid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum LineError {
-    /// It has 512 bytes or more.
+    /// The line has 512 bytes or more.
     #[error("too long")]
     Length,
     /// The connection ended before the line did.
     #[error("without its end")]
     End,
-    /// It is not UTF-8.
+    /// The line is not UTF-8.
     #[error("not UTF-8")]
     Encoding,
-    /// Nothing stands in it.
+    /// The message is empty or only white space.
     #[error("empty")]
     Empty,
-    /// A daemon's message without a digit.
+    /// A daemon's message lacks the leading wrapping digit.
     #[error("without a wrapping digit")]
     Wrapping,
 }
 
-/// Reads a line of a client, its end included.
+/// Parses a line from a client. `line` includes the line ending.
 ///
 /// # Errors
 /// [`LineError`].
@@ -79,8 +79,8 @@ pub fn read(line: &[u8]) -> Result<Line, LineError> {
     }
 }
 
-/// Reads a line of a daemon of another make. Its wrapping says whom it forwards to; here that is
-/// settled otherwise.
+/// Parses a line from a third-party daemon. The wrapping digit selects where that daemon forwards
+/// the message. It is dropped, because a board decides on forwarding by other means.
 ///
 /// # Errors
 /// [`LineError`].
@@ -94,26 +94,26 @@ pub fn read_daemon(line: &[u8]) -> Result<Line, LineError> {
     }
 }
 
-/// A message for such a daemon, which is to forward it to nobody.
+/// Encodes a message for a third-party daemon, with the wrapping digit 0: do not forward.
 pub fn to_daemon(text: &str) -> Vec<u8> {
     format!("0{text}\r\n").into_bytes()
 }
 
-/// Text as it stands in a log: one line, and nothing that a terminal takes for an order.
+/// Escapes text for a log, so that it is one line and has nothing that a terminal would interpret.
 pub fn plain(text: &str) -> String {
     let mut plain = String::with_capacity(text.len());
-    for letter in text.chars() {
-        match letter.is_control() || is_order(letter) {
-            true => plain.extend(letter.escape_unicode()),
-            false => plain.push(letter),
+    for character in text.chars() {
+        match character.is_control() || is_layout_control(character) {
+            true => plain.extend(character.escape_unicode()),
+            false => plain.push(character),
         }
     }
     plain
 }
 
-/// Letters that break a line, or turn its direction.
-fn is_order(letter: char) -> bool {
-    matches!(letter, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+/// Whether the character is a Unicode line or paragraph separator, or a bidirectional control.
+fn is_layout_control(character: char) -> bool {
+    matches!(character, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
 #[cfg(test)]
@@ -123,9 +123,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lines_of_clients_are_read_in_both_forms_and_any_case() {
+    fn client_lines_parse_in_both_forms_and_any_case() {
         let text = |it: &str| Ok(Line::Text(it.to_owned()));
-        for (line, read_as) in [
+        for (line, expected) in [
             (&b"hello\r\n"[..], Ok(Line::Hello)),
             (b"Keepalive\n", Ok(Line::KeepAlive)),
             (b"QUIT\r\n", Ok(Line::Quit)),
@@ -140,7 +140,7 @@ mod tests {
             (b"no end", Err(LineError::End)),
             (b"\xff\r\n", Err(LineError::Encoding)),
         ] {
-            assert_eq!(read(line), read_as, "{}", line.escape_ascii());
+            assert_eq!(read(line), expected, "{}", line.escape_ascii());
         }
         let long = [vec![b'a'; 510], b"\r\n".to_vec()].concat();
         assert_eq!(read(&long), Err(LineError::Length));
@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn lines_of_daemons_have_a_digit() {
+    fn daemon_lines_need_a_wrapping_digit() {
         assert_eq!(read_daemon(b"2hello\r\n"), Ok(Line::Text("hello".into())));
         assert_eq!(read_daemon(b"hello there\r\n"), Err(LineError::Wrapping));
         assert_eq!(read_daemon(b"KEEPALIVE\r\n"), Ok(Line::KeepAlive));
@@ -159,14 +159,14 @@ mod tests {
     }
 
     #[test]
-    fn logs_have_no_orders_for_terminals() {
+    fn terminal_controls_are_escaped() {
         assert_eq!(plain("a\u{1b}[2Jb\u{202e}"), "a\\u{1b}[2Jb\\u{202e}");
         assert_eq!(plain("Tür 5"), "Tür 5");
     }
 
     proptest! {
         #[test]
-        fn no_line_makes_it_panic(line in proptest::collection::vec(any::<u8>(), 0..600)) {
+        fn parser_never_panics(line in proptest::collection::vec(any::<u8>(), 0..600)) {
             let _ = (read(&line), read_daemon(&line));
         }
     }

@@ -1,30 +1,30 @@
 //! Service descriptions (SCPD): a service's actions and state variables, written as XML.
 //!
-//! Is not read back: nothing here asks other devices' services. Which services there are is
-//! `service/device`. Source: UDA 2.0 §2.5.
+//! There is no parser, because roundel does not read other devices' service descriptions.
+//! `service/device` defines the services. Source: UDA 2.0 §2.5.
 
 use super::ssdp::ConfigId;
 use super::xml::Element;
 
 const NAMESPACE: &str = "urn:schemas-upnp-org:service-1-0";
 
-/// The type of a state variable, of those that UDA 2.0 §2.5.2 allows.
+/// The type of a state variable: a subset of those in UDA 2.0 §2.5.2.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DataType {
     /// An unsigned number of 2 bytes.
     Ui2,
     /// An unsigned number of 4 bytes.
     Ui4,
-    /// `1` or `0`; `true`, `yes`, `false` and `no` are read too.
+    /// `1` or `0`; `true`, `yes`, `false` and `no` are accepted too.
     Boolean,
     /// Text.
     String,
-    /// Bytes.
+    /// Bytes, encoded in base64.
     BinBase64,
 }
 
 impl DataType {
-    /// As it is written.
+    /// The name of the type in a `dataType` element.
     pub fn as_str(self) -> &'static str {
         match self {
             DataType::Ui2 => "ui2",
@@ -36,7 +36,7 @@ impl DataType {
     }
 }
 
-/// Which way an argument goes.
+/// The direction of an argument.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Direction {
     /// To the device.
@@ -48,56 +48,56 @@ pub enum Direction {
 /// An argument of an action.
 #[derive(Clone, Copy, Debug)]
 pub struct Argument {
-    /// Its name.
+    /// The argument's name.
     pub name: &'static str,
-    /// Which way it goes.
+    /// Whether this is an input or an output.
     pub direction: Direction,
     /// The state variable that gives its type.
     pub variable: &'static str,
 }
 
-/// An action.
+/// An action of a service.
 #[derive(Clone, Debug)]
 pub struct Action {
-    /// Its name.
+    /// The action's name.
     pub name: &'static str,
-    /// Those in before those out.
+    /// The arguments, inputs before outputs.
     pub arguments: Vec<Argument>,
 }
 
 /// A state variable.
 #[derive(Clone, Copy, Debug)]
 pub struct Variable {
-    /// Its name; `A_ARG_TYPE_…` when it only gives arguments their type.
+    /// The variable's name: `A_ARG_TYPE_…` if it only defines the type of arguments.
     pub name: &'static str,
-    /// Its type.
+    /// The type of the variable's values.
     pub data_type: DataType,
-    /// Subscribers are told of it.
+    /// Whether changes are sent to subscribers.
     pub evented: bool,
-    /// The only texts it takes; empty: any.
+    /// The allowed values. Empty allows any.
     pub allowed: &'static [&'static str],
-    /// The least and the largest number it takes.
+    /// The allowed minimum and maximum, both inclusive.
     pub range: Option<(u32, u32)>,
 }
 
 /// A service description.
 #[derive(Clone, Debug)]
 pub struct Scpd {
-    /// Equal to that of the device description.
+    /// Equal to the configId of the device description.
     pub config_id: ConfigId,
-    /// The actions.
+    /// The actions, in document order.
     pub actions: Vec<Action>,
-    /// The variables.
+    /// The state variables, in document order.
     pub variables: Vec<Variable>,
 }
 
 impl Scpd {
-    /// The document.
+    /// Encodes the description as XML.
     pub fn emit(&self) -> Vec<u8> {
         let list = |name| Element::new(NAMESPACE, name);
         let version = list("specVersion").leaf("major", "1").leaf("minor", "1");
-        let actions = self.actions.iter().map(action);
-        let variables = self.variables.iter().map(variable);
+        let actions = self.actions.iter().map(action_element);
+        let variables = self.variables.iter().map(variable_element);
         list("scpd")
             .attribute("configId", self.config_id.get())
             .with(version)
@@ -107,9 +107,9 @@ impl Scpd {
     }
 }
 
-fn action(action: &Action) -> Element {
+fn action_element(action: &Action) -> Element {
     let element = Element::new(NAMESPACE, "action").leaf("name", action.name);
-    // An empty list is against the schema.
+    // The schema forbids an empty list.
     if action.arguments.is_empty() {
         return element;
     }
@@ -127,7 +127,7 @@ fn action(action: &Action) -> Element {
     element.with(arguments.fold(list, Element::with))
 }
 
-fn variable(variable: &Variable) -> Element {
+fn variable_element(variable: &Variable) -> Element {
     let evented = if variable.evented { "yes" } else { "no" };
     let mut element = Element::new(NAMESPACE, "stateVariable")
         .attribute("sendEvents", evented)

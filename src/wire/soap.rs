@@ -1,9 +1,9 @@
-//! SOAP 1.1 as UPnP uses it: a call of an action read from bytes; its answer or fault written.
+//! SOAP 1.1 as UPnP uses it: parses an action call, and encodes its response or fault.
 //!
-//! Names are compared by namespace, since prefixes vary; answers have the prefixes that control
-//! points without a namespace parser look for. No header entry is understood: one that must be is
-//! refused, others are skipped. What an action does is `service/device`. Source: UDA 2.0 §3.2,
-//! SOAP 1.1 §4.2.3.
+//! Names are compared by namespace, since prefixes vary. Responses use the prefixes that control
+//! points without a namespace parser look for. No header entry is understood: those marked
+//! `mustUnderstand` are refused, and others are skipped. `service/device` implements the actions.
+//! Source: UDA 2.0 §3.2, SOAP 1.1 §4.2.3.
 
 use std::fmt::Write;
 
@@ -16,49 +16,49 @@ const ENCODING: &str = "http://schemas.xmlsoap.org/soap/encoding/";
 const ACTOR_NEXT: &str = "http://schemas.xmlsoap.org/soap/actor/next";
 const CONTROL: &str = "urn:schemas-upnp-org:control-1-0";
 
-/// An action that is called.
+/// An action call from a control point.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Call {
-    /// The service's type, of the version the caller knows.
+    /// The service type, with the version that the caller used.
     pub service: URN,
-    /// The action.
+    /// The action's name.
     pub action: String,
-    /// Names and values in the order they were sent, white space kept.
+    /// Names and values in the order they were sent, with white space preserved.
     pub arguments: Vec<(String, String)>,
 }
 
-/// Why a request is no call; the control point is to blame.
+/// Why a control request is not a valid action call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SoapError {
-    /// Not a document we read.
+    /// The XML is malformed or exceeds a limit.
     #[error(transparent)]
     Xml(#[from] XmlError),
-    /// The envelope is not as SOAP has it.
+    /// The named part of the SOAP envelope is missing or malformed.
     #[error("{0} is missing or malformed")]
     Envelope(&'static str),
-    /// SOAPACTION is missing, or names another action than the body.
+    /// SOAPACTION is missing, or does not match the action in the body.
     #[error("SOAPACTION is not \"service type#action\" of the action in the body")]
     Action,
-    /// A header entry for us has to be understood, and is not.
+    /// A header entry for this device is marked `mustUnderstand`.
     #[error("the SOAP header has an entry that must be understood, and none is; send none")]
     MustUnderstand,
 }
 
-/// A text that XML cannot carry.
+/// An out-argument has a character that XML cannot carry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{name} has a character that XML cannot carry ({character:?})")]
 pub struct Unwritable {
-    /// Which argument.
+    /// The argument's name.
     pub name: &'static str,
-    /// The character.
+    /// The first such character.
     pub character: char,
 }
 
 impl Call {
-    /// Reads the body of a control request with its SOAPACTION header.
+    /// Parses the body of a control request. `action` is its SOAPACTION header.
     ///
     /// # Errors
-    /// Says what is wrong with which of the two.
+    /// [`SoapError`] if the body is invalid or the header does not match it.
     pub fn parse(action: Option<&str>, body: &[u8]) -> Result<Self, SoapError> {
         let root = Element::parse_verbatim(body)?;
         if root.name != "Envelope" || root.namespace != ENVELOPE {
@@ -91,13 +91,13 @@ impl Call {
         })
     }
 
-    /// The answer: all out arguments in the order of the service description, in the namespace of
-    /// the version that was asked.
+    /// Encodes the response, in the namespace of the version that was called. `arguments` are all
+    /// out-arguments, in the order of the service description.
     ///
     /// # Errors
     /// [`Unwritable`] names the argument.
     pub fn answer(&self, arguments: &[(&'static str, String)]) -> Result<String, Unwritable> {
-        let mut out = opening();
+        let mut out = envelope_start();
         let (service, action) = (&self.service, &self.action);
         write!(out, "<u:{action}Response xmlns:u=\"{service}\">")
             .expect("a String takes all that is written");
@@ -107,14 +107,15 @@ impl Call {
             write!(out, "</{name}>").expect("a String takes all that is written");
         }
         write!(out, "\n</u:{action}Response>").expect("a String takes all that is written");
-        out.push_str(CLOSING);
+        out.push_str(ENVELOPE_END);
         Ok(out)
     }
 }
 
-/// A UPnPError (UDA 2.0 §3.2.5); characters that XML cannot carry are left out of its text.
+/// Encodes a UPnPError fault (UDA 2.0 §3.2.5). Characters that XML cannot carry are dropped from
+/// the description.
 pub fn fault(code: u16, description: &str) -> String {
-    let mut out = opening();
+    let mut out = envelope_start();
     write!(
         out,
         "<s:Fault><faultcode>s:Client</faultcode><faultstring>UPnPError</faultstring><detail>\
@@ -122,35 +123,36 @@ pub fn fault(code: u16, description: &str) -> String {
     )
     .expect("a String takes all that is written");
     for c in description.chars() {
-        // A fault must not fail.
+        // Drop the character rather than fail the fault.
         let _ = push_text(&mut out, c.encode_utf8(&mut [0; 4]));
     }
     out.push_str("</errorDescription></UPnPError></detail></s:Fault>");
-    out.push_str(CLOSING);
+    out.push_str(ENVELOPE_END);
     out
 }
 
-/// The fault for a header entry that has to be understood; it has no detail, since the body was
-/// not looked at (SOAP 1.1 §4.4).
+/// Encodes the fault for a `mustUnderstand` header entry. It has no detail, since the body was not
+/// processed (SOAP 1.1 §4.4).
 pub fn must_understand_fault() -> String {
     format!(
         "{}<s:Fault><faultcode>s:MustUnderstand</faultcode><faultstring>{}</faultstring></s:Fault>\
-         {CLOSING}",
-        opening(),
+         {ENVELOPE_END}",
+        envelope_start(),
         SoapError::MustUnderstand
     )
 }
 
-/// An entry for the first that reads it (SOAP 1.1 §4.2.2) which may not be skipped.
+/// Whether a header entry is addressed to the first recipient (SOAP 1.1 §4.2.2) and is marked
+/// `mustUnderstand`.
 fn must_be_understood(entry: &Element) -> bool {
-    let of_soap = |name| entry.qualified_text(ENVELOPE, name).map(str::trim);
-    let ours = of_soap("actor").is_none_or(|actor| actor.is_empty() || actor == ACTOR_NEXT);
-    ours && matches!(of_soap("mustUnderstand"), Some("1" | "true"))
+    let soap_attribute = |name| entry.qualified_text(ENVELOPE, name).map(str::trim);
+    let ours = soap_attribute("actor").is_none_or(|actor| actor.is_empty() || actor == ACTOR_NEXT);
+    ours && matches!(soap_attribute("mustUnderstand"), Some("1" | "true"))
 }
 
-const CLOSING: &str = "\n</s:Body></s:Envelope>\n";
+const ENVELOPE_END: &str = "\n</s:Body></s:Envelope>\n";
 
-fn opening() -> String {
+fn envelope_start() -> String {
     format!(
         "<?xml version=\"1.0\" encoding=\"utf-8\"?>\n<s:Envelope xmlns:s=\"{ENVELOPE}\" \
          s:encodingStyle=\"{ENCODING}\"><s:Body>\n"
@@ -180,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn call_is_read_whatever_its_prefixes_are() {
+    fn call_parses_with_any_prefixes() {
         let action = format!("\"{RING}#FindSuccessor\"");
         let expected = Call {
             arguments: vec![
@@ -204,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_call_is_refused() {
+    fn invalid_calls_are_refused() {
         let named = format!("{RING}#Leave");
         let leave = format!("<u:Leave xmlns:u='{RING}'/>");
         let read = |action: Option<&str>, text: &str| Call::parse(action, text.as_bytes());
@@ -290,7 +292,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn every_answer_says_what_was_put_into_it(
+        fn response_arguments_round_trip(
             values in prop::collection::vec("[ -~\r\n\t\u{e4}\u{1f600}]{0,40}", 0..5),
         ) {
             const NAMES: [&str; 5] = ["A", "B", "C", "D", "E"];
@@ -306,14 +308,14 @@ mod tests {
         }
 
         #[test]
-        fn no_bytes_make_the_parser_panic(bytes: Vec<u8>, text in "[<>/&;!a=\"' #\\[\\]-]{0,60}") {
+        fn parser_never_panics(bytes: Vec<u8>, text in "[<>/&;!a=\"' #\\[\\]-]{0,60}") {
             let _ = Call::parse(Some(&text), &bytes);
             let _ = Call::parse(None, request(&text).as_bytes());
         }
     }
 
     #[test]
-    fn what_xml_cannot_carry_is_named_in_an_answer_and_left_out_of_a_fault() {
+    fn invalid_xml_character_fails_a_response_and_is_dropped_from_a_fault() {
         let unwritable = call().answer(&[("Next", "a\u{1}b".to_owned())]);
         let expected = Unwritable {
             name: "Next",

@@ -1,7 +1,7 @@
-//! The head of an update file: which board it is for, what it brings, and the signature over that.
+//! The header of an update file: the target hardware, the contents, and a signature over both.
 //!
-//! An update file is a head of [`HEAD_BYTES`] and the root's squashfs. The head is text, a line
-//! each, in this order, and zeros to its end:
+//! An update file is a header of [`HEAD_BYTES`] followed by the squashfs of the root file system.
+//! The header has these text lines in this order, and is padded with zeros:
 //!
 //! ```text
 //! roundel-update 1
@@ -16,46 +16,46 @@
 //! signature=hex digits       ECDSA P-256 with SHA-256 in DER, over all lines before it
 //! ```
 //!
-//! The first line is in what is signed, so that a signature made for anything else is none here.
-//! Whether the signature holds is found out with `security::identity::verify`; whether a board
-//! takes the update, [`Update::admit`] says.
+//! The first line is signed too, so a signature made for another purpose is not valid here.
+//! `security::identity::verify` checks the signature, and [`Update::admit`] decides whether a board
+//! accepts the update.
 
 use std::fmt;
 use std::str::FromStr;
 
 use roundel_base::id::Id;
 
-/// Bytes of the head, zeros included: a block of every medium.
+/// Size of the header in bytes, including padding. This is a whole block on every storage device.
 pub const HEAD_BYTES: usize = 4_096;
-/// Bytes of a slot's partition, see image/readme.md.
+/// Size of a slot's partition in bytes; see image/readme.md.
 pub const SLOT_BYTES: u64 = 32 * 1_024 * 1_024;
-/// Bytes of a root: a slot less the head that is kept at its end.
+/// Largest root file system in bytes: a slot minus the header, which is stored at the slot's end.
 pub const ROOT_BYTES_MAX: u64 = SLOT_BYTES - HEAD_BYTES as u64;
-/// Bytes of an ECDSA P-256 signature in DER.
+/// Longest DER-encoded ECDSA P-256 signature, in bytes.
 const SIGNATURE_BYTES_MAX: usize = 72;
-/// What is signed begins with this.
+/// The first line of the signed text.
 const FORMAT: &str = "roundel-update 1";
-/// Characters of a board's or a kernel's name.
+/// Longest board or kernel name, in bytes.
 const NAME_BYTES_MAX: usize = 64;
 
-/// Why bytes are no head; whoever made the file is to blame.
+/// Why bytes are not a valid update header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum UpdateError {
-    /// There is no text of that form at all.
+    /// The bytes are not in the header's format at all.
     #[error("it does not begin with '{FORMAT}'")]
     NoUpdate,
-    /// It is shorter than a head.
+    /// The file has only this many bytes, fewer than a header.
     #[error("it ends within its head of {HEAD_BYTES} bytes; got {0}")]
     Short(usize),
-    /// A line is missing, out of its order or says something that cannot be.
+    /// The named line is missing, out of order or has an invalid value.
     #[error("its line '{0}' is missing or malformed")]
     Line(&'static str),
-    /// Something stands after the signature.
+    /// Something other than zero padding follows the signature.
     #[error("bytes that belong to nothing follow its signature")]
     Trailing,
 }
 
-/// A version: three numbers, compared from the first.
+/// A version number: major, minor and patch, compared in that order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Release(pub u32, pub u32, pub u32);
 
@@ -77,102 +77,104 @@ impl fmt::Display for Release {
     }
 }
 
-/// What an update brings.
+/// The signed description of an update.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Update {
-    /// The board's name, as `image/build.sh` takes it.
+    /// The hardware model, as `image/build.sh` names it.
     pub board: String,
     /// The program's version.
     pub version: Release,
-    /// The commit it was built from: 40 hex digits.
+    /// The commit that the update was built from: 40 hex digits.
     pub commit: String,
-    /// When that was made, Unix seconds.
+    /// The time of that commit, in Unix seconds.
     pub built: u64,
-    /// The kernel whose modules it has.
+    /// The kernel release whose modules the update contains.
     pub kernel: String,
-    /// Formats of the store that its program can write, oldest and newest.
+    /// The oldest and the newest store format that the update's program can write.
     pub store: (u32, u32),
-    /// Bytes of the root.
+    /// Size of the root file system, in bytes.
     pub length: u64,
-    /// SHA-256 of the root.
+    /// SHA-256 of the root file system.
     pub sha256: Id,
 }
 
-/// An update with the signature over it, not checked yet.
+/// An update with its signature, which is not verified yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Signed {
-    /// What it brings.
+    /// The signed fields.
     pub update: Update,
-    /// ASN.1 DER.
+    /// The ECDSA signature, in ASN.1 DER.
     pub signature: Vec<u8>,
 }
 
-/// What a board is, to which an update is held.
+/// The installed system, against which an update is checked.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Installed {
-    /// Its board.
+    /// The hardware model.
     pub board: String,
-    /// The version that runs.
+    /// The running version.
     pub version: Release,
-    /// When that was made, Unix seconds.
+    /// The build time of the running version, in Unix seconds.
     pub built: u64,
-    /// The kernel that runs.
+    /// The running kernel's release.
     pub kernel: String,
     /// The store's format.
     pub store: u32,
 }
 
-/// Why a board does not take an update, and what to do.
+/// Why a board refuses an update. Each message includes the remedy.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Unfit {
-    /// For other hardware.
+    /// The update is for other hardware.
     #[error("this update is for the board {update}, this is a {own}; take the file for {own}")]
     Board {
-        /// The update's.
+        /// The model that the update is for.
         update: String,
-        /// Its own.
+        /// This board's model.
         own: String,
     },
-    /// The kernel is not in the slots.
+    /// The update is for another kernel. The kernel is outside the slots, so an update cannot
+    /// replace it.
     #[error(
         "this update is for the kernel {update}, the card has {own}; build it with \
          `--kernel {own}`, or write the card anew"
     )]
     Kernel {
-        /// The update's.
+        /// The kernel that the update is for.
         update: String,
-        /// Its own.
+        /// This board's kernel.
         own: String,
     },
-    /// Falling back would lose what the new program has written.
+    /// The update cannot write the current store format, so a rollback would lose what it had
+    /// written.
     #[error(
         "this update writes the store's formats {} to {}, this board's is {own}; update to a \
          version in between first",
         .update.0, .update.1
     )]
     Store {
-        /// The update's.
+        /// The oldest and the newest format that the update can write.
         update: (u32, u32),
-        /// Its own.
+        /// The format of this board's store.
         own: u32,
     },
-    /// Older than what runs.
+    /// The update is older than the running version.
     #[error(
         "this update is older ({update}) than what runs ({own}); if that is meant: --downgrade"
     )]
     Older {
         /// The update's version and time.
         update: String,
-        /// Its own.
+        /// The running version and its time.
         own: String,
     },
 }
 
 impl Update {
-    /// Whether a board takes it. With `downgrade` it may be older.
+    /// Checks whether a board accepts this update. `downgrade` allows an older version.
     ///
     /// # Errors
-    /// [`Unfit`], the first that applies.
+    /// The first [`Unfit`] that applies.
     pub fn admit(&self, own: &Installed, downgrade: bool) -> Result<(), Unfit> {
         if self.board != own.board {
             let (update, own) = (self.board.clone(), own.board.clone());
@@ -187,16 +189,16 @@ impl Update {
             return Err(Unfit::Store { update, own });
         }
         if !downgrade && (self.version, self.built) < (own.version, own.built) {
-            let said = |version, built| format!("{version} of {built} s");
+            let text = |version, built| format!("{version} of {built} s");
             return Err(Unfit::Older {
-                update: said(self.version, self.built),
-                own: said(own.version, own.built),
+                update: text(self.version, self.built),
+                own: text(own.version, own.built),
             });
         }
         Ok(())
     }
 
-    /// The lines that are signed.
+    /// Encodes the lines that the signature covers.
     pub fn emit(&self) -> String {
         format!(
             "{FORMAT}\nboard={}\nversion={}\ncommit={}\nbuilt={}\nkernel={}\nstore={}-{}\n\
@@ -215,7 +217,7 @@ impl Update {
 }
 
 impl Signed {
-    /// Reads a head; what follows its [`HEAD_BYTES`] is not looked at.
+    /// Parses a header. Bytes after the first [`HEAD_BYTES`] are ignored.
     ///
     /// # Errors
     /// [`UpdateError`].
@@ -241,13 +243,13 @@ impl Signed {
             value.ok_or(UpdateError::Line(name))
         };
         let update = Update {
-            board: named("board", value("board")?)?,
+            board: parse_name("board", value("board")?)?,
             version: value("version")?.parse()?,
-            commit: commit(value("commit")?)?,
-            built: number("built", value("built")?)?,
-            kernel: named("kernel", value("kernel")?)?,
-            store: formats(value("store")?)?,
-            length: number("length", value("length")?)?,
+            commit: parse_commit(value("commit")?)?,
+            built: parse_number("built", value("built")?)?,
+            kernel: parse_name("kernel", value("kernel")?)?,
+            store: parse_store_formats(value("store")?)?,
+            length: parse_number("length", value("length")?)?,
             sha256: value("sha256")?
                 .parse()
                 .map_err(|_| UpdateError::Line("sha256"))?,
@@ -260,14 +262,14 @@ impl Signed {
             return Err(UpdateError::Trailing);
         }
         let signed = Signed { update, signature };
-        // Numbers and digits have one form.
+        // Accept only the canonical spelling of numbers and hex digits.
         match signed.emit().starts_with(text.as_bytes()) {
             true => Ok(signed),
             false => Err(UpdateError::NoUpdate),
         }
     }
 
-    /// The head, [`HEAD_BYTES`] of it.
+    /// Encodes the header, padded to [`HEAD_BYTES`].
     pub fn emit(&self) -> Vec<u8> {
         let mut text = self.update.emit().into_bytes();
         text.extend(b"signature=");
@@ -279,7 +281,7 @@ impl Signed {
     }
 }
 
-fn named(line: &'static str, text: &str) -> Result<String, UpdateError> {
+fn parse_name(line: &'static str, text: &str) -> Result<String, UpdateError> {
     let legal = |c: char| c.is_ascii_alphanumeric() || "-._+~".contains(c);
     match (1..=NAME_BYTES_MAX).contains(&text.len()) && text.chars().all(legal) {
         true => Ok(text.to_owned()),
@@ -287,7 +289,7 @@ fn named(line: &'static str, text: &str) -> Result<String, UpdateError> {
     }
 }
 
-fn commit(text: &str) -> Result<String, UpdateError> {
+fn parse_commit(text: &str) -> Result<String, UpdateError> {
     let legal = |byte: u8| byte.is_ascii_digit() || (b'a'..=b'f').contains(&byte);
     match text.len() == 40 && text.bytes().all(legal) {
         true => Ok(text.to_owned()),
@@ -295,11 +297,11 @@ fn commit(text: &str) -> Result<String, UpdateError> {
     }
 }
 
-fn number(line: &'static str, text: &str) -> Result<u64, UpdateError> {
+fn parse_number(line: &'static str, text: &str) -> Result<u64, UpdateError> {
     text.parse().map_err(|_| UpdateError::Line(line))
 }
 
-fn formats(text: &str) -> Result<(u32, u32), UpdateError> {
+fn parse_store_formats(text: &str) -> Result<(u32, u32), UpdateError> {
     let read = |(oldest, newest): (&str, &str)| Some((oldest.parse().ok()?, newest.parse().ok()?));
     let pair: Option<(u32, u32)> = text.split_once('-').and_then(read);
     pair.filter(|(oldest, newest)| oldest <= newest)
@@ -360,7 +362,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn head_is_read_back_as_it_was_written(
+        fn header_round_trips(
             update in any_update(), signature in prop::collection::vec(any::<u8>(), 1..=72)
         ) {
             let signed = Signed { update, signature };
@@ -370,7 +372,7 @@ mod tests {
         }
 
         #[test]
-        fn changed_head_is_another_or_none(at in 0..400usize, byte: u8) {
+        fn modified_header_differs_or_is_refused(at in 0..400usize, byte: u8) {
             let signed = Signed { update: update(), signature: vec![7; 70] };
             let mut head = signed.emit();
             prop_assume!(head[at] != byte);
@@ -383,7 +385,7 @@ mod tests {
     }
 
     #[test]
-    fn every_line_that_is_wrong_is_named() {
+    fn error_names_the_invalid_line() {
         let good = Signed {
             update: update(),
             signature: vec![7; 70],
@@ -431,10 +433,10 @@ mod tests {
                 .admit(&installed(), true)
                 .map_err(|it| it.to_string())
         };
-        let said = other(|it| it.board = "rpi5".into()).unwrap_err();
-        assert!(said.contains("take the file for rpi4"), "{said}");
-        let said = other(|it| it.kernel = "6.2".into()).unwrap_err();
-        assert!(said.contains("write the card anew"), "{said}");
+        let text = other(|it| it.board = "rpi5".into()).unwrap_err();
+        assert!(text.contains("take the file for rpi4"), "{text}");
+        let text = other(|it| it.kernel = "6.2".into()).unwrap_err();
+        assert!(text.contains("write the card anew"), "{text}");
         assert_eq!(other(|_| {}), Ok(()));
     }
 
@@ -451,13 +453,13 @@ mod tests {
     }
 
     #[test]
-    fn an_older_update_is_refused_unless_a_downgrade_is_meant() {
+    fn an_older_update_needs_the_downgrade_flag() {
         let older = Update {
             version: Release(0, 0, 9),
             ..update()
         };
-        let said = older.admit(&installed(), false).unwrap_err().to_string();
-        assert!(said.contains("--downgrade"), "{said}");
+        let text = older.admit(&installed(), false).unwrap_err().to_string();
+        assert!(text.contains("--downgrade"), "{text}");
         assert_eq!(older.admit(&installed(), true), Ok(()));
         let earlier = Update {
             version: Release(0, 1, 0),

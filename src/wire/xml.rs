@@ -1,8 +1,9 @@
-//! XML documents, bounded: bytes to a small tree of elements and back.
+//! Bounded XML: parses a document into a small tree of elements, and encodes such a tree.
 //!
-//! Deliberately not a general XML library: no mixed content, no comments or processing
-//! instructions in the tree, no DOCTYPE and so no entity of a sender's own. Names are compared by
-//! namespace, since prefixes vary. Source: UDA 2.0 §2.3, XML 1.0, Namespaces in XML 1.0.
+//! This is deliberately not a general XML library. The tree has no mixed content, comments or
+//! processing instructions. A DOCTYPE is refused, so a sender cannot define entities. Names are
+//! compared by namespace, since prefixes vary. Source: UDA 2.0 §2.3, XML 1.0, Namespaces in XML
+//! 1.0.
 
 use quick_xml::XmlVersion;
 use quick_xml::escape::{escape, partial_escape, unescape};
@@ -12,9 +13,10 @@ use quick_xml::reader::NsReader;
 
 use roundel_base::limit;
 
-/// What the prefix `xml` stands for; no other prefix does (Namespaces in XML 1.0 §3).
+/// The namespace of the prefix `xml`. No other prefix may be bound to it (Namespaces in XML 1.0
+/// §3).
 const XML_NAMESPACE: &str = "http://www.w3.org/XML/1998/namespace";
-/// What the prefix `xmlns` stands for; no element has it and no other prefix does (likewise).
+/// The namespace of the prefix `xmlns`. No element or other prefix may use it (same section).
 const XMLNS_NAMESPACE: &str = "http://www.w3.org/2000/xmlns/";
 
 /// An element: its attributes, and either text or children.
@@ -26,16 +28,16 @@ pub struct Element {
     pub name: String,
     /// Attributes without a namespace, in order.
     pub attributes: Vec<(String, String)>,
-    /// Attributes of a namespace, in order: the namespace's name, the local name, the value. Those
-    /// whose prefix nobody has declared are left out.
+    /// Attributes with a namespace, in order: namespace, local name and value. Attributes with an
+    /// undeclared prefix are dropped.
     pub qualified: Vec<(String, String, String)>,
-    /// Its text, white space at both ends left out; empty when there are children.
+    /// The text content, trimmed at both ends. Empty if there are children.
     pub text: String,
-    /// Its children, in order.
+    /// The child elements, in order.
     pub children: Vec<Element>,
 }
 
-/// Why bytes are not a document we read; the sender is to blame.
+/// Why a received document is refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum XmlError {
     /// More than 64 KiB.
@@ -44,13 +46,13 @@ pub enum XmlError {
         max = limit::XML_BYTES_MAX
     )]
     TooLong {
-        /// Its bytes.
+        /// The document's size in bytes.
         got: usize,
     },
     /// Nested more than 32 deep.
     #[error("an XML document is at most {max} deep", max = limit::XML_DEPTH_MAX)]
     TooDeep,
-    /// It has a DOCTYPE, through which entities come in.
+    /// The document has a DOCTYPE, which could define entities.
     #[error("a DOCTYPE is refused")]
     DocType,
     /// Not UTF-8.
@@ -65,7 +67,7 @@ pub enum XmlError {
 }
 
 impl Element {
-    /// An element of a namespace, without content.
+    /// Creates an empty element in `namespace`.
     pub fn new(namespace: &str, name: &str) -> Self {
         Element {
             namespace: namespace.to_owned(),
@@ -112,23 +114,23 @@ impl Element {
         found.map(|(_, value)| value.as_str())
     }
 
-    /// The value of an attribute of a namespace.
+    /// The value of an attribute in `namespace`.
     pub fn qualified_text(&self, namespace: &str, name: &str) -> Option<&str> {
         let mut known = self.qualified.iter();
         let found = known.find(|(of, key, _)| of == namespace && key == name);
         found.map(|(_, _, value)| value.as_str())
     }
 
-    /// Reads a document.
+    /// Parses a document.
     ///
     /// # Errors
-    /// Says which bound or rule the document breaks.
+    /// [`XmlError`] names the limit or rule that the document violates.
     pub fn parse(bytes: &[u8]) -> Result<Element, XmlError> {
         Element::read(bytes, Builder::default())
     }
 
-    /// As [`Element::parse`], but the text of elements without children stays as it was sent, its
-    /// white space included: values that somebody wants back.
+    /// Like [`Element::parse`], but preserves white space in the text of elements without children.
+    /// Use it for values that must be returned unchanged.
     ///
     /// # Errors
     /// As [`Element::parse`].
@@ -144,24 +146,24 @@ impl Element {
         if bytes.len() > limit::XML_BYTES_MAX {
             return Err(XmlError::TooLong { got: bytes.len() });
         }
-        let text = carried(std::str::from_utf8(bytes).map_err(|_| XmlError::Encoding)?)?;
+        let text = checked_text(std::str::from_utf8(bytes).map_err(|_| XmlError::Encoding)?)?;
         let mut reader = NsReader::from_str(text.strip_prefix('\u{feff}').unwrap_or(text));
         reader.config_mut().expand_empty_elements = true;
         loop {
             match reader.read_event().map_err(|_| XmlError::Malformed)? {
-                Event::Start(start) => builder.open(element(reader.resolver(), &start)?)?,
+                Event::Start(start) => builder.open(parse_start_tag(reader.resolver(), &start)?)?,
                 Event::End(_) => builder.close()?,
                 Event::Text(text) => builder.text(&text.xml10_content())?,
                 Event::CData(data) => builder.text(&data.xml10_content())?,
                 Event::GeneralRef(entity) => {
                     let found = match entity.resolve_char_ref() {
                         Ok(Some(c)) => Some(c),
-                        Ok(None) => predefined(&entity.xml10_content()),
+                        Ok(None) => predefined_entity(&entity.xml10_content()),
                         Err(_) => None,
                     };
                     let mut buffer = [0; 4];
                     let found = found.ok_or(XmlError::Malformed)?;
-                    builder.text(carried(found.encode_utf8(&mut buffer))?)?;
+                    builder.text(checked_text(found.encode_utf8(&mut buffer))?)?;
                 }
                 Event::DocType(_) => return Err(XmlError::DocType),
                 Event::Eof => return builder.root.ok_or(XmlError::Malformed),
@@ -170,7 +172,7 @@ impl Element {
         }
     }
 
-    /// The document, UTF-8, with its declaration.
+    /// Encodes the document as UTF-8, with an XML declaration.
     pub fn emit(&self) -> Vec<u8> {
         let mut out = String::from("<?xml version=\"1.0\" encoding=\"utf-8\"?>\n");
         self.write(&mut out, "", 0);
@@ -181,7 +183,8 @@ impl Element {
         for _ in 0..depth {
             out.push(' ');
         }
-        // The namespace of `xml` cannot be declared: what is declared around the element stays.
+        // The `xml` namespace cannot be the default, so the enclosing default namespace stays in
+        // effect.
         let (prefix, inner) = match self.namespace == XML_NAMESPACE {
             true => ("xml:", namespace),
             false => ("", self.namespace.as_str()),
@@ -230,7 +233,7 @@ fn push_attribute(out: &mut String, name: &str, value: &str) {
     out.push(' ');
     out.push_str(name);
     out.push_str("=\"");
-    // White space other than a blank would be read back as one (XML 1.0 §3.3.3).
+    // A parser would normalise a literal tab or newline to a space (XML 1.0 §3.3.3).
     for piece in escape(value).split_inclusive(['\t', '\n']) {
         match piece.as_bytes().last() {
             Some(b'\t') => out.push_str(&format!("{}&#9;", &piece[..piece.len() - 1])),
@@ -241,14 +244,14 @@ fn push_attribute(out: &mut String, name: &str, value: &str) {
     out.push('"');
 }
 
-/// Appends `text` so that a reader finds it again, line ends included.
+/// Appends `text`, escaped so that a parser restores it exactly, including line endings.
 ///
 /// # Errors
 /// The first character that XML cannot carry (XML 1.0 §2.2); `out` may have been appended to.
 pub fn push_text(out: &mut String, text: &str) -> Result<(), char> {
     for c in text.chars() {
         match c {
-            _ if !is_carried(c) => return Err(c),
+            _ if !is_xml_char(c) => return Err(c),
             '<' => out.push_str("&lt;"),
             '>' => out.push_str("&gt;"),
             '&' => out.push_str("&amp;"),
@@ -259,20 +262,20 @@ pub fn push_text(out: &mut String, text: &str) -> Result<(), char> {
     Ok(())
 }
 
-/// Whether XML can carry it (XML 1.0 §2.2, Char).
-fn is_carried(c: char) -> bool {
+/// Whether XML allows the character (XML 1.0 §2.2, Char).
+fn is_xml_char(c: char) -> bool {
     !matches!(c, '\0'..'\t' | '\u{b}' | '\u{c}' | '\u{e}'..' ' | '\u{fffe}' | '\u{ffff}')
 }
 
-/// The text, all of which XML can carry; the parser lets through what it cannot.
-fn carried(text: &str) -> Result<&str, XmlError> {
-    match text.chars().find(|c| !is_carried(*c)) {
+/// Returns `text` if XML allows all its characters. The underlying parser does not check this.
+fn checked_text(text: &str) -> Result<&str, XmlError> {
+    match text.chars().find(|c| !is_xml_char(*c)) {
         Some(c) => Err(XmlError::Character(c)),
         None => Ok(text),
     }
 }
 
-fn predefined(entity: &str) -> Option<char> {
+fn predefined_entity(entity: &str) -> Option<char> {
     match entity {
         "lt" => Some('<'),
         "gt" => Some('>'),
@@ -283,33 +286,37 @@ fn predefined(entity: &str) -> Option<char> {
     }
 }
 
-/// A namespace's name, which is the value of an attribute. The parser knows the reserved names
-/// only as they are mostly written, and lets the default namespace be one.
-fn name_of(prefix: Option<Prefix<'_>>, written: &str) -> Result<String, XmlError> {
+/// Unescapes and validates a namespace name, which is an attribute value. The underlying parser
+/// recognises the reserved names only when they have no escapes, and accepts them as the default
+/// namespace.
+fn checked_namespace(prefix: Option<Prefix<'_>>, written: &str) -> Result<String, XmlError> {
     let name = unescape(written).map_err(|_| XmlError::Malformed)?;
     let is_xml = prefix.is_some_and(|prefix| prefix.is_xml());
     if name == XMLNS_NAMESPACE || (name == XML_NAMESPACE) != is_xml {
         return Err(XmlError::Malformed);
     }
-    Ok(carried(&name)?.to_owned())
+    Ok(checked_text(&name)?.to_owned())
 }
 
-/// A local name; the parser lets through what could not be written again (Namespaces in XML 1.0,
-/// NCName; beyond ASCII more is taken than there).
+/// Validates a local name, because the underlying parser accepts names that could not be encoded
+/// again. Follows NCName of Namespaces in XML 1.0, but is more lenient outside ASCII.
 fn checked_name(name: &str) -> Result<String, XmlError> {
-    let begins = |c: char| c.is_alphabetic() || c == '_';
-    let beyond = |c: char| !c.is_ascii() && !c.is_whitespace() && !c.is_control();
-    let goes_on = |c: char| c.is_alphanumeric() || "-._".contains(c) || beyond(c);
-    match name.starts_with(begins) && name.chars().all(goes_on) {
+    let is_start_char = |c: char| c.is_alphabetic() || c == '_';
+    let is_non_ascii = |c: char| !c.is_ascii() && !c.is_whitespace() && !c.is_control();
+    let is_name_char = |c: char| c.is_alphanumeric() || "-._".contains(c) || is_non_ascii(c);
+    match name.starts_with(is_start_char) && name.chars().all(is_name_char) {
         true => Ok(name.to_owned()),
         false => Err(XmlError::Malformed),
     }
 }
 
-fn element(resolver: &NamespaceResolver, start: &BytesStart<'_>) -> Result<Element, XmlError> {
+fn parse_start_tag(
+    resolver: &NamespaceResolver,
+    start: &BytesStart<'_>,
+) -> Result<Element, XmlError> {
     let (namespace, local_name) = resolver.resolve_element(start.name());
     let namespace = match namespace {
-        ResolveResult::Bound(namespace) => name_of(start.name().prefix(), namespace.0)?,
+        ResolveResult::Bound(namespace) => checked_namespace(start.name().prefix(), namespace.0)?,
         ResolveResult::Unbound => String::new(),
         ResolveResult::Unknown(_) => return Err(XmlError::Malformed),
     };
@@ -323,13 +330,13 @@ fn element(resolver: &NamespaceResolver, start: &BytesStart<'_>) -> Result<Eleme
         let value = attribute
             .normalized_value(XmlVersion::Implicit1_0)
             .map_err(|_| XmlError::Malformed)?;
-        let value = carried(&value)?.to_owned();
+        let value = checked_text(&value)?.to_owned();
         let (namespace, name) = resolver.resolve_attribute(attribute.key);
         let name = checked_name(name.into_inner())?;
         match namespace {
             ResolveResult::Unbound => attributes.push((name, value)),
             ResolveResult::Bound(of) => {
-                let of = name_of(attribute.key.prefix(), of.0)?;
+                let of = checked_namespace(attribute.key.prefix(), of.0)?;
                 qualified.push((of, name, value));
             }
             ResolveResult::Unknown(_) => {}
@@ -349,7 +356,7 @@ fn element(resolver: &NamespaceResolver, start: &BytesStart<'_>) -> Result<Eleme
 struct Builder {
     open: Vec<Element>,
     root: Option<Element>,
-    /// White space at the ends of texts is kept.
+    /// Whether to preserve leading and trailing white space in text.
     verbatim: bool,
 }
 
@@ -432,7 +439,7 @@ mod tests {
     }
 
     #[test]
-    fn names_that_could_not_be_written_again_are_refused() {
+    fn names_that_cannot_be_encoded_are_refused() {
         for text in [
             "<a><\n/></a>",
             "<a b=\"1\" !=\"2\"/>",
@@ -501,13 +508,13 @@ mod tests {
 
     proptest! {
         #[test]
-        fn every_tree_is_read_back(tree in trees()) {
+        fn tree_round_trips(tree in trees()) {
             let bytes = tree.emit();
             prop_assert_eq!(Element::parse(&bytes), Ok(tree));
         }
 
         #[test]
-        fn no_bytes_make_the_parser_panic(bytes: Vec<u8>, text in "[<>/&;!a=\"' \\[\\]-]{0,60}") {
+        fn parser_never_panics(bytes: Vec<u8>, text in "[<>/&;!a=\"' \\[\\]-]{0,60}") {
             let _ = Element::parse(&bytes);
             let _ = Element::parse(text.as_bytes());
         }
@@ -523,7 +530,7 @@ mod tests {
     }
 
     #[test]
-    fn white_space_is_kept_where_it_is_asked_for() {
+    fn verbatim_parse_preserves_white_space() {
         let text = b"<a> <b> x&#13;\n</b> </a>";
         let read = Element::parse_verbatim(text).unwrap();
         assert_eq!(read.child_text("b"), Some(" x\r\n"));
@@ -533,7 +540,7 @@ mod tests {
     }
 
     #[test]
-    fn refusals() {
+    fn malformed_and_oversized_documents_are_refused() {
         let deep = |depth: usize| "<a>".repeat(depth) + &"</a>".repeat(depth);
         let bomb = "<!DOCTYPE a [<!ENTITY x 'y'>]><a>&x;</a>";
         for (text, expected) in [

@@ -1,4 +1,4 @@
-//! What the bench is told.
+//! Command-line arguments of the benchmark.
 
 use std::path::PathBuf;
 

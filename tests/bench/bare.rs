@@ -1,7 +1,8 @@
-//! The bare servers this program is when it is started as `bare …`: what the machine can do.
+//! Minimal reference servers that show the limits of the machine. The benchmark binary runs as one
+//! when it is started with `bare …`.
 //!
-//! - `hello PORT`: hyper answers every request with the same result.
-//! - `echo PORT`: a datagram goes back as it came.
+//! - `hello PORT`: hyper returns the same result for every request.
+//! - `echo PORT`: every datagram is sent back unchanged.
 //! - `ceiling PORT LINK DATA PEER PEER`: see [`crate::ceiling`].
 
 use std::convert::Infallible;
@@ -26,35 +27,33 @@ use crate::fault::Fault;
 use crate::process::{Process, free_ports};
 use crate::row::Context;
 
-/// Makes this program a bare server.
-pub const WORD: &str = "bare";
-/// Bytes of a datagram.
+/// First argument that makes the benchmark binary run as a bare server.
+pub const SUBCOMMAND: &str = "bare";
+/// Size of the receive buffer for a datagram.
 const DATAGRAM_BYTES_MAX: usize = 65_536;
-/// As long as the result of a get.
+/// Constant response body, as long as the result of a get.
 const HELLO: &str = "{\"jsonrpc\":\"2.0\",\"id\":1,\"result\":{\"key\":\"bench/0000000001\",\
     \"value\":\"abcdefghijklmnopqrstuvwxyzabcdefghijklmnopqrstuvwxyzabcdefghijklmnopqrstuvwxyzabcde\
     fghijklmnopqrstuv\",\"version\":\"0000018f3c5d7e80-00000001-28cb9b87\"}}";
 
-/// Bare servers of one kind.
+/// A group of running bare servers of one kind.
 pub struct Bare {
-    /// Their processes.
     pub processes: Vec<Process>,
-    /// Where they answer.
     pub addresses: Vec<SocketAddr>,
     _dir: TempDir,
 }
 
 impl Bare {
-    /// Starts three that answer HTTP with a constant.
+    /// Starts three servers that answer every HTTP request with a constant.
     pub fn hello(context: &Context) -> Result<Self, Fault> {
         let ports = free_ports::<3>()?;
         let args = ports.map(|port| vec!["hello".to_owned(), port.to_string()]);
         let mut bare = Bare::start(context, &ports, &args)?;
-        bare.until_open()?;
+        bare.wait_until_listening()?;
         Ok(bare)
     }
 
-    /// Starts three that keep what is put on two of them, and do nothing else.
+    /// Starts three servers that persist each put on two of them and do nothing else.
     pub fn ceiling(context: &Context) -> Result<Self, Fault> {
         let ports = free_ports::<6>()?;
         let (http, links) = ports.split_at(3);
@@ -67,50 +66,50 @@ impl Bare {
             args
         });
         let mut bare = Bare::start(context, http, &args)?;
-        bare.until_open()?;
+        bare.wait_until_listening()?;
         Ok(bare)
     }
 
-    /// Starts one that sends datagrams back; it can be asked when this returns.
+    /// Starts one UDP echo server and waits until it is ready.
     pub fn echo(context: &Context) -> Result<Self, Fault> {
         let ports = free_ports::<1>()?;
         let args = [vec!["echo".to_owned(), ports[0].to_string()]];
         let mut bare = Bare::start(context, &ports, &args)?;
-        bare.processes[0].until("it has its port", |process| {
-            process.printed().contains("ready").then_some(())
+        bare.processes[0].wait_for("it has its port", |process| {
+            process.stdout().contains("ready").then_some(())
         })?;
         Ok(bare)
     }
 
     fn start(context: &Context, ports: &[u16], args: &[Vec<String>]) -> Result<Self, Fault> {
-        let dir = context.fresh("bare-")?;
+        let dir = context.temp_dir("bare-")?;
         let mut processes = Vec::new();
         for (index, args) in args.iter().enumerate() {
             let name = format!("{}-{}", args[0], index + 1);
-            let args = std::iter::once(WORD).chain(args.iter().map(String::as_str));
-            processes.push(Process::start(dir.path(), &name, &context.own, args)?);
+            let args = std::iter::once(SUBCOMMAND).chain(args.iter().map(String::as_str));
+            processes.push(Process::start(dir.path(), &name, &context.bench_exe, args)?);
         }
         Ok(Bare {
             processes,
-            addresses: ports.iter().copied().map(local).collect(),
+            addresses: ports.iter().copied().map(loopback).collect(),
             _dir: dir,
         })
     }
 
-    fn until_open(&mut self) -> Result<(), Fault> {
+    fn wait_until_listening(&mut self) -> Result<(), Fault> {
         for (process, address) in self.processes.iter_mut().zip(&self.addresses) {
-            process.until_open(*address)?;
+            process.wait_until_listening(*address)?;
         }
         Ok(())
     }
 }
 
-/// A port of loopback.
-pub fn local(port: u16) -> SocketAddr {
+/// Returns the loopback address with this port.
+pub fn loopback(port: u16) -> SocketAddr {
     SocketAddr::from(([127, 0, 0, 1], port))
 }
 
-/// Serves until it is killed.
+/// Entry point of a bare server. Serves until the process is killed.
 pub fn main(args: &[String]) -> ExitCode {
     let served = match args {
         [word, port] if word == "hello" => hello(port),
@@ -129,7 +128,7 @@ pub fn main(args: &[String]) -> ExitCode {
     }
 }
 
-/// The event loop of a bare server: one thread, as few wake-ups as can be.
+/// Runs `work` on a single-threaded runtime, to keep wake-ups to a minimum.
 pub fn event_loop<T>(work: impl Future<Output = Result<T, Fault>>) -> Result<T, Fault> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
@@ -138,14 +137,14 @@ pub fn event_loop<T>(work: impl Future<Output = Result<T, Fault>>) -> Result<T, 
 }
 
 fn hello(port: &str) -> Result<(), Fault> {
-    let address = local(port.parse()?);
+    let address = loopback(port.parse()?);
     event_loop(async move {
         let listener = TcpListener::bind(address).await?;
         accept(listener, |_| async { Bytes::from_static(HELLO.as_bytes()) }).await
     })
 }
 
-/// Answers each request with the JSON that `answer` makes of it.
+/// Accepts HTTP connections and responds to each request with the JSON that `answer` returns.
 pub async fn accept<A, F>(listener: TcpListener, answer: A) -> Result<(), Fault>
 where
     A: Fn(Request<Incoming>) -> F + Clone + Send + 'static,
@@ -166,14 +165,14 @@ where
         });
         let serving = http1::Builder::new().serve_connection(TokioIo::new(stream), service);
         tokio::spawn(async move {
-            // A client that goes is no error.
+            // A client that disconnects is not an error.
             let _ = serving.await;
         });
     }
 }
 
 fn echo(port: &str) -> Result<(), Fault> {
-    let socket = UdpSocket::bind(local(port.parse()?))?;
+    let socket = UdpSocket::bind(loopback(port.parse()?))?;
     println!("ready");
     let mut datagram = vec![0; DATAGRAM_BYTES_MAX];
     loop {

@@ -1,11 +1,12 @@
-//! `cargo bench`: our nodes, their peers and bare ceilings measured in turn on this machine.
+//! `cargo bench`: measures roundel, comparable systems and bare servers in turn on this machine.
 //!
-//! Each row of the table in [`row`] starts what it compares, one after the other, each on a fresh
-//! data directory, repeats that, and gives figures; goals are ratios between medians of one run.
-//! Nothing here asserts a time: what a busy machine would falsify is "not judged".
+//! Each row of the table in [`row`] starts the systems that it compares one after the other, each
+//! on a fresh data directory, repeats that, and returns figures. Goals are ratios between medians
+//! of one run. No timing is asserted: a goal that a busy machine would distort is reported as "not
+//! judged".
 //!
-//! The same program is also what it compares with: `bare ceiling`, `bare hello` and `bare echo`
-//! are servers that do the least possible.
+//! The same binary provides the reference servers: `bare ceiling`, `bare hello` and `bare echo` do
+//! the least work possible.
 
 mod argument;
 mod bare;
@@ -35,7 +36,7 @@ use std::process::ExitCode;
 use argument::Args;
 use clap::Parser;
 use fault::Fault;
-use machine::Conditions;
+use machine::CpuMonitor;
 use report::{Report, RowReport};
 use row::{Context, Row};
 
@@ -43,8 +44,10 @@ use row::{Context, Row};
 const ROUNDEL: &str = env!("CARGO_BIN_EXE_roundel");
 
 fn main() -> ExitCode {
-    let own: Vec<String> = std::env::args().skip(1).collect();
-    if let Some((bare::WORD, args)) = own.split_first().map(|(word, args)| (word.as_str(), args)) {
+    let argv: Vec<String> = std::env::args().skip(1).collect();
+    if let Some((bare::SUBCOMMAND, args)) =
+        argv.split_first().map(|(word, args)| (word.as_str(), args))
+    {
         return bare::main(args);
     }
     let args = Args::parse();
@@ -58,12 +61,12 @@ fn main() -> ExitCode {
     }
 }
 
-/// Runs the rows and writes the report; false when a row failed.
+/// Runs the selected rows and writes the report. Returns false if a row failed.
 fn run(args: &Args) -> Result<bool, Fault> {
-    let rows = row::chosen(&args.rows)?;
+    let rows = row::select(&args.rows)?;
     if args.list {
         for row in rows {
-            println!("{:<12} {}", row.spoken_numbers(), row.name);
+            println!("{:<12} {}", row.format_numbers(), row.name);
         }
         return Ok(true);
     }
@@ -82,14 +85,14 @@ fn run(args: &Args) -> Result<bool, Fault> {
 }
 
 fn run_row(row: &Row, context: &Context) -> Result<RowReport, Fault> {
-    eprintln!("row {}: {}", row.spoken_numbers(), row.name);
-    let conditions = Conditions::begin()?;
+    eprintln!("row {}: {}", row.format_numbers(), row.name);
+    let conditions = CpuMonitor::begin()?;
     let outcome = (row.run)(context);
     let foreign = conditions.foreign_share()?;
     let (figures, failed) = match outcome {
         Ok(figures) => (figures, None),
         Err(fault) => {
-            eprintln!("row {} failed: {fault}", row.spoken_numbers());
+            eprintln!("row {} failed: {fault}", row.format_numbers());
             (Vec::new(), Some(fault.to_string()))
         }
     };

@@ -1,12 +1,14 @@
-//! The least that can be called a durable quorum put: JSON-RPC over hyper, each record in a log
-//! that is synced once for all that wait, copies to two peers over TCP, an answer once two of the
-//! three logs are synced.
+//! A minimal durable quorum put, as an upper bound for performance. It serves JSON-RPC over hyper,
+//! appends each record to a log with group commit, replicates it to two peers over TCP, and replies
+//! once two of the three logs are synced.
 //!
-//! Deliberately absent: checksums, recovery, membership, placement, keys, versions. Nothing can be
-//! read back after a restart; it shows what the machine, hyper and the sockets cost by themselves.
+//! Checksums, recovery, membership, placement, keys and versions are left out on purpose, and
+//! nothing can be read back after a restart. It shows the cost of the machine, hyper and the
+//! sockets alone.
 //!
-//! On a link a record is the length of what follows (u32), the length of the key (u16), the key and
-//! the value; what comes back is how many more records are synced (u32). Numbers are little-endian.
+//! On a link, a record is the length of the rest (u32), the length of the key (u16), the key and
+//! the value. The reply is the number of further records that are synced (u32). Numbers are
+//! little-endian.
 
 use std::collections::{HashMap, VecDeque};
 use std::fs::{File, OpenOptions};
@@ -27,27 +29,27 @@ use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Semaphore, mpsc as channel};
 
-use crate::bare::{accept, event_loop, local};
+use crate::bare::{accept, event_loop, loopback};
 use crate::fault::Fault;
 
 /// Logs that must have a record before it is acknowledged.
 const QUORUM: u32 = 2;
-/// Records taken together at most.
+/// Maximum number of records in one group.
 const GROUP_MAX: usize = 1_024;
-/// Bytes of a record's two lengths.
+/// Size of the two length fields of a record.
 const LENGTHS_BYTES: usize = 6;
-/// A peer that does not listen yet is tried again after this.
+/// Delay before reconnecting to a peer that is not listening yet.
 const CONNECT_PAUSE: Duration = Duration::from_millis(5);
 
-/// Who is told that a record is synced.
-enum Waiting {
-    /// A put of this server: one log more has it.
+/// The party to notify once a record is synced.
+enum Waiter {
+    /// A put on this server. Each synced log adds one permit.
     Put(Arc<Semaphore>),
     /// The peer at the other end of this link.
     Peer(channel::UnboundedSender<u32>),
 }
 
-/// A record as it is written and sent.
+/// An encoded record, in the same format for the log and the links.
 type Record = Bytes;
 
 type Store = Arc<Mutex<HashMap<Vec<u8>, Vec<u8>>>>;
@@ -55,7 +57,7 @@ type Store = Arc<Mutex<HashMap<Vec<u8>, Vec<u8>>>>;
 #[derive(Clone)]
 struct Server {
     store: Store,
-    log: mpsc::Sender<(Record, Waiting)>,
+    log: mpsc::Sender<(Record, Waiter)>,
     peers: Vec<channel::UnboundedSender<(Record, Arc<Semaphore>)>>,
 }
 
@@ -74,21 +76,21 @@ struct Params<'a> {
     value: Option<&'a RawValue>,
 }
 
-/// Serves until it is killed.
+/// Serves until the process is killed.
 pub fn serve(http: &str, link: &str, log: &Path, peers: &[String]) -> Result<(), Fault> {
-    let (http, link) = (local(http.parse()?), local(link.parse()?));
+    let (http, link) = (loopback(http.parse()?), loopback(link.parse()?));
     let file = OpenOptions::new().create(true).append(true).open(log)?;
     let (to_log, records) = mpsc::channel();
     thread::spawn(move || commit(&file, &records));
     event_loop(async move {
         let store = Store::default();
         let links = TcpListener::bind(link).await?;
-        tokio::spawn(take_links(links, store.clone(), to_log.clone()));
+        tokio::spawn(accept_links(links, store.clone(), to_log.clone()));
         let mut to_peers = Vec::new();
         for peer in peers {
             let (to_peer, records) = channel::unbounded_channel();
             to_peers.push(to_peer);
-            tokio::spawn(replicate(local(peer.parse()?).port(), records));
+            tokio::spawn(replicate(loopback(peer.parse()?).port(), records));
         }
         let server = Server {
             store,
@@ -96,12 +98,15 @@ pub fn serve(http: &str, link: &str, log: &Path, peers: &[String]) -> Result<(),
             peers: to_peers,
         };
         let listener = TcpListener::bind(http).await?;
-        accept(listener, move |request| server.clone().answer(request)).await
+        accept(listener, move |request| {
+            server.clone().handle_request(request)
+        })
+        .await
     })
 }
 
-/// Appends all that wait, syncs once, tells everybody; again.
-fn commit(mut file: &File, records: &mpsc::Receiver<(Record, Waiting)>) {
+/// Group commit loop: appends all queued records, syncs once and notifies their waiters.
+fn commit(mut file: &File, records: &mpsc::Receiver<(Record, Waiter)>) {
     let mut bytes = Vec::new();
     while let Ok(first) = records.recv() {
         let rest = records.try_iter().take(GROUP_MAX - 1);
@@ -114,27 +119,27 @@ fn commit(mut file: &File, records: &mpsc::Receiver<(Record, Waiting)>) {
         file.sync_data().expect("the log is synced");
         for (_, waiting) in group {
             match waiting {
-                Waiting::Put(synced) => synced.add_permits(1),
-                // A peer that is gone needs nothing.
-                Waiting::Peer(link) => drop(link.send(1)),
+                Waiter::Put(synced) => synced.add_permits(1),
+                // A disconnected peer needs no acknowledgement.
+                Waiter::Peer(link) => drop(link.send(1)),
             }
         }
     }
 }
 
 impl Server {
-    async fn answer(self, request: Request<Incoming>) -> Bytes {
+    async fn handle_request(self, request: Request<Incoming>) -> Bytes {
         let body = match request.into_body().collect().await {
             Ok(body) => body.to_bytes(),
-            Err(_) => return refusal("the request broke off"),
+            Err(_) => return error_response("the request broke off"),
         };
         let Ok(call) = serde_json::from_slice::<Call>(&body) else {
-            return refusal("no call");
+            return error_response("no call");
         };
         match (call.method, call.params.value) {
             ("put", Some(value)) => self.put(call.id, call.params.key, value).await,
             ("get", None) => self.get(call.id, call.params.key),
-            _ => refusal("no such method"),
+            _ => error_response("no such method"),
         }
     }
 
@@ -144,10 +149,10 @@ impl Server {
         locked(&self.store).insert(key.as_bytes().to_vec(), value.to_vec());
         let synced = Arc::new(Semaphore::new(0));
         for peer in &self.peers {
-            // A peer that is gone leaves two others.
+            // If one peer is offline, the other two logs still form a quorum.
             let _ = peer.send((record.clone(), synced.clone()));
         }
-        let sent = self.log.send((record, Waiting::Put(synced.clone())));
+        let sent = self.log.send((record, Waiter::Put(synced.clone())));
         sent.expect("the log's thread lives as long as the server");
         let quorum = synced.acquire_many(QUORUM).await;
         quorum.expect("nobody closes it").forget();
@@ -156,7 +161,7 @@ impl Server {
 
     fn get(&self, id: u64, key: &str) -> Bytes {
         match locked(&self.store).get(key.as_bytes()) {
-            None => refusal("not found"),
+            None => error_response("not found"),
             Some(value) => {
                 let head = format!("{{\"jsonrpc\":\"2.0\",\"id\":{id},\"result\":{{\"value\":");
                 [head.as_bytes(), value, b"}}"].concat().into()
@@ -169,7 +174,7 @@ fn locked(store: &Store) -> MutexGuard<'_, HashMap<Vec<u8>, Vec<u8>>> {
     store.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-fn refusal(why: &str) -> Bytes {
+fn error_response(why: &str) -> Bytes {
     format!(
         "{{\"jsonrpc\":\"2.0\",\"id\":null,\"error\":{{\"code\":-32000,\"message\":\"{why}\"}}}}"
     )
@@ -187,19 +192,19 @@ fn record(key: &[u8], value: &[u8]) -> Record {
     record.into()
 }
 
-/// Sends records to a peer, and counts what it has synced.
+/// Sends records to a peer and counts its acknowledgements.
 async fn replicate(port: u16, mut records: channel::UnboundedReceiver<(Record, Arc<Semaphore>)>) {
     let stream = loop {
-        match TcpStream::connect(local(port)).await {
+        match TcpStream::connect(loopback(port)).await {
             Ok(stream) => break stream,
             Err(_) => tokio::time::sleep(CONNECT_PAUSE).await,
         }
     };
-    // Without it records wait for more of them.
+    // Otherwise Nagle's algorithm delays small records.
     let _ = stream.set_nodelay(true);
     let (reader, mut writer) = stream.into_split();
     let waiting = Arc::new(Mutex::new(VecDeque::new()));
-    tokio::spawn(count_synced(reader, waiting.clone()));
+    tokio::spawn(receive_acks(reader, waiting.clone()));
     let (mut group, mut bytes) = (Vec::new(), Vec::new());
     while records.recv_many(&mut group, GROUP_MAX).await > 0 {
         bytes.clear();
@@ -214,7 +219,7 @@ async fn replicate(port: u16, mut records: channel::UnboundedReceiver<(Record, A
     }
 }
 
-async fn count_synced(mut reader: OwnedReadHalf, waiting: Arc<Mutex<VecDeque<Arc<Semaphore>>>>) {
+async fn receive_acks(mut reader: OwnedReadHalf, waiting: Arc<Mutex<VecDeque<Arc<Semaphore>>>>) {
     while let Ok(count) = reader.read_u32_le().await {
         let mut waiting = waiting.lock().unwrap_or_else(PoisonError::into_inner);
         let count = waiting.len().min(count as usize);
@@ -224,17 +229,22 @@ async fn count_synced(mut reader: OwnedReadHalf, waiting: Arc<Mutex<VecDeque<Arc
     }
 }
 
-async fn take_links(listener: TcpListener, store: Store, log: mpsc::Sender<(Record, Waiting)>) {
+async fn accept_links(listener: TcpListener, store: Store, log: mpsc::Sender<(Record, Waiter)>) {
     while let Ok((stream, _)) = listener.accept().await {
         let _ = stream.set_nodelay(true);
         let (reader, writer) = stream.into_split();
         let (to_writer, synced) = channel::unbounded_channel();
-        tokio::spawn(tell_synced(writer, synced));
-        tokio::spawn(take_records(reader, store.clone(), log.clone(), to_writer));
+        tokio::spawn(send_acks(writer, synced));
+        tokio::spawn(receive_records(
+            reader,
+            store.clone(),
+            log.clone(),
+            to_writer,
+        ));
     }
 }
 
-async fn tell_synced(mut writer: OwnedWriteHalf, mut synced: channel::UnboundedReceiver<u32>) {
+async fn send_acks(mut writer: OwnedWriteHalf, mut synced: channel::UnboundedReceiver<u32>) {
     let mut group = Vec::new();
     while synced.recv_many(&mut group, GROUP_MAX).await > 0 {
         let count: u32 = group.drain(..).sum();
@@ -244,10 +254,10 @@ async fn tell_synced(mut writer: OwnedWriteHalf, mut synced: channel::UnboundedR
     }
 }
 
-async fn take_records(
+async fn receive_records(
     mut reader: OwnedReadHalf,
     store: Store,
-    log: mpsc::Sender<(Record, Waiting)>,
+    log: mpsc::Sender<(Record, Waiter)>,
     to_writer: channel::UnboundedSender<u32>,
 ) {
     let mut received = bytes::BytesMut::new();
@@ -261,10 +271,7 @@ async fn take_records(
             let key_length = u16::from_le_bytes([record[4], record[5]]) as usize;
             let (key, value) = record[LENGTHS_BYTES..].split_at(key_length);
             locked(&store).insert(key.to_vec(), value.to_vec());
-            if log
-                .send((record, Waiting::Peer(to_writer.clone())))
-                .is_err()
-            {
+            if log.send((record, Waiter::Peer(to_writer.clone()))).is_err() {
                 return;
             }
         }

@@ -1,11 +1,11 @@
-//! The comparison as bars: an SVG for light and dark pages, written by hand.
+//! Draws the comparison as a bar chart: hand-written SVG for light and dark pages.
 //!
-//! One panel for each measure of a row that at least two systems have; the bar is the median, the
-//! line on it goes from the least to the most.
+//! There is one panel for each measure of a row that at least two systems have. The bar shows the
+//! median, and the line on it spans minimum to maximum.
 
 use std::fmt::Write as _;
 
-use crate::figure::{Figure, spoken};
+use crate::figure::{Figure, format_number};
 
 const WIDTH: usize = 760;
 const MARGIN: usize = 20;
@@ -29,7 +29,7 @@ text{font:13px system-ui,sans-serif;fill:#24292f}\
 text{fill:#e6edf3}.faint{fill:#9198a1}.page{fill:#0d1117}\
 .ours{fill:#2dd4bf}.other{fill:#64748b}.range{stroke:#e6edf3}}";
 
-/// Figures of one measure of a row, a bar each.
+/// The figures of one measure of a row, one bar each.
 struct Panel<'a> {
     row: u32,
     measure: &'a str,
@@ -37,7 +37,7 @@ struct Panel<'a> {
     bars: Vec<&'a Figure>,
 }
 
-/// The picture of these figures.
+/// Renders the figures as an SVG document.
 pub fn svg(figures: &[Figure], caption: &str) -> String {
     let panels = panels(figures);
     let heights = panels.iter().map(Panel::height);
@@ -104,10 +104,10 @@ impl Panel<'_> {
             let each = self.bars.iter();
             each.filter_map(|figure| Some((figure, figure.summary()?)))
         };
-        let most = summaries().map(|(_, it)| it.max).fold(0.0, f64::max);
-        let room = (WIDTH - 2 * MARGIN - NAME_WIDTH - VALUE_WIDTH) as f64;
-        let scale = |value: f64| match most > 0.0 {
-            true => value / most * room,
+        let largest = summaries().map(|(_, it)| it.max).fold(0.0, f64::max);
+        let bar_width_max = (WIDTH - 2 * MARGIN - NAME_WIDTH - VALUE_WIDTH) as f64;
+        let scale = |value: f64| match largest > 0.0 {
+            true => value / largest * bar_width_max,
             false => 0.0,
         };
         let left = (MARGIN + NAME_WIDTH) as f64;
@@ -130,7 +130,7 @@ impl Panel<'_> {
                 left + scale(summary.min),
                 left + scale(summary.max),
                 left + scale(summary.max) + 8.0,
-                spoken(summary.median),
+                format_number(summary.median),
             );
         }
     }

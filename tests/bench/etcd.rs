@@ -1,7 +1,7 @@
-//! etcd, from Debian's etcd-server: three members on loopback, their best client and their gateway.
+//! Runs three members of etcd (Debian's etcd-server) on loopback, with gRPC and gateway clients.
 //!
-//! The best client is gRPC with few connections that many clients share, one to each member. The
-//! gateway takes the same calls as JSON over HTTP, which is the like of our own protocol.
+//! etcd is fastest over gRPC with one connection to each member, shared by many clients. The
+//! gateway accepts the same calls as JSON over HTTP, which is comparable to roundel's protocol.
 
 use std::net::SocketAddr;
 
@@ -10,7 +10,7 @@ use base64::prelude::BASE64_STANDARD;
 use hyper::http::uri::PathAndQuery;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
-use roundel::cli::bench::exchange::{Ask, Exchange};
+use roundel::cli::bench::exchange::{Exchange, HttpRequest};
 use roundel::cli::bench::load::{Kind, Operation};
 use serde_json::json;
 use tempfile::TempDir;
@@ -19,32 +19,31 @@ use tonic::client::Grpc;
 use tonic::transport::{Channel, Endpoint};
 use tonic_prost::ProstCodec;
 
-use crate::bare::local;
+use crate::bare::loopback;
 use crate::fault::Fault;
 use crate::measure::{KEYS, key, value};
 use crate::process::fetch;
-use crate::process::{Process, free_ports, installed};
+use crate::process::{Process, find_program, free_ports};
 use crate::row::Context;
 
-/// The gateway's path of a put.
+/// Gateway path of a put.
 const GATEWAY_PUT: &str = "/v3/kv/put";
-/// The gateway's path of what a member says about itself.
+/// Gateway path of a member's status.
 const GATEWAY_STATUS: &str = "/v3/maintenance/status";
 
-/// Three running members.
+/// A running cluster of three members.
 pub struct Etcd {
-    /// Their processes.
     pub processes: Vec<Process>,
-    /// Where they answer clients, gRPC and gateway alike.
+    /// Client addresses, for both gRPC and the gateway.
     pub addresses: Vec<SocketAddr>,
     _dir: TempDir,
 }
 
 impl Etcd {
-    /// Starts three members on empty directories and waits for nothing.
+    /// Starts three members on empty directories, without waiting for them.
     pub fn start(context: &Context) -> Result<Self, Fault> {
-        let program = installed("etcd", "etcd-server")?;
-        let dir = context.fresh("etcd-")?;
+        let program = find_program("etcd", "etcd-server")?;
+        let dir = context.temp_dir("etcd-")?;
         let ports = free_ports::<6>()?;
         let (clients, peers) = ports.split_at(3);
         let url = |port: &u16| format!("http://127.0.0.1:{port}");
@@ -73,21 +72,21 @@ impl Etcd {
         }
         Ok(Etcd {
             processes,
-            addresses: clients.iter().copied().map(local).collect(),
+            addresses: clients.iter().copied().map(loopback).collect(),
             _dir: dir,
         })
     }
 
     /// Waits until a put at the first member is committed.
-    pub fn until_durable(&mut self) -> Result<(), Fault> {
+    pub fn wait_for_commit(&mut self) -> Result<(), Fault> {
         let address = self.addresses[0];
-        self.processes[0].until("a put is committed", |_| Etcd::put(address).ok())
+        self.processes[0].wait_for("a put is committed", |_| Etcd::put(address).ok())
     }
 
-    /// Puts something at a member.
+    /// Writes a fixed key through `member`.
     ///
     /// # Errors
-    /// It was not committed.
+    /// The put was not committed.
     pub fn put(member: SocketAddr) -> Result<(), Fault> {
         let put = json!({"key": BASE64_STANDARD.encode("first"),
             "value": BASE64_STANDARD.encode("durable")});
@@ -98,10 +97,10 @@ impl Etcd {
         .map(drop)
     }
 
-    /// Which of the members leads.
+    /// Returns the index of the leader in `members`.
     ///
     /// # Errors
-    /// None does, or one does not answer.
+    /// There is no leader, or a member does not respond.
     pub fn leader(members: &[SocketAddr]) -> Result<usize, Fault> {
         for (index, member) in members.iter().enumerate() {
             let status = fetch(*member, |it| it.send_json("POST", GATEWAY_STATUS, b"{}"))?;
@@ -114,17 +113,17 @@ impl Etcd {
     }
 
     /// Starts three members and waits until each of them commits puts.
-    pub fn ready(context: &Context) -> Result<Self, Fault> {
+    pub fn start_and_wait(context: &Context) -> Result<Self, Fault> {
         let mut etcd = Etcd::start(context)?;
         for _ in 0..3 {
-            etcd.until_durable()?;
+            etcd.wait_for_commit()?;
             etcd.addresses.rotate_left(1);
             etcd.processes.rotate_left(1);
         }
         Ok(etcd)
     }
 
-    /// Clients of the best kind: they share a connection to each member.
+    /// Creates gRPC clients that share one connection to each member.
     pub async fn clients(&self, count: usize, call: Call) -> Result<Vec<Client>, Fault> {
         let mut channels = Vec::new();
         for address in &self.addresses {
@@ -139,7 +138,7 @@ impl Etcd {
         Ok((0..count).map(client).collect())
     }
 
-    /// Clients of the gateway, each with a connection of its own.
+    /// Creates gateway clients, each with its own connection.
     pub async fn gateway_clients(&self, count: usize) -> Result<Vec<GatewayClient>, Fault> {
         let mut clients = Vec::new();
         for index in 0..count {
@@ -155,7 +154,7 @@ impl Etcd {
     }
 }
 
-/// What a client calls.
+/// The operation that a client performs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Call {
     /// Puts of random keys.
@@ -173,7 +172,7 @@ pub struct Client {
     random: StdRng,
 }
 
-/// `etcdserverpb.PutRequest`, as far as it is used.
+/// The fields of `etcdserverpb.PutRequest` that are used here.
 #[derive(Clone, PartialEq, prost::Message)]
 struct PutRequest {
     #[prost(bytes = "vec", tag = "1")]
@@ -182,25 +181,25 @@ struct PutRequest {
     value: Vec<u8>,
 }
 
-/// `etcdserverpb.PutResponse`; its header is not looked at.
+/// `etcdserverpb.PutResponse`. Its header is ignored.
 #[derive(Clone, PartialEq, prost::Message)]
 struct PutResponse {}
 
-/// `etcdserverpb.RangeRequest`: one key, linearizable unless it says otherwise.
+/// `etcdserverpb.RangeRequest` for one key. Linearizable by default.
 #[derive(Clone, PartialEq, prost::Message)]
 struct RangeRequest {
     #[prost(bytes = "vec", tag = "1")]
     key: Vec<u8>,
 }
 
-/// `etcdserverpb.RangeResponse`: how many there are, and what they are.
+/// `etcdserverpb.RangeResponse`: the matching key-value pairs.
 #[derive(Clone, PartialEq, prost::Message)]
 struct RangeResponse {
     #[prost(message, repeated, tag = "2")]
     kvs: Vec<KeyValue>,
 }
 
-/// `mvccpb.KeyValue`, as far as it is used.
+/// The fields of `mvccpb.KeyValue` that are used here.
 #[derive(Clone, PartialEq, prost::Message)]
 struct KeyValue {
     #[prost(bytes = "vec", tag = "5")]
@@ -210,25 +209,25 @@ struct KeyValue {
 /// Why a call failed.
 #[derive(Debug, thiserror::Error)]
 pub enum EtcdError {
-    /// The connection.
+    /// The gRPC connection failed.
     #[error(transparent)]
     Transport(#[from] tonic::transport::Error),
-    /// The call.
+    /// The gRPC call returned an error status.
     #[error(transparent)]
     Status(#[from] Box<tonic::Status>),
-    /// A key that was put is not there, or its value is not.
+    /// A key that was written is missing or has an empty value.
     #[error("etcd lacks a key that was put")]
-    Lacks,
-    /// The gateway's connection.
+    MissingKey,
+    /// The connection to the gateway failed.
     #[error(transparent)]
     Gateway(#[from] std::io::Error),
-    /// The gateway refused.
+    /// The gateway returned this HTTP status instead of 200.
     #[error("the gateway answers {0}")]
     Refused(u16),
 }
 
 impl Client {
-    /// The same connection for other calls.
+    /// Switches the client to another operation, keeping its connection.
     pub fn for_call(mut self, call: Call) -> Self {
         self.call = call;
         self
@@ -265,7 +264,7 @@ impl Client {
         let found: RangeResponse = self.unary("/etcdserverpb.KV/Range", range).await?;
         match found.kvs.first().is_some_and(|it| !it.value.is_empty()) {
             true => Ok(Kind::Read),
-            false => Err(EtcdError::Lacks),
+            false => Err(EtcdError::MissingKey),
         }
     }
 }
@@ -296,13 +295,13 @@ impl Operation for GatewayClient {
         let key = BASE64_STANDARD.encode(key(self.random.random_range(0..KEYS)));
         let value = BASE64_STANDARD.encode(value(self.random.random()));
         let body = format!("{{\"key\":\"{key}\",\"value\":\"{value}\"}}");
-        let ask = Ask {
+        let request = HttpRequest {
             method: "POST",
             target: GATEWAY_PUT,
             shown: None,
             body: body.as_bytes(),
         };
-        match self.exchange.ask(ask).await?.status {
+        match self.exchange.send(request).await?.status {
             200 => Ok(Kind::Write),
             status => Err(EtcdError::Refused(status)),
         }

@@ -1,20 +1,19 @@
-//! Why a row, or the whole bench, has no result: one sentence for a person.
+//! The benchmark's error type: a message that explains why a row, or the whole run, has no result.
 
 use std::fmt;
 
-/// What was wrong, and where there is one, what to do.
+/// An error message, with a remedy where one is known.
 #[derive(Debug)]
 pub struct Fault(String);
 
 impl Fault {
-    /// A fault in these words.
-    pub fn new(what: impl Into<String>) -> Self {
-        Fault(what.into())
+    pub fn new(message: impl Into<String>) -> Self {
+        Fault(message.into())
     }
 
-    /// The same, told of something.
-    pub fn of(self, whom: impl fmt::Display) -> Self {
-        Fault(format!("{whom}: {}", self.0))
+    /// Prefixes the message with the subject that failed.
+    pub fn context(self, subject: impl fmt::Display) -> Self {
+        Fault(format!("{subject}: {}", self.0))
     }
 }
 
@@ -26,7 +25,7 @@ impl fmt::Display for Fault {
 
 impl<E: std::error::Error> From<E> for Fault {
     fn from(error: E) -> Self {
-        // The causes matter as much: "transport error" alone says nothing.
+        // Include the causes: "transport error" alone is not informative.
         let mut text = error.to_string();
         let mut source = error.source();
         while let Some(cause) = source {

@@ -1,35 +1,33 @@
-//! A figure: what one system gave in one measure, once a repetition.
+//! Figures: the samples of one measure of one system, one sample per repetition.
 
 use serde::{Deserialize, Serialize};
 
-/// Samples of a measure of a system; (row, system, measure) names it.
+/// The samples of one measure of one system, identified by (row, system, measure).
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Figure {
-    /// The row it belongs to.
+    /// Row number in the table of goals.
     pub row: u32,
-    /// What was measured: `roundel`, `etcd`, …
+    /// The measured system: `roundel`, `etcd`, …
     pub system: String,
-    /// Which property: `puts`, `p99`, …
+    /// The measured quantity: `puts`, `p99`, …
     pub measure: String,
     /// `/s`, `ms`, `MB`, …
     pub unit: String,
-    /// One a repetition, at least one.
+    /// One sample per repetition. Never empty.
     pub samples: Vec<f64>,
 }
 
-/// A figure in short.
+/// Summary statistics of a figure.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Summary {
-    /// The middle; between the two middle ones of an even number.
+    /// For an even number of samples, the mean of the middle two.
     pub median: f64,
-    /// The least.
     pub min: f64,
-    /// The most.
     pub max: f64,
 }
 
 impl Figure {
-    /// Median, least and most; none without samples.
+    /// Returns median, minimum and maximum, or `None` if there are no samples.
     pub fn summary(&self) -> Option<Summary> {
         let mut sorted = self.samples.clone();
         sorted.sort_by(f64::total_cmp);
@@ -43,12 +41,12 @@ impl Figure {
     }
 }
 
-/// Figures of a row while it runs: each repetition adds a sample.
+/// Collects the figures of a running row. Each repetition adds a sample.
 #[derive(Debug, Default)]
 pub struct Figures(Vec<Figure>);
 
 impl Figures {
-    /// Adds a sample to the figure of that name, which begins with its first.
+    /// Adds a sample to a figure, creating the figure if necessary.
     pub fn add(&mut self, row: u32, system: &str, (measure, unit): (&str, &str), sample: f64) {
         let same = |it: &&mut Figure| it.row == row && it.system == system && it.measure == measure;
         match self.0.iter_mut().find(same) {
@@ -63,13 +61,12 @@ impl Figures {
         }
     }
 
-    /// All of them.
-    pub fn all(self) -> Vec<Figure> {
+    pub fn into_vec(self) -> Vec<Figure> {
         self.0
     }
 }
 
-/// Finds a figure by its name.
+/// Finds a figure by row, system and measure.
 pub fn find<'a>(
     figures: &'a [Figure],
     row: u32,
@@ -80,8 +77,8 @@ pub fn find<'a>(
     figures.iter().find(same)
 }
 
-/// A number with about three digits that count.
-pub fn spoken(value: f64) -> String {
+/// Formats a number with about three significant digits.
+pub fn format_number(value: f64) -> String {
     match value.abs() {
         size if size >= 999.5 => {
             let whole = format!("{:.0}", value.abs());

@@ -1,132 +1,139 @@
-//! Goals: a median of ours against another median of the same run, or against a number.
+//! Performance goals. Each compares a median of roundel with another system's median from the same
+//! run, or with a fixed limit.
 
 use serde::{Deserialize, Serialize};
 
 use crate::figure::{Figure, find};
 
-/// What one of our figures must reach.
+/// A target for one of roundel's figures.
 #[derive(Clone, Copy, Debug)]
 pub struct Goal {
     row: u32,
     system: &'static str,
     measure: &'static str,
     limit: Limit,
-    against: Against,
-    when: When,
+    against: Reference,
+    when: Precondition,
 }
 
-/// Which side of a limit is good.
+/// A lower or upper bound.
 #[derive(Clone, Copy, Debug)]
 enum Limit {
     AtLeast(f64),
     AtMost(f64),
 }
 
-/// What a figure is divided by.
+/// The reference that a figure is divided by.
 #[derive(Clone, Copy, Debug)]
-enum Against {
+enum Reference {
     /// Another system's median in the same measure and row.
     System(&'static str),
-    /// Nothing: the limit is in the figure's own unit.
+    /// No reference: the limit is in the figure's own unit.
     Nothing,
 }
 
-/// When a goal can be judged.
+/// The conditions under which a goal can be judged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum When {
+enum Precondition {
     Always,
     Quiet,
 }
 
-/// How it went.
+/// The outcome of a goal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Judgement {
-    /// Reached.
     Met,
-    /// Not reached.
     Missed,
-    /// The machine was busy with other things.
+    /// The machine was busy with other work.
     NotJudged,
-    /// A figure is missing, since its row failed.
+    /// A figure is missing because its row failed.
     Unmeasured,
 }
 
-/// A goal and how it went.
+/// A goal with its outcome.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Judged {
-    /// The row.
+pub struct GoalResult {
     pub row: u32,
-    /// The goal in words.
+    /// Human-readable description of the goal.
     pub goal: String,
-    /// The ratio, or the figure itself.
+    /// The measured ratio, or the median itself for a fixed limit.
     pub reached: Option<f64>,
-    /// How it went.
     pub judgement: Judgement,
 }
 
 impl Goal {
-    /// Our median is at least `factor` times the other system's.
+    /// Requires roundel's median to be at least `factor` times that of `other`.
     pub const fn at_least(
         row: u32,
         measure: &'static str,
         factor: f64,
         other: &'static str,
     ) -> Self {
-        Goal::new(row, measure, Limit::AtLeast(factor), Against::System(other))
+        Goal::new(
+            row,
+            measure,
+            Limit::AtLeast(factor),
+            Reference::System(other),
+        )
     }
 
-    /// Our median is at most `factor` times the other system's.
+    /// Requires roundel's median to be at most `factor` times that of `other`.
     pub const fn at_most(
         row: u32,
         measure: &'static str,
         factor: f64,
         other: &'static str,
     ) -> Self {
-        Goal::new(row, measure, Limit::AtMost(factor), Against::System(other))
+        Goal::new(
+            row,
+            measure,
+            Limit::AtMost(factor),
+            Reference::System(other),
+        )
     }
 
-    /// Our median is at most that, in its own unit.
-    pub const fn within(row: u32, measure: &'static str, most: f64) -> Self {
-        Goal::new(row, measure, Limit::AtMost(most), Against::Nothing)
+    /// Requires roundel's median to be at most `max`, in the figure's unit.
+    pub const fn within(row: u32, measure: &'static str, max: f64) -> Self {
+        Goal::new(row, measure, Limit::AtMost(max), Reference::Nothing)
     }
 
-    const fn new(row: u32, measure: &'static str, limit: Limit, against: Against) -> Self {
+    const fn new(row: u32, measure: &'static str, limit: Limit, against: Reference) -> Self {
         Goal {
             row,
             system: "roundel",
             measure,
             limit,
             against,
-            when: When::Always,
+            when: Precondition::Always,
         }
     }
 
-    /// The same of another system of ours.
-    pub const fn of(mut self, system: &'static str) -> Self {
+    /// Applies the goal to another configuration of roundel.
+    pub const fn for_system(mut self, system: &'static str) -> Self {
         self.system = system;
         self
     }
 
-    /// The same, judged on a quiet machine only.
+    /// Restricts the goal to runs on a quiet machine.
     pub const fn when_quiet(mut self) -> Self {
-        self.when = When::Quiet;
+        self.when = Precondition::Quiet;
         self
     }
 
-    /// How it went.
-    pub fn judge(&self, figures: &[Figure], quiet: bool) -> Judged {
+    /// Evaluates the goal against the measured figures.
+    pub fn judge(&self, figures: &[Figure], quiet: bool) -> GoalResult {
         let reached = self.reached(figures);
         let judgement = match (reached, self.limit) {
             (None, _) => Judgement::Unmeasured,
-            _ if self.when == When::Quiet && !quiet => Judgement::NotJudged,
-            (Some(value), Limit::AtLeast(least)) if value >= least => Judgement::Met,
-            (Some(value), Limit::AtMost(most)) if value <= most => Judgement::Met,
+            _ if self.when == Precondition::Quiet && !quiet => Judgement::NotJudged,
+            (Some(value), Limit::AtLeast(min)) if value >= min => Judgement::Met,
+            (Some(value), Limit::AtMost(max)) if value <= max => Judgement::Met,
             _ => Judgement::Missed,
         };
-        Judged {
+        GoalResult {
             row: self.row,
-            goal: self.words(figures),
+            goal: self.describe(figures),
             reached,
             judgement,
         }
@@ -139,20 +146,20 @@ impl Goal {
         };
         let own = median(self.system)?;
         match self.against {
-            Against::Nothing => Some(own),
-            Against::System(other) => Some(own / median(other)?).filter(|it| it.is_finite()),
+            Reference::Nothing => Some(own),
+            Reference::System(other) => Some(own / median(other)?).filter(|it| it.is_finite()),
         }
     }
 
-    fn words(&self, figures: &[Figure]) -> String {
+    fn describe(&self, figures: &[Figure]) -> String {
         let (system, measure) = (self.system, self.measure);
         let (side, limit) = match self.limit {
             Limit::AtLeast(limit) => ("≥", limit),
             Limit::AtMost(limit) => ("≤", limit),
         };
         match self.against {
-            Against::System(other) => format!("{system} {measure} {side} {limit} × {other}"),
-            Against::Nothing => {
+            Reference::System(other) => format!("{system} {measure} {side} {limit} × {other}"),
+            Reference::Nothing => {
                 let unit = find(figures, self.row, system, measure).map(|it| it.unit.as_str());
                 format!("{system} {measure} {side} {limit} {}", unit.unwrap_or(""))
             }

@@ -1,5 +1,5 @@
-//! Rings on the LAN lab of `tests/lan`: boards in namespaces on one bridge, and what is told of
-//! them by their logs. The lab panics where a test would fail; here that is a fault of the row.
+//! Rings in the LAN lab of `tests/lan` (boards in network namespaces on one bridge), observed
+//! through their logs. The lab panics on failure; here a panic becomes an error of the row.
 
 use std::any::Any;
 use std::fs;
@@ -15,43 +15,43 @@ use crate::fault::Fault;
 use crate::row::Context;
 use crate::{ROUNDEL, ours};
 
-/// Boards of a large ring.
+/// Number of boards in a large ring.
 pub const BOARDS: usize = 30;
-/// A ring of them has formed within this, whoever they are.
+/// Timeout for a large ring to form, for roundel and serf alike.
 pub const FORM_TIME_MAX: Duration = Duration::from_secs(90);
-/// Between two looks at the logs.
+/// Interval between reads of the logs.
 const POLL: Duration = Duration::from_millis(5);
 
-/// Does something with a lab.
+/// Runs `job` and converts a panic of the lab into an error.
 ///
 /// # Errors
-/// Its own, and what the lab panics with.
-pub fn guarded<T>(job: impl FnOnce() -> Result<T, Fault>) -> Result<T, Fault> {
+/// The error of `job`, or its panic message.
+pub fn catch_panic<T>(job: impl FnOnce() -> Result<T, Fault>) -> Result<T, Fault> {
     let caught = catch_unwind(AssertUnwindSafe(job));
-    caught.unwrap_or_else(|panic| Err(Fault::new(words(&*panic))))
+    caught.unwrap_or_else(|panic| Err(Fault::new(panic_message(&*panic))))
 }
 
-fn words(panic: &(dyn Any + Send)) -> String {
+fn panic_message(panic: &(dyn Any + Send)) -> String {
     let text = panic.downcast_ref::<String>().map(String::as_str);
     let text = text.or_else(|| panic.downcast_ref::<&str>().copied());
     text.unwrap_or("the lab panicked").to_owned()
 }
 
-/// Where the data of the boards lies.
+/// Where the boards store their data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Medium {
-    /// On disk: what is written counts.
+pub enum Storage {
+    /// For rows that measure writes.
     Disk,
-    /// In memory: thirty boards on one disk would time the disk.
+    /// For large rings: thirty boards on one disk would measure the disk.
     Memory,
 }
 
-/// A LAN for so many boards of ours, which hold the key of their cluster in a file, as an owner
-/// gives it to them.
-pub fn keyed(context: &Context, name: &str, boards: usize, medium: Medium) -> Lab {
-    let mut lab = match medium {
-        Medium::Disk => Lab::new(ROUNDEL, name, boards),
-        Medium::Memory => Lab::in_memory(ROUNDEL, name, boards),
+/// Creates a LAN for `boards` boards, each with the cluster key in a file, as an owner would
+/// provide it.
+pub fn keyed_lab(context: &Context, name: &str, boards: usize, storage: Storage) -> Lab {
+    let mut lab = match storage {
+        Storage::Disk => Lab::new(ROUNDEL, name, boards),
+        Storage::Memory => Lab::in_memory(ROUNDEL, name, boards),
     };
     lab.program = context.binary.clone().into();
     let secret = ours::random().expect("the system draws random bytes");
@@ -65,74 +65,74 @@ pub fn keyed(context: &Context, name: &str, boards: usize, medium: Medium) -> La
     lab
 }
 
-/// Nodes on all boards of a lab, in one ring, none of them joining any more.
-pub fn formed(lab: &Lab, boards: usize) -> Vec<Node<'_>> {
+/// Starts a node on every board of the lab and waits until all have joined one ring.
+pub fn form_ring(lab: &Lab, boards: usize) -> Vec<Node<'_>> {
     ring::form(lab, 0..boards)
 }
 
-/// A log that grows, read from where it was looked at last.
+/// Incremental reader of a growing log file.
 pub struct Log {
     path: PathBuf,
-    seen: usize,
+    offset: usize,
 }
 
 impl Log {
-    /// Reads what is written from this moment on.
-    pub fn from_here(path: PathBuf) -> Self {
-        let seen = fs::metadata(&path).map_or(0, |it| it.len() as usize);
-        Log { path, seen }
+    /// Starts reading at the current end of the file.
+    pub fn from_end(path: PathBuf) -> Self {
+        let offset = fs::metadata(&path).map_or(0, |it| it.len() as usize);
+        Log { path, offset }
     }
 
-    /// Reads all that is written.
+    /// Starts reading at the beginning of the file.
     pub fn from_start(path: PathBuf) -> Self {
-        Log { path, seen: 0 }
+        Log { path, offset: 0 }
     }
 
-    /// Whole lines that are new.
+    /// Returns the complete lines appended since the last call.
     pub fn lines(&mut self) -> Vec<String> {
         let Ok(length) = fs::metadata(&self.path).map(|it| it.len() as usize) else {
             return Vec::new();
         };
-        if length == self.seen {
+        if length == self.offset {
             return Vec::new();
         }
         let bytes = fs::read(&self.path).unwrap_or_default();
-        let fresh = &bytes[self.seen.min(bytes.len())..];
+        let fresh = &bytes[self.offset.min(bytes.len())..];
         let whole = fresh
             .iter()
             .rposition(|byte| *byte == b'\n')
             .map_or(0, |at| at + 1);
-        self.seen += whole;
+        self.offset += whole;
         let text = String::from_utf8_lossy(&fresh[..whole]);
         text.lines().map(str::to_owned).collect()
     }
 }
 
-/// How long after `start` each of the logs had a line that is wanted.
+/// Returns, for each log, the time from `start` until a line matched `wanted`.
 ///
 /// # Errors
-/// One has none by the deadline.
-pub fn told_after(
+/// A log has no matching line by the deadline.
+pub fn time_until_logged(
     logs: &mut [Log],
     start: Instant,
     deadline: Duration,
     wanted: impl Fn(&str) -> bool,
 ) -> Result<Vec<Duration>, Fault> {
-    let mut told = vec![None; logs.len()];
+    let mut times = vec![None; logs.len()];
     loop {
-        for (log, told) in logs.iter_mut().zip(&mut told) {
-            if told.is_none() && log.lines().iter().any(|line| wanted(line)) {
-                *told = Some(start.elapsed());
+        for (log, times) in logs.iter_mut().zip(&mut times) {
+            if times.is_none() && log.lines().iter().any(|line| wanted(line)) {
+                *times = Some(start.elapsed());
             }
         }
-        if let Some(all) = told.iter().copied().collect::<Option<Vec<_>>>() {
+        if let Some(all) = times.iter().copied().collect::<Option<Vec<_>>>() {
             return Ok(all);
         }
         if start.elapsed() > deadline {
-            let missing = told.iter().filter(|told| told.is_none()).count();
+            let missing = times.iter().filter(|times| times.is_none()).count();
             return Err(Fault::new(format!(
                 "{missing} of {} boards say nothing of it in {deadline:?}",
-                told.len()
+                times.len()
             )));
         }
         std::thread::sleep(POLL);

@@ -1,4 +1,4 @@
-//! The machine: what it is, whether it is quiet, how fast its storage syncs.
+//! The host machine: its hardware, its background load and its fsync latency.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::Write;
@@ -11,38 +11,35 @@ use serde::{Deserialize, Serialize};
 
 use crate::fault::Fault;
 
-/// Appends of the probe.
+/// Number of appends in the disk probe.
 const PROBE_WRITES: usize = 300;
-/// Bytes of each.
+/// Size of each append.
 const PROBE_BYTES: usize = 4_096;
-/// A probe below this is that of a quiet disk.
+/// The disk counts as quiet if the probe's median is below this.
 pub const PROBE_QUIET_MS: f64 = 0.5;
-/// Runnable processes a core before the start, at most, on a quiet machine.
+/// Highest load average per core, before the run, at which the machine counts as quiet.
 pub const LOAD_QUIET: f64 = 0.3;
-/// Of all cores, used by others while a row ran, at most, on a quiet machine. The kernel's own work
-/// for our sockets and files is among it.
+/// Highest share of all cores that other processes may use during a row on a quiet machine. The
+/// share includes the kernel's work for the benchmark's sockets and files.
 pub const FOREIGN_QUIET: f64 = 0.15;
-/// /proc/stat counts in these.
-const TICKS_A_SECOND: f64 = 100.0;
+/// Unit of the times in /proc/stat.
+const TICKS_PER_SECOND: f64 = 100.0;
 
-/// What the machine is.
+/// Hardware and kernel of the host.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Machine {
-    /// The processor's name.
+    /// Processor model.
     pub cpu: String,
-    /// Its cores.
     pub cores: usize,
-    /// Memory, MB.
     pub memory_mb: u64,
-    /// The kernel's release.
+    /// Kernel release.
     pub kernel: String,
 }
 
 impl Machine {
-    /// This machine.
-    pub fn this() -> Result<Self, Fault> {
+    pub fn detect() -> Result<Self, Fault> {
         let cpus = fs::read_to_string("/proc/cpuinfo")?;
-        // ARM kernels name no model there.
+        // ARM kernels do not report a model name there.
         let model = cpus
             .lines()
             .find_map(|line| line.strip_prefix("model name"))
@@ -64,16 +61,14 @@ impl Machine {
     }
 }
 
-/// How long an append with fdatasync takes.
+/// Latency of an append followed by fdatasync.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct Probe {
-    /// The median, ms.
     pub median_ms: f64,
-    /// Of a hundred, 99 are faster, ms.
     pub p99_ms: f64,
 }
 
-/// Appends 4 KiB and syncs, 300 times, in that directory.
+/// Measures 300 synced appends of 4 KiB in `dir`.
 pub fn probe(dir: &Path) -> Result<Probe, Fault> {
     let path = dir.join("probe");
     let mut file = OpenOptions::new().create(true).append(true).open(&path)?;
@@ -93,7 +88,7 @@ pub fn probe(dir: &Path) -> Result<Probe, Fault> {
     })
 }
 
-/// Processes that ran or waited to, in the mean of the last minute.
+/// Returns the one-minute load average.
 pub fn load_average() -> Result<f64, Fault> {
     let text = fs::read_to_string("/proc/loadavg")?;
     let first = text
@@ -103,25 +98,24 @@ pub fn load_average() -> Result<f64, Fault> {
     first.ok_or_else(|| Fault::new("/proc/loadavg has another form"))
 }
 
-/// The processors' time from a moment on.
-pub struct Conditions {
+/// Tracks CPU time from a starting point, to detect load from other processes.
+pub struct CpuMonitor {
     busy_s: f64,
     own_s: f64,
     start: Instant,
 }
 
-impl Conditions {
-    /// From this moment on.
+impl CpuMonitor {
     pub fn begin() -> Result<Self, Fault> {
-        Ok(Conditions {
+        Ok(CpuMonitor {
             busy_s: busy_s()?,
             own_s: own_s()?,
             start: Instant::now(),
         })
     }
 
-    /// Which share of all cores was used by what is not ours; servers that still run count as
-    /// others.
+    /// Returns the share of all cores used by other processes. Servers of the benchmark that are
+    /// still running count as other processes.
     pub fn foreign_share(&self) -> Result<f64, Fault> {
         let cores = std::thread::available_parallelism()?.get() as f64;
         let foreign = (busy_s()? - self.busy_s) - (own_s()? - self.own_s);
@@ -129,7 +123,7 @@ impl Conditions {
     }
 }
 
-/// Seconds all cores were not idle since the boot (proc_stat(5)).
+/// Non-idle seconds of all cores since boot (proc_stat(5)).
 fn busy_s() -> Result<f64, Fault> {
     let text = fs::read_to_string("/proc/stat")?;
     let line = text.lines().next().unwrap_or("");
@@ -140,12 +134,12 @@ fn busy_s() -> Result<f64, Fault> {
         .collect();
     // user nice system idle iowait irq softirq steal; guests are within user and nice.
     match ticks.get(..8) {
-        Some(all) => Ok((all.iter().sum::<f64>() - all[3] - all[4]) / TICKS_A_SECOND),
+        Some(all) => Ok((all.iter().sum::<f64>() - all[3] - all[4]) / TICKS_PER_SECOND),
         None => Err(Fault::new("/proc/stat has another form")),
     }
 }
 
-/// Seconds this process and those it has started and seen end have used.
+/// CPU seconds used by this process and its reaped children.
 fn own_s() -> Result<f64, Fault> {
     let mut seconds = 0.0;
     for who in [UsageWho::RUSAGE_SELF, UsageWho::RUSAGE_CHILDREN] {

@@ -1,4 +1,4 @@
-//! Our nodes, run as users run them.
+//! Runs roundel nodes the way users run them.
 
 use std::fs;
 use std::net::SocketAddr;
@@ -16,31 +16,29 @@ use crate::fault::Fault;
 use crate::process::{POLL, Process, REQUEST_TIMEOUT, START_TIME_MAX};
 use crate::row::Context;
 
-/// Whether a ring has a key.
+/// Whether a ring has a cluster key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Access {
-    /// As users run them: a key, in a file.
+    /// The usual setup: a cluster key in a file.
     Keyed,
-    /// `open = true`: nothing between boards is proved.
+    /// `open = true`: traffic between boards is not authenticated.
     Open,
 }
 
-/// Nodes of one ring, each with data of its own, on `lo`.
+/// The nodes of one ring on `lo`, each with its own data directory.
 pub struct Ring {
-    /// The nodes' processes.
     pub processes: Vec<Process>,
-    /// Where they answer.
     pub addresses: Vec<SocketAddr>,
-    /// The cluster's key, for a client that signs.
+    /// The cluster key, for clients that sign their requests.
     pub key: ClusterKey,
-    // After the processes, so that it is removed once they have ended.
+    // Declared after the processes, so that it is removed once they have exited.
     _dir: TempDir,
 }
 
 impl Ring {
-    /// Starts so many nodes at once and waits for nothing; `ports` are theirs, or any.
+    /// Starts one node for each of `ports`, without waiting for them.
     pub fn start(context: &Context, access: Access, ports: &[u16]) -> Result<Self, Fault> {
-        let dir = context.fresh("roundel-")?;
+        let dir = context.temp_dir("roundel-")?;
         let key = ClusterKey::new(0, random()?);
         let open = match access {
             Access::Keyed => "",
@@ -51,7 +49,7 @@ impl Ring {
             format!("on_terminate = \"stop\"\n{open}"),
         )?;
         write_private(&dir.path().join("cluster.key"), &key.to_text())?;
-        // No ring of an earlier or another run is met.
+        // A unique cluster name keeps this ring apart from those of other runs.
         let cluster = format!("bench-{}-{:08x}", getpid(), u32::from_be_bytes(random()?));
         let mut processes = Vec::new();
         for (index, port) in ports.iter().enumerate() {
@@ -78,7 +76,7 @@ impl Ring {
         })
     }
 
-    /// Starts three nodes and waits until they are one ring that has settled.
+    /// Starts three nodes and waits until they form one settled ring.
     pub fn of_three(context: &Context, access: Access) -> Result<Self, Fault> {
         let ports = crate::process::free_ports::<3>()?;
         let mut ring = Ring::start(context, access, &ports)?;
@@ -86,12 +84,12 @@ impl Ring {
         Ok(ring)
     }
 
-    /// Waits until every node sees all of them and nobody is joining.
+    /// Waits until every node sees all the others and none is still joining.
     pub fn settle(&mut self) -> Result<(), Fault> {
         let count = self.processes.len();
         for (process, address) in self.processes.iter_mut().zip(&self.addresses) {
-            process.until("it sees the whole ring, settled", |_| {
-                let state = ask(*address, "get_cluster_state", &json!({})).ok()?;
+            process.wait_for("it sees the whole ring, settled", |_| {
+                let state = call_method(*address, "get_cluster_state", &json!({})).ok()?;
                 let nodes = state["cluster"]["nodes"].as_array()?;
                 let alive = nodes.iter().filter(|node| node["alive"] == true).count();
                 (alive == count && state["cluster"]["settled"] == true).then_some(())
@@ -107,7 +105,7 @@ pub fn random<const N: usize>() -> Result<[u8; N], Fault> {
     Ok(bytes)
 }
 
-/// Writes a file that its owner alone may read: a key in another one is refused.
+/// Writes a file with mode 0600. roundel rejects a key file that others can read.
 pub fn write_private(path: &Path, text: &str) -> Result<(), Fault> {
     use std::io::Write;
     use std::os::unix::fs::OpenOptionsExt;
@@ -120,21 +118,22 @@ pub fn write_private(path: &Path, text: &str) -> Result<(), Fault> {
     Ok(file.write_all(text.as_bytes())?)
 }
 
-/// Calls a method; the result.
+/// Calls a JSON-RPC method and returns its result.
 ///
 /// # Errors
-/// No connection, no answer within the time of a start, an error of the node.
-pub fn ask(address: SocketAddr, method: &str, params: &Value) -> Result<Value, Fault> {
+/// The connection fails, the request times out, or the node returns an error.
+pub fn call_method(address: SocketAddr, method: &str, params: &Value) -> Result<Value, Fault> {
     let answer = Client::new(address, REQUEST_TIMEOUT).try_call(method, params.clone())?;
     answer.map_err(|error| Fault::new(format!("{address} answers {method}: {error}")))
 }
 
-/// Tries until a put is on the storage of two nodes.
-pub fn until_durable(address: SocketAddr) -> Result<(), Fault> {
+/// Retries a put until two nodes have persisted it.
+pub fn wait_for_durable_put(address: SocketAddr) -> Result<(), Fault> {
     let params = json!({"key": "bench/first", "value": "durable"});
-    let put = || match ask(address, "put", &params)? {
+    let put = || match call_method(address, "put", &params)? {
         written if written["acks"].as_u64() >= Some(2) => Ok(()),
         written => Err(Fault::new(written.to_string())),
     };
-    wait::poll(START_TIME_MAX, POLL, put).map_err(|why| why.of("no durable put since the start"))
+    wait::poll(START_TIME_MAX, POLL, put)
+        .map_err(|why| why.context("no durable put since the start"))
 }

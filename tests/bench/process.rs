@@ -1,4 +1,4 @@
-//! Server processes: started, watched, measured from /proc, ended.
+//! Server processes: starting, polling, measuring through /proc, and killing them.
 
 use std::fs;
 use std::net::{SocketAddr, TcpListener, TcpStream};
@@ -7,38 +7,37 @@ use std::process::Command;
 use std::time::Duration;
 
 use nix::unistd::Pid;
-use roundel_test_support::client::{Answer, Client};
+use roundel_test_support::client::{Client, Response};
 use roundel_test_support::process::{self, KILL_WITH_PARENT};
 use roundel_test_support::wait;
 
 use crate::fault::Fault;
 
-/// Every server here answers within this of its start.
+/// Timeout for a server to respond after its start.
 pub const START_TIME_MAX: Duration = Duration::from_secs(30);
-/// How long a server is left alone between two looks whether it answers.
+/// Interval between checks whether a server responds.
 pub const POLL: Duration = Duration::from_millis(1);
 /// The limit for connecting to a server, and for each read and write.
 pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// A running server; it ends with the value, or with this process.
+/// A running server. It is killed when this value is dropped or the benchmark exits.
 pub struct Process {
     child: process::Process,
     name: String,
 }
 
-/// What processes have used.
+/// Resource usage of one or more processes.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Usage {
-    /// Processor time, seconds.
     pub cpu_s: f64,
-    /// Resident memory, bytes.
+    /// Resident memory.
     pub rss_bytes: f64,
-    /// Given to storage, bytes.
+    /// Bytes written to storage.
     pub written_bytes: f64,
 }
 
 impl Process {
-    /// Starts a program; its output and its log go to files below `dir`.
+    /// Starts a program, with its standard output and standard error redirected to files in `dir`.
     pub fn start(
         dir: &Path,
         name: &str,
@@ -52,12 +51,11 @@ impl Process {
         command.args(options).arg(program).args(args);
         command.env_remove("RUST_LOG").current_dir(dir);
         let child = process::Process::spawn_with_files(&mut command, &output, &log)
-            .map_err(|error| Fault::from(error).of("setpriv (util-linux) cannot be run"))?;
+            .map_err(|error| Fault::from(error).context("setpriv (util-linux) cannot be run"))?;
         let name = name.to_owned();
         Ok(Process { child, name })
     }
 
-    /// Its number.
     pub fn pid(&self) -> u32 {
         self.child.pid().as_raw().cast_unsigned()
     }
@@ -67,18 +65,19 @@ impl Process {
         self.child.age()
     }
 
-    /// What it has printed.
-    pub fn printed(&self) -> String {
-        self.child.printed()
+    /// Returns the standard output so far.
+    pub fn stdout(&self) -> String {
+        self.child.stdout()
     }
 
-    /// Looks until there is something, or the process has ended, or time is up.
-    pub fn until<T>(
+    /// Polls `check` until it returns a value. Fails if the process exits or `START_TIME_MAX`
+    /// elapses.
+    pub fn wait_for<T>(
         &mut self,
         what: &str,
-        mut look: impl FnMut(&Self) -> Option<T>,
+        mut check: impl FnMut(&Self) -> Option<T>,
     ) -> Result<T, Fault> {
-        let outcome = wait::poll(START_TIME_MAX, POLL, || match look(self) {
+        let outcome = wait::poll(START_TIME_MAX, POLL, || match check(self) {
             Some(found) => Ok(Ok(found)),
             None => self.child.exit_status().map(Err).ok_or(()),
         });
@@ -88,14 +87,14 @@ impl Process {
             .map_err(|status| self.fault(&format!("it ended with {status}")))
     }
 
-    /// Waits until it takes TCP connections.
-    pub fn until_open(&mut self, address: SocketAddr) -> Result<(), Fault> {
-        self.until("it takes connections", |_| {
+    /// Waits until the process accepts TCP connections at `address`.
+    pub fn wait_until_listening(&mut self, address: SocketAddr) -> Result<(), Fault> {
+        self.wait_for("it takes connections", |_| {
             TcpStream::connect(address).ok().map(drop)
         })
     }
 
-    /// A fault of this process, with the end of its log.
+    /// Builds an error that includes the last lines of the process's log.
     pub fn fault(&self, what: &str) -> Fault {
         let log = self.child.log();
         let lines: Vec<&str> = log.lines().collect();
@@ -103,13 +102,13 @@ impl Process {
         Fault::new(format!("{}: {what}\n    {end}", self.name))
     }
 
-    /// What it has used so far.
+    /// Returns the resource usage so far.
     pub fn usage(&self) -> Result<Usage, Fault> {
-        usage(self.pid()).map_err(|fault| fault.of(&self.name))
+        usage(self.pid()).map_err(|fault| fault.context(&self.name))
     }
 }
 
-/// What a process has used so far, by /proc.
+/// Reads the resource usage of a process from /proc.
 pub fn usage(pid: u32) -> Result<Usage, Fault> {
     let usage = process::Usage::of(Pid::from_raw(pid.cast_signed()))?;
     Ok(Usage {
@@ -122,24 +121,24 @@ pub fn usage(pid: u32) -> Result<Usage, Fault> {
 /// Sends a request with `send`, and returns the body of the answer.
 ///
 /// # Errors
-/// No connection, no answer in time, or not status 200.
+/// The connection fails, the request times out, or the status is not 200.
 pub fn fetch(
     address: SocketAddr,
-    send: impl FnOnce(Client) -> std::io::Result<Answer>,
+    send: impl FnOnce(Client) -> std::io::Result<Response>,
 ) -> Result<String, Fault> {
     match send(Client::new(address, REQUEST_TIMEOUT))? {
-        Answer { status: 200, body } => Ok(body),
-        Answer { body, .. } => Err(Fault::new(format!("{address} answers {body}"))),
+        Response { status: 200, body } => Ok(body),
+        Response { body, .. } => Err(Fault::new(format!("{address} answers {body}"))),
     }
 }
 
-/// The processes that this one has started and that still run: of a board, the workers of scripts.
+/// Returns the running children of a process. For a board, these are its script workers.
 fn children(pid: u32) -> Vec<u32> {
     let all = fs::read_dir("/proc").into_iter().flatten().flatten();
     let all = all.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
     let is_child = |other: &u32| {
         let stat = fs::read_to_string(format!("/proc/{other}/stat")).unwrap_or_default();
-        // proc_pid_stat(5): after the name the state, and then the parent.
+        // proc_pid_stat(5): the name is followed by the state and then the parent's pid.
         let parent = stat
             .rsplit_once(") ")
             .and_then(|(_, after)| after.split(' ').nth(1));
@@ -148,12 +147,12 @@ fn children(pid: u32) -> Vec<u32> {
     all.filter(is_child).collect()
 }
 
-/// What several have used together.
+/// Sums the resource usage of the processes and their children.
 pub fn usage_of_all<'a>(processes: impl IntoIterator<Item = &'a Process>) -> Result<Usage, Fault> {
     let mut sum = Usage::default();
     for process in processes {
         let own = process.usage()?;
-        // One that has just ended has nothing to say.
+        // A child that has just exited is skipped.
         let others = children(process.pid()).into_iter().flat_map(usage);
         for one in others.chain([own]) {
             sum.cpu_s += one.cpu_s;
@@ -164,31 +163,33 @@ pub fn usage_of_all<'a>(processes: impl IntoIterator<Item = &'a Process>) -> Res
     Ok(sum)
 }
 
-/// Ports of loopback that nobody has at this moment, all different.
+/// Returns distinct loopback ports that are currently unused.
 pub fn free_ports<const N: usize>() -> Result<[u16; N], Fault> {
-    let mut kept = Vec::new();
+    let mut listeners = Vec::new();
     let mut ports = [0; N];
     for port in &mut ports {
         let listener = TcpListener::bind(("127.0.0.1", 0))?;
         *port = listener.local_addr()?.port();
-        kept.push(listener);
+        listeners.push(listener);
     }
     Ok(ports)
 }
 
-/// Where an installed program is.
+/// Returns the path of an installed program.
 ///
 /// # Errors
-/// It is not installed.
-pub fn installed(program: &str, package: &str) -> Result<PathBuf, Fault> {
+/// The program is not installed.
+pub fn find_program(program: &str, package: &str) -> Result<PathBuf, Fault> {
     let path = std::env::var_os("PATH").unwrap_or_default();
     let system = ["/usr/sbin", "/usr/bin"].map(PathBuf::from);
-    let mut places = std::env::split_paths(&path)
+    let mut candidates = std::env::split_paths(&path)
         .chain(system)
         .map(|dir| dir.join(program));
-    places.find(|place| place.is_file()).ok_or_else(|| {
-        Fault::new(format!(
-            "{program} is not installed; tests/bench/run installs it (Debian's {package})"
-        ))
-    })
+    candidates
+        .find(|candidate| candidate.is_file())
+        .ok_or_else(|| {
+            Fault::new(format!(
+                "{program} is not installed; tests/bench/run installs it (Debian's {package})"
+            ))
+        })
 }

@@ -1,4 +1,4 @@
-//! Redis, from Debian's redis-server: one process, its log synced with each write.
+//! Runs Redis (Debian's redis-server) as one process that syncs its log on every write.
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -6,24 +6,21 @@ use std::net::{SocketAddr, TcpStream};
 use tempfile::TempDir;
 
 use crate::fault::Fault;
-use crate::process::{Process, free_ports, installed};
+use crate::process::{Process, find_program, free_ports};
 use crate::row::Context;
 
-/// A running server.
 pub struct Redis {
-    /// Its process.
     pub process: Process,
-    /// Where it answers.
     pub address: SocketAddr,
     _dir: TempDir,
 }
 
 impl Redis {
-    /// Starts one on an empty directory and waits for nothing.
+    /// Starts a server on an empty directory, without waiting for it.
     pub fn start(context: &Context) -> Result<Self, Fault> {
-        let program = installed("redis-server", "redis-server")?;
+        let program = find_program("redis-server", "redis-server")?;
         let [port] = free_ports::<1>()?;
-        let dir = context.fresh("redis-")?;
+        let dir = context.temp_dir("redis-")?;
         let port_text = port.to_string();
         let args = [
             "--bind",
@@ -44,10 +41,10 @@ impl Redis {
         })
     }
 
-    /// Waits until it answers a command.
-    pub fn until_answers(&mut self) -> Result<(), Fault> {
+    /// Waits until the server responds to PING.
+    pub fn wait_until_ready(&mut self) -> Result<(), Fault> {
         let address = self.address;
-        self.process.until("it answers", |_| {
+        self.process.wait_for("it answers", |_| {
             let mut stream = TcpStream::connect(address).ok()?;
             stream.write_all(b"PING\r\n").ok()?;
             let mut answer = [0; 7];

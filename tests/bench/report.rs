@@ -1,4 +1,4 @@
-//! The report: what was measured where, as JSON for machines and in lines for a person.
+//! The benchmark report, as JSON and as human-readable text.
 
 use std::fmt::Write as _;
 use std::fs;
@@ -11,63 +11,58 @@ use serde::{Deserialize, Serialize};
 use crate::argument::Args;
 use crate::drawing;
 use crate::fault::Fault;
-use crate::figure::{Figure, find, spoken};
-use crate::goal::{Judged, Judgement};
+use crate::figure::{Figure, find, format_number};
+use crate::goal::{GoalResult, Judgement};
 use crate::machine::{
     FOREIGN_QUIET, LOAD_QUIET, Machine, PROBE_QUIET_MS, Probe, load_average, probe,
 };
 use crate::row::{Context, ROWS};
 
-/// A whole run.
+/// The results of a whole run.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Report {
-    /// When it began: seconds since 1970.
+    /// Start of the run, in seconds since the Unix epoch.
     pub unix_time: u64,
-    /// Where.
     pub machine: Machine,
-    /// The commit that was measured, if somebody said.
+    /// The measured commit, or empty if none was given.
     pub commit: String,
-    /// What was measured, and against which versions.
+    /// Versions of roundel and of the systems that it is compared with.
     pub versions: Vec<String>,
-    /// Repetitions.
+    /// Number of repetitions.
     pub reps: u32,
-    /// Seconds of each load.
+    /// Duration of each load.
     pub seconds: u64,
-    /// The storage before.
+    /// Disk probe before the first row.
     pub probe_before: Probe,
-    /// The storage after.
+    /// Disk probe after the last row.
     pub probe_after: Option<Probe>,
-    /// Load average before.
+    /// Load average before the first row.
     pub load_average: f64,
-    /// Row by row.
     pub rows: Vec<RowReport>,
-    /// How the goals were met.
-    pub judged: Vec<Judged>,
+    /// The outcome of each goal.
+    pub judged: Vec<GoalResult>,
 }
 
 /// One row of the table, or several that are measured together.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct RowReport {
-    /// Their numbers.
     pub numbers: Vec<u32>,
-    /// What was measured.
     pub name: String,
-    /// Which share of all cores others used meanwhile.
+    /// Share of all cores that other processes used during the row.
     pub foreign_cpu_share: f64,
-    /// Why there are no figures.
+    /// The error message, if the row failed.
     pub failed: Option<String>,
-    /// The figures.
     pub figures: Vec<Figure>,
 }
 
 impl Report {
-    /// Looks at the machine and begins.
+    /// Starts a report with the machine's description, load and disk probe.
     pub fn begin(context: &Context, args: &Args) -> Result<Self, Fault> {
         let load_average = load_average()?;
         let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
         Ok(Report {
             unix_time: since.map_or(0, |since| since.as_secs()),
-            machine: Machine::this()?,
+            machine: Machine::detect()?,
             commit: args.commit.clone(),
             versions: versions(&args.binary),
             reps: args.reps,
@@ -80,13 +75,14 @@ impl Report {
         })
     }
 
-    /// An earlier one.
+    /// Reads the report of an earlier run.
     pub fn read(path: &Path) -> Result<Self, Fault> {
-        let text = fs::read_to_string(path).map_err(|it| Fault::from(it).of(path.display()))?;
-        serde_json::from_str(&text).map_err(|it| Fault::from(it).of(path.display()))
+        let text =
+            fs::read_to_string(path).map_err(|it| Fault::from(it).context(path.display()))?;
+        serde_json::from_str(&text).map_err(|it| Fault::from(it).context(path.display()))
     }
 
-    /// Looks at the storage again and judges.
+    /// Probes the disk again and evaluates the goals.
     pub fn end(&mut self, context: &Context) -> Result<(), Fault> {
         self.probe_after = Some(probe(context.dir())?);
         for row in &self.rows {
@@ -108,7 +104,7 @@ impl Report {
             && self.load_average <= LOAD_QUIET * self.machine.cores as f64
     }
 
-    /// What the machine is and how it is before the first row.
+    /// Describes the machine and its state before the first row.
     pub fn preamble(&self) -> String {
         let Machine {
             cpu,
@@ -134,7 +130,7 @@ impl Report {
         )
     }
 
-    /// All figures and judgements in lines, with the changes since `baseline`.
+    /// Formats all figures and goal outcomes, with the changes since `baseline`.
     pub fn text(&self, baseline: Option<&Report>) -> String {
         let mut text = String::new();
         for row in &self.rows {
@@ -151,8 +147,8 @@ impl Report {
                 Judgement::NotJudged => "not judged (busy)",
                 Judgement::Unmeasured => "not measured",
             };
-            let reached = judged.reached.map_or("–".to_owned(), spoken);
-            let Judged { row, goal, .. } = judged;
+            let reached = judged.reached.map_or("–".to_owned(), format_number);
+            let GoalResult { row, goal, .. } = judged;
             let _ = writeln!(text, "  {row:>2}  {goal:<52} {reached:>9}  {word}");
         }
         text
@@ -193,10 +189,10 @@ impl RowReport {
                 figure.row,
                 figure.system,
                 figure.measure,
-                spoken(summary.median),
+                format_number(summary.median),
                 figure.unit,
-                spoken(summary.min),
-                spoken(summary.max)
+                format_number(summary.min),
+                format_number(summary.max)
             );
             let change = baseline.and_then(|baseline| change(figure, summary.median, baseline));
             let _ = writeln!(text, "{line}{}", change.unwrap_or_default());
@@ -209,7 +205,7 @@ impl RowReport {
     }
 }
 
-/// By how much a median has changed.
+/// Formats the change of a median relative to the baseline.
 fn change(figure: &Figure, median: f64, baseline: &Report) -> Option<String> {
     let before: Vec<Figure> = baseline.figures().cloned().collect();
     let before = find(&before, figure.row, &figure.system, &figure.measure)?;
@@ -217,11 +213,11 @@ fn change(figure: &Figure, median: f64, baseline: &Report) -> Option<String> {
     let percent = (median / before - 1.0) * 100.0;
     percent
         .is_finite()
-        .then(|| format!("  {percent:+.0} % (was {})", spoken(before)))
+        .then(|| format!("  {percent:+.0} % (was {})", format_number(before)))
 }
 
-/// What is measured and what it is compared with; a peer that is not installed is left out here,
-/// and its row says so.
+/// Returns the versions of roundel and of the other systems. A system that is not installed is
+/// omitted here, and its row reports the error.
 fn versions(binary: &Path) -> Vec<String> {
     let programs = [
         ("roundel", binary.as_os_str(), "--version"),
@@ -229,7 +225,8 @@ fn versions(binary: &Path) -> Vec<String> {
         ("redis", "redis-server".as_ref(), "--version"),
         ("serf", "serf".as_ref(), "version"),
     ];
-    // The first word that is a version; each says it among others of its own.
+    // Each program prints its version in its own format: take the first word that starts with a
+    // digit.
     let version = |(name, program, argument): &(&str, &std::ffi::OsStr, &str)| {
         let output = Command::new(program).arg(argument).output().ok()?;
         let text = String::from_utf8(output.stdout).ok()?;

@@ -1,4 +1,5 @@
-//! serf's agents on the boards of a lab, which find each other by mDNS; its log says who sees whom.
+//! Runs serf agents on the boards of a lab. They discover each other by mDNS, and their logs show
+//! the membership.
 
 use std::collections::BTreeSet;
 use std::fs::{File, OpenOptions};
@@ -11,15 +12,15 @@ use roundel_test_support::lab::Lab;
 
 use crate::fault::Fault;
 use crate::lan::Log;
-use crate::process::{Usage, installed, usage};
+use crate::process::{Usage, find_program, usage};
 
 const POLL: Duration = Duration::from_millis(5);
 
-/// A running agent; it ends with the value, or with its lab.
+/// A running agent. It is killed when this value or its lab is dropped.
 pub struct Serf {
     child: Child,
     log: PathBuf,
-    /// What it is called.
+    /// The agent's node name.
     pub name: String,
 }
 
@@ -27,13 +28,13 @@ impl Serf {
     /// Starts an agent on a board.
     pub fn exec(lab: &Lab, board: usize) -> Result<Self, Fault> {
         let name = format!("s{}", board + 1);
-        // Not `.log`: the lab reads those as ours.
+        // Not `.log`: the lab parses such files as roundel logs.
         let log = lab.directory().join(format!("{name}.serf"));
         let file: File = OpenOptions::new().create(true).append(true).open(&log)?;
         let mut command = Command::new("setpriv");
         command
             .args(["--pdeathsig", "KILL", "--"])
-            .arg(installed("serf", "serf")?)
+            .arg(find_program("serf", "serf")?)
             .args(["agent", "-iface=eth0", "-discover=bench", "-profile=lan"])
             .arg(format!("-bind={}", lab.board(board).address()))
             .arg(format!("-node={name}"))
@@ -41,26 +42,27 @@ impl Serf {
             .stdout(file.try_clone()?)
             .stderr(file);
         let child = lab.board(board).agent().run(move || command.spawn());
-        let child = child.map_err(|it| Fault::from(it).of("setpriv (util-linux) cannot be run"))?;
+        let child =
+            child.map_err(|it| Fault::from(it).context("setpriv (util-linux) cannot be run"))?;
         Ok(Serf { child, log, name })
     }
 
-    /// Starts agents on so many boards at once.
+    /// Starts an agent on each of the first `boards` boards.
     pub fn exec_all(lab: &Lab, boards: usize) -> Result<Vec<Self>, Fault> {
         (0..boards).map(|board| Serf::exec(lab, board)).collect()
     }
 
-    /// What it writes to its log from here on.
+    /// Returns a reader for the lines that the agent logs from now on.
     pub fn log(&self) -> Log {
-        Log::from_here(self.log.clone())
+        Log::from_end(self.log.clone())
     }
 
-    /// What it has used so far.
+    /// Returns the resource usage so far.
     pub fn usage(&self) -> Result<Usage, Fault> {
-        usage(self.child.id()).map_err(|fault| fault.of(&self.name))
+        usage(self.child.id()).map_err(|fault| fault.context(&self.name))
     }
 
-    /// Kills it: no farewell.
+    /// Kills the agent, so that it cannot announce its departure.
     pub fn kill(&mut self) -> Result<(), Fault> {
         self.child.kill()?;
         self.child.wait()?;
@@ -70,34 +72,35 @@ impl Serf {
 
 impl Drop for Serf {
     fn drop(&mut self) {
-        // It may have ended by itself.
+        // The process may have exited already.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
 }
 
-/// A line says that a member came: its name.
-fn joined(line: &str) -> Option<&str> {
+/// Returns the member's name if `line` reports a join.
+fn joined_member(line: &str) -> Option<&str> {
     let (_, rest) = line.split_once("EventMemberJoin: ")?;
     rest.split_whitespace().next()
 }
 
-/// A line says that this member came.
-pub fn says_joined(line: &str, name: &str) -> bool {
-    joined(line) == Some(name)
+/// Whether `line` reports that the member `name` joined.
+pub fn reports_join(line: &str, name: &str) -> bool {
+    joined_member(line) == Some(name)
 }
 
-/// A line says that this member failed.
-pub fn says_failed(line: &str, name: &str) -> bool {
+/// Whether `line` reports that the member `name` failed.
+pub fn reports_failure(line: &str, name: &str) -> bool {
     let rest = line.split_once("EventMemberFailed: ");
     rest.is_some_and(|(_, rest)| rest.split_whitespace().next() == Some(name))
 }
 
-/// Waits until each agent has seen so many come, itself among them, reading logs from their start.
+/// Waits until each agent has logged `count` members joining, itself included. Reads the logs from
+/// their beginning.
 ///
 /// # Errors
-/// They do not within `deadline` of `start`.
-pub fn until_all_see(
+/// An agent sees fewer members when `deadline` has elapsed since `start`.
+pub fn wait_for_members(
     agents: &[Serf],
     count: usize,
     start: Instant,
@@ -115,7 +118,7 @@ pub fn until_all_see(
                 seen.extend(
                     lines
                         .iter()
-                        .filter_map(|line| Some(joined(line)?.to_owned())),
+                        .filter_map(|line| Some(joined_member(line)?.to_owned())),
                 );
             }
         }

@@ -1,4 +1,5 @@
-//! The bucket by hand: put, get, edit and remove, as JSON, text and bytes; pages; clear faults.
+//! The page's item editor: put, get, edit and remove as JSON, text and bytes, with pagination and
+//! error messages.
 
 use roundel_test_support::namespace::exclusive;
 use serde_json::json;
@@ -6,29 +7,32 @@ use serde_json::json;
 use crate::driver::Browser;
 use crate::process::Ring;
 
-const WRITES: &str = "!document.getElementById('browse-new').hidden";
-const OPEN: &str = "document.getElementById('editor').open";
+const CAN_WRITE: &str = "!document.getElementById('browse-new').hidden";
+const EDITOR_OPEN: &str = "document.getElementById('editor').open";
 
-/// The editor has closed and the page says what was done.
-fn done(browser: &Browser, words: &str) {
-    let said = format!("document.getElementById('bucket-done').innerText === {words:?}");
-    browser.wait(words, &format!("!{OPEN} && {said}"));
+/// Waits until the editor has closed and the page shows this confirmation.
+fn wait_for_confirmation(browser: &Browser, message: &str) {
+    let status = format!("document.getElementById('bucket-done').innerText === {message:?}");
+    browser.wait(message, &format!("!{EDITOR_OPEN} && {status}"));
 }
 
-fn form(browser: &Browser, name: &str) {
+fn select_format(browser: &Browser, name: &str) {
     browser.click(&format!("#editor-form input[value={name}]"));
 }
 
-/// Removes the item that is named in the field, from its editor.
+/// Removes, through its editor, the item whose key is in the search field.
 fn remove(browser: &Browser, ring: &mut Ring) {
     browser.click("#browse-get");
-    browser.wait("the item", OPEN);
+    browser.wait("the item", EDITOR_OPEN);
     browser.click("#editor-remove");
     browser.wait("the question", "document.getElementById('confirm').open");
-    let asked = browser.run("return document.activeElement.id");
-    assert_eq!(asked, "confirm-cancel", "Enter by mistake removes nothing");
+    let focused = browser.run("return document.activeElement.id");
+    assert_eq!(
+        focused, "confirm-cancel",
+        "Enter by mistake removes nothing"
+    );
     browser.click("#confirm-remove");
-    done(browser, "Removed lamp.");
+    wait_for_confirmation(browser, "Removed lamp.");
     let gone = ring
         .board(1)
         .call("get", json!({"key": "lamp"}))
@@ -44,7 +48,7 @@ fn remove(browser: &Browser, ring: &mut Ring) {
 }
 
 #[test]
-fn an_item_is_put_read_edited_and_removed() {
+fn item_can_be_put_read_edited_and_removed() {
     exclusive(|| {
         let mut ring = Ring::of(&["calm-heron", "brave-otter", "attic"]);
         let browser = Browser::start();
@@ -55,22 +59,22 @@ fn an_item_is_put_read_edited_and_removed() {
         );
         assert!(browser.text("#items-empty").contains("The bucket is empty"));
 
-        browser.wait("who may write", WRITES);
+        browser.wait("who may write", CAN_WRITE);
         browser.click("#browse-new");
-        browser.write("#editor-key", "lamp");
-        form(&browser, "json");
-        browser.write("#editor-value", "{\"on\": tru}");
+        browser.fill("#editor-key", "lamp");
+        select_format(&browser, "json");
+        browser.fill("#editor-value", "{\"on\": tru}");
         browser.click("#editor-save");
         let fault = browser.text("#editor-fault");
         assert!(
             fault.contains("This is not JSON") && fault.contains("choose Text"),
             "{fault}"
         );
-        // A number that no double holds, and blanks, stay as they are.
-        browser.write("#editor-value", "{\"on\":  12345678901234567890123}");
-        browser.view("editor");
+        // A number too large for a double, and the whitespace, are stored as typed.
+        browser.fill("#editor-value", "{\"on\":  12345678901234567890123}");
+        browser.capture_viewport("editor");
         browser.click("#editor-save");
-        done(&browser, "Stored lamp.");
+        wait_for_confirmation(&browser, "Stored lamp.");
         let read = ring.board(1).call("get", json!({"key": "lamp"})).unwrap();
         assert!(read["value"]["on"].as_f64().unwrap() > 1e22);
         browser.wait(
@@ -78,9 +82,9 @@ fn an_item_is_put_read_edited_and_removed() {
             "document.getElementById('items').innerText.includes('lamp')",
         );
 
-        browser.write("#browse-text", "lamp");
+        browser.fill("#browse-text", "lamp");
         browser.click("#browse-get");
-        browser.wait("the item", OPEN);
+        browser.wait("the item", EDITOR_OPEN);
         let value = "return document.getElementById('editor-value').value";
         assert_eq!(
             browser.run(value),
@@ -88,7 +92,7 @@ fn an_item_is_put_read_edited_and_removed() {
             "laid out, and no digit of it is another"
         );
         browser.click("#editor-save");
-        done(&browser, "Stored lamp.");
+        wait_for_confirmation(&browser, "Stored lamp.");
         let written = "return fetch('/rpc', {method: 'POST', headers: {'Content-Type': \
             'application/json'}, body: JSON.stringify({jsonrpc: '2.0', id: 1, method: 'get', \
             params: {key: 'lamp'}})}).then((it) => it.text())";
@@ -96,37 +100,37 @@ fn an_item_is_put_read_edited_and_removed() {
         let stored = "\"value\":{\"on\":12345678901234567890123}";
         assert!(written.as_str().unwrap().contains(stored), "{written}");
         browser.click("#browse-get");
-        browser.wait("the item", OPEN);
-        browser.write("#editor-value", "off");
-        form(&browser, "text");
+        browser.wait("the item", EDITOR_OPEN);
+        browser.fill("#editor-value", "off");
+        select_format(&browser, "text");
         browser.click("#editor-save");
-        done(&browser, "Stored lamp.");
+        wait_for_confirmation(&browser, "Stored lamp.");
         let read = ring.board(2).call("get", json!({"key": "lamp"})).unwrap();
         assert_eq!(read["value"], "off");
 
         remove(&browser, &mut ring);
-        // What is not found is an HTTP status as well, which the console notes.
-        let complaints = browser.complaints();
+        // A missing key is also reported as HTTP 404, which the console logs.
+        let console_errors = browser.console_errors();
         assert!(
-            complaints.iter().all(|it| it.contains("404")),
-            "{complaints:?}"
+            console_errors.iter().all(|it| it.contains("404")),
+            "{console_errors:?}"
         );
     });
 }
 
 #[test]
-fn a_write_that_needs_an_absent_board_says_so_and_what_to_do() {
+fn write_without_quorum_shows_error_and_remedy() {
     exclusive(|| {
-        // Of two the one that is left would go on.
+        // Three boards, because in a ring of two the survivor would keep accepting writes.
         let mut ring = Ring::of(&["calm-heron", "brave-otter", "attic"]);
         ring.board(1).kill();
         ring.board(2).kill();
         let browser = Browser::start();
         browser.open(&ring.board(0).page());
-        browser.wait("who may write", WRITES);
+        browser.wait("who may write", CAN_WRITE);
         browser.click("#browse-new");
-        browser.write("#editor-key", "lamp");
-        browser.write("#editor-value", "on");
+        browser.fill("#editor-key", "lamp");
+        browser.fill("#editor-value", "on");
         browser.click("#editor-save");
         browser.wait("a fault", "!document.getElementById('editor-fault').hidden");
         let fault = browser.text("#editor-fault");
@@ -135,103 +139,103 @@ fn a_write_that_needs_an_absent_board_says_so_and_what_to_do() {
             "{fault}"
         );
         assert_eq!(
-            browser.run(&format!("return {OPEN}")),
+            browser.run(&format!("return {EDITOR_OPEN}")),
             true,
             "what was typed is kept"
         );
         browser.run("document.getElementById('editor-copies').value = 'one'");
         browser.click("#editor-save");
-        done(&browser, "Stored lamp.");
+        wait_for_confirmation(&browser, "Stored lamp.");
     });
 }
 
 #[test]
-fn nothing_is_replaced_that_its_owner_has_not_seen() {
+fn editor_warns_before_overwriting_unseen_value() {
     exclusive(|| {
         let mut ring = Ring::of(&["calm-heron"]);
         let put = |ring: &mut Ring, value: &str| {
             let item = json!({"key": "lamp", "value": value});
             ring.board(0).call("put", item).unwrap();
         };
-        let held = |ring: &mut Ring| {
+        let stored_value = |ring: &mut Ring| {
             let item = ring.board(0).call("get", json!({"key": "lamp"}));
             item.unwrap()["value"].as_str().unwrap().to_owned()
         };
         put(&mut ring, "old");
         let browser = Browser::start();
         browser.open(&ring.board(0).page());
-        browser.wait("who may write", WRITES);
-        let fault = |words: &str| {
+        browser.wait("who may write", CAN_WRITE);
+        let fault = |message: &str| {
             let text = "document.getElementById('editor-fault').innerText";
-            browser.wait(words, &format!("{text}.includes({words:?})"));
+            browser.wait(message, &format!("{text}.includes({message:?})"));
         };
         browser.click("#browse-new");
-        browser.write("#editor-key", "lamp");
-        browser.write("#editor-value", "new");
+        browser.fill("#editor-key", "lamp");
+        browser.fill("#editor-value", "new");
         browser.click("#editor-save");
         fault("There is an item under this key already");
-        assert_eq!(held(&mut ring), "old");
+        assert_eq!(stored_value(&mut ring), "old");
         assert_eq!(browser.text("#editor-save"), "Replace");
-        // Escape throws nothing away that was typed.
+        // Escape does not discard unsaved input.
         browser.press(&["\u{e00c}"]);
         fault("not stored yet");
         browser.click("#editor-save");
-        done(&browser, "Stored lamp.");
-        assert_eq!(held(&mut ring), "new");
+        wait_for_confirmation(&browser, "Stored lamp.");
+        assert_eq!(stored_value(&mut ring), "new");
 
-        browser.write("#browse-text", "lamp");
+        browser.fill("#browse-text", "lamp");
         browser.click("#browse-get");
-        browser.wait("the item", OPEN);
+        browser.wait("the item", EDITOR_OPEN);
         put(&mut ring, "of somebody else");
-        browser.write("#editor-value", "edited");
+        browser.fill("#editor-value", "edited");
         browser.click("#editor-save");
         fault("It was changed meanwhile");
-        assert_eq!(held(&mut ring), "of somebody else");
-        browser.view("editor-replace");
+        assert_eq!(stored_value(&mut ring), "of somebody else");
+        browser.capture_viewport("editor-replace");
         browser.click("#editor-cancel");
-        assert_eq!(held(&mut ring), "of somebody else");
+        assert_eq!(stored_value(&mut ring), "of somebody else");
     });
 }
 
 #[test]
-fn any_bytes_come_back_as_they_are() {
+fn binary_value_round_trips() {
     exclusive(|| {
         let mut ring = Ring::of(&["calm-heron"]);
         let browser = Browser::start();
         browser.open(&ring.board(0).page());
-        browser.wait("who may write", WRITES);
+        browser.wait("who may write", CAN_WRITE);
         browser.click("#browse-new");
-        browser.write("#editor-key", "bytes");
-        form(&browser, "hex");
-        browser.write("#editor-value", "00 ff 8");
+        browser.fill("#editor-key", "bytes");
+        select_format(&browser, "hex");
+        browser.fill("#editor-value", "00 ff 8");
         browser.click("#editor-save");
         assert!(
             browser
                 .text("#editor-fault")
                 .contains("A byte has two hex digits")
         );
-        browser.write("#editor-value", "00 ff 80\nc3 28");
+        browser.fill("#editor-value", "00 ff 80\nc3 28");
         browser.click("#editor-save");
-        done(&browser, "Stored bytes.");
+        wait_for_confirmation(&browser, "Stored bytes.");
         let read = ring.board(0).call("get", json!({"key": "bytes"})).unwrap();
         assert_eq!(read["value_base64"], "AP+Awyg=");
         browser.click("#items .acts button");
-        browser.wait("the item", OPEN);
+        browser.wait("the item", EDITOR_OPEN);
         let value = "return document.getElementById('editor-value').value";
         assert_eq!(browser.run(value), "00 ff 80 c3 28");
-        form(&browser, "text");
+        select_format(&browser, "text");
         assert!(browser.text("#editor-fault").contains("no text in UTF-8"));
         assert_eq!(
             browser.run(value),
             "00 ff 80 c3 28",
             "nothing is lost by trying"
         );
-        browser.assert_quiet();
+        browser.assert_console_clean();
     });
 }
 
 #[test]
-fn items_are_searched_and_read_page_by_page() {
+fn items_can_be_searched_and_paginated() {
     exclusive(|| {
         let mut ring = Ring::of(&["calm-heron", "brave-otter"]);
         for number in 0..45 {
@@ -245,7 +249,7 @@ fn items_are_searched_and_read_page_by_page() {
         browser.open(&ring.board(1).page());
         let lines = "document.querySelectorAll('#items tr').length";
         browser.wait("a page", &format!("{lines} === 20"));
-        browser.write("#browse-text", "sensor/");
+        browser.fill("#browse-text", "sensor/");
         browser.click("#browse button");
         let first =
             |key: &str| format!("document.querySelector('#items th')?.innerText === {key:?}");
@@ -261,7 +265,7 @@ fn items_are_searched_and_read_page_by_page() {
         );
         browser.click("#items-back");
         browser.wait("back again", &first("sensor/20"));
-        browser.write("#browse-text", "nothing/");
+        browser.fill("#browse-text", "nothing/");
         browser.click("#browse button");
         browser.wait("nothing", "!document.getElementById('items-empty').hidden");
         assert!(
@@ -269,12 +273,12 @@ fn items_are_searched_and_read_page_by_page() {
                 .text("#items-empty")
                 .contains("No key has nothing/ in it")
         );
-        browser.assert_quiet();
+        browser.assert_console_clean();
     });
 }
 
 #[test]
-fn several_are_found_by_a_part_of_their_keys_and_removed_at_once() {
+fn substring_search_and_bulk_removal() {
     exclusive(|| {
         let mut ring = Ring::of(&["calm-heron"]);
         for key in ["Attic/Lamp", "cellar/lamp-2", "cellar/pump", "LAMP", "z"] {
@@ -283,9 +287,9 @@ fn several_are_found_by_a_part_of_their_keys_and_removed_at_once() {
         }
         let browser = Browser::start();
         browser.open(&ring.board(0).page());
-        browser.wait("who may write", WRITES);
+        browser.wait("who may write", CAN_WRITE);
         let keys = "[...document.querySelectorAll('#items th')].map((it) => it.innerText).join()";
-        browser.write("#browse-text", "lamp");
+        browser.fill("#browse-text", "lamp");
         browser.click("#browse button");
         let three = "Attic/Lamp,LAMP,cellar/lamp-2";
         browser.wait("three", &format!("{keys} === {three:?}"));
@@ -295,28 +299,28 @@ fn several_are_found_by_a_part_of_their_keys_and_removed_at_once() {
         browser.click("#items-remove");
         browser.wait("the question", "document.getElementById('confirm').open");
         assert_eq!(browser.text("#confirm-keys"), "Attic/Lamp\ncellar/lamp-2");
-        browser.view("remove-several");
+        browser.capture_viewport("remove-several");
         browser.click("#confirm-remove");
-        done(&browser, "Removed 2 items.");
+        wait_for_confirmation(&browser, "Removed 2 items.");
         browser.wait("one", &format!("{keys} === 'LAMP'"));
-        // Whoever uses the keyboard goes on where they were.
+        // Keyboard focus stays in the list.
         let focus = "document.activeElement?.getAttribute('aria-label')";
         browser.wait("the focus", &format!("{focus} === 'Edit LAMP'"));
         browser.press(&[crate::driver::ENTER]);
-        browser.wait("the item", OPEN);
-        browser.write("#editor-value", "2");
+        browser.wait("the item", EDITOR_OPEN);
+        browser.fill("#editor-value", "2");
         browser.click("#editor-save");
-        done(&browser, "Stored LAMP.");
+        wait_for_confirmation(&browser, "Stored LAMP.");
         browser.wait("the focus again", &format!("{focus} === 'Edit LAMP'"));
-        browser.assert_quiet();
+        browser.assert_console_clean();
     });
 }
 
 #[test]
-fn a_page_has_as_many_items_as_it_says_however_large() {
+fn page_is_full_even_with_large_values() {
     exclusive(|| {
         let mut ring = Ring::of(&["calm-heron"]);
-        // Two fill what the board sends at once.
+        // Two such values fill one response of the board.
         let value = "v".repeat(120_000);
         for number in 0..25 {
             let item = json!({"key": format!("k{number:02}"), "value": value});
@@ -330,12 +334,12 @@ fn a_page_has_as_many_items_as_it_says_however_large() {
         browser.click("#items-on");
         browser.wait("the rest", &format!("{lines} === 5"));
         assert!(browser.text("#bucket-range").contains("items 21 to 25"));
-        browser.assert_quiet();
+        browser.assert_console_clean();
     });
 }
 
 #[test]
-fn keys_that_differ_look_different() {
+fn similar_keys_are_displayed_distinctly() {
     exclusive(|| {
         let mut ring = Ring::of(&["calm-heron"]);
         let long = "k".repeat(300);
@@ -380,12 +384,12 @@ fn keys_that_differ_look_different() {
             format!("{long}1"),
             "all of it"
         );
-        browser.view("remove-long-key");
+        browser.capture_viewport("remove-long-key");
     });
 }
 
 #[test]
-fn a_backup_is_saved_and_restored() {
+fn backup_can_be_saved_and_restored() {
     exclusive(|| {
         let mut ring = Ring::of(&["calm-heron"]);
         for number in 0..229 {
@@ -400,7 +404,7 @@ fn a_backup_is_saved_and_restored() {
         ring.board(0).call("take_lock", lock).unwrap();
         let browser = Browser::start();
         browser.open(&ring.board(0).page());
-        browser.wait("who may write", WRITES);
+        browser.wait("who may write", CAN_WRITE);
         browser.capture_downloads();
         browser.click("#backup-save");
         browser.wait("the file", "window.saved !== undefined");
@@ -408,8 +412,8 @@ fn a_backup_is_saved_and_restored() {
             browser.run("return window.saved.trim().split('\\n').length"),
             233
         );
-        let said = browser.text("#bucket-done");
-        assert!(said.starts_with("231 items in roundel-"), "{said}");
+        let status = browser.text("#bucket-done");
+        assert!(status.starts_with("231 items in roundel-"), "{status}");
 
         for key in ["k007", "bytes", "strong/visitor"] {
             let removed = ring.board(0).call("remove", json!({ "key": key }));
@@ -425,15 +429,15 @@ fn a_backup_is_saved_and_restored() {
             ));
         };
         choose("window.saved + '{\"key\": 1'");
-        let said = "document.getElementById('bucket-done').innerText";
+        let status = "document.getElementById('bucket-done').innerText";
         browser.wait(
             "the bad line",
-            &format!("{said}.includes('Line 234 is no item')"),
+            &format!("{status}.includes('Line 234 is no item')"),
         );
         choose("window.saved");
         browser.wait("the question", "document.getElementById('sure').open");
         browser.click("#sure-go");
-        browser.wait("the end", &format!("{said} === '231 items restored.'"));
+        browser.wait("the end", &format!("{status} === '231 items restored.'"));
         let value = |ring: &mut Ring, key: &str| ring.board(0).call("get", json!({ "key": key }));
         assert_eq!(value(&mut ring, "k007").unwrap()["value"]["n"], 7);
         assert_eq!(value(&mut ring, "bytes").unwrap()["value_base64"], "AP+A");
@@ -441,7 +445,7 @@ fn a_backup_is_saved_and_restored() {
             .board(0)
             .call("scan_items", json!({"prefix": "strong/v"}));
         assert_eq!(page.unwrap()["items"][0]["ttl_s"], 900);
-        browser.picture("backup", None);
-        browser.assert_quiet();
+        browser.capture_page("backup", None);
+        browser.assert_console_clean();
     });
 }

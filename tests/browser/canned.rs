@@ -1,5 +1,5 @@
-//! A stand-in for a board of a large ring: serves the product's page and says, over the same feed
-//! and JSON-RPC, what a test has it say.
+//! A fake board of a large ring. It serves the real page, and sends state that the test defines
+//! over the event feed and JSON-RPC.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
@@ -11,20 +11,20 @@ use roundel::base::limit;
 use roundel::service::web;
 use serde_json::{Value, json};
 
-/// What is said.
+/// The state that the fake board reports.
 #[derive(Clone)]
-pub struct Say {
+pub struct CannedState {
     node: Value,
     cluster: Value,
-    /// get_node_stats.
+    /// The result of `get_node_stats`.
     pub stats: Value,
     events: Value,
-    /// The ring changes as often as a board tells of it, in each second boards by the hundred.
+    /// Whether the ring changes at the feed's maximum rate, by about a hundred boards per second.
     pub busy: bool,
 }
 
-impl Say {
-    /// A ring of so many boards, all well; the first is this one.
+impl CannedState {
+    /// A ring of healthy boards. The first is the fake board itself.
     pub fn ring(boards: usize) -> Self {
         let nodes: Vec<Value> = (0..boards)
             .map(|number| {
@@ -44,7 +44,7 @@ impl Say {
             "operations": {"put": 0, "get": 0, "remove": 0, "failed": 0, "latency_us": []}});
         let cluster = json!({"cluster": {"name": "home", "id": "07".repeat(16), "settled": true,
             "copies": 3, "points": 128, "mode": "full", "nodes": nodes}});
-        Say {
+        CannedState {
             node,
             cluster,
             stats,
@@ -53,17 +53,17 @@ impl Say {
         }
     }
 
-    /// A board's line in get_cluster_state.
+    /// A board's entry in the result of `get_cluster_state`.
     pub fn node(&mut self, number: usize) -> &mut Value {
         &mut self.cluster["cluster"]["nodes"][number]
     }
 
-    /// What get_node_events answers.
+    /// Sets the result of `get_node_events`.
     pub fn events(&mut self, events: &[Value]) {
         self.events = json!({"events": events});
     }
 
-    /// One moment later: time goes on, and in a busy ring some boards change.
+    /// Advances time by one step and changes the state of some boards.
     fn advance(&mut self, step: u64) {
         let uptime_ms = self.stats["uptime_ms"].as_u64().expect("a number") + 50;
         self.stats["uptime_ms"] = json!(uptime_ms);
@@ -96,34 +96,34 @@ impl Say {
     }
 }
 
-/// It serves until the test ends.
-pub struct Canned {
-    at: SocketAddr,
+/// The fake board's server, which runs until the test process exits.
+pub struct CannedBoard {
+    address: SocketAddr,
 }
 
-impl Canned {
-    /// Serves on loopback.
-    pub fn serve(say: Say) -> Self {
+impl CannedBoard {
+    /// Starts the server on loopback.
+    pub fn serve(state: CannedState) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").expect("loopback is up");
         let at = listener.local_addr().expect("it is bound");
-        let say = Arc::new(Mutex::new(say));
+        let state = Arc::new(Mutex::new(state));
         thread::spawn(move || {
             for stream in listener.incoming().map_while(Result::ok) {
-                let say = say.clone();
-                // A page that is closed ends its streams.
-                thread::spawn(move || exchange(stream, &say).unwrap_or_default());
+                let state = state.clone();
+                // Closing a page breaks its streams, so errors are ignored.
+                thread::spawn(move || exchange(stream, &state).unwrap_or_default());
             }
         });
-        Canned { at }
+        CannedBoard { address: at }
     }
 
-    /// The page's address.
+    /// Returns the URL of the page.
     pub fn page(&self) -> String {
-        format!("http://{}/presentation", self.at)
+        format!("http://{}/presentation", self.address)
     }
 }
 
-fn exchange(mut stream: TcpStream, say: &Mutex<Say>) -> std::io::Result<()> {
+fn exchange(mut stream: TcpStream, state: &Mutex<CannedState>) -> std::io::Result<()> {
     let mut reader = BufReader::new(stream.try_clone()?);
     let (mut line, mut length) = (String::new(), 0);
     reader.read_line(&mut line)?;
@@ -142,7 +142,7 @@ fn exchange(mut stream: TcpStream, say: &Mutex<Say>) -> std::io::Result<()> {
     let mut body = vec![0; length];
     reader.read_exact(&mut body)?;
     let (content_type, text) = match path.as_str() {
-        "/presentation/events" => return feed(stream, say),
+        "/presentation/events" => return feed(stream, state),
         "/presentation" => ("text/html; charset=utf-8", document()),
         "/presentation/session" => {
             let session = json!({"claimed": true, "owner": true, "may": "admin", "private": true,
@@ -152,7 +152,7 @@ fn exchange(mut stream: TcpStream, say: &Mutex<Say>) -> std::io::Result<()> {
         "/rpc" => {
             let request: Value = serde_json::from_slice(&body)?;
             let method = request["method"].as_str().unwrap_or_default();
-            let result = say.lock().expect("nobody panics with it").answer(method);
+            let result = state.lock().expect("nobody panics with it").answer(method);
             let answer = json!({"jsonrpc": "2.0", "id": request["id"], "result": result});
             ("application/json", answer.to_string())
         }
@@ -171,7 +171,7 @@ fn exchange(mut stream: TcpStream, say: &Mutex<Say>) -> std::io::Result<()> {
     )
 }
 
-/// The template without a state in it.
+/// Returns the page template with its placeholders removed.
 fn document() -> String {
     let mut parts = web::template().split("{{");
     let mut page = parts.next().unwrap_or_default().to_owned();
@@ -179,24 +179,24 @@ fn document() -> String {
     page
 }
 
-fn feed(mut stream: TcpStream, say: &Mutex<Say>) -> std::io::Result<()> {
+fn feed(mut stream: TcpStream, state: &Mutex<CannedState>) -> std::io::Result<()> {
     write!(
         stream,
         "HTTP/1.1 200 OK\r\nContent-Type: text/event-stream\r\n\r\n"
     )?;
     for step in 0.. {
-        let (say, busy) = {
-            let mut say = say.lock().expect("nobody panics with it");
-            if step > 0 && say.busy {
-                say.advance(step);
+        let (state, busy) = {
+            let mut state = state.lock().expect("nobody panics with it");
+            if step > 0 && state.busy {
+                state.advance(step);
             }
-            (say.clone(), say.busy)
+            (state.clone(), state.busy)
         };
         let all = [
-            ("node", &say.node),
-            ("cluster", &say.cluster),
-            ("stats", &say.stats),
-            ("events", &say.events),
+            ("node", &state.node),
+            ("cluster", &state.cluster),
+            ("stats", &state.stats),
+            ("events", &state.events),
         ];
         for (name, value) in all {
             write!(stream, "event: {name}\ndata: {value}\n\n")?;

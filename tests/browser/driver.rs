@@ -1,5 +1,5 @@
-//! A browser: chromium behind chromedriver, spoken to over WebDriver (W3C WebDriver 2) and, for
-//! what that lacks, the DevTools protocol.
+//! Controls Chromium through chromedriver, using W3C WebDriver 2 and, where that is not enough, the
+//! DevTools protocol.
 
 use std::fs;
 use std::process::{Child, Stdio};
@@ -16,10 +16,10 @@ use tempfile::TempDir;
 use crate::process::{DEADLINE, artefacts};
 
 const PORT: u16 = 9_515;
-/// Nothing is looked up, fetched or reported; the namespace has no way out anyway.
+/// Disables DNS lookups, downloads and reporting. The namespace has no route to the outside anyway.
 const ARGUMENTS: [&str; 9] = [
     "--headless=new",
-    // It runs as root.
+    // Required because the browser runs as root.
     "--no-sandbox",
     "--disable-gpu",
     "--disable-dev-shm-usage",
@@ -37,18 +37,18 @@ pub struct Browser {
     _profile: TempDir,
 }
 
-/// A key of the keyboard, as WebDriver writes it.
+/// WebDriver's code for the Tab key.
 pub const TAB: &str = "\u{e004}";
-/// See [`TAB`].
+/// WebDriver's code for the Enter key.
 pub const ENTER: &str = "\u{e007}";
 
 impl Browser {
-    /// Starts a browser of 1,280 × 900.
+    /// Starts a browser with a 1,280 × 900 window that accepts any certificate.
     pub fn start() -> Self {
         Browser::start_with(true)
     }
 
-    /// Starts one that warns of a board's certificate, as a person's browser does.
+    /// Starts a browser that warns about a board's certificate, as a user's browser does.
     pub fn start_checking_certificates() -> Self {
         Browser::start_with(false)
     }
@@ -75,38 +75,37 @@ impl Browser {
         let directory = format!("--user-data-dir={}", browser._profile.path().display());
         let arguments: Vec<&str> = ARGUMENTS.into_iter().chain([directory.as_str()]).collect();
         let capabilities = json!({"capabilities": {"alwaysMatch": {
-            // A board's certificate is its own: whoever opens the page accepts it.
+            // A board's certificate is self-signed, so a user has to accept it too.
             "acceptInsecureCerts": accepts_any_certificate,
             "goog:loggingPrefs": {"browser": "ALL"},
             "goog:chromeOptions": {"args": arguments}}}});
         let session = request("POST", "/session", &capabilities);
         let session = session.unwrap_or_else(|error| panic!("no browser: {error}"));
         browser.session = session["sessionId"].as_str().expect("a session").to_owned();
-        browser.size(1_280, 900);
+        browser.resize(1_280, 900);
         browser
     }
 
-    /// A command of the session.
+    /// Sends a WebDriver command in this session.
     ///
     /// # Panics
-    /// When the browser refuses it.
+    /// If the browser rejects the command.
     pub fn command(&self, method: &str, path: &str, body: &Value) -> Value {
         let path = format!("/session/{}{path}", self.session);
         request(method, &path, body).unwrap_or_else(|error| panic!("{path}: {error}"))
     }
 
-    /// A command of the DevTools protocol.
+    /// Sends a DevTools protocol command.
     pub fn devtools(&self, command: &str, params: Value) -> Value {
         let body = json!({"cmd": command, "params": params});
         self.command("POST", "/goog/cdp/execute", &body)
     }
 
-    /// Opens a page.
     pub fn open(&self, url: &str) {
         self.command("POST", "/url", &json!({"url": url}));
     }
 
-    /// Runs a function's body in the page.
+    /// Runs `script` as a function body in the page.
     pub fn run(&self, script: &str) -> Value {
         self.command(
             "POST",
@@ -115,7 +114,7 @@ impl Browser {
         )
     }
 
-    /// Runs a function's body that calls its last argument when it is done.
+    /// Runs `script` as a function body that calls its last argument with the result.
     pub fn run_async(&self, script: &str) -> Value {
         self.command(
             "POST",
@@ -135,7 +134,7 @@ impl Browser {
         );
     }
 
-    /// Waits until an expression is true; answers how long that took.
+    /// Waits until a JavaScript expression is true and returns how long that took.
     pub fn wait(&self, what: &str, expression: &str) -> Duration {
         let (_, took) = until_timed(what, DEADLINE, || {
             match self.run(&format!("return Boolean({expression})")) {
@@ -149,15 +148,15 @@ impl Browser {
         took
     }
 
-    /// Waits until an element shows a text.
-    pub fn shows(&self, selector: &str, text: &str) {
+    /// Waits until an element's text contains `text`.
+    pub fn wait_for_text(&self, selector: &str, text: &str) {
         until(text, DEADLINE, || {
             let shown = self.text(selector);
             shown.contains(text).then_some(()).ok_or(shown)
         });
     }
 
-    /// The text of an element as it is shown.
+    /// Returns the rendered text of an element.
     pub fn text(&self, selector: &str) -> String {
         let script = format!("return document.querySelector({selector:?})?.innerText ?? ''");
         self.run(&script).as_str().unwrap_or_default().to_owned()
@@ -170,7 +169,7 @@ impl Browser {
         id.and_then(Value::as_str).expect("an element").to_owned()
     }
 
-    /// Clicks on an element where a person would, who scrolls it out from under the page's head.
+    /// Clicks an element, after scrolling it out from under the page's header as a user would.
     pub fn click(&self, selector: &str) {
         let scroll = format!(
             "document.querySelector({selector:?}).scrollIntoView({{block: 'center', \
@@ -181,8 +180,8 @@ impl Browser {
         self.command("POST", &path, &json!({}));
     }
 
-    /// Types into a field, in place of what it holds.
-    pub fn write(&self, selector: &str, text: &str) {
+    /// Replaces the content of a field by typing `text`.
+    pub fn fill(&self, selector: &str, text: &str) {
         let element = self.element(selector);
         self.command("POST", &format!("/element/{element}/clear"), &json!({}));
         self.command(
@@ -192,7 +191,7 @@ impl Browser {
         );
     }
 
-    /// Presses keys wherever the focus is.
+    /// Sends key presses to the focused element.
     pub fn press(&self, keys: &[&str]) {
         let strokes = keys
             .iter()
@@ -202,29 +201,29 @@ impl Browser {
         self.command("POST", "/actions", &body);
     }
 
-    /// The size of the window; narrow ones are phones.
-    pub fn size(&self, width: u32, height: u32) {
+    /// Sets the window size. A narrow window emulates a phone.
+    pub fn resize(&self, width: u32, height: u32) {
         let phone = width < 600;
         let metrics = json!({"width": width, "height": height, "mobile": phone,
             "deviceScaleFactor": if phone { 2 } else { 1 }});
         self.devtools("Emulation.setDeviceMetricsOverride", metrics);
     }
 
-    /// What the person's system prefers.
-    pub fn prefer(&self, feature: &str, value: &str) {
+    /// Emulates a CSS media feature, such as the preferred colour scheme.
+    pub fn emulate_media(&self, feature: &str, value: &str) {
         let features = json!({"features": [{"name": feature, "value": value}]});
         self.devtools("Emulation.setEmulatedMedia", features);
     }
 
-    /// Keeps a picture of what the window shows, dialogs included.
-    pub fn view(&self, name: &str) {
+    /// Saves a screenshot of the viewport, including dialogs.
+    pub fn capture_viewport(&self, name: &str) {
         let data = self.command("GET", "/screenshot", &Value::Null);
-        keep(name, &data);
+        save_screenshot(name, &data);
     }
 
-    /// Keeps a picture of the page: of all of it, or of so much from the top.
-    pub fn picture(&self, name: &str, height: Option<u64>) {
-        // What stays at the window's top would stand in the middle of the picture.
+    /// Saves a screenshot of the whole page, or of its top `height` pixels.
+    pub fn capture_page(&self, name: &str, height: Option<u64>) {
+        // Scroll to the top, or the sticky header would appear in the middle of the screenshot.
         let measure = "scrollTo({top: 0, behavior: 'instant'}); \
             return [innerWidth, document.documentElement.scrollHeight]";
         let size = self.run(measure);
@@ -232,11 +231,11 @@ impl Browser {
         let clip = json!({"x": 0, "y": 0, "width": size[0], "height": height, "scale": 1});
         let params = json!({"format": "png", "captureBeyondViewport": true, "clip": clip});
         let shot = self.devtools("Page.captureScreenshot", params);
-        keep(name, &shot["data"]);
+        save_screenshot(name, &shot["data"]);
     }
 
-    /// What the console said since the last time: errors, warnings, violations of the policy.
-    pub fn complaints(&self) -> Vec<String> {
+    /// Returns the console's errors, warnings and CSP violations since the last call.
+    pub fn console_errors(&self) -> Vec<String> {
         let lines = self.command("POST", "/se/log", &json!({"type": "browser"}));
         let lines = lines.as_array().expect("a list");
         let bad = lines.iter().filter(|line| {
@@ -249,24 +248,27 @@ impl Browser {
             .collect()
     }
 
-    /// The console said nothing that a person should not have to read.
-    pub fn assert_quiet(&self) {
-        let complaints = self.complaints();
-        assert!(complaints.is_empty(), "the console says {complaints:#?}");
+    /// Asserts that the console has logged no errors or warnings.
+    pub fn assert_console_clean(&self) {
+        let console_errors = self.console_errors();
+        assert!(
+            console_errors.is_empty(),
+            "the console says {console_errors:#?}"
+        );
     }
 }
 
 impl Drop for Browser {
     fn drop(&mut self) {
         if thread::panicking() && !self.session.is_empty() {
-            let complaints = request(
+            let console_errors = request(
                 "POST",
                 &format!("/session/{}/se/log", self.session),
                 &json!({"type": "browser"}),
             );
-            eprintln!("the console said {complaints:?}");
+            eprintln!("the console said {console_errors:?}");
         }
-        // Ends the browser; it may be gone.
+        // Closes the browser, which may have exited already.
         let _ = request(
             "DELETE",
             &format!("/session/{}", self.session),
@@ -277,15 +279,15 @@ impl Drop for Browser {
     }
 }
 
-/// Keeps a picture that came in base64.
-fn keep(name: &str, data: &Value) {
+/// Decodes a base64 screenshot and saves it.
+fn save_screenshot(name: &str, data: &Value) {
     let data = data.as_str().expect("a picture");
     let bytes = base64::engine::general_purpose::STANDARD.decode(data);
     let path = artefacts().join(format!("{name}.png"));
     fs::write(path, bytes.expect("base64")).expect("target is ours");
 }
 
-/// Asks chromedriver.
+/// Sends a request to chromedriver.
 fn request(method: &str, path: &str, body: &Value) -> Result<Value, String> {
     let body = if body.is_null() {
         String::new()
@@ -294,11 +296,14 @@ fn request(method: &str, path: &str, body: &Value) -> Result<Value, String> {
     };
     // Chromedriver keeps its connections open.
     let client = Client::new(([127, 0, 0, 1], PORT).into(), DEADLINE).without_waiting_for_close();
-    let answer = client.send_json(method, path, body.as_bytes());
-    let body = answer.map_err(|error| format!("no answer: {error}"))?.body;
-    let answer: Value = serde_json::from_str(&body).map_err(|error| format!("{error}: {body}"))?;
-    match answer["value"].get("error") {
-        Some(_) => Err(answer["value"].to_string()),
-        None => Ok(answer["value"].clone()),
+    let response = client.send_json(method, path, body.as_bytes());
+    let body = response
+        .map_err(|error| format!("no answer: {error}"))?
+        .body;
+    let response: Value =
+        serde_json::from_str(&body).map_err(|error| format!("{error}: {body}"))?;
+    match response["value"].get("error") {
+        Some(_) => Err(response["value"].to_string()),
+        None => Ok(response["value"].clone()),
     }
 }

@@ -1,25 +1,25 @@
-//! What comes from the network is text: hostile keys and values on a real board, hostile names,
-//! states and events in what a board says.
+//! Data from the network is displayed as text, never as markup: keys and values on a real board,
+//! and names, states and events from a fake one.
 
 use roundel_test_support::namespace::exclusive;
 use serde_json::json;
 
-use crate::canned::{Canned, Say};
+use crate::canned::{CannedBoard, CannedState};
 use crate::driver::Browser;
 use crate::process::Ring;
 
 const HOSTILE: &str = "<img src=x onerror=\"window.hit=1\"><script>window.hit=2</script>'&amp;";
 
-/// Nothing of it became an element or ran.
+/// Asserts that the markup created no element and ran no script.
 fn assert_harmless(browser: &Browser) {
     let found = browser.run("return document.querySelectorAll('img, body script').length");
     assert_eq!(found, 0);
     assert_eq!(browser.run("return window.hit ?? null"), json!(null));
-    browser.assert_quiet();
+    browser.assert_console_clean();
 }
 
 #[test]
-fn hostile_keys_and_values_are_shown_as_text() {
+fn markup_in_keys_and_values_is_shown_as_text() {
     exclusive(|| {
         let mut ring = Ring::of(&["calm-heron"]);
         let item = json!({"key": HOSTILE, "value": HOSTILE});
@@ -41,7 +41,7 @@ fn hostile_keys_and_values_are_shown_as_text() {
         assert_eq!(browser.text("#confirm-keys"), HOSTILE);
         browser.click("#confirm-cancel");
         browser.click("#editor-cancel");
-        browser.write("#lookup-key", HOSTILE);
+        browser.fill("#lookup-key", HOSTILE);
         browser.click("#lookup button");
         browser.wait("an owner", "document.querySelector('.board.owner')");
         assert!(browser.text("#lookup-answer").contains("<img src=x"));
@@ -50,21 +50,21 @@ fn hostile_keys_and_values_are_shown_as_text() {
 }
 
 #[test]
-fn names_states_and_events_that_nobody_foresaw_are_shown_as_text() {
+fn unexpected_names_states_and_events_are_shown_as_text() {
     exclusive(|| {
-        let mut say = Say::ring(5);
-        say.node(1)["name"] = json!(HOSTILE);
-        say.node(1)["addr"] = json!("javascript:window.hit=3//");
-        say.node(2)["standing"] = json!("diskless");
-        say.node(3)["state"] = json!(HOSTILE);
-        say.stats["store"] = json!("<b>melted</b>");
-        say.stats["problems"] = json!([HOSTILE]);
-        let node = say.node(1)["hash"].clone();
-        say.events(&[
+        let mut state = CannedState::ring(5);
+        state.node(1)["name"] = json!(HOSTILE);
+        state.node(1)["addr"] = json!("javascript:window.hit=3//");
+        state.node(2)["standing"] = json!("diskless");
+        state.node(3)["state"] = json!(HOSTILE);
+        state.stats["store"] = json!("<b>melted</b>");
+        state.stats["problems"] = json!([HOSTILE]);
+        let node = state.node(1)["hash"].clone();
+        state.events(&[
             json!({"number": 1, "uptime_ms": 5, "time_ms": null, "event": "eclipse",
             "node": node, "text": HOSTILE}),
         ]);
-        let canned = Canned::serve(say);
+        let canned = CannedBoard::serve(state);
         let browser = Browser::start();
         browser.open(&canned.page());
         browser.wait(
@@ -88,7 +88,7 @@ fn names_states_and_events_that_nobody_foresaw_are_shown_as_text() {
         let links = "return [...document.querySelectorAll('#boards-rows a')]\
             .every((link) => link.protocol === 'http:')";
         assert_eq!(browser.run(links), true);
-        browser.picture("hostile", None);
+        browser.capture_page("hostile", None);
         assert_harmless(&browser);
     });
 }

@@ -1,12 +1,14 @@
-//! A ring of two hundred boards stays smooth: frames are counted while everything changes.
+//! The page stays smooth with two hundred boards: frame times are measured while the ring keeps
+//! changing.
 
 use roundel_test_support::namespace::exclusive;
 use serde_json::Value;
 
-use crate::canned::{Canned, Say};
+use crate::canned::{CannedBoard, CannedState};
 use crate::driver::Browser;
 
-/// Frames for three seconds: the median, the 95th percentile and the longest, milliseconds.
+/// Records frame times for three seconds. Returns the median, 95th percentile and maximum in
+/// milliseconds, and the number of frames.
 const FRAMES: &str = "
     const done = arguments[0];
     const frames = [];
@@ -21,16 +23,16 @@ const FRAMES: &str = "
       done([at(0.5), at(0.95), frames.at(-1), frames.length]);
     })";
 
-/// What a browser without a graphics card takes of a frame on a busy machine; thirty frames a
-/// second look smooth.
+/// Limit for the median frame time without a GPU on a busy machine. Thirty frames per second look
+/// smooth.
 const MEDIAN_MS_MAX: f64 = 34.0;
 
 #[test]
-fn two_hundred_boards_that_keep_changing_are_smooth() {
+fn page_stays_smooth_with_200_changing_boards() {
     exclusive(|| {
-        let mut say = Say::ring(200);
-        say.busy = true;
-        let canned = Canned::serve(say);
+        let mut state = CannedState::ring(200);
+        state.busy = true;
+        let canned = CannedBoard::serve(state);
         let browser = Browser::start();
         browser.open(&canned.page());
         browser.wait(
@@ -63,11 +65,11 @@ fn two_hundred_boards_that_keep_changing_are_smooth() {
                 .as_u64()
                 .is_some_and(|labels| labels < 30)
         );
-        browser.picture("large", None);
+        browser.capture_page("large", None);
         assert_eq!(
             browser.run("return document.documentElement.scrollWidth"),
             Value::from(1_280)
         );
-        browser.assert_quiet();
+        browser.assert_console_clean();
     });
 }

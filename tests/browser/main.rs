@@ -1,22 +1,22 @@
-//! The page of a board in a real browser: chromium, headless, driven over WebDriver.
+//! Tests of a board's web page in headless Chromium, driven over WebDriver.
 //!
-//! Boards, driver and browser live in a network namespace with `lo` alone, so that nothing can
-//! reach outward, and one test runs at a time: what a page takes is measured. Screenshots are kept
-//! below `target/browser`. Needs root, iproute2, chromium and chromium-driver, and fails loudly
-//! without.
+//! Boards, driver and browser run in a network namespace with only `lo`, so nothing can reach the
+//! outside. Tests run one at a time because some measure timing. Screenshots are saved in
+//! `target/browser`. Needs root, iproute2, chromium and chromium-driver, and fails if any is
+//! missing.
 
 mod bucket;
 mod canned;
 mod driver;
+mod first_hour;
 mod hostile;
-mod hour;
 mod large;
+mod layout;
 mod message;
 mod owner;
 mod process;
 mod ring;
 mod script;
-mod shape;
 mod update;
 mod voter;
 mod warning;

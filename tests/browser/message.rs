@@ -1,4 +1,4 @@
-//! The message log on the page: lines come by themselves, and stay text.
+//! The message log on the page: new lines appear without a reload and are displayed as text.
 
 use roundel_test_support::namespace::exclusive;
 use serde_json::json;
@@ -7,7 +7,7 @@ use crate::driver::Browser;
 use crate::process::Ring;
 
 #[test]
-fn the_page_shows_the_message_log_of_a_board_that_keeps_one() {
+fn page_shows_message_log_when_enabled() {
     exclusive(|| {
         let ring = Ring::tolerant("calm-heron", "relay.on = true\n");
         let board = &ring.boards()[0];
@@ -25,13 +25,13 @@ fn the_page_shows_the_message_log_of_a_board_that_keeps_one() {
         browser.wait("markup as text", &format!("{list}.includes('<img src=x')"));
         let first = browser.text("#messages li:first-child");
         assert!(first.contains("<img"), "the newest is first: {first}");
-        browser.picture("messages", None);
-        browser.assert_quiet();
+        browser.capture_page("messages", None);
+        browser.assert_console_clean();
     });
 }
 
 #[test]
-fn the_page_of_any_other_board_has_no_messages() {
+fn page_hides_message_log_when_disabled() {
     exclusive(|| {
         let ring = Ring::of(&["calm-heron"]);
         let browser = Browser::start();

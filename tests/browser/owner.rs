@@ -1,5 +1,5 @@
-//! The owner: a stranger on the LAN reads, the console's code claims the page over https, and the
-//! password lets its owner in and nobody else.
+//! Ownership on the page: an unauthenticated client on the LAN can only read, the code from the
+//! console claims the board over HTTPS, and only the password logs the owner in.
 
 use std::process::Command;
 
@@ -12,18 +12,19 @@ use crate::process::{DEADLINE, Ring};
 
 const KEY: [u8; 32] = [7; 32];
 const PASSWORD: &str = "correct horse";
-const WRITES: &str = "!document.getElementById('browse-new').hidden";
-const DOOR: &str = "document.getElementById('door').open";
-const FAULT: &str = "!document.getElementById('door-fault').hidden";
+const CAN_WRITE: &str = "!document.getElementById('browse-new').hidden";
+const LOGIN_OPEN: &str = "document.getElementById('door').open";
+const LOGIN_ERROR: &str = "!document.getElementById('door-fault').hidden";
 
-/// A board at 10.0.0.1, which is reached from 10.0.0.2, as from another machine of the LAN.
-pub fn lan() {
+/// Sets up 10.0.0.1 for a board. Connections to it come from 10.0.0.2, like those from another
+/// machine on the LAN.
+pub fn set_up_lan() {
     for line in [
         "link add lan0 type veth peer name lan1",
         "address add 10.0.0.1/24 dev lan0",
         "address add 10.0.0.2/24 dev lan0",
-        // No address that comes two seconds later, at either end: the browser takes that for
-        // another network, and breaks off what it loads.
+        // Disable IPv6 link-local addresses at both ends. They appear two seconds later, and the
+        // browser would take that for a network change and abort its requests.
         "link set lan0 addrgenmode none",
         "link set lan1 addrgenmode none",
         "link set lan0 up",
@@ -37,12 +38,12 @@ pub fn lan() {
     }
 }
 
-fn reader(word: &str) -> String {
-    format!("document.getElementById('reader-word').textContent === {word:?}")
+fn has_role(role: &str) -> String {
+    format!("document.getElementById('reader-word').textContent === {role:?}")
 }
 
-/// The code that a board logs once it is ready, which is later than it is a member.
-fn code_of(ring: &mut Ring) -> String {
+/// Waits for the claim code. A board logs it once it is ready, which is after it becomes a member.
+fn claim_code(ring: &mut Ring) -> String {
     let code = until("a code is logged", DEADLINE, || {
         let log = ring.board(0).log();
         let plain = log.replace("\u{1b}[3mcode\u{1b}[0m\u{1b}[2m=\u{1b}[0m", "code=");
@@ -54,7 +55,7 @@ fn code_of(ring: &mut Ring) -> String {
     code
 }
 
-/// What a put of the page's own script is answered with.
+/// Sends a put from a script in the page and returns the response.
 fn put(browser: &Browser) -> Value {
     let answer = browser.run_async(
         "const done = arguments[0]; fetch('/rpc', {method: 'POST', \
@@ -67,37 +68,40 @@ fn put(browser: &Browser) -> Value {
 
 fn claim(browser: &Browser, ring: &mut Ring) {
     browser.click("#reader-act");
-    browser.wait("the door", DOOR);
-    browser.write("#door-code", "0000-0000");
-    browser.write("#door-new", PASSWORD);
-    browser.write("#door-again", "correct hose");
+    browser.wait("the door", LOGIN_OPEN);
+    browser.fill("#door-code", "0000-0000");
+    browser.fill("#door-new", PASSWORD);
+    browser.fill("#door-again", "correct hose");
     browser.click("#door-go");
     assert!(
         browser
             .text("#door-fault")
             .contains("two new passwords differ")
     );
-    browser.write("#door-again", PASSWORD);
+    browser.fill("#door-again", PASSWORD);
     browser.click("#door-go");
     let wrong = "document.getElementById('door-fault').innerText.includes('code is wrong')";
     browser.wait("a wrong code", wrong);
-    browser.view("claim");
-    browser.write("#door-code", &code_of(ring).to_lowercase());
+    browser.capture_viewport("claim");
+    browser.fill("#door-code", &claim_code(ring).to_lowercase());
     browser.click("#door-go");
-    browser.wait("the owner", &format!("!{DOOR} && {}", reader("owner")));
+    browser.wait(
+        "the owner",
+        &format!("!{LOGIN_OPEN} && {}", has_role("owner")),
+    );
 }
 
 #[test]
-fn a_stranger_reads_and_the_owner_claims_logs_out_and_in_over_https() {
+fn visitor_is_read_only_and_owner_claims_and_logs_in_over_https() {
     exclusive(|| {
-        lan();
-        let mut ring = Ring::reached_by("lan0", "attic", Some(KEY));
+        set_up_lan();
+        let mut ring = Ring::on_interface("lan0", "attic", Some(KEY));
         let browser = Browser::start();
         browser.open("http://10.0.0.1:38400/presentation");
-        browser.wait("a stranger", &reader("read only"));
-        assert_eq!(browser.run(&format!("return {WRITES}")), false);
+        browser.wait("a stranger", &has_role("read only"));
+        assert_eq!(browser.run(&format!("return {CAN_WRITE}")), false);
         assert_eq!(put(&browser)["error"]["code"], -32002);
-        browser.picture("stranger", Some(700));
+        browser.capture_page("stranger", Some(700));
         let act = "return document.getElementById('reader-act').checkVisibility()";
         assert_eq!(
             browser.run(act),
@@ -107,11 +111,11 @@ fn a_stranger_reads_and_the_owner_claims_logs_out_and_in_over_https() {
         browser.click("#reader-https");
         browser.click("#sure-go");
         browser.wait("https", "location.protocol === 'https:'");
-        browser.wait("it is claimed here", &reader("read only"));
+        browser.wait("it is claimed here", &has_role("read only"));
         assert_eq!(browser.run(act), true);
 
         claim(&browser, &mut ring);
-        browser.wait("what the owner may", WRITES);
+        browser.wait("what the owner may", CAN_WRITE);
         assert!(put(&browser)["result"].is_object());
         assert_eq!(
             browser.run("return document.cookie"),
@@ -119,82 +123,85 @@ fn a_stranger_reads_and_the_owner_claims_logs_out_and_in_over_https() {
             "no script reads it"
         );
         browser.command("POST", "/refresh", &json!({}));
-        browser.wait("the owner, still", &reader("owner"));
-        browser.wait("what the owner may", WRITES);
-        browser.picture("owner", Some(700));
+        browser.wait("the owner, still", &has_role("owner"));
+        browser.wait("what the owner may", CAN_WRITE);
+        browser.capture_page("owner", Some(700));
 
         browser.click("#reader-act");
-        browser.wait("the account", DOOR);
-        browser.view("account");
+        browser.wait("the account", LOGIN_OPEN);
+        browser.capture_viewport("account");
         browser.click("#door-other");
-        browser.wait("logged out", &reader("read only"));
-        assert_eq!(browser.run(&format!("return {WRITES}")), false);
+        browser.wait("logged out", &has_role("read only"));
+        assert_eq!(browser.run(&format!("return {CAN_WRITE}")), false);
         assert_eq!(put(&browser)["error"]["code"], -32002);
 
         browser.click("#reader-act");
-        browser.wait("the door", DOOR);
-        browser.write("#door-password", "battery staple");
+        browser.wait("the door", LOGIN_OPEN);
+        browser.fill("#door-password", "battery staple");
         browser.click("#door-go");
-        browser.wait("a fault", FAULT);
+        browser.wait("a fault", LOGIN_ERROR);
         let fault = browser.text("#door-fault");
         assert!(
             fault.contains("The password is wrong; try again"),
             "{fault}"
         );
-        browser.view("login");
-        browser.write("#door-password", PASSWORD);
+        browser.capture_viewport("login");
+        browser.fill("#door-password", PASSWORD);
         browser.click("#door-go");
-        browser.wait("the owner", &format!("!{DOOR} && {}", reader("owner")));
-        browser.size(360, 740);
-        browser.picture("owner-phone", Some(740));
-        // Refusals are HTTP statuses as well, which the console notes.
-        let complaints = browser.complaints();
+        browser.wait(
+            "the owner",
+            &format!("!{LOGIN_OPEN} && {}", has_role("owner")),
+        );
+        browser.resize(360, 740);
+        browser.capture_page("owner-phone", Some(740));
+        // Rejected requests also have HTTP status 401, which the console logs.
+        let console_errors = browser.console_errors();
         assert!(
-            complaints.iter().all(|it| it.contains("401")),
-            "{complaints:?}"
+            console_errors.iter().all(|it| it.contains("401")),
+            "{console_errors:?}"
         );
     });
 }
 
 #[test]
-fn the_owner_makes_the_ring_private_and_others_see_only_the_login() {
+fn private_ring_shows_only_login_to_visitors() {
     exclusive(|| {
-        lan();
-        let mut ring = Ring::reached_by("lan0", "attic", Some(KEY));
+        set_up_lan();
+        let mut ring = Ring::on_interface("lan0", "attic", Some(KEY));
         let browser = Browser::start();
         browser.open("https://10.0.0.1:38400/presentation");
-        browser.wait("a visitor", &reader("read only"));
+        browser.wait("a visitor", &has_role("read only"));
         claim(&browser, &mut ring);
         browser.click("#private-switch");
-        browser.view("private-question");
+        browser.capture_viewport("private-question");
         browser.click("#sure-go");
-        browser.shows("#private-state", "yes");
+        browser.wait_for_text("#private-state", "yes");
         assert!(put(&browser)["result"].is_object());
-        browser.picture("private", Some(700));
+        browser.capture_page("private", Some(700));
 
         browser.click("#reader-act");
-        browser.wait("the account", DOOR);
+        browser.wait("the account", LOGIN_OPEN);
         browser.click("#door-other");
         let locked = "document.getElementById('locked')?.checkVisibility() && \
                       document.getElementById('reader-act').checkVisibility()";
         browser.wait("the login page", locked);
         assert!(!browser.text("body").contains("lamp"));
-        browser.picture("private-locked", Some(400));
+        browser.capture_page("private-locked", Some(400));
         browser.click("#reader-act");
-        browser.wait("the login", DOOR);
-        browser.write("#door-password", PASSWORD);
+        browser.wait("the login", LOGIN_OPEN);
+        browser.fill("#door-password", PASSWORD);
         browser.click("#door-go");
         let lamp = "document.getElementById('items')?.innerText.includes('lamp')";
         browser.wait("the items", lamp);
         browser.click("#private-switch");
         browser.click("#sure-go");
-        browser.shows("#private-state", "anybody can read");
+        browser.wait_for_text("#private-state", "anybody can read");
     });
 }
 
-/// Claims a board from its own machine, as the page does.
-fn claim_here(ring: &mut Ring) {
-    let body = json!({"code": code_of(ring), "password": PASSWORD}).to_string();
+/// Claims a board over loopback, with the request that the page sends.
+fn claim_locally(ring: &mut Ring) {
+    let body = json!({"code": claim_code(ring), "password": PASSWORD}).to_string();
     let client = ring.board(0).client();
     let answer = client.send_json("POST", "/presentation/claim", body.as_bytes());
     let answer = answer.expect("an answer");
@@ -202,26 +209,29 @@ fn claim_here(ring: &mut Ring) {
 }
 
 #[test]
-fn the_owner_of_one_board_is_that_of_all_and_confirms_the_ring() {
+fn owner_logs_in_on_any_board_and_confirms_ring() {
     exclusive(|| {
         let mut ring = Ring::of(&["attic", "cellar", "kitchen"]);
-        claim_here(&mut ring);
+        claim_locally(&mut ring);
         let browser = Browser::start();
         browser.open(&ring.board(1).page());
         let known = "document.getElementById('reader-act').innerText === 'Log in'";
         browser.wait("the owner is known here", known);
         browser.click("#reader-act");
-        browser.wait("the door", DOOR);
-        browser.write("#door-password", PASSWORD);
+        browser.wait("the door", LOGIN_OPEN);
+        browser.fill("#door-password", PASSWORD);
         browser.click("#door-go");
-        browser.wait("the owner", &format!("!{DOOR} && {}", reader("owner")));
-        let told = "document.getElementById('banner').innerText";
+        browser.wait(
+            "the owner",
+            &format!("!{LOGIN_OPEN} && {}", has_role("owner")),
+        );
+        let banner = "document.getElementById('banner').innerText";
         let digits = r"/Fingerprint \d{3} \d{3}, 3 boards: compare on every board/";
-        browser.wait("the fingerprint", &format!("{digits}.test({told})"));
-        browser.picture("confirm-banner", Some(600));
+        browser.wait("the fingerprint", &format!("{digits}.test({banner})"));
+        browser.capture_page("confirm-banner", Some(600));
         browser.click("#banner button");
         browser.wait("the question", "document.getElementById('sure').open");
-        browser.view("confirm-ring");
+        browser.capture_viewport("confirm-ring");
         browser.click("#sure-go");
         browser.wait("no banner", "document.getElementById('banner').hidden");
         for index in 0..3 {
@@ -233,28 +243,28 @@ fn the_owner_of_one_board_is_that_of_all_and_confirms_the_ring() {
                 }
             });
         }
-        browser.assert_quiet();
+        browser.assert_console_clean();
     });
 }
 
 /// A claimed board with a cluster key, and a second board that requests to join it.
 fn claimed_ring_with_newcomer() -> Ring {
-    let mut ring = Ring::reached_by("lo", "attic", Some(KEY));
-    claim_here(&mut ring);
+    let mut ring = Ring::on_interface("lo", "attic", Some(KEY));
+    claim_locally(&mut ring);
     ring.add("newcomer");
     ring
 }
 
 #[test]
-fn a_board_that_asks_is_let_in_from_the_page() {
+fn join_request_is_accepted_from_page() {
     exclusive(|| {
         let mut ring = claimed_ring_with_newcomer();
         let browser = Browser::start();
         browser.open(&ring.board(0).page());
-        let asks = "document.getElementById('banner').innerText.includes('newcomer asks')";
-        browser.wait("it asks", asks);
+        let has_request = "document.getElementById('banner').innerText.includes('newcomer asks')";
+        browser.wait("it asks", has_request);
         assert_eq!(ring.board(0).nodes().expect("it answers").len(), 1);
-        browser.picture("asks", Some(600));
+        browser.capture_page("asks", Some(600));
         browser.click("#banner button");
         browser.wait("the question", "document.getElementById('sure').open");
         browser.click("#sure-go");
@@ -262,62 +272,62 @@ fn a_board_that_asks_is_let_in_from_the_page() {
         browser.wait("it is in", shown);
         browser.wait("nobody asks", "document.getElementById('banner').hidden");
         ring.settle(2);
-        browser.assert_quiet();
+        browser.assert_console_clean();
     });
 }
 
 #[test]
-fn a_board_that_asks_is_refused_from_the_page() {
+fn join_request_is_refused_from_page() {
     exclusive(|| {
         let mut ring = claimed_ring_with_newcomer();
         let browser = Browser::start();
         browser.open(&ring.board(0).page());
-        let asks = "document.getElementById('banner').innerText.includes('newcomer asks')";
-        browser.wait("it asks", asks);
+        let has_request = "document.getElementById('banner').innerText.includes('newcomer asks')";
+        browser.wait("it asks", has_request);
         browser.click("#banner button:nth-of-type(2)");
         let refuse = "document.getElementById('sure-go').innerText === 'Refuse'";
         browser.wait("the question", refuse);
         browser.click("#sure-go");
-        browser.wait("nobody asks", &format!("!{asks}"));
-        // It is not named again, whoever looks.
+        browser.wait("nobody asks", &format!("!{has_request}"));
+        // The refused board stays hidden after a reload.
         browser.open(&ring.board(0).page());
-        browser.wait("who may write", WRITES);
-        assert_eq!(browser.run(&format!("return {asks}")), false);
+        browser.wait("who may write", CAN_WRITE);
+        assert_eq!(browser.run(&format!("return {has_request}")), false);
         assert_eq!(ring.board(0).nodes().expect("it answers").len(), 1);
-        browser.assert_quiet();
+        browser.assert_console_clean();
     });
 }
 
 #[test]
-fn a_code_that_the_page_makes_lets_the_board_in_that_it_is_entered_on() {
+fn join_code_from_page_admits_board() {
     exclusive(|| {
         let mut ring = claimed_ring_with_newcomer();
         let browser = Browser::start();
         browser.open(&ring.board(0).page());
-        let told = "document.getElementById('banner').innerText";
+        let banner = "document.getElementById('banner').innerText";
         browser.wait(
             "the offer",
-            &format!("{told}.includes('Or let one in by a code')"),
+            &format!("{banner}.includes('Or let one in by a code')"),
         );
         browser.click("#banner div:nth-child(2) button");
         browser.wait("the question", "document.getElementById('sure').open");
         browser.click("#sure-go");
-        let shown = format!("/Join code \\d{{4}}-\\d{{4}}: on the new board/.test({told})");
+        let shown = format!("/Join code \\d{{4}}-\\d{{4}}: on the new board/.test({banner})");
         browser.wait("the code", &shown);
-        browser.picture("join-code", Some(600));
-        let code = browser.run(&format!("return {told}.match(/\\d{{4}}-\\d{{4}}/)[0]"));
+        browser.capture_page("join-code", Some(600));
+        let code = browser.run(&format!("return {banner}.match(/\\d{{4}}-\\d{{4}}/)[0]"));
         let entered = ring.board(1).call("enter_join_code", json!({"code": code}));
         assert_eq!(entered.expect("it is in")["access"], "keyed");
         let shown = "document.querySelectorAll('#ring-picture .board').length === 2";
         browser.wait("it is in", shown);
         browser.wait("nobody asks", "document.getElementById('banner').hidden");
         ring.settle(2);
-        browser.assert_quiet();
+        browser.assert_console_clean();
     });
 }
 
 #[test]
-fn a_ring_that_trusts_its_lan_says_so() {
+fn unconfirmed_ring_shows_banner() {
     exclusive(|| {
         let mut ring = Ring::of(&["attic"]);
         let browser = Browser::start();
@@ -327,20 +337,20 @@ fn a_ring_that_trusts_its_lan_says_so() {
             "the banner",
             &format!("{banner}.includes('trusts everyone on this LAN until you confirm it')"),
         );
-        browser.wait("it is on the board itself", &reader("may write"));
-        browser.picture("provisional", Some(600));
-        browser.assert_quiet();
+        browser.wait("it is on the board itself", &has_role("may write"));
+        browser.capture_page("provisional", Some(600));
+        browser.assert_console_clean();
     });
 }
 
 #[test]
-fn an_open_ring_says_so_in_red_with_and_without_scripts() {
+fn open_ring_shows_red_banner_with_and_without_scripts() {
     exclusive(|| {
         let mut ring = Ring::open("attic");
-        let said = "This ring is open: whoever reaches it may change everything in it.";
+        let message = "This ring is open: whoever reaches it may change everything in it.";
         let answer = ring.board(0).client().get("/presentation");
         let document = answer.expect("it answers").body;
-        let row = format!("<div data-tone=\"bad\"><p>{said}</p></div>");
+        let row = format!("<div data-tone=\"bad\"><p>{message}</p></div>");
         assert!(document.contains(&row), "the document says so: {document}");
         let browser = Browser::start();
         browser.open(&ring.board(0).page());
@@ -351,7 +361,7 @@ fn an_open_ring_says_so_in_red_with_and_without_scripts() {
         );
         browser.wait(
             "what it is",
-            &format!("{banner}.innerText.includes({said:?})"),
+            &format!("{banner}.innerText.includes({message:?})"),
         );
         let red = "const row = document.querySelector('#banner > div'); \
             const [r, g, b] = getComputedStyle(row).color.match(/\\d+/g).map(Number); \
@@ -362,35 +372,35 @@ fn an_open_ring_says_so_in_red_with_and_without_scripts() {
             json!(true),
             "it is red, and cannot be confirmed away"
         );
-        browser.picture("open", Some(600));
-        browser.assert_quiet();
+        browser.capture_page("open", Some(600));
+        browser.assert_console_clean();
     });
 }
 
 #[test]
-fn what_was_wrong_at_the_start_is_a_banner_with_and_without_scripts() {
+fn startup_problem_shows_banner_with_and_without_scripts() {
     exclusive(|| {
         let mut ring = Ring::tolerant("attic", "\nport = \"<b>\"\n");
-        let said = "config.toml, line 2: port = \"<b>\" is not possible";
+        let message = "config.toml, line 2: port = \"<b>\" is not possible";
         let answer = ring.board(0).client().get("/presentation");
         let document = answer.expect("it answers").body;
-        let spelt = said.replace('<', "&lt;").replace('>', "&gt;");
-        let spelt = spelt.replace('"', "&quot;");
+        let escaped = message.replace('<', "&lt;").replace('>', "&gt;");
+        let escaped = escaped.replace('"', "&quot;");
         assert!(
-            document.contains(&spelt),
+            document.contains(&escaped),
             "the document says so: {document}"
         );
         let browser = Browser::start();
         browser.open(&ring.board(0).page());
-        browser.wait("it is on the board itself", &reader("may write"));
+        browser.wait("it is on the board itself", &has_role("may write"));
         let row = "document.querySelector('#problems > div[data-tone=bad]')";
         browser.wait(
             "the banner",
-            &format!("{row}.checkVisibility() && {row}.innerText.includes({said:?})"),
+            &format!("{row}.checkVisibility() && {row}.innerText.includes({message:?})"),
         );
         let listed = "document.getElementById('health-wrong').innerText";
-        browser.wait("it is wrong", &format!("{listed}.includes({said:?})"));
-        browser.picture("problems", Some(600));
-        browser.assert_quiet();
+        browser.wait("it is wrong", &format!("{listed}.includes({message:?})"));
+        browser.capture_page("problems", Some(600));
+        browser.assert_console_clean();
     });
 }

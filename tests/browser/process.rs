@@ -1,4 +1,4 @@
-//! Boards of a test: processes on `lo` with a data directory each, and calls to them.
+//! Board processes for the browser tests, each with its own data directory, and calls to them.
 
 use std::fs;
 use std::net::SocketAddr;
@@ -15,11 +15,11 @@ use tempfile::TempDir;
 
 use crate::ROUNDEL;
 
-/// Everything here is done within this, even on a busy machine.
+/// Timeout for every wait, long enough for a busy machine.
 pub const DEADLINE: Duration = Duration::from_secs(20);
 const FIRST_PORT: u16 = 38_400;
 
-/// A board.
+/// A board process and its settings.
 pub struct Board {
     /// The process, unless it was killed.
     daemon: Option<Daemon>,
@@ -28,18 +28,19 @@ pub struct Board {
     directory: PathBuf,
     discovery: bool,
     interface: &'static str,
-    /// Its configuration says `open = true`.
+    /// Whether the configuration has `open = true`.
     open: bool,
-    /// What is wrong with its configuration, which it tolerates.
-    wrong: Option<&'static str>,
-    /// The code that is written on its card, if it runs from one.
-    card: Option<&'static str>,
-    /// What its image lays over the root, if it runs from one.
+    /// Possibly invalid lines at the start of the configuration. If set, the board runs with
+    /// `--tolerant`.
+    extra_config: Option<&'static str>,
+    /// The owner code on the board's SD card, if it simulates one.
+    owner_code: Option<&'static str>,
+    /// A directory to overlay on the root, if the board simulates running from an image.
     layer: Option<PathBuf>,
 }
 
-/// Runs a program where the files of a folder lie over the root. It keeps what it writes below its
-/// own folder, as on a data partition.
+/// Runs a program with a directory overlaid on the root. Writes below the board's own directory
+/// persist, as on a data partition.
 const OVERLAY: &str = r#"
 layer=$1 own=$2 over=$2/over; shift 2
 mkdir -p "$over"
@@ -55,14 +56,14 @@ mount --rbind /proc "$over/root/proc"
 exec chroot "$over/root" "$@"
 "#;
 
-/// Some boards of one cluster.
+/// The boards of one test, with a common cluster name.
 pub struct Ring {
     boards: Vec<Board>,
     directory: TempDir,
 }
 
 impl Ring {
-    /// Boards of these names, all members of one ring.
+    /// Starts boards with these names and waits until they form one ring.
     pub fn of(names: &[&str]) -> Ring {
         let directory = tempfile::tempdir().expect("there is room for data");
         let mut ring = Ring {
@@ -76,9 +77,9 @@ impl Ring {
         ring
     }
 
-    /// One board on that interface, a member of a ring of its own. With a key strangers may only
+    /// Starts a single board on `interface`. With a cluster key, unauthenticated clients may only
     /// read.
-    pub fn reached_by(interface: &'static str, name: &str, key: Option<[u8; 32]>) -> Ring {
+    pub fn on_interface(interface: &'static str, name: &str, key: Option<[u8; 32]>) -> Ring {
         let directory = tempfile::tempdir().expect("there is room for data");
         if let Some(key) = key {
             let data = directory.path().join("0/data");
@@ -98,18 +99,18 @@ impl Ring {
         ring
     }
 
-    /// Boards that run from cards with this code, on that interface.
-    pub fn of_cards(interface: &'static str, names: &[&str], code: &'static str) -> Ring {
+    /// Starts boards on `interface` that have this owner code on their SD cards.
+    pub fn with_owner_code(interface: &'static str, names: &[&str], code: &'static str) -> Ring {
         let mut ring = Ring::of(&[]);
         for name in names {
-            ring.add_card(interface, name, code);
+            ring.add_with_owner_code(interface, name, code);
         }
         ring.settle(names.len());
         ring
     }
 
-    /// One board that runs from an image, whose files lie in that folder.
-    pub fn of_image(name: &str, layer: &Path) -> Ring {
+    /// Starts a single board that runs from the image files in `layer`.
+    pub fn from_image(name: &str, layer: &Path) -> Ring {
         let mut ring = Ring::of(&[]);
         let mut board = ring.board_named(name, true);
         board.layer = Some(layer.to_owned());
@@ -119,16 +120,16 @@ impl Ring {
         ring
     }
 
-    /// Starts one more of them, and does not wait for it.
-    pub fn add_card(&mut self, interface: &'static str, name: &str, code: &'static str) {
+    /// Starts another board with an owner code, without waiting for it.
+    pub fn add_with_owner_code(&mut self, interface: &'static str, name: &str, code: &'static str) {
         let mut board = self.board_named(name, true);
         board.interface = interface;
-        board.card = Some(code);
+        board.owner_code = Some(code);
         board.start();
         self.boards.push(board);
     }
 
-    /// One board that is open to everyone.
+    /// Starts a single board with `open = true`.
     pub fn open(name: &str) -> Ring {
         let mut ring = Ring::of(&[]);
         let mut board = ring.board_named(name, true);
@@ -139,23 +140,24 @@ impl Ring {
         ring
     }
 
-    /// One board whose configuration begins with this, which may be wrong.
-    pub fn tolerant(name: &str, wrong: &'static str) -> Ring {
+    /// Starts a single board with `--tolerant`, whose configuration begins with these possibly
+    /// invalid lines.
+    pub fn tolerant(name: &str, extra_config: &'static str) -> Ring {
         let mut ring = Ring::of(&[]);
         let mut board = ring.board_named(name, true);
-        board.wrong = Some(wrong);
+        board.extra_config = Some(extra_config);
         board.start();
         ring.boards.push(board);
         ring.settle(1);
         ring
     }
 
-    /// Starts one more board, and does not wait for it.
+    /// Starts another board, without waiting for it.
     pub fn add(&mut self, name: &str) {
         self.start_board(name, true);
     }
 
-    /// Starts one more board that neither looks for others nor is found by them.
+    /// Starts another board with discovery disabled.
     pub fn add_alone(&mut self, name: &str) {
         self.start_board(name, false);
     }
@@ -176,13 +178,13 @@ impl Ring {
             discovery,
             interface: "lo",
             open: false,
-            wrong: None,
-            card: None,
+            extra_config: None,
+            owner_code: None,
             layer: None,
         }
     }
 
-    /// Waits until so many boards are members and all of them say so.
+    /// Waits until every running board reports `boards` live members.
     pub fn settle(&self, boards: usize) {
         for board in self.boards.iter().filter(|board| board.daemon.is_some()) {
             until(
@@ -190,9 +192,9 @@ impl Ring {
                 DEADLINE,
                 || {
                     let nodes = board.nodes().ok_or("it does not answer")?;
-                    let well =
+                    let is_healthy =
                         |node: &&Value| node["standing"] == "member" && node["alive"] == true;
-                    match nodes.iter().filter(well).count() == boards {
+                    match nodes.iter().filter(is_healthy).count() == boards {
                         true => Ok(()),
                         false => Err(format!("{nodes:?}")),
                     }
@@ -201,42 +203,39 @@ impl Ring {
         }
     }
 
-    /// All of them.
     pub fn boards(&self) -> &[Board] {
         &self.boards
     }
 
-    /// A board by its number.
     pub fn board(&mut self, number: usize) -> &mut Board {
         &mut self.boards[number]
     }
 }
 
 impl Board {
-    /// Starts the process.
     pub fn start(&mut self) {
         fs::create_dir_all(&self.directory).expect("the directory is ours");
         let config = format!(
             "{2}open = {1}\n[ssdp]\nlisten = {0}\nsearch = {0}\nadvertise = {0}\n",
             self.discovery,
             self.open,
-            self.wrong.unwrap_or_default()
+            self.extra_config.unwrap_or_default()
         );
         let path = self.directory.join("config.toml");
         fs::write(&path, config).expect("the directory is ours");
-        let card = self.card.map(|code| {
+        let card = self.owner_code.map(|code| {
             let card = self.directory.join("owner-code.txt");
             fs::write(&card, code).expect("the directory is ours");
             card
         });
-        let mut launch = Launch::new(ROUNDEL, self.data())
+        let mut launch = Launch::new(ROUNDEL, self.data_dir())
             .cluster("home")
             .name(&self.name)
             .interface(self.interface)
             .port(self.port)
             .option("--config", path)
             .optional("--owner-code", card)
-            .args(self.wrong.map(|_| "--tolerant"));
+            .args(self.extra_config.map(|_| "--tolerant"));
         if let Some(layer) = &self.layer {
             launch = launch
                 .wrapper(["unshare", "--mount", "--propagation", "private"])
@@ -246,58 +245,55 @@ impl Board {
         self.daemon = Some(launch.spawn(DEADLINE));
     }
 
-    /// Ends the process as a power cut would.
+    /// Kills the process, as a power cut would.
     pub fn kill(&mut self) {
         self.daemon.take().expect("it runs").kill();
     }
 
-    /// Sends it a signal.
     pub fn signal(&self, signal: Signal) {
         self.daemon.as_ref().expect("it runs").signal(signal);
     }
 
     /// A client of the board.
     pub fn client(&self) -> Client {
-        Client::new(self.at(), DEADLINE)
+        Client::new(self.address(), DEADLINE)
     }
 
-    /// The board's page.
+    /// Returns the URL of the board's page.
     pub fn page(&self) -> String {
-        format!("http://{}/presentation", self.at())
+        format!("http://{}/presentation", self.address())
     }
 
-    /// Where it answers.
-    pub fn at(&self) -> SocketAddr {
+    pub fn address(&self) -> SocketAddr {
         ([127, 0, 0, 1], self.port).into()
     }
 
-    /// Where it keeps what it is given.
-    pub fn data(&self) -> PathBuf {
+    pub fn data_dir(&self) -> PathBuf {
         self.directory.join("data")
     }
 
-    /// What it has logged.
+    /// Returns the board's log so far.
     pub fn log(&self) -> String {
         self.daemon.as_ref().expect("it runs").log()
     }
 
-    /// The lines of its cluster's state; none when it does not answer.
+    /// Returns the nodes of `get_cluster_state`, or `None` if the call fails.
     pub fn nodes(&self) -> Option<Vec<Value>> {
         let state = self.call("get_cluster_state", json!({})).ok()?;
         state["cluster"]["nodes"].as_array().cloned()
     }
 
-    /// Calls a method.
+    /// Calls a JSON-RPC method.
     ///
     /// # Errors
-    /// The error object, or null when nobody answers.
+    /// The JSON-RPC error object, or null if there is no response.
     pub fn call(&self, method: &str, params: Value) -> Result<Value, Value> {
         let answer = self.client().try_call(method, params);
         answer.unwrap_or(Err(Value::Null))
     }
 }
 
-/// Where artefacts are kept.
+/// Returns the directory for screenshots, creating it if necessary.
 pub fn artefacts() -> PathBuf {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("target/browser");
     fs::create_dir_all(&path).expect("target is ours");

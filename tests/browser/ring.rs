@@ -1,4 +1,5 @@
-//! The ring, live: boards that are there, come, go and come back; lookups; a board's restart.
+//! The live view of the ring: boards that join, go offline, return and leave, key lookups, and a
+//! restart of the serving board.
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
@@ -12,13 +13,13 @@ use serde_json::{Value, json};
 use crate::driver::Browser;
 use crate::process::{Board, DEADLINE, Ring};
 
-/// What is done to the ring is seen within this.
-const SEEN_MAX: Duration = Duration::from_secs(1);
-/// First data on loopback; other work on the machine may take some of it.
+/// A change of the ring must appear on the page within this time.
+const DISPLAY_LAG_MAX: Duration = Duration::from_secs(1);
+/// Limit for the first data on loopback, with a margin for other load on the machine.
 const FIRST_DATA_MAX: Duration = Duration::from_millis(100 * 5);
 
-/// Boards whose mark is not where their id says.
-const ASTRAY: &str = "
+/// Returns the ids of boards whose marker is not at the position that their id implies.
+const MISPLACED_BOARDS: &str = "
     const circle = document.querySelector('.circle').getBoundingClientRect();
     const middle = [circle.x + circle.width / 2, circle.y + circle.height / 2];
     return [...document.querySelectorAll('#ring-picture .board')].filter((board) => {
@@ -30,13 +31,15 @@ const ASTRAY: &str = "
       return off < 0.9 || off > 1.1 || Math.min(away, 1 - away) > 0.01;
     }).map((board) => board.dataset.id)";
 
-/// How many boards the picture shows with that tone, or at all.
-fn shown(tone: &str) -> String {
+/// Returns an expression that counts the boards in the diagram that match the selector `tone`, or
+/// all if it is empty.
+fn count_boards(tone: &str) -> String {
     format!("document.querySelectorAll('#ring-picture .board{tone}').length")
 }
 
-/// Waits until a board knows something and until the page shows it; answers how much later.
-fn lag(
+/// Waits until the board knows of a change and the page shows it. Returns the delay between the
+/// two.
+fn display_lag(
     browser: &Browser,
     ring: &mut Ring,
     what: &str,
@@ -66,11 +69,11 @@ fn lag(
     lag
 }
 
-/// The page has loaded and shows three boards, each with what it says of itself.
+/// Asserts that the page has loaded and shows three boards with their statistics.
 fn assert_shows_three(browser: &Browser) {
     browser.wait(
         "three boards",
-        &format!("{} === 3", shown("[data-tone=good]")),
+        &format!("{} === 3", count_boards("[data-tone=good]")),
     );
     browser.wait(
         "a live feed",
@@ -92,34 +95,34 @@ fn assert_shows_three(browser: &Browser) {
         browser.run("return document.querySelectorAll('.board.this').length"),
         1
     );
-    browser.assert_quiet();
+    browser.assert_console_clean();
 }
 
 #[test]
-fn the_page_shows_three_boards_then_a_fourth_then_its_absence_and_return() {
+fn page_shows_board_joining_going_offline_and_returning() {
     exclusive(|| {
         let mut ring = Ring::of(&["calm-heron", "brave-otter", "attic"]);
         let browser = Browser::start();
         browser.open(&ring.board(0).page());
         assert_shows_three(&browser);
         ring.add("cellar");
-        let came = lag(
+        let join_lag = display_lag(
             &browser,
             &mut ring,
             "a board that joins",
             |nodes| nodes.len() == 4,
-            &format!("{} === 4", shown("")),
+            &format!("{} === 4", count_boards("")),
         );
-        assert!(came <= SEEN_MAX);
+        assert!(join_lag <= DISPLAY_LAG_MAX);
         assert_eq!(
-            browser.run(ASTRAY),
+            browser.run(MISPLACED_BOARDS),
             json!([]),
             "a newcomer stands on the circle at once"
         );
         ring.settle(4);
         browser.wait(
             "it is a member",
-            &format!("{} === 4", shown("[data-tone=good]")),
+            &format!("{} === 4", count_boards("[data-tone=good]")),
         );
         let log = browser.text("#events");
         assert!(
@@ -128,45 +131,51 @@ fn the_page_shows_three_boards_then_a_fourth_then_its_absence_and_return() {
         );
 
         ring.board(3).kill();
-        let away = |nodes: &[Value]| nodes.iter().any(|node| node["alive"] == false);
-        let bad = format!("{} === 1", shown("[data-tone=bad]"));
-        let went = lag(&browser, &mut ring, "a board that lost power", away, &bad);
-        assert!(went <= SEEN_MAX);
+        let any_offline = |nodes: &[Value]| nodes.iter().any(|node| node["alive"] == false);
+        let bad = format!("{} === 1", count_boards("[data-tone=bad]"));
+        let offline_lag = display_lag(
+            &browser,
+            &mut ring,
+            "a board that lost power",
+            any_offline,
+            &bad,
+        );
+        assert!(offline_lag <= DISPLAY_LAG_MAX);
         browser.wait(
             "words",
             "document.getElementById('health-wrong').innerText.includes('Absent')",
         );
         assert!(browser.text("#health-unplug").starts_with("no"));
         assert!(browser.text("#events").contains("cellar is absent"));
-        browser.picture("absent", None);
+        browser.capture_page("absent", None);
 
         ring.board(3).start();
         let back = |nodes: &[Value]| nodes.iter().all(|node| node["alive"] == true);
-        let good = format!("{} === 4", shown("[data-tone=good]"));
-        let came = lag(&browser, &mut ring, "a board that is back", back, &good);
-        assert!(came <= SEEN_MAX);
+        let good = format!("{} === 4", count_boards("[data-tone=good]"));
+        let join_lag = display_lag(&browser, &mut ring, "a board that is back", back, &good);
+        assert!(join_lag <= DISPLAY_LAG_MAX);
         browser.wait(
             "its event",
             "document.getElementById('events').innerText.includes('is back')",
         );
-        browser.assert_quiet();
+        browser.assert_console_clean();
     });
 }
 
 #[test]
-fn a_suspicion_its_end_and_a_farewell_are_seen_within_a_second() {
+fn suspicion_recovery_and_leave_appear_within_a_second() {
     exclusive(|| {
         let mut ring = Ring::of(&["calm-heron", "brave-otter", "attic", "cellar"]);
         let browser = Browser::start();
         browser.open(&ring.board(0).page());
         browser.wait(
             "four boards",
-            &format!("{} === 4", shown("[data-tone=good]")),
+            &format!("{} === 4", count_boards("[data-tone=good]")),
         );
         ring.board(2).signal(Signal::SIGSTOP);
         let suspected = |nodes: &[Value]| nodes.iter().any(|node| node["suspect"] == true);
-        let warn = format!("{} === 1", shown("[data-tone=warn]"));
-        let seen = lag(
+        let warn = format!("{} === 1", count_boards("[data-tone=warn]"));
+        let delay = display_lag(
             &browser,
             &mut ring,
             "a board that is suspected",
@@ -174,37 +183,37 @@ fn a_suspicion_its_end_and_a_farewell_are_seen_within_a_second() {
             &warn,
         );
         ring.board(2).signal(Signal::SIGCONT);
-        assert!(seen <= SEEN_MAX);
-        let well = |nodes: &[Value]| {
-            let fine = |node: &Value| node["alive"] == true && node["suspect"] == false;
-            nodes.iter().all(fine)
+        assert!(delay <= DISPLAY_LAG_MAX);
+        let all_healthy = |nodes: &[Value]| {
+            let is_healthy = |node: &Value| node["alive"] == true && node["suspect"] == false;
+            nodes.iter().all(is_healthy)
         };
-        let good = format!("{} === 4", shown("[data-tone=good]"));
-        let seen = lag(
+        let good = format!("{} === 4", count_boards("[data-tone=good]"));
+        let delay = display_lag(
             &browser,
             &mut ring,
             "a board that answers again",
-            well,
+            all_healthy,
             &good,
         );
-        assert!(seen <= SEEN_MAX);
+        assert!(delay <= DISPLAY_LAG_MAX);
 
         ring.board(3).signal(Signal::SIGTERM);
         let left = |nodes: &[Value]| nodes.len() == 3;
-        let gone = format!("{} === 3", shown(""));
-        let seen = lag(&browser, &mut ring, "a board that leaves", left, &gone);
-        assert!(seen <= SEEN_MAX);
+        let gone = format!("{} === 3", count_boards(""));
+        let delay = display_lag(&browser, &mut ring, "a board that leaves", left, &gone);
+        assert!(delay <= DISPLAY_LAG_MAX);
         browser.wait(
             "its event",
             "document.getElementById('events').innerText\
              .includes('cellar handed over what it held and left')",
         );
-        browser.assert_quiet();
+        browser.assert_console_clean();
     });
 }
 
 #[test]
-fn two_rings_that_meet_become_one_on_the_page() {
+fn ring_merge_appears_on_page() {
     exclusive(|| {
         let mut ring = Ring::of(&["calm-heron"]);
         ring.add_alone("attic");
@@ -216,10 +225,11 @@ fn two_rings_that_meet_become_one_on_the_page() {
         });
         let browser = Browser::start();
         browser.open(&ring.board(0).page());
-        browser.wait("one board", &format!("{} === 1", shown("")));
-        // The ring of the higher cluster id joins the other, whoever of the two is asked to.
+        browser.wait("one board", &format!("{} === 1", count_boards("")));
+        // The ring with the higher cluster id joins the other, whichever of the two receives the
+        // request.
         let meet = |from: &Board, to: &Board| {
-            let sponsor = json!({"sponsoring_node": to.at().to_string()});
+            let sponsor = json!({"sponsoring_node": to.address().to_string()});
             from.call("join_ring", sponsor).is_ok()
         };
         let [first, second] = ring.boards() else {
@@ -227,25 +237,25 @@ fn two_rings_that_meet_become_one_on_the_page() {
         };
         assert!(meet(first, second) || meet(second, first), "they meet");
         let two = |nodes: &[Value]| nodes.len() == 2;
-        let both = format!("{} === 2", shown(""));
-        let seen = lag(&browser, &mut ring, "rings that merge", two, &both);
-        assert!(seen <= SEEN_MAX);
+        let both = format!("{} === 2", count_boards(""));
+        let delay = display_lag(&browser, &mut ring, "rings that merge", two, &both);
+        assert!(delay <= DISPLAY_LAG_MAX);
         browser.wait(
             "its event",
             "/became one|attic asked to join/.test(document.getElementById('events').innerText)",
         );
-        browser.assert_quiet();
+        browser.assert_console_clean();
     });
 }
 
 #[test]
-fn a_lookup_marks_owner_and_copies_and_draws_the_way() {
+fn lookup_marks_primary_and_replicas_and_draws_route() {
     exclusive(|| {
         let mut ring = Ring::of(&["calm-heron", "brave-otter", "attic", "cellar"]);
         let browser = Browser::start();
         browser.open(&ring.board(0).page());
-        browser.wait("four boards", &format!("{} === 4", shown("")));
-        // A key that another board owns, so that there is a way to draw.
+        browser.wait("four boards", &format!("{} === 4", count_boards("")));
+        // Find a key whose primary is another board, so that there is a route to draw.
         let this = ring.board(0).call("get_node_state", json!({})).unwrap()["hash"].clone();
         let found = (0..100).find_map(|number| {
             let key = format!("key-{number}");
@@ -256,13 +266,13 @@ fn a_lookup_marks_owner_and_copies_and_draws_the_way() {
             (found["hops"] == 1 && found["copies"][0]["id"] != this).then_some((key, found))
         });
         let (key, found) = found.expect("another board owns one of a hundred keys");
-        browser.write("#lookup-key", &key);
+        browser.fill("#lookup-key", &key);
         browser.click("#lookup button");
         browser.wait("an owner", "document.querySelector('.board.owner')");
-        let owner = browser.run("return document.querySelector('.board.owner').dataset.id");
-        assert_eq!(owner, found["copies"][0]["id"]);
-        let copies = browser.run("return document.querySelectorAll('.board.copy').length");
-        assert_eq!(copies, 2);
+        let primary = browser.run("return document.querySelector('.board.owner').dataset.id");
+        assert_eq!(primary, found["copies"][0]["id"]);
+        let replicas = browser.run("return document.querySelectorAll('.board.copy').length");
+        assert_eq!(replicas, 2);
         assert_eq!(
             browser.run("return document.querySelectorAll('.hop').length"),
             1
@@ -278,8 +288,8 @@ fn a_lookup_marks_owner_and_copies_and_draws_the_way() {
             .getComputedTiming().duration";
         assert_eq!(browser.run(running), 500);
 
-        // Without motion the way is there at once.
-        browser.prefer("prefers-reduced-motion", "reduce");
+        // With reduced motion the route appears without animation.
+        browser.emulate_media("prefers-reduced-motion", "reduce");
         browser.click("#lookup button");
         browser.wait(
             "the way, at once",
@@ -290,12 +300,12 @@ fn a_lookup_marks_owner_and_copies_and_draws_the_way() {
             "nothing marked",
             "!document.querySelector('.owner, .copy, .hop, .keypoint')",
         );
-        browser.assert_quiet();
+        browser.assert_console_clean();
     });
 }
 
 #[test]
-fn the_page_outlives_its_board() {
+fn page_reconnects_after_board_restart() {
     exclusive(|| {
         let mut ring = Ring::of(&["calm-heron", "brave-otter", "attic"]);
         let browser = Browser::start();
@@ -310,7 +320,7 @@ fn the_page_outlives_its_board() {
             "it says so",
             "document.getElementById('link').innerText === 'reconnecting'",
         );
-        browser.write("#browse-text", "anything");
+        browser.fill("#browse-text", "anything");
         browser.click("#browse-get");
         browser.wait(
             "a clear fault",
@@ -321,7 +331,7 @@ fn the_page_outlives_its_board() {
             fault.contains("does not answer") && fault.contains("by itself"),
             "{fault}"
         );
-        browser.picture("reconnecting", Some(900));
+        browser.capture_page("reconnecting", Some(900));
         ring.board(0).start();
         let took = browser.wait(
             "it goes on by itself",
@@ -330,7 +340,7 @@ fn the_page_outlives_its_board() {
         println!("the page was live again {took:?} after its board was started");
         browser.wait(
             "all boards",
-            &format!("{} === 3", shown("[data-tone=good]")),
+            &format!("{} === 3", count_boards("[data-tone=good]")),
         );
         assert_eq!(
             browser.run("return window.before"),
@@ -343,14 +353,14 @@ fn the_page_outlives_its_board() {
 }
 
 #[test]
-fn the_first_data_is_there_at_once() {
+fn first_data_arrives_quickly() {
     exclusive(|| {
         let mut ring = Ring::of(&["calm-heron", "brave-otter", "attic"]);
-        let at = ring.board(0).at();
+        let at = ring.board(0).address();
         let start = Instant::now();
         let answer = ring.board(0).client().get("/presentation");
         let document = answer.expect("it answers").body;
-        let whole = start.elapsed();
+        let document_time = start.elapsed();
         assert!(document.contains("brave-otter") && document.contains("3 boards, all present"));
 
         let start = Instant::now();
@@ -362,14 +372,14 @@ fn the_first_data_is_there_at_once() {
         let first = lines
             .skip_while(|line| !line.starts_with("event: cluster"))
             .nth(1);
-        let fed = start.elapsed();
+        let feed_time = start.elapsed();
         assert!(first.expect("data").contains("attic"));
-        println!("the document took {whole:?}, the feed's first data {fed:?}");
-        assert!(whole <= FIRST_DATA_MAX && fed <= FIRST_DATA_MAX);
+        println!("the document took {document_time:?}, the feed's first data {feed_time:?}");
+        assert!(document_time <= FIRST_DATA_MAX && feed_time <= FIRST_DATA_MAX);
 
         let browser = Browser::start();
         browser.open(&ring.board(0).page());
-        browser.wait("a picture", &format!("{} === 3", shown("")));
+        browser.wait("a picture", &format!("{} === 3", count_boards("")));
         let paint = "return performance.getEntriesByName('first-contentful-paint')[0]?.startTime";
         let paint = browser.run(paint).as_f64().expect("it was painted");
         let shift = browser.run_async(
@@ -386,7 +396,7 @@ fn the_first_data_is_there_at_once() {
 }
 
 #[test]
-fn a_board_that_will_not_come_back_is_forgotten_from_the_page() {
+fn offline_board_can_be_removed_from_page() {
     exclusive(|| {
         let mut ring = Ring::of(&["calm-heron", "brave-otter", "attic"]);
         ring.board(2).kill();

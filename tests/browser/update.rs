@@ -1,5 +1,5 @@
-//! A board that runs from an image takes an update from its page, and refuses one that another key
-//! has signed. Trying it is the system's part, which `tests/image` shows.
+//! A board that runs from an image accepts an update from its page and rejects one signed with
+//! another key. Booting the update is the system's job, which `tests/image` covers.
 
 use std::fs;
 use std::path::Path;
@@ -17,7 +17,7 @@ use crate::process::Ring;
 
 const RELEASE: &str = "BOARD=rpi4\nVERSION=0.1.0\nCOMMIT=0000000000000000000000000000000000000000\n\
                        KERNEL=6.1.0-40-arm64\nBUILT=1790000000\n";
-/// Three parts, as the page sends them, the last one short.
+/// Large enough for the page to upload three chunks, the last one short.
 const ROOT_BYTES: usize = 1_200_000;
 
 fn key() -> Identity {
@@ -25,7 +25,8 @@ fn key() -> Identity {
     Identity::from_pkcs8(&document).expect("a key of ours")
 }
 
-/// What an image lays over the root: its release, its public key, its card.
+/// Creates the files that an image overlays on the root: release description, public key and SD
+/// card device.
 fn image_of(key: &Identity) -> TempDir {
     let layer = tempfile::tempdir().expect("there is room");
     let write = |path: &str, text: &str| {
@@ -41,7 +42,7 @@ fn image_of(key: &Identity) -> TempDir {
     layer
 }
 
-fn update_by(key: &Identity) -> Vec<u8> {
+fn signed_update(key: &Identity) -> Vec<u8> {
     let root: Vec<u8> = (0..ROOT_BYTES).map(|at| (at / 7) as u8).collect();
     let update = Update {
         board: "rpi4".to_owned(),
@@ -57,8 +58,8 @@ fn update_by(key: &Identity) -> Vec<u8> {
     [Signed { update, signature }.emit(), root].concat()
 }
 
-/// Chooses a file in the page's field, as its dialog would.
-fn choose(browser: &Browser, file: &[u8]) {
+/// Selects a file in the page's file input, as the file dialog would, and confirms the upload.
+fn upload(browser: &Browser, file: &[u8]) {
     let text = STANDARD.encode(file);
     browser.run(&format!(
         "const bytes = Uint8Array.from(atob('{text}'), (it) => it.charCodeAt(0));
@@ -72,42 +73,42 @@ fn choose(browser: &Browser, file: &[u8]) {
     browser.click("#sure-go");
 }
 
-fn kept(data: &Path, name: &str) -> Option<Vec<u8>> {
+fn read_stored(data: &Path, name: &str) -> Option<Vec<u8>> {
     fs::read(data.join(name)).ok()
 }
 
 #[test]
-fn an_update_is_taken_from_the_page_and_one_of_another_key_refused() {
+fn page_accepts_signed_update_and_rejects_foreign_key() {
     exclusive(|| {
         let (ours, other) = (key(), key());
         let layer = image_of(&ours);
-        let ring = Ring::of_image("calm-heron", layer.path());
+        let ring = Ring::from_image("calm-heron", layer.path());
         let browser = Browser::start();
         browser.open(&ring.boards()[0].page());
         let shown = "!document.getElementById('image-update').hidden";
         browser.wait("the board's image", shown);
-        let said = browser.text("#image-state");
-        assert!(said.contains("roundel 0.1.0 for rpi4"), "{said}");
+        let state = browser.text("#image-state");
+        assert!(state.contains("roundel 0.1.0 for rpi4"), "{state}");
 
-        choose(&browser, &update_by(&other));
+        upload(&browser, &signed_update(&other));
         let fault = "document.getElementById('image-fault').innerText";
         let refused = format!("{fault}.includes('The board runs as before')");
         browser.wait("the refusal", &refused);
-        let data = ring.boards()[0].data();
-        assert_eq!(kept(&data, "update.ready"), None);
-        browser.picture("update-refused", None);
+        let data = ring.boards()[0].data_dir();
+        assert_eq!(read_stored(&data, "update.ready"), None);
+        browser.capture_page("update-refused", None);
 
-        let update = update_by(&ours);
-        choose(&browser, &update);
+        let update = signed_update(&ours);
+        upload(&browser, &update);
         let done = "document.getElementById('image-done').innerText";
         browser.wait(
             "the end",
             &format!("{done}.startsWith('All of it is there')"),
         );
         assert!(
-            kept(&data, "update.ready") == Some(update),
+            read_stored(&data, "update.ready") == Some(update),
             "root finds all of it"
         );
-        browser.picture("update", None);
+        browser.capture_page("update", None);
     });
 }

@@ -1,4 +1,4 @@
-//! The page says who decides on strong keys, and what to do when nobody can.
+//! The page lists the voters for strong keys, and explains what to do when they have no quorum.
 
 use roundel_test_support::namespace::exclusive;
 use roundel_test_support::wait::until;
@@ -8,7 +8,7 @@ use crate::driver::Browser;
 use crate::process::{DEADLINE, Ring};
 
 #[test]
-fn voters_are_named_and_so_is_what_to_do_when_too_few_are_there() {
+fn page_lists_voters_and_reports_lost_quorum() {
     exclusive(|| {
         let names = ["attic", "cellar", "roof"];
         let mut ring = Ring::of(&names);
@@ -21,18 +21,18 @@ fn voters_are_named_and_so_is_what_to_do_when_too_few_are_there() {
             put.map_err(|error| error.to_string())
         });
         for name in names {
-            browser.shows("#health-voters", name);
+            browser.wait_for_text("#health-voters", name);
         }
         ring.board(1).kill();
         ring.board(2).kill();
-        browser.shows("#health-voters", "too few of them are there");
-        browser.shows("#health-wrong", "Strong keys and locks stand still");
-        browser.picture("voters", Some(1_100));
+        browser.wait_for_text("#health-voters", "too few of them are there");
+        browser.wait_for_text("#health-wrong", "Strong keys and locks stand still");
+        browser.capture_page("voters", Some(1_100));
     });
 }
 
 #[test]
-fn the_casting_vote_warns_of_unplugging_and_a_strong_key_has_a_revision_for_a_date() {
+fn casting_voter_warns_of_unplugging_and_strong_key_shows_revision() {
     exclusive(|| {
         let mut ring = Ring::of(&["attic", "cellar"]);
         let casting = until("a casting vote", DEADLINE, || {
@@ -48,7 +48,7 @@ fn the_casting_vote_warns_of_unplugging_and_a_strong_key_has_a_revision_for_a_da
         });
         let browser = Browser::start();
         browser.open(&ring.board(casting).page());
-        browser.shows("#health-unplug", "yes, but strong keys and locks");
-        browser.shows("#items", "at revision 1");
+        browser.wait_for_text("#health-unplug", "yes, but strong keys and locks");
+        browser.wait_for_text("#items", "at revision 1");
     });
 }

@@ -18,7 +18,7 @@ fn ip(lines: &[&str]) {
 }
 
 #[test]
-fn the_page_loads_at_the_first_visit_through_the_certificate_warning() {
+fn page_loads_on_first_visit_after_certificate_warning() {
     exclusive(|| {
         let laptop = gettid();
         let (started, is_started) = std::sync::mpsc::channel();
@@ -33,9 +33,9 @@ fn the_page_loads_at_the_first_visit_through_the_certificate_warning() {
             ]);
             started.send(()).expect("the laptop waits");
             is_done.recv().expect("the laptop's end of the cable is up");
-            let _ring = Ring::reached_by("lan0", "attic", Some([7; 32]));
+            let _ring = Ring::on_interface("lan0", "attic", Some([7; 32]));
             started.send(()).expect("the laptop waits");
-            // The board ends with the thread that started it.
+            // The board process is killed when the thread that started it exits.
             let _ = is_done.recv();
         });
         is_started.recv().expect("the cable is there");
@@ -50,15 +50,15 @@ fn the_page_loads_at_the_first_visit_through_the_certificate_warning() {
 
         let browser = Browser::start_checking_certificates();
         browser.open("https://10.0.0.1:38400/");
-        browser.shows("#main-content", "ERR_CERT_AUTHORITY_INVALID");
-        browser.view("certificate-warning");
+        browser.wait_for_text("#main-content", "ERR_CERT_AUTHORITY_INVALID");
+        browser.capture_viewport("certificate-warning");
         browser.click("#details-button");
         browser.click("#proceed-link");
-        browser.shows("#reader-word", "read only");
+        browser.wait_for_text("#reader-word", "read only");
         let login = "document.getElementById('reader-act').checkVisibility()";
         browser.wait("the owner can claim the board", login);
-        browser.view("first-visit");
-        browser.assert_quiet();
+        browser.capture_viewport("first-visit");
+        browser.assert_console_clean();
         drop(done);
         board.join().expect("the board's thread ends");
     });

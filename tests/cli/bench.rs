@@ -1,5 +1,5 @@
-//! `roundel bench` against a server that answers as a board would: what it stores it removes, what
-//! fails is reported, and Ctrl-C ends it in order.
+//! `roundel bench` against a fake board: it removes the keys that it stored, reports failures, and
+//! shuts down cleanly on Ctrl-C.
 
 use std::collections::BTreeSet;
 use std::process::Stdio;
@@ -11,15 +11,15 @@ use roundel_test_support::process;
 use roundel_test_support::wait::until_true;
 use serde_json::Value;
 
-use crate::{Fake, ROUNDEL, roundel};
+use crate::{FakeBoard, ROUNDEL, roundel};
 
-/// A board that takes everything.
-fn willing() -> Fake {
-    Fake::new(|_, _| r#""result":{"key":"k","value":"v","acks":2}"#.to_owned())
+/// A fake board on which every call succeeds.
+fn accepting_board() -> FakeBoard {
+    FakeBoard::new(|_, _| r#""result":{"key":"k","value":"v","acks":2}"#.to_owned())
 }
 
-/// Keys that calls of this method named.
-fn keys(fake: &Fake, method: &str) -> BTreeSet<String> {
+/// Returns the keys in all received calls of `method`.
+fn keys(fake: &FakeBoard, method: &str) -> BTreeSet<String> {
     let calls = fake.requests().into_iter().filter_map(|request| {
         let request: Value = serde_json::from_str(&request).ok()?;
         let key = request["params"]["key"].as_str()?.to_owned();
@@ -29,8 +29,8 @@ fn keys(fake: &Fake, method: &str) -> BTreeSet<String> {
 }
 
 #[test]
-fn bench_reports_puts_and_gets_and_removes_what_it_stored() {
-    let fake = willing();
+fn bench_reports_puts_and_gets_and_cleans_up() {
+    let fake = accepting_board();
     let output = fake.run(&[
         "bench",
         "--seconds",
@@ -44,9 +44,9 @@ fn bench_reports_puts_and_gets_and_removes_what_it_stored() {
     assert_eq!(output.status.code(), Some(0), "{output:?}");
     let report: Value = serde_json::from_slice(&output.stdout).expect("a JSON object");
     for operation in ["put", "get"] {
-        let facts = &report[operation];
-        assert!(facts["count"].as_u64() > Some(0), "{report}");
-        assert!(facts["p50_ms"].as_f64() <= facts["max_ms"].as_f64());
+        let stats = &report[operation];
+        assert!(stats["count"].as_u64() > Some(0), "{report}");
+        assert!(stats["p50_ms"].as_f64() <= stats["max_ms"].as_f64());
     }
     assert_eq!((&report["failed"], &report["left"]), (&0.into(), &0.into()));
     let put = keys(&fake, "put");
@@ -57,8 +57,8 @@ fn bench_reports_puts_and_gets_and_removes_what_it_stored() {
 }
 
 #[test]
-fn bench_at_a_rate_sends_no_more_than_that() {
-    let fake = willing();
+fn bench_respects_rate_limit() {
+    let fake = accepting_board();
     let output = fake.run(&[
         "bench",
         "--seconds",
@@ -77,8 +77,8 @@ fn bench_at_a_rate_sends_no_more_than_that() {
 }
 
 #[test]
-fn bench_whose_requests_fail_reports_and_ends_with_their_code() {
-    let fake = Fake::new(|method, _| match method {
+fn bench_reports_failed_requests_in_output_and_exit_code() {
+    let fake = FakeBoard::new(|method, _| match method {
         "put" => r#""error":{"code":-32003,"message":"Unavailable","data":"too few"}"#.to_owned(),
         _ => r#""result":{}"#.to_owned(),
     });
@@ -86,12 +86,12 @@ fn bench_whose_requests_fail_reports_and_ends_with_their_code() {
     assert_eq!(output.status.code(), Some(4), "{output:?}");
     let printed = String::from_utf8_lossy(&output.stdout);
     assert!(printed.contains("requests failed"), "{printed}");
-    // What failed may have been done all the same.
+    // A failed put may still have taken effect.
     assert_eq!(keys(&fake, "put"), keys(&fake, "remove"));
 }
 
 #[test]
-fn bench_without_a_board_is_unavailable_and_a_bad_number_is_usage() {
+fn bench_rejects_unreachable_board_and_invalid_arguments() {
     let none = roundel(&["bench", "--node", "127.0.0.1:1"], b"");
     assert_eq!(none.status.code(), Some(4), "{none:?}");
     for wrong in [["--clients", "0"], ["--rate", "0"], ["--operation", "sing"]] {
@@ -101,8 +101,8 @@ fn bench_without_a_board_is_unavailable_and_a_bad_number_is_usage() {
 }
 
 #[test]
-fn bench_ends_in_order_on_an_interrupt() {
-    let fake = willing();
+fn bench_cleans_up_on_interrupt() {
+    let fake = accepting_board();
     let address = fake.address.to_string();
     let child = process::command(ROUNDEL)
         .args(["bench", "--seconds", "600", "--keys", "10", "--node"])

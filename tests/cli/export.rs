@@ -1,9 +1,9 @@
-//! Exports and scans of a ring of which a part is offline.
+//! Exports, imports and scans, also while part of the ring is offline.
 
 use super::*;
 
 #[test]
-fn an_incomplete_or_empty_export_destroys_no_backup() {
+fn incomplete_or_empty_export_preserves_previous_backup() {
     use std::os::unix::fs::PermissionsExt;
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("b");
@@ -29,11 +29,11 @@ fn an_incomplete_or_empty_export_destroys_no_backup() {
 }
 
 #[test]
-fn a_backup_is_not_restored_through_a_board_that_would_fire_triggers() {
+fn restore_fails_on_board_that_cannot_suppress_triggers() {
     let file = tempfile::NamedTempFile::new().unwrap();
     let lines = "{\"backup\":1}\n{\"key\":\"a\",\"value\":1}\n{\"end\":1,\"complete\":true}";
     std::fs::write(&file, lines).unwrap();
-    let older = Fake::new(|_, params| {
+    let older = FakeBoard::new(|_, params| {
         assert_eq!(params["triggers"], false);
         error(
             -32_602,
@@ -46,7 +46,7 @@ fn a_backup_is_not_restored_through_a_board_that_would_fire_triggers() {
 }
 
 #[test]
-fn an_export_replaces_neither_a_redirected_output_nor_a_dangling_link() {
+fn export_preserves_redirected_stdout_and_dangling_symlink() {
     let dir = tempfile::tempdir().unwrap();
     let path = |name| dir.path().join(name);
     let lines = |name| std::fs::read_to_string(path(name)).unwrap().lines().count();
@@ -72,7 +72,7 @@ fn an_export_replaces_neither_a_redirected_output_nor_a_dangling_link() {
 }
 
 #[test]
-fn a_backup_with_a_damaged_header_stores_nothing() {
+fn backup_with_damaged_header_stores_nothing() {
     let oversized = format!(r#"{{"backup":1,"created":"{}"}}"#, "x".repeat(5_000_000));
     for header in [
         r#"{"backup":1,"program":{,}}"#,
@@ -81,7 +81,7 @@ fn a_backup_with_a_damaged_header_stores_nothing() {
     ] {
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(&file, format!("{header}\n{{\"key\":\"a\",\"value\":1}}\n")).unwrap();
-        let fake = Fake::new(|_, _| result(Value::Null));
+        let fake = FakeBoard::new(|_, _| result(Value::Null));
         let output = fake.run(&["import", file.path().to_str().unwrap()]);
         assert!(
             text(&output.stderr).contains("header of the backup"),
@@ -93,14 +93,14 @@ fn a_backup_with_a_damaged_header_stores_nothing() {
 }
 
 #[test]
-fn an_incomplete_scan_does_not_say_that_there_are_no_keys() {
-    let said = |degraded| text(&bucket(0, degraded).run(&["scan"]).stderr);
-    assert!(said(false).contains("no such keys"));
-    assert!(!said(true).contains("no such keys") && said(true).contains("may be missing"));
+fn incomplete_scan_does_not_report_no_keys() {
+    let stderr = |degraded| text(&bucket(0, degraded).run(&["scan"]).stderr);
+    assert!(stderr(false).contains("no such keys"));
+    assert!(!stderr(true).contains("no such keys") && stderr(true).contains("may be missing"));
 }
 
 #[test]
-fn an_export_is_whole_or_says_so() {
+fn export_is_complete_or_reports_failure() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("all.jsonl");
     let file = path.to_str().unwrap();
@@ -109,7 +109,7 @@ fn an_export_is_whole_or_says_so() {
     let output = bucket(5, true).run(&["export"]);
     assert_eq!(code(&output), 4);
     assert_eq!(text(&output.stdout).lines().count(), 5);
-    let broken = Fake::new(|_, _| error(-32_003, Value::Null));
+    let broken = FakeBoard::new(|_, _| error(-32_003, Value::Null));
     assert_eq!(code(&broken.run(&["export", file])), 4);
     let names: Vec<_> = std::fs::read_dir(dir.path()).unwrap().collect();
     assert_eq!(names.len(), 1, "no part of a file is left");

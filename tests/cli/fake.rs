@@ -1,4 +1,4 @@
-//! A server that a verb takes for a board.
+//! A fake board for the subcommands to connect to.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
@@ -9,39 +9,40 @@ use serde_json::Value;
 
 use super::roundel;
 
-/// A server that answers JSON-RPC requests with what a function of (method, params) says.
-pub struct Fake {
+/// An HTTP server that answers JSON-RPC requests by calling a handler with the method and
+/// parameters.
+pub struct FakeBoard {
     pub address: SocketAddr,
     requests: Arc<Mutex<Vec<String>>>,
 }
 
-type Answer = Box<dyn Fn(&str, &Value) -> String + Send + Sync>;
+type Handler = Box<dyn Fn(&str, &Value) -> String + Send + Sync>;
 
-impl Fake {
-    /// Answers with the `result` or `error` member the function gives, as text.
-    pub fn new(answer: impl Fn(&str, &Value) -> String + Send + Sync + 'static) -> Self {
-        Fake::with_headers("", answer)
+impl FakeBoard {
+    /// Starts the server. `handler` returns the response's `result` or `error` member as JSON text.
+    pub fn new(handler: impl Fn(&str, &Value) -> String + Send + Sync + 'static) -> Self {
+        FakeBoard::with_headers("", handler)
     }
 
     pub fn with_headers(
         headers: &'static str,
-        answer: impl Fn(&str, &Value) -> String + Send + Sync + 'static,
+        handler: impl Fn(&str, &Value) -> String + Send + Sync + 'static,
     ) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap();
         let requests = Arc::new(Mutex::new(Vec::new()));
-        let answer: Arc<Answer> = Arc::new(Box::new(answer));
-        let seen = requests.clone();
+        let handler: Arc<Handler> = Arc::new(Box::new(handler));
+        let received = requests.clone();
         std::thread::spawn(move || {
             for stream in listener.incoming().flatten() {
-                let (answer, seen) = (answer.clone(), seen.clone());
-                std::thread::spawn(move || serve(stream, headers, &answer, &seen));
+                let (handler, received) = (handler.clone(), received.clone());
+                std::thread::spawn(move || serve(stream, headers, &handler, &received));
             }
         });
-        Fake { address, requests }
+        FakeBoard { address, requests }
     }
 
-    /// Runs a verb against this server.
+    /// Runs a subcommand against this server.
     pub fn run(&self, args: &[&str]) -> Output {
         self.run_with(args, b"")
     }
@@ -57,7 +58,7 @@ impl Fake {
     }
 }
 
-fn serve(mut stream: TcpStream, headers: &str, answer: &Answer, seen: &Mutex<Vec<String>>) {
+fn serve(mut stream: TcpStream, headers: &str, handler: &Handler, received: &Mutex<Vec<String>>) {
     let mut reader = BufReader::new(stream.try_clone().unwrap());
     loop {
         let mut length = 0;
@@ -80,10 +81,13 @@ fn serve(mut stream: TcpStream, headers: &str, answer: &Answer, seen: &Mutex<Vec
         let mut body = vec![0; length];
         reader.read_exact(&mut body).unwrap();
         let request: Value = serde_json::from_slice(&body).unwrap();
-        seen.lock().unwrap().push(String::from_utf8(body).unwrap());
+        received
+            .lock()
+            .unwrap()
+            .push(String::from_utf8(body).unwrap());
         let mut status = "200 OK";
-        let mut answered = |request: &Value| {
-            let member = answer(request["method"].as_str().unwrap(), &request["params"]);
+        let mut respond = |request: &Value| {
+            let member = handler(request["method"].as_str().unwrap(), &request["params"]);
             if member.starts_with("\"error\"") {
                 status = "503 X";
             }
@@ -91,17 +95,17 @@ fn serve(mut stream: TcpStream, headers: &str, answer: &Answer, seen: &Mutex<Vec
         };
         let body = match request.as_array() {
             Some(batch) => {
-                let answers: Vec<String> = batch.iter().map(&mut answered).collect();
+                let responses: Vec<String> = batch.iter().map(&mut respond).collect();
                 status = "200 OK";
-                format!("[{}]", answers.join(","))
+                format!("[{}]", responses.join(","))
             }
-            None => answered(&request),
+            None => respond(&request),
         };
         let head = format!(
             "HTTP/1.1 {status}\r\n{headers}Content-Length: {}\r\n\r\n",
             body.len()
         );
-        // A client that has gone ends the loop at the next read.
+        // If the client has disconnected, the next read ends the loop.
         let _ = stream.write_all(head.as_bytes());
         let _ = stream.write_all(body.as_bytes());
     }

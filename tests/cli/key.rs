@@ -1,12 +1,12 @@
-//! `roundel key`: which board is meant, and what is asked of the ring.
+//! `roundel key`: how it resolves a board's name or id, and which requests it sends.
 
 use serde_json::{Value, json};
 
-use crate::{Fake, cluster_state, code, error, result, text};
+use crate::{FakeBoard, cluster_state, code, error, result, text};
 
-fn ring() -> Fake {
+fn ring() -> FakeBoard {
     let asking = json!({"id": "c".repeat(64), "name": "roof", "addr": "10.0.0.3", "port": 38400});
-    Fake::new(move |method, _| match method {
+    FakeBoard::new(move |method, _| match method {
         "get_cluster_state" => result(cluster_state()),
         "get_key_state" | "revoke_node" | "accept_node" => result(json!({
             "access": "keyed", "kid": "ab", "epoch": 2, "previous": null, "window_s": 0,
@@ -17,33 +17,33 @@ fn ring() -> Fake {
 }
 
 #[test]
-fn boards_are_revoked_and_let_in_by_name_or_start_of_id() {
-    for (verb, called, id) in [
+fn revoke_and_accept_resolve_name_or_id_prefix() {
+    for (verb, selector, id) in [
         ("revoke", "attic", '1'),
         ("revoke", "1111", '1'),
         ("accept", "roof", 'c'),
         ("accept", "CCCC", 'c'),
     ] {
         let fake = ring();
-        let output = fake.run(&["key", verb, called]);
+        let output = fake.run(&["key", verb, selector]);
         assert_eq!(code(&output), 0, "{}", text(&output.stderr));
-        let asked = fake.requests().pop().expect("a request");
-        assert!(asked.contains(&format!("{verb}_node")), "{asked}");
-        assert!(asked.contains(&id.to_string().repeat(64)), "{asked}");
+        let request = fake.requests().pop().expect("a request");
+        assert!(request.contains(&format!("{verb}_node")), "{request}");
+        assert!(request.contains(&id.to_string().repeat(64)), "{request}");
     }
-    // One that nobody lists is meant by its whole id.
-    let gone = "d".repeat(64);
-    assert_eq!(code(&ring().run(&["key", "revoke", &gone])), 0);
+    // An unlisted board can be named by its full id.
+    let unlisted = "d".repeat(64);
+    assert_eq!(code(&ring().run(&["key", "revoke", &unlisted])), 0);
 }
 
 #[test]
-fn a_board_that_nobody_lists_is_not_guessed_at() {
+fn unknown_board_name_is_rejected() {
     for (verb, lists) in [("revoke", "roundel nodes"), ("accept", "roundel key show")] {
         let fake = ring();
         let output = fake.run(&["key", verb, "cellar"]);
         assert_eq!(code(&output), 3);
-        let said = text(&output.stderr);
-        assert!(said.contains(lists), "{said}");
+        let stderr = text(&output.stderr);
+        assert!(stderr.contains(lists), "{stderr}");
         assert_eq!(fake.requests().len(), 1, "nothing was changed");
     }
 }

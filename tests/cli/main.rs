@@ -1,7 +1,8 @@
-//! The program as a person or a script uses it: verbs, exit codes, bytes in and out.
+//! Tests of the command line as users and scripts see it: subcommands, exit codes, input and
+//! output.
 //!
-//! Every verb is run as a process against a small HTTP server of this file that answers as a
-//! board would. Nothing here searches the network: each run names its board with `--node`.
+//! Each subcommand runs as a process against a small HTTP server that responds like a board
+//! (`fake.rs`). No test searches the network: each one names its board with `--node`.
 
 mod bench;
 mod export;
@@ -15,7 +16,7 @@ use std::io::{Read, Write};
 use std::net::TcpListener;
 use std::process::{Command, Output, Stdio};
 
-use self::fake::Fake;
+use self::fake::FakeBoard;
 use roundel_test_support::process;
 use serde_json::{Value, json};
 
@@ -64,7 +65,7 @@ fn command(args: &[&str]) -> Command {
 
 fn roundel(args: &[&str], input: &[u8]) -> Output {
     let mut child = command(args).spawn().unwrap();
-    // A verb that does not read its input may have closed it.
+    // A subcommand that does not read its input may have closed it.
     let _ = child.stdin.take().unwrap().write_all(input);
     child.wait_with_output().unwrap()
 }
@@ -89,7 +90,7 @@ fn code(output: &Output) -> i32 {
 }
 
 #[test]
-fn every_verb_explains_itself() {
+fn every_subcommand_has_help() {
     let all = text(&roundel(&["--help"], b"").stdout);
     for verb in VERBS {
         let output = roundel(&[verb, "--help"], b"");
@@ -105,7 +106,7 @@ fn every_verb_explains_itself() {
 }
 
 #[test]
-fn wrong_usage_ends_with_2() {
+fn usage_errors_exit_with_2() {
     for args in [
         &["fly"][..],
         &["put", "k"],
@@ -127,22 +128,22 @@ fn wrong_usage_ends_with_2() {
 }
 
 #[test]
-fn a_bad_configuration_names_line_and_nearest_setting() {
+fn config_error_names_line_and_closest_setting() {
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(file.path(), "# a board\nclutser = \"home\"\n").unwrap();
     let path = file.path().to_str().unwrap();
     let output = roundel(&["run", "--config", path, "--data", "/nonexistent"], b"");
-    let said = text(&output.stderr);
+    let printed = text(&output.stderr);
     assert_eq!(code(&output), 2);
     assert!(
-        said.contains("line 2: 'clutser'") && said.contains("'cluster'"),
-        "{said}"
+        printed.contains("line 2: 'clutser'") && printed.contains("'cluster'"),
+        "{printed}"
     );
-    assert!(said.contains("next: "), "{said}");
+    assert!(printed.contains("next: "), "{printed}");
 }
 
 #[test]
-fn errors_of_boards_become_exit_codes_with_a_next_step() {
+fn board_errors_map_to_exit_codes_with_next_step() {
     for (answer, exit) in [
         (-32_004, 3),
         (-32_003, 4),
@@ -150,23 +151,23 @@ fn errors_of_boards_become_exit_codes_with_a_next_step() {
         (-32_601, 1),
         (-32_005, 1),
     ] {
-        let fake = Fake::new(move |_, _| error(answer, json!({"reason": "Because."})));
+        let fake = FakeBoard::new(move |_, _| error(answer, json!({"reason": "Because."})));
         let output = fake.run(&["get", "k"]);
-        let said = text(&output.stderr);
+        let printed = text(&output.stderr);
         assert_eq!(code(&output), exit, "{answer}");
         assert!(
-            said.contains("Because (Said)") && said.contains("next: "),
-            "{said}"
+            printed.contains("Because (Said)") && printed.contains("next: "),
+            "{printed}"
         );
         let output = fake.run(&["get", "k", "--json"]);
-        let said: Value = serde_json::from_slice(&output.stderr).unwrap();
-        assert_eq!(said["error"]["exit"], exit);
-        assert_eq!(said["error"]["answer"]["code"], answer);
+        let printed: Value = serde_json::from_slice(&output.stderr).unwrap();
+        assert_eq!(printed["error"]["exit"], exit);
+        assert_eq!(printed["error"]["answer"]["code"], answer);
     }
 }
 
 #[test]
-fn nobody_at_the_address_is_unavailable() {
+fn unreachable_address_exits_as_unavailable() {
     let free = TcpListener::bind("127.0.0.1:0")
         .unwrap()
         .local_addr()
@@ -177,9 +178,9 @@ fn nobody_at_the_address_is_unavailable() {
 }
 
 #[test]
-fn something_that_is_no_board_is_named_as_such() {
-    let fake = Fake::new(|_, _| "\"hello\":\"world\"".to_owned());
-    // Neither a result nor an error, and a shape that no verb expects.
+fn unexpected_response_is_reported_as_not_a_board() {
+    let fake = FakeBoard::new(|_, _| "\"hello\":\"world\"".to_owned());
+    // The response has neither a result nor an error.
     let output = fake.run(&["scan"]);
     assert_eq!(code(&output), 1);
     assert!(
@@ -190,8 +191,8 @@ fn something_that_is_no_board_is_named_as_such() {
 }
 
 #[test]
-fn json_values_are_sent_as_they_were_written() {
-    let fake = Fake::new(|_, _| {
+fn json_values_are_sent_verbatim() {
+    let fake = FakeBoard::new(|_, _| {
         result(
             json!({"key": "k", "node": "ab".repeat(32), "version": "v", "acks": 2,
             "hinted": 0, "degraded": false}),
@@ -223,9 +224,9 @@ fn json_values_are_sent_as_they_were_written() {
 }
 
 #[test]
-fn bytes_from_files_and_pipes_arrive_as_the_same_bytes() {
+fn bytes_from_files_and_pipes_are_sent_unchanged() {
     let fake =
-        Fake::new(|_, _| result(json!({"key": "k", "node": "n", "version": "v", "acks": 1})));
+        FakeBoard::new(|_, _| result(json!({"key": "k", "node": "n", "version": "v", "acks": 1})));
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(file.path(), [0, 255, 10]).unwrap();
     let at = format!("@{}", file.path().display());
@@ -250,11 +251,11 @@ fn bytes_from_files_and_pipes_arrive_as_the_same_bytes() {
 }
 
 #[test]
-fn raw_values_come_out_as_the_same_bytes() {
+fn raw_values_are_printed_unchanged() {
     use base64::Engine;
     let all: Vec<u8> = (0..=255).collect();
     let encoded = base64::prelude::BASE64_STANDARD.encode(&all);
-    let fake = Fake::new(move |_, params| match params["key"].as_str().unwrap() {
+    let fake = FakeBoard::new(move |_, params| match params["key"].as_str().unwrap() {
         "bytes" => result(json!({"key": "bytes", "value_base64": encoded})),
         "text" => result(json!({"key": "text", "value": "a\nb"})),
         "null" => result(json!({"key": "null", "value": null})),
@@ -274,9 +275,10 @@ fn raw_values_come_out_as_the_same_bytes() {
 }
 
 #[test]
-fn removing_what_is_not_there_is_not_found() {
-    let fake =
-        Fake::new(|_, params| result(json!({"key": "k", "removed": params["key"] == "there"})));
+fn removing_missing_key_exits_as_not_found() {
+    let fake = FakeBoard::new(|_, params| {
+        result(json!({"key": "k", "removed": params["key"] == "there"}))
+    });
     let output = fake.run(&["remove", "there"]);
     assert_eq!(
         (code(&output), text(&output.stdout)),
@@ -285,9 +287,9 @@ fn removing_what_is_not_there_is_not_found() {
     assert_eq!(code(&fake.run(&["remove", "gone"])), 3);
 }
 
-/// A bucket of `count` items in pages of 100.
-fn bucket(count: usize, degraded: bool) -> Fake {
-    Fake::new(move |method, params| {
+/// A fake board that serves `count` items in pages of 100.
+fn bucket(count: usize, degraded: bool) -> FakeBoard {
+    FakeBoard::new(move |method, params| {
         assert!(["scan_items", "list_items"].contains(&method), "{method}");
         let after = params["after"]
             .as_str()
@@ -303,7 +305,7 @@ fn bucket(count: usize, degraded: bool) -> Fake {
 }
 
 #[test]
-fn pages_are_followed_to_the_end_or_the_limit() {
+fn pagination_continues_to_end_or_limit() {
     let fake = bucket(250, false);
     let lines = |args: &[&str]| {
         let output = fake.run(args);
@@ -322,7 +324,7 @@ fn pages_are_followed_to_the_end_or_the_limit() {
 }
 
 #[test]
-fn an_imported_key_replaces_whatever_the_board_had() {
+fn key_import_replaces_existing_cluster_key() {
     let dir = tempfile::tempdir().unwrap();
     let data = dir.path().join("not/there/yet");
     let [file, data] = [dir.path().join("home.key"), data].map(|it| it.display().to_string());
@@ -333,20 +335,20 @@ fn an_imported_key_replaces_whatever_the_board_had() {
     };
     key(&["new", &file]);
     key(&["import", &file, "--data", &data]);
-    let held = std::fs::read_to_string(format!("{data}/cluster.key")).unwrap();
-    assert_eq!(held, std::fs::read_to_string(&file).unwrap());
-    // One that was replaced seven times, by a board that was in no ring of others.
+    let stored = std::fs::read_to_string(format!("{data}/cluster.key")).unwrap();
+    assert_eq!(stored, std::fs::read_to_string(&file).unwrap());
+    // A keyring whose key was rotated seven times, on a board that never joined another ring.
     let id = "ab".repeat(32);
-    let own = format!("roundel-keyring-1\nconfirmed yes\ncurrent 7 {id}\nrevoked {id}\n");
-    std::fs::write(format!("{data}/keyring"), own).unwrap();
+    let keyring = format!("roundel-keyring-1\nconfirmed yes\ncurrent 7 {id}\nrevoked {id}\n");
+    std::fs::write(format!("{data}/keyring"), keyring).unwrap();
     key(&["import", &file, "--data", &data]);
-    assert_eq!(key(&["export", "--data", &data]), held);
-    let kept = std::fs::read_to_string(format!("{data}/keyring")).unwrap();
-    assert!(kept.contains(&format!("revoked {id}")), "{kept}");
+    assert_eq!(key(&["export", "--data", &data]), stored);
+    let updated = std::fs::read_to_string(format!("{data}/keyring")).unwrap();
+    assert!(updated.contains(&format!("revoked {id}")), "{updated}");
 }
 
 #[test]
-fn an_export_takes_the_place_of_files_alone() {
+fn export_preserves_symlinks_and_pipes() {
     let dir = tempfile::tempdir().unwrap();
     let [file, link, pipe] = ["file", "link", "pipe"].map(|name| dir.path().join(name));
     std::fs::write(&file, "old").unwrap();
@@ -371,8 +373,8 @@ fn an_export_takes_the_place_of_files_alone() {
 }
 
 #[test]
-fn a_bad_line_of_an_import_is_named_and_the_others_are_stored() {
-    let fake = Fake::new(|_, params| {
+fn import_reports_bad_lines_and_stores_the_rest() {
+    let fake = FakeBoard::new(|_, params| {
         if params["key"] == "refused" {
             return error(-32_602, json!("the key is refused"));
         }
@@ -381,17 +383,17 @@ fn a_bad_line_of_an_import_is_named_and_the_others_are_stored() {
     let input = b"{\"key\":\"a\",\"value\":{\"n\": 1.50},\"version\":\"v\"}\n\nnonsense\n\
         {\"key\":\"refused\",\"value\":1}\n{\"key\":\"b\",\"value_base64\":\"AP8=\"}";
     let output = fake.run_with(&["import"], input);
-    let said = text(&output.stderr);
+    let printed = text(&output.stderr);
     assert_eq!(code(&output), 1);
     assert_eq!(text(&output.stdout), "2 items stored, 2 left out\n");
-    assert!(said.contains("line 3 is left out"), "{said}");
+    assert!(printed.contains("line 3 is left out"), "{printed}");
     assert!(
-        said.contains("line 4 is left out: the key is refused"),
-        "{said}"
+        printed.contains("line 4 is left out: the key is refused"),
+        "{printed}"
     );
     let requests = fake.requests();
     assert_eq!(requests.len(), 3);
-    // Several are on their way at once.
+    // Several puts are in flight at once, so their order varies.
     for wanted in ["\"value\":{\"n\": 1.50}", "\"value_base64\":\"AP8=\""] {
         let found = requests.iter().any(|request| request.contains(wanted));
         assert!(found, "{wanted} in {requests:?}");
@@ -401,7 +403,7 @@ fn a_bad_line_of_an_import_is_named_and_the_others_are_stored() {
 }
 
 #[test]
-fn a_reader_that_goes_away_is_no_panic() {
+fn closed_stdout_does_not_panic() {
     let fake = bucket(5_000, false);
     let address = fake.address.to_string();
     let mut child = command(&["scan", "--node", &address]).spawn().unwrap();
@@ -414,8 +416,8 @@ fn a_reader_that_goes_away_is_no_panic() {
 }
 
 #[test]
-fn a_board_that_closes_connections_is_connected_to_again() {
-    let fake = Fake::with_headers("Connection: close\r\n", |method, _| match method {
+fn client_reconnects_after_connection_close() {
+    let fake = FakeBoard::with_headers("Connection: close\r\n", |method, _| match method {
         "get_node_state" => result(node_state()),
         _ => result(cluster_state()),
     });
@@ -441,8 +443,8 @@ fn cluster_state() -> Value {
         [node("cellar\u{1b}[31m", '9', false), node("attic", '1', true)]}})
 }
 
-fn home() -> Fake {
-    Fake::new(|method, params| match method {
+fn home() -> FakeBoard {
+    FakeBoard::new(|method, params| match method {
         "get_node_state" => result(node_state()),
         "get_cluster_state" => result(cluster_state()),
         "get_node_stats" => result(json!({"hash": "11".repeat(32), "name": "attic",
@@ -461,36 +463,39 @@ fn home() -> Fake {
 }
 
 #[test]
-fn status_says_what_an_owner_asks() {
-    let said = text(&home().run(&["status"]).stdout);
-    assert!(said.contains("no: 4 of 9 keys here lack a copy"), "{said}");
+fn status_shows_replication_and_unplug_safety() {
+    let printed = text(&home().run(&["status"]).stdout);
     assert!(
-        said.contains("Safe to unplug  no: cellar is absent"),
-        "{said}"
+        printed.contains("no: 4 of 9 keys here lack a copy"),
+        "{printed}"
     );
-    assert!(said.contains("bring it back"), "{said}");
+    assert!(
+        printed.contains("Safe to unplug  no: cellar is absent"),
+        "{printed}"
+    );
+    assert!(printed.contains("bring it back"), "{printed}");
     let json: Value = serde_json::from_slice(&home().run(&["status", "--json"]).stdout).unwrap();
     assert_eq!(json["stats"]["under_replicated"], 4);
 }
 
 #[test]
-fn ring_and_nodes_mark_this_board_and_the_absent_without_colours() {
+fn ring_and_nodes_mark_self_and_offline_boards_without_colour() {
     for verb in ["ring", "nodes"] {
         let output = home().run(&[verb]);
-        let said = text(&output.stdout);
+        let printed = text(&output.stdout);
         assert_eq!(code(&output), 0, "{}", text(&output.stderr));
         assert!(
-            said.contains("@  attic") && said.contains("x  cellar"),
-            "{said}"
+            printed.contains("@  attic") && printed.contains("x  cellar"),
+            "{printed}"
         );
-        assert!(!said.contains('\u{1b}'), "{said}");
+        assert!(!printed.contains('\u{1b}'), "{printed}");
     }
-    let said = text(&home().run(&["ring"]).stdout);
-    assert!(said.contains("1 of 2 present"), "{said}");
+    let printed = text(&home().run(&["ring"]).stdout);
+    assert!(printed.contains("1 of 2 present"), "{printed}");
 }
 
 #[test]
-fn a_board_is_forgotten_by_its_name() {
+fn nodes_forget_accepts_board_name() {
     let fake = home();
     let output = fake.run(&["nodes", "--forget", "attic"]);
     assert_eq!(code(&output), 0);
@@ -499,19 +504,19 @@ fn a_board_is_forgotten_by_its_name() {
 }
 
 #[test]
-fn join_and_leave_say_what_came_of_it() {
+fn join_and_leave_print_their_outcome() {
     let fake = home();
-    let said = text(&fake.run(&["join", "10.0.0.9"]).stdout);
-    assert_eq!(said, "joined, between cellar and itself\n");
+    let printed = text(&fake.run(&["join", "10.0.0.9"]).stdout);
+    assert_eq!(printed, "joined, between cellar and itself\n");
     assert!(fake.requests()[0].contains("\"sponsoring_node\":\"10.0.0.9:38400\""));
-    let said = text(&fake.run(&["leave"]).stdout);
-    assert_eq!(said, "left; 5 items handed to another board\n");
+    let printed = text(&fake.run(&["leave"]).stdout);
+    assert_eq!(printed, "left; 5 items handed to another board\n");
     assert!(fake.requests()[1].contains("\"mode\":\"orderly\""));
 }
 
 #[test]
-fn any_method_can_be_called_and_sent_on() {
-    let fake = Fake::new(|_, params| result(params.clone()));
+fn call_supports_any_method_and_forwarding() {
+    let fake = FakeBoard::new(|_, params| result(params.clone()));
     let output = fake.run(&["call", "echo", "{\"a\":1}", "--dest", "*", "--forward"]);
     assert_eq!(text(&output.stdout), "{\"a\":1}\n");
     let request: Value = serde_json::from_str(&fake.requests()[0]).unwrap();
@@ -522,7 +527,7 @@ fn any_method_can_be_called_and_sent_on() {
 }
 
 #[test]
-fn completions_and_manual_pages_know_every_verb() {
+fn completions_and_man_pages_cover_every_subcommand() {
     for shell in ["bash", "zsh", "fish"] {
         let output = roundel(&["completions", shell], b"");
         assert!(text(&output.stdout).contains("export"), "{shell}");
@@ -540,13 +545,13 @@ fn completions_and_manual_pages_know_every_verb() {
 }
 
 #[test]
-fn top_needs_a_terminal_or_json() {
+fn top_needs_terminal_or_json() {
     let output = home().run(&["top"]);
-    let said = text(&output.stderr);
+    let printed = text(&output.stderr);
     assert_eq!(code(&output), 2);
     assert!(
-        said.contains("this is none") && said.contains("next: add --json"),
-        "{said}"
+        printed.contains("this is none") && printed.contains("next: add --json"),
+        "{printed}"
     );
     let fake = home();
     let output = fake.run(&["top", "--json"]);
@@ -561,12 +566,12 @@ fn top_needs_a_terminal_or_json() {
     let requests = fake.requests();
     assert_eq!(requests.len(), 2, "a batch each: {requests:?}");
     assert!(requests[1].contains("\"dest\":\"*\""), "{}", requests[1]);
-    let broken = Fake::new(|_, _| error(-32_003, Value::Null));
+    let broken = FakeBoard::new(|_, _| error(-32_003, Value::Null));
     assert_eq!(code(&broken.run(&["top", "--json"])), 4);
 }
 
 #[test]
-fn the_manual_shows_every_verb() {
+fn manual_mentions_every_subcommand() {
     let page = std::fs::read_to_string("docs/command-line.md").unwrap();
     for verb in VERBS {
         assert!(page.contains(&format!("`{verb}")), "{verb}");

@@ -1,12 +1,12 @@
-//! `roundel shell` without a terminal: scripts, their errors, and what they send.
+//! `roundel shell` without a terminal: scripts, their errors, and the requests that they send.
 
 use serde_json::{Value, json};
 
-use crate::{Fake, code, error, node_state, result, text};
+use crate::{FakeBoard, code, error, node_state, result, text};
 
 #[test]
-fn a_script_of_the_shell_ends_at_its_first_error_with_its_exit_code() {
-    let fake = Fake::new(|method, params| match method {
+fn script_stops_at_first_error_with_its_exit_code() {
+    let fake = FakeBoard::new(|method, params| match method {
         "get" if params["key"] == "gone" => error(-32_004, json!({"reason": "Nothing there."})),
         "get" => "\"result\":{\"key\":\"k\",\"value\":1.50}".to_owned(),
         _ => result(json!({"method": method, "params": params})),
@@ -18,17 +18,20 @@ fn a_script_of_the_shell_ends_at_its_first_error_with_its_exit_code() {
         fake.run(&["shell", "-c", script]),
         fake.run_with(&["shell"], script.as_bytes()),
     ] {
-        let said = text(&output.stderr);
-        assert_eq!(code(&output), 3, "{said}");
+        let printed = text(&output.stderr);
+        assert_eq!(code(&output), 3, "{printed}");
         assert_eq!(text(&output.stdout), expected);
-        assert!(said.contains("Nothing there (Said) [-32004]"), "{said}");
-        assert!(said.contains("next: "), "{said}");
+        assert!(
+            printed.contains("Nothing there (Said) [-32004]"),
+            "{printed}"
+        );
+        assert!(printed.contains("next: "), "{printed}");
     }
     let output = fake.run_with(&["shell", "--keep-going"], script.as_bytes());
-    let said = text(&output.stderr);
+    let printed = text(&output.stderr);
     assert_eq!(code(&output), 3);
     assert_eq!(text(&output.stdout), format!("{expected}1.50\n"));
-    assert!(said.contains("1 of 4 commands failed"), "{said}");
+    assert!(printed.contains("1 of 4 commands failed"), "{printed}");
     let output = fake.run(&["shell", "-c", "get k; exit; get gone"]);
     assert_eq!(
         (code(&output), text(&output.stdout)),
@@ -37,9 +40,9 @@ fn a_script_of_the_shell_ends_at_its_first_error_with_its_exit_code() {
 }
 
 #[test]
-fn the_shell_says_where_a_command_is_wrong() {
-    let fake = Fake::new(|_, params| result(params.clone()));
-    for (script, place) in [
+fn shell_reports_position_of_syntax_errors() {
+    let fake = FakeBoard::new(|_, params| result(params.clone()));
+    for (script, expected) in [
         ("help; echo(., lamp)", "line 1, column 15: this is not JSON"),
         (
             "# a\n\n  echo({},\n1)",
@@ -54,9 +57,9 @@ fn the_shell_says_where_a_command_is_wrong() {
         ("echo {}", "write echo()"),
     ] {
         let output = fake.run(&["shell", "-c", script]);
-        let said = text(&output.stderr);
-        assert_eq!(code(&output), 2, "{script}: {said}");
-        assert!(said.contains(place), "{script}: {said}");
+        let printed = text(&output.stderr);
+        assert_eq!(code(&output), 2, "{script}: {printed}");
+        assert!(printed.contains(expected), "{script}: {printed}");
     }
     let output = fake.run(&["shell", "-c", "echo()\n("]);
     assert!(text(&output.stderr).contains("line 2, column 1: what is opened"));
@@ -69,8 +72,8 @@ fn the_shell_says_where_a_command_is_wrong() {
 }
 
 #[test]
-fn a_call_of_the_shell_names_its_board() {
-    let fake = Fake::new(|method, params| match method {
+fn shell_call_can_name_destination_board() {
+    let fake = FakeBoard::new(|method, params| match method {
         "get_node_state" => result(node_state()),
         "get_network_state" => {
             let mut other = node_state();
@@ -104,19 +107,19 @@ fn a_call_of_the_shell_names_its_board() {
     let output = fake.run(&["shell", "-c", "echo(roof)"]);
     assert_eq!(code(&output), 3, "{}", text(&output.stderr));
     let output = fake.run(&["shell", "-c", "list"]);
-    let said = text(&output.stdout);
+    let printed = text(&output.stdout);
     assert!(
-        said.contains(">  attic") && said.contains("cellar"),
-        "{said}"
+        printed.contains(">  attic") && printed.contains("cellar"),
+        "{printed}"
     );
     let output = fake.run(&["shell", "--json", "-c", "echo({\"a\":\n1})"]);
     assert_eq!(text(&output.stdout), "{\"a\":1}\n");
 }
 
 #[test]
-fn the_shell_stores_what_was_meant() {
+fn shell_put_parses_values_and_quoting() {
     let fake =
-        Fake::new(|_, _| result(json!({"key": "k", "node": "n", "version": "v", "acks": 1})));
+        FakeBoard::new(|_, _| result(json!({"key": "k", "node": "n", "version": "v", "acks": 1})));
     for (command, sent) in [
         (
             "put k {\"on\": true, \"n\": [1, 2]}",

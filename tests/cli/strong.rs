@@ -1,4 +1,5 @@
-//! `roundel lock` and `roundel watch`, against boards that fall silent, refuse or have forgotten.
+//! `roundel lock` and `roundel watch` against boards that stop responding, reject requests or have
+//! discarded old changes.
 
 use std::io::{BufRead, BufReader, Read};
 use std::net::SocketAddr;
@@ -13,12 +14,12 @@ use nix::unistd::Pid;
 use roundel_test_support::process;
 use serde_json::{Value, json};
 
-use crate::fake::Fake;
+use crate::fake::FakeBoard;
 use crate::{ROUNDEL, code, command, error, result, text};
 
 const TTL: Duration = Duration::from_secs(5);
-/// Starts a process that heeds no SIGTERM, and has the output open for as long as it lives.
-const STUBBORN: &str = "trap '' TERM; sleep 30 & echo in; wait";
+/// Starts a process that ignores SIGTERM and keeps standard output open while it runs.
+const IGNORES_SIGTERM: &str = "trap '' TERM; sleep 30 & echo in; wait";
 
 pub fn cluster(other: Option<SocketAddr>) -> String {
     let node = |at: SocketAddr| {
@@ -29,12 +30,15 @@ pub fn cluster(other: Option<SocketAddr>) -> String {
     result(json!({"cluster": {"name": "home", "nodes": nodes}}))
 }
 
-/// A board that grants every lock, and falls silent after so many renewals. Also when it renewed
-/// first.
-fn granting(renewals: usize, other: Option<SocketAddr>) -> (Fake, Arc<OnceLock<Instant>>) {
+/// A fake board that grants every lock and stops responding after `renewals` renewals. Also returns
+/// the time of the first renewal.
+fn granting_board(
+    renewals: usize,
+    other: Option<SocketAddr>,
+) -> (FakeBoard, Arc<OnceLock<Instant>>) {
     let (count, first) = (AtomicUsize::new(0), Arc::new(OnceLock::new()));
     let renewed = first.clone();
-    let board = Fake::new(move |method, _| {
+    let board = FakeBoard::new(move |method, _| {
         if method == "get_cluster_state" {
             return cluster(other);
         }
@@ -49,7 +53,8 @@ fn granting(renewals: usize, other: Option<SocketAddr>) -> (Fake, Arc<OnceLock<I
     (board, first)
 }
 
-/// The program, with signals set by this option of `env`, whatever the tests have inherited.
+/// Runs roundel under `env` with this signal option, so that the signal dispositions that the tests
+/// inherited do not matter.
 pub fn with_signals(option: &str) -> Command {
     let mut command = process::command("env");
     command.args([option, ROUNDEL]);
@@ -58,27 +63,28 @@ pub fn with_signals(option: &str) -> Command {
     command
 }
 
-fn lock(board: &Fake, script: &str) -> Child {
+fn lock(board: &FakeBoard, script: &str) -> Child {
     let at = board.address.to_string();
     let mut lock = with_signals("--default-signal");
     lock.args(["lock", "backup", "--ttl", "5s", "--node", &at]);
     lock.args(["--", "sh", "-c", script]).spawn().unwrap()
 }
 
-/// Waits until the command says that it is in, does this, and waits until all of it has ended.
+/// Waits for the command's first line, runs `act`, and reads the output until all its processes
+/// have exited.
 fn after_start(holder: &mut Child, act: impl FnOnce(Pid)) -> String {
     let mut output = BufReader::new(holder.stdout.take().unwrap());
-    let mut said = String::new();
-    output.read_line(&mut said).unwrap();
+    let mut printed = String::new();
+    output.read_line(&mut printed).unwrap();
     act(Pid::from_raw(holder.id() as i32));
-    output.read_to_string(&mut said).unwrap();
-    said
+    output.read_to_string(&mut printed).unwrap();
+    printed
 }
 
 #[test]
-fn a_command_that_will_not_end_is_killed_before_its_lease_is_over() {
-    let (board, renewed) = granting(1, None);
-    let mut holder = lock(&board, STUBBORN);
+fn unresponsive_command_is_killed_before_lease_expires() {
+    let (board, renewed) = granting_board(1, None);
+    let mut holder = lock(&board, IGNORES_SIGTERM);
     assert_eq!(after_start(&mut holder, drop), "in\n");
     let lived = renewed.get().unwrap().elapsed();
     assert!(lived < TTL, "{lived:?}");
@@ -86,31 +92,31 @@ fn a_command_that_will_not_end_is_killed_before_its_lease_is_over() {
 }
 
 #[test]
-fn a_command_does_not_outlive_the_lease_of_a_holder_that_is_killed() {
-    let (board, renewed) = granting(usize::MAX, None);
-    let mut holder = lock(&board, &format!("sleep 0.5; {STUBBORN}"));
-    let said = after_start(&mut holder, |id| kill(id, Signal::SIGKILL).unwrap());
-    assert_eq!(said, "in\n");
+fn command_does_not_outlive_lease_of_killed_holder() {
+    let (board, renewed) = granting_board(usize::MAX, None);
+    let mut holder = lock(&board, &format!("sleep 0.5; {IGNORES_SIGTERM}"));
+    let printed = after_start(&mut holder, |id| kill(id, Signal::SIGKILL).unwrap());
+    assert_eq!(printed, "in\n");
     let lived = renewed.get().unwrap().elapsed();
     assert!(lived < TTL, "{lived:?}");
     holder.wait().unwrap();
 }
 
 #[test]
-fn a_hangup_goes_to_the_command_and_the_lock_is_given_back() {
-    let (board, _) = granting(usize::MAX, None);
+fn sighup_is_forwarded_and_lock_released() {
+    let (board, _) = granting_board(usize::MAX, None);
     let script = "trap 'echo out; exit 3' HUP; sleep 30 & sleep 1; echo in; wait";
     let mut holder = lock(&board, script);
-    let said = after_start(&mut holder, |id| kill(id, Signal::SIGHUP).unwrap());
-    assert_eq!(said, "in\nout\n");
+    let printed = after_start(&mut holder, |id| kill(id, Signal::SIGHUP).unwrap());
+    assert_eq!(printed, "in\nout\n");
     assert_eq!(holder.wait().unwrap().code(), Some(3));
     assert!(board.requests().iter().any(|it| it.contains("end_lease")));
 }
 
 #[test]
-fn another_board_renews_the_lease_when_the_first_falls_silent() {
-    let (other, _) = granting(usize::MAX, None);
-    let (board, _) = granting(1, Some(other.address));
+fn lease_renewal_fails_over_to_another_board() {
+    let (other, _) = granting_board(usize::MAX, None);
+    let (board, _) = granting_board(1, Some(other.address));
     let output = lock(&board, "sleep 4; echo done").wait_with_output();
     let output = output.unwrap();
     assert_eq!((code(&output), &*text(&output.stdout)), (0, "done\n"));
@@ -118,8 +124,8 @@ fn another_board_renews_the_lease_when_the_first_falls_silent() {
 }
 
 #[test]
-fn a_lock_that_stays_taken_is_asked_for_once() {
-    let board = Fake::new(|method, params| match method {
+fn contended_lock_is_requested_once() {
+    let board = FakeBoard::new(|method, params| match method {
         "get_cluster_state" => cluster(None),
         _ => {
             thread::sleep(Duration::from_secs(params["wait_s"].as_u64().unwrap()));
@@ -132,10 +138,10 @@ fn a_lock_that_stays_taken_is_asked_for_once() {
     assert_eq!(board.requests().len(), 2, "{:?}", board.requests());
 }
 
-/// What a watch prints that is given these answers, and is refused then.
-fn watched(answers: &[Value], more: &[&str]) -> String {
+/// Returns the output of a watch that receives these replies and then an error.
+fn watch_output(answers: &[Value], more: &[&str]) -> String {
     let (answers, count) = (answers.to_vec(), AtomicUsize::new(0));
-    let board = Fake::new(move |method, _| match method {
+    let board = FakeBoard::new(move |method, _| match method {
         "get_cluster_state" => cluster(None),
         _ => match answers.get(count.fetch_add(1, Ordering::Relaxed)) {
             Some(answer) => result(answer.clone()),
@@ -147,48 +153,51 @@ fn watched(answers: &[Value], more: &[&str]) -> String {
 }
 
 #[test]
-fn a_watch_tells_null_and_bytes_from_a_key_that_is_gone() {
-    let seen = [json!({"since": 1, "whole": false, "items": [
+fn watch_distinguishes_null_bytes_and_removal() {
+    let pages = [json!({"since": 1, "whole": false, "items": [
         {"key": "a", "value": null, "version": "1"},
         {"key": "b", "value_base64": "eA==", "version": "1"},
         {"key": "c", "removed": true, "version": "1"},
     ]})];
-    assert_eq!(watched(&seen, &[]), "a null\nb 1 bytes\nc removed\n");
+    assert_eq!(watch_output(&pages, &[]), "a null\nb 1 bytes\nc removed\n");
     let run = [
         "--",
         "sh",
         "-c",
         "echo $ROUNDEL_KEY=$(cat),$ROUNDEL_REMOVED",
     ];
-    assert_eq!(watched(&seen, &run), "a=null,\nb=x,\nc=,1\n");
-    let lines = watched(&seen, &["--json"]);
+    assert_eq!(watch_output(&pages, &run), "a=null,\nb=x,\nc=,1\n");
+    let lines = watch_output(&pages, &["--json"]);
     let read = |line| serde_json::from_str::<Value>(line).unwrap();
-    assert_eq!(lines.lines().map(read).collect::<Value>(), seen[0]["items"]);
+    assert_eq!(
+        lines.lines().map(read).collect::<Value>(),
+        pages[0]["items"]
+    );
 }
 
 #[test]
-fn a_watch_that_fell_behind_says_what_has_changed_and_what_is_gone() {
+fn lagging_watch_reports_changes_and_removals() {
     let item = |key: &str, n: u8| json!({"key": key, "value": n, "version": n.to_string()});
-    let seen = [
+    let pages = [
         json!({"since": 1, "whole": true, "items": [item("a", 1), item("b", 1), item("c", 1)]}),
         json!({"since": 8, "whole": true, "items": [item("a", 1)], "next": "a"}),
         json!({"since": 8, "whole": true, "items": [item("c", 9)]}),
         json!({"since": 9, "whole": false, "items": [item("c", 9)]}),
     ];
-    assert_eq!(watched(&seen, &[]), "a 1\nb 1\nc 1\nc 9\nb removed\n");
+    assert_eq!(watch_output(&pages, &[]), "a 1\nb 1\nc 1\nc 9\nb removed\n");
 }
 
 #[test]
-fn a_key_that_no_environment_can_hold_does_not_end_a_watch() {
+fn watch_skips_key_that_is_invalid_in_environment() {
     let item = |key: &str| json!({"key": key, "value": 1, "version": "1"});
-    let seen = [json!({"since": 1, "whole": true, "items": [item("a\0"), item("b")]})];
+    let pages = [json!({"since": 1, "whole": true, "items": [item("a\0"), item("b")]})];
     let run = ["--", "sh", "-c", "echo $ROUNDEL_KEY"];
-    assert_eq!(watched(&seen, &run), "b\n");
+    assert_eq!(watch_output(&pages, &run), "b\n");
 }
 
 #[test]
-fn an_exact_watch_filters_by_itself_at_a_board_that_lacks_the_parameter() {
-    let board = Fake::new(|method, params| {
+fn exact_watch_filters_locally_on_older_board() {
+    let board = FakeBoard::new(|method, params| {
         let item = |key: &str| json!({"key": key, "value": 1, "version": "1"});
         let items = [item("strong/door"), item("strong/doorbell")];
         match method {
@@ -204,7 +213,7 @@ fn an_exact_watch_filters_by_itself_at_a_board_that_lacks_the_parameter() {
 }
 
 #[test]
-fn a_lock_waits_for_a_board_only_as_long_as_it_was_told_to() {
+fn lock_retries_unreachable_board_only_during_wait() {
     let closed = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let at = closed.local_addr().unwrap().to_string();
     drop(closed);
@@ -219,9 +228,9 @@ fn a_lock_waits_for_a_board_only_as_long_as_it_was_told_to() {
 }
 
 #[test]
-fn a_run_is_not_skipped_because_of_its_own_record_whose_answer_was_lost() {
+fn once_per_runs_after_own_record_with_lost_reply() {
     let record = OnceLock::new();
-    let board = Fake::new(move |method, params| match (method, record.get()) {
+    let board = FakeBoard::new(move |method, params| match (method, record.get()) {
         ("get_cluster_state", _) => cluster(None),
         ("get", None) => error(-32_004, json!({"reason": "no such key"})),
         ("get", Some(value)) => result(json!({"value": value})),

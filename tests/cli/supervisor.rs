@@ -1,4 +1,5 @@
-//! The processes that a command of `lock` or `watch` starts: when they are ended, and when not.
+//! When the descendants of a command under `lock` or `watch` are terminated, and when they keep
+//! running.
 
 use std::fs;
 use std::io::{BufRead, BufReader};
@@ -14,7 +15,7 @@ use nix::unistd::Pid;
 use roundel_test_support::wait::until_true;
 use serde_json::json;
 
-use crate::fake::Fake;
+use crate::fake::FakeBoard;
 use crate::strong::{cluster, with_signals};
 use crate::{error, result};
 
@@ -26,12 +27,12 @@ timeout 60 sh -c "$work" &
 setsid sh -c "$work" &
 (setsid sh -c "$work" &)
 "#;
-/// The deadline is well before the workers would end by themselves.
+/// The deadline is well before the workers would exit by themselves.
 const DEADLINE: Duration = Duration::from_secs(20);
 const LOCK: &[&str] = &["lock", "a", "--ttl", "15s"];
 const WATCH: &[&str] = &["watch", "strong/"];
 
-/// What the board and the test share.
+/// State shared between the fake board and the test.
 #[derive(Default)]
 struct Shared {
     workers: Mutex<Vec<Pid>>,
@@ -40,7 +41,7 @@ struct Shared {
     is_lease_over: AtomicBool,
 }
 
-/// A verb whose command has started its workers.
+/// A running `lock` or `watch` whose command has started its workers.
 struct Job {
     verb: Child,
     supervisor: Pid,
@@ -80,7 +81,8 @@ impl Job {
     fn with_signals(signals: &str, verb: &[&str], then: &str) -> Self {
         let shared = Arc::new(Shared::default());
         let of_board = shared.clone();
-        let board = Fake::new(move |method, it| of_board.answer(method, it["since"].is_null()));
+        let board =
+            FakeBoard::new(move |method, it| of_board.answer(method, it["since"].is_null()));
         let mut command = with_signals(signals);
         command.args(verb).arg(format!("--node={}", board.address));
         command.args(["--", "sh", "-c", &format!("{ESCAPE}{then}")]);
@@ -102,7 +104,7 @@ impl Job {
         Pid::from_raw(self.verb.id() as i32)
     }
 
-    /// Waits for the verb, but leaves its input open.
+    /// Waits for the subcommand to exit, keeping its standard input open.
     fn wait(&mut self) -> ExitStatus {
         let _input = self.verb.stdin.take();
         self.verb.wait().unwrap()
@@ -131,7 +133,7 @@ impl Drop for Job {
 }
 
 #[test]
-fn after_a_signal_no_descendant_runs_when_the_lock_is_released() {
+fn signal_kills_descendants_before_lock_release() {
     let jobs = [Signal::SIGTERM, Signal::SIGINT, Signal::SIGHUP].map(|signal| {
         let job = Job::start(LOCK, "wait");
         kill(job.id(), signal).unwrap();
@@ -144,7 +146,7 @@ fn after_a_signal_no_descendant_runs_when_the_lock_is_released() {
 }
 
 #[test]
-fn a_command_that_handles_the_signal_leaves_no_descendant_either() {
+fn descendants_are_killed_when_command_handles_signal() {
     let mut job = Job::start(LOCK, "trap 'exit 0' TERM; echo >&2; wait");
     let mut ready = BufReader::new(job.verb.stderr.take().unwrap());
     ready.read_line(&mut String::new()).unwrap();
@@ -154,7 +156,7 @@ fn a_command_that_handles_the_signal_leaves_no_descendant_either() {
 }
 
 #[test]
-fn a_lost_lease_ends_every_descendant() {
+fn lost_lease_kills_all_descendants() {
     let mut job = Job::start(&["lock", "a", "--ttl", "5s"], "wait");
     job.shared.is_lease_over.store(true, Ordering::Relaxed);
     assert_eq!(job.wait().code(), Some(6));
@@ -162,7 +164,7 @@ fn a_lost_lease_ends_every_descendant() {
 }
 
 #[test]
-fn descendants_end_when_the_process_group_of_the_verb_is_killed() {
+fn descendants_die_when_process_group_is_killed() {
     for verb in [LOCK, WATCH] {
         let job = Job::start(verb, "wait");
         killpg(job.id(), Signal::SIGKILL).unwrap();
@@ -171,7 +173,7 @@ fn descendants_end_when_the_process_group_of_the_verb_is_killed() {
 }
 
 #[test]
-fn descendants_end_when_the_holder_is_stopped_and_cannot_renew() {
+fn descendants_die_when_stopped_holder_cannot_renew() {
     let mut job = Job::start(&["lock", "a", "--ttl", "5s"], "wait");
     kill(job.id(), Signal::SIGSTOP).unwrap();
     job.wait_for_workers();
@@ -180,7 +182,7 @@ fn descendants_end_when_the_holder_is_stopped_and_cannot_renew() {
 }
 
 #[test]
-fn the_holder_ends_the_descendants_when_their_supervisor_is_killed() {
+fn holder_kills_descendants_when_supervisor_dies() {
     let mut job = Job::start(LOCK, "wait");
     kill(job.supervisor, Signal::SIGKILL).unwrap();
     assert!(!job.wait().success());
@@ -188,7 +190,7 @@ fn the_holder_ends_the_descendants_when_their_supervisor_is_killed() {
 }
 
 #[test]
-fn a_command_that_exits_by_itself_releases_the_lock_and_keeps_its_daemons() {
+fn normal_exit_releases_lock_and_keeps_daemons() {
     let mut job = Job::start(LOCK, "read -r line; exit 3");
     assert_eq!(job.verb.wait().unwrap().code(), Some(3));
     assert_eq!(job.running_at_release(), 3);
@@ -196,7 +198,7 @@ fn a_command_that_exits_by_itself_releases_the_lock_and_keeps_its_daemons() {
 }
 
 #[test]
-fn under_nohup_a_hangup_ends_nothing() {
+fn sighup_is_ignored_under_nohup() {
     let mut job = Job::with_signals("--ignore-signal=HUP,CHLD", LOCK, "read -r line; exit 3");
     kill(job.id(), Signal::SIGHUP).unwrap();
     assert_eq!(job.verb.wait().unwrap().code(), Some(3));
@@ -204,7 +206,7 @@ fn under_nohup_a_hangup_ends_nothing() {
 }
 
 #[test]
-fn a_watch_ends_every_descendant_before_a_signal_ends_it() {
+fn watch_kills_descendants_before_exiting_on_signal() {
     let mut job = Job::start(WATCH, "wait");
     kill(job.id(), Signal::SIGTERM).unwrap();
     assert_eq!(job.wait().signal(), Some(Signal::SIGTERM as i32));
@@ -212,7 +214,7 @@ fn a_watch_ends_every_descendant_before_a_signal_ends_it() {
 }
 
 #[test]
-fn a_watch_keeps_the_daemons_of_a_command_that_has_exited() {
+fn watch_keeps_daemons_of_exited_command() {
     let mut job = Job::start(WATCH, "exit");
     until_true("the supervisor exits", DEADLINE, || {
         kill(job.supervisor, None).is_err()

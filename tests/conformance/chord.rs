@@ -1,4 +1,4 @@
-//! Ring messages at /chord, over HTTP and HTTPU, and where its replies may go.
+//! Ring messages at /chord over HTTP and HTTPU, and the addresses to which replies may be sent.
 
 use std::time::Duration;
 
@@ -11,9 +11,9 @@ use tokio::io::AsyncReadExt;
 use tokio::net::{TcpListener, UdpSocket};
 use tokio::time::timeout;
 
-use crate::fake::{DEADLINE, Served, Setup, member, served, served_with};
+use crate::fake::{DEADLINE, ServedBoard, Setup, member, served, served_with};
 
-async fn chord(served: &Served, message: Value) -> (u16, Value) {
+async fn post_chord(served: &ServedBoard, message: Value) -> (u16, Value) {
     let (status, body) = served
         .post("/chord", "application/json", &message.to_string())
         .await;
@@ -21,10 +21,10 @@ async fn chord(served: &Served, message: Value) -> (u16, Value) {
 }
 
 #[tokio::test]
-async fn the_seeds_messages_are_answered_in_the_seeds_form() {
+async fn messages_are_answered_in_the_specified_form() {
     let served = served().await;
     let from = served.at.to_string();
-    let (status, reply) = chord(
+    let (status, reply) = post_chord(
         &served,
         json!({"do": "put", "data": {"key": "a key", "value": "a value"}, "id": 7}),
     )
@@ -38,13 +38,13 @@ async fn the_seeds_messages_are_answered_in_the_seeds_form() {
         (&reply["from"], &reply["data"]["key"]),
         (&json!(from), &json!("a key"))
     );
-    let (_, reply) = chord(&served, json!({"do": "get", "data": {"key": "a key"}})).await;
+    let (_, reply) = post_chord(&served, json!({"do": "get", "data": {"key": "a key"}})).await;
     assert_eq!(
         (&reply["data"]["value"], &reply["id"]),
         (&json!("a value"), &Value::Null)
     );
-    chord(&served, json!({"do": "remove", "data": {"key": "a key"}})).await;
-    let (status, reply) = chord(&served, json!({"do": "get", "data": {"key": "a key"}})).await;
+    post_chord(&served, json!({"do": "remove", "data": {"key": "a key"}})).await;
+    let (status, reply) = post_chord(&served, json!({"do": "get", "data": {"key": "a key"}})).await;
     assert_eq!((status, &reply["status"]), (404, &json!("not-found")));
     for message in [
         json!({"do": "join-ring", "sponsoring-node": "tcp://192.0.2.1:5555"}),
@@ -57,14 +57,14 @@ async fn the_seeds_messages_are_answered_in_the_seeds_form() {
         json!({"do": "find-ring-predecessor"}),
         json!({"do": "list-items"}),
     ] {
-        let (status, reply) = chord(&served, message.clone()).await;
+        let (status, reply) = post_chord(&served, message.clone()).await;
         assert_eq!((status, &reply["status"]), (200, &json!("ok")), "{message}");
         assert_eq!(reply["reply"], message["do"]);
     }
 }
 
 #[tokio::test]
-async fn messages_that_cannot_be_carried_out_say_why() {
+async fn invalid_messages_are_refused_with_a_reason() {
     let served = served().await;
     for (message, http, code) in [
         (json!({"data": {}}), 400, -32600),
@@ -84,7 +84,7 @@ async fn messages_that_cannot_be_carried_out_say_why() {
             -32602,
         ),
     ] {
-        let (status, reply) = chord(&served, message.clone()).await;
+        let (status, reply) = post_chord(&served, message.clone()).await;
         assert_eq!(
             (status, &reply["status"]),
             (http, &json!("error")),
@@ -103,7 +103,7 @@ async fn a_reply_goes_to_the_senders_own_address_over_tcp() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let reply_to = listener.local_addr().unwrap().to_string();
     let message = json!({"do": "list-items", "id": "m1", "reply-to": reply_to});
-    let (status, body) = chord(&served, message).await;
+    let (status, body) = post_chord(&served, message).await;
     assert_eq!((status, body), (202, Value::Null));
     let (mut stream, _) = timeout(DEADLINE, listener.accept()).await.unwrap().unwrap();
     let mut text = String::new();
@@ -120,7 +120,7 @@ async fn a_reply_goes_to_the_senders_own_address_over_tcp() {
 }
 
 #[tokio::test]
-async fn a_reply_goes_to_a_member_as_a_datagram_when_it_says_httpu() {
+async fn httpu_reply_to_a_member_is_a_datagram() {
     let served = served().await;
     let peer = UdpSocket::bind("127.0.0.1:0").await.unwrap();
     let at = peer.local_addr().unwrap();
@@ -130,7 +130,7 @@ async fn a_reply_goes_to_a_member_as_a_datagram_when_it_says_httpu() {
         .members
         .push(member(Id::of(b"peer"), at, true));
     let message = json!({"do": "ring-notify", "id": 1, "reply-to": format!("httpu://{at}")});
-    assert_eq!(chord(&served, message).await.0, 202);
+    assert_eq!(post_chord(&served, message).await.0, 202);
     let mut buffer = [0; 2_048];
     let read = timeout(DEADLINE, peer.recv(&mut buffer))
         .await
@@ -145,9 +145,10 @@ async fn a_reply_goes_to_a_member_as_a_datagram_when_it_says_httpu() {
     assert_eq!(reply["reply"], "ring-notify");
 }
 
-/// The answer to a ring message from `from`, as the transport would be given it.
-async fn answer(
-    served: &Served,
+/// Passes a ring message from `from` directly to the service, and returns what the transport would
+/// send.
+async fn handle_directly(
+    served: &ServedBoard,
     transport: Transport,
     from: &str,
     message: Value,
@@ -173,33 +174,33 @@ async fn answer(
 }
 
 #[tokio::test]
-async fn nobody_can_aim_a_reply_at_a_stranger() {
+async fn reply_to_a_third_party_is_refused() {
     let served = served().await;
     let victim = "192.0.2.1:9";
     let message = json!({"do": "list-items", "reply-to": victim});
     for (transport, from) in [
         (Transport::Tcp, "192.0.2.2:5000"),
         (Transport::Udp, "192.0.2.2:5000"),
-        // Over UDP the source can be forged: not even the sender's own address will do.
+        // A UDP source can be forged, so even the sender's own address is refused.
         (Transport::Udp, "192.0.2.1:9"),
     ] {
-        let answer = answer(&served, transport, from, message.clone()).await;
+        let answer = handle_directly(&served, transport, from, message.clone()).await;
         assert_eq!(
             (answer.status, answer.post),
             (400, None),
             "{transport:?} from {from}"
         );
     }
-    let own = answer(&served, Transport::Tcp, "192.0.2.1:5000", message).await;
+    let own = handle_directly(&served, Transport::Tcp, "192.0.2.1:5000", message).await;
     assert_eq!(own.post.unwrap().to.to_string(), victim);
 }
 
 #[tokio::test]
-async fn a_reply_that_arrives_is_never_answered() {
+async fn incoming_reply_is_never_answered() {
     let served = served().await;
     let reply = json!({"reply": "get", "id": 1, "status": "ok", "from": "192.0.2.1:1", "data": {}});
-    assert_eq!(chord(&served, reply.clone()).await, (204, Value::Null));
-    let over_udp = answer(&served, Transport::Udp, "192.0.2.1:1", reply).await;
+    assert_eq!(post_chord(&served, reply.clone()).await, (204, Value::Null));
+    let over_udp = handle_directly(&served, Transport::Udp, "192.0.2.1:1", reply).await;
     assert!(over_udp.silent_over_udp);
 }
 
@@ -207,7 +208,7 @@ async fn a_reply_that_arrives_is_never_answered() {
 async fn the_reply_delay_is_exponential_and_the_same_for_the_same_seed() {
     async fn delays() -> Vec<Duration> {
         let served = served_with(Setup {
-            facts: Box::new(|facts| facts.reply_delay_mean_ms = 40),
+            env: Box::new(|facts| facts.reply_delay_mean_ms = 40),
             ..Setup::default()
         })
         .await;
@@ -215,21 +216,24 @@ async fn the_reply_delay_is_exponential_and_the_same_for_the_same_seed() {
         for _ in 0..2_000 {
             let message = json!({"do": "echo", "id": 1});
             delays.push(
-                answer(&served, Transport::Udp, "127.0.0.1:1", message)
+                handle_directly(&served, Transport::Udp, "127.0.0.1:1", message)
                     .await
                     .delay,
             );
         }
         delays
     }
-    let drawn = delays().await;
-    let mean = drawn.iter().sum::<Duration>() / drawn.len() as u32;
+    let samples = delays().await;
+    let mean = samples.iter().sum::<Duration>() / samples.len() as u32;
     assert!((34..46).contains(&mean.as_millis()), "mean {mean:?}");
-    // A third of an exponential distribution lies above its mean: 1/e.
-    let above = drawn.iter().filter(|delay| delay.as_millis() >= 40).count();
+    // About a third (1/e) of an exponential distribution lies above its mean.
+    let above = samples
+        .iter()
+        .filter(|delay| delay.as_millis() >= 40)
+        .count();
     assert!(
         (630..840).contains(&above),
         "{above} of 2000 above the mean"
     );
-    assert_eq!(drawn, delays().await);
+    assert_eq!(samples, delays().await);
 }

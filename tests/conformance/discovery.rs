@@ -1,4 +1,5 @@
-//! Discovery with real sockets, in namespaces: the boards see each other, and others see them.
+//! Discovery over real sockets in network namespaces: boards find each other, and other control
+//! points find them.
 //!
 //! Rules that need no kernel are in `ssdp/`.
 
@@ -17,7 +18,7 @@ use roundel_test_support::namespace::{Lan, command, enter, text};
 use roundel_test_support::wait::until_true;
 use tokio::sync::{mpsc, oneshot};
 
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 
 fn id(number: usize) -> Id {
     Id::of(&number.to_be_bytes())
@@ -44,12 +45,12 @@ fn settings(number: usize) -> Settings {
     }
 }
 
-/// A discovery that runs inside a namespace.
+/// A discovery driver that runs inside a network namespace.
 struct Board {
     discovery: Option<Discovery>,
     notices: mpsc::Receiver<Notice>,
     hints: Vec<Hint>,
-    drawn: Arc<AtomicU32>,
+    last_boot_id: Arc<AtomicU32>,
     _quit: oneshot::Sender<()>,
 }
 
@@ -58,8 +59,8 @@ impl Board {
         let (started, handle) = std::sync::mpsc::channel();
         let (quit, end) = oneshot::channel();
         let (sender, notices) = mpsc::channel(4_096);
-        let drawn = Arc::new(AtomicU32::new(settings.bootid));
-        let counter = Arc::clone(&drawn);
+        let last_boot_id = Arc::new(AtomicU32::new(settings.bootid));
+        let counter = Arc::clone(&last_boot_id);
         let seed = *settings.node.as_bytes();
         enter(namespace, move || {
             let runtime = tokio::runtime::Builder::new_current_thread();
@@ -68,15 +69,16 @@ impl Board {
                 let next = move || counter.fetch_add(1, Ordering::SeqCst) + 1;
                 let discovery = discovery::start(settings, seed, sender, next).unwrap();
                 started.send(discovery).unwrap();
-                // It ends when the board is dropped, which is an error of the channel.
+                // Dropping the `Board` closes the channel. The resulting error is the signal to
+                // stop.
                 let _ = end.await;
             });
         });
         Board {
-            discovery: Some(handle.recv_timeout(PATIENCE).expect("discovery starts")),
+            discovery: Some(handle.recv_timeout(TIMEOUT).expect("discovery starts")),
             notices,
             hints: Vec::new(),
-            drawn,
+            last_boot_id,
             _quit: quit,
         }
     }
@@ -85,12 +87,12 @@ impl Board {
         self.discovery.as_ref().expect("it is not stopped")
     }
 
-    fn hears(&self, number: usize) -> bool {
+    fn has_discovered(&self, number: usize) -> bool {
         let heard = self.discovery().heard();
         heard.iter().any(|heard| heard.node == id(number))
     }
 
-    fn hinted(&mut self, wanted: impl Fn(&Hint) -> bool) -> bool {
+    fn has_hint(&mut self, wanted: impl Fn(&Hint) -> bool) -> bool {
         while let Ok(notice) = self.notices.try_recv() {
             if let Notice::Hint(hint) = notice {
                 self.hints.push(hint);
@@ -107,9 +109,9 @@ impl Board {
     }
 }
 
-fn everyone_hears_everyone(boards: &[Board]) -> bool {
+fn all_discovered(boards: &[Board]) -> bool {
     boards.iter().enumerate().all(|(ours, board)| {
-        (0..boards.len()).all(|theirs| board.hears(theirs) == (theirs != ours))
+        (0..boards.len()).all(|theirs| board.has_discovered(theirs) == (theirs != ours))
     })
 }
 
@@ -121,52 +123,48 @@ fn start_all(lan: &Lan, count: usize) -> Vec<Board> {
 
 #[test]
 #[ignore = "needs root: ./tests/run"]
-fn boards_on_one_lan_hear_each_other_and_the_farewell() {
+fn boards_on_one_lan_discover_each_other_and_receive_byebye() {
     let lan = Lan::new(3);
     let mut boards = start_all(&lan, 3);
-    let time = until_true("all hear all", PATIENCE, || {
-        everyone_hears_everyone(&boards)
-    });
+    let time = until_true("all hear all", TIMEOUT, || all_discovered(&boards));
     println!("3 boards heard each other after {time:?}");
     let heard = boards[0].discovery().heard();
     let one = heard.iter().find(|heard| heard.node == id(1)).unwrap();
     assert_eq!(one.endpoint, "192.0.2.2:38400".parse().unwrap());
     assert_eq!((one.cluster.as_str(), one.boot), ("lab", Some(1)));
     boards[1].stop();
-    until_true("the farewell is heard", PATIENCE, || {
-        boards[0].hinted(|hint| hint.node == id(1) && hint.kind == HintKind::ByeBye)
+    until_true("the farewell is heard", TIMEOUT, || {
+        boards[0].has_hint(|hint| hint.node == id(1) && hint.kind == HintKind::ByeBye)
     });
     assert!(
-        !boards[0].hinted(|hint| hint.node == id(0)),
+        !boards[0].has_hint(|hint| hint.node == id(0)),
         "its own voice"
     );
 }
 
 #[test]
 #[ignore = "needs root: ./tests/run"]
-fn thirty_boards_started_together_hear_each_other() {
+fn thirty_boards_started_together_discover_each_other() {
     let lan = Lan::new(30);
     let boards = start_all(&lan, 30);
-    let time = until_true("all hear all", PATIENCE, || {
-        everyone_hears_everyone(&boards)
-    });
+    let time = until_true("all hear all", TIMEOUT, || all_discovered(&boards));
     println!("30 boards heard each other after {time:?}");
 }
 
-/// A program that is ended with the test.
-struct Running(Child);
+/// A child process that is stopped when the test ends.
+struct ChildGuard(Child);
 
-impl Running {
+impl ChildGuard {
     fn start(command: &mut Command) -> Self {
         let quiet = command.stdout(Stdio::null()).stderr(Stdio::null());
-        Running(quiet.spawn().expect("iproute2 is installed"))
+        ChildGuard(quiet.spawn().expect("iproute2 is installed"))
     }
 }
 
-impl Drop for Running {
+impl Drop for ChildGuard {
     fn drop(&mut self) {
         let pid = nix::unistd::Pid::from_raw(self.0.id() as i32);
-        // It may have ended by itself.
+        // The process may have exited already.
         let _ = nix::sys::signal::kill(pid, nix::sys::signal::Signal::SIGINT);
         let _ = self.0.wait();
     }
@@ -182,12 +180,10 @@ fn other_control_points_see_every_board_and_nothing_malformed() {
     capture
         .args(["-q", "-i", "br0", "-f", "udp port 1900", "-w"])
         .arg(&file);
-    let capture = Running::start(&mut capture);
-    until_true("the capture runs", PATIENCE, || file.exists());
+    let capture = ChildGuard::start(&mut capture);
+    until_true("the capture runs", TIMEOUT, || file.exists());
     let mut boards = start_all(&lan, 3);
-    until_true("all hear all", PATIENCE, || {
-        everyone_hears_everyone(&boards)
-    });
+    until_true("all hear all", TIMEOUT, || all_discovered(&boards));
     let output = command(&lan.host(2), "gssdp-discover")
         .args(["-i", "eth0", "-n", "4", "-t", "ssdp:all"])
         .output()
@@ -214,7 +210,7 @@ fn other_control_points_see_every_board_and_nothing_malformed() {
             .unwrap();
         String::from_utf8_lossy(&output.stdout).lines().count()
     };
-    until_true("farewells are captured", PATIENCE, || {
+    until_true("farewells are captured", TIMEOUT, || {
         read("ssdp && frame contains \"ssdp:byebye\"") >= 3 * 5
     });
     drop(capture);
@@ -230,17 +226,21 @@ fn other_control_points_see_every_board_and_nothing_malformed() {
 
 #[test]
 #[ignore = "needs root: ./tests/run"]
-fn answers_of_the_crate_alone_are_enough() {
+fn search_by_the_ssdp_client_crate_alone_finds_a_board() {
     let lan = Lan::new(2);
     lan.ip(0, &["route", "add", "default", "via", "192.0.2.2"]);
     let neighbour = Board::start(&lan.host(1), settings(1));
-    let mut deaf = settings(0);
-    (deaf.interfaces, deaf.listen, deaf.advertise) = (Vec::new(), false, false);
-    let mut deaf = Board::start(&lan.host(0), deaf);
-    until_true("the crate finds it", PATIENCE, || {
-        deaf.hinted(|hint| hint.node == id(1))
+    let mut search_only = settings(0);
+    (
+        search_only.interfaces,
+        search_only.listen,
+        search_only.advertise,
+    ) = (Vec::new(), false, false);
+    let mut search_only = Board::start(&lan.host(0), search_only);
+    until_true("the crate finds it", TIMEOUT, || {
+        search_only.has_hint(|hint| hint.node == id(1))
     });
-    assert!(!neighbour.hears(0), "it is not announced");
+    assert!(!neighbour.has_discovered(0), "it is not announced");
 }
 
 #[test]
@@ -253,12 +253,12 @@ fn board_with_no_multicast_route_finds_and_is_found() {
         Board::start(&lan.host(0), unnamed),
         Board::start(&lan.host(1), settings(1)),
     ];
-    until_true("both hear", PATIENCE, || everyone_hears_everyone(&boards));
+    until_true("both hear", TIMEOUT, || all_discovered(&boards));
 }
 
 #[test]
 #[ignore = "needs root: ./tests/run"]
-fn interface_that_comes_later_is_taken_up_and_a_changed_address_is_told() {
+fn late_interface_is_used_and_address_change_is_announced() {
     let lan = Lan::new(2);
     lan.ip(0, &["address", "flush", "dev", "eth0"]);
     let mut boards = vec![
@@ -267,9 +267,9 @@ fn interface_that_comes_later_is_taken_up_and_a_changed_address_is_told() {
     ];
     assert!(boards[0].discovery().addresses().is_empty());
     lan.ip(0, &["address", "add", "192.0.2.1/24", "dev", "eth0"]);
-    until_true("both hear", PATIENCE, || everyone_hears_everyone(&boards));
+    until_true("both hear", TIMEOUT, || all_discovered(&boards));
     assert_eq!(
-        boards[0].drawn.load(Ordering::SeqCst),
+        boards[0].last_boot_id.load(Ordering::SeqCst),
         100,
         "nothing was announced before"
     );
@@ -277,10 +277,13 @@ fn interface_that_comes_later_is_taken_up_and_a_changed_address_is_told() {
     lan.ip(0, &["address", "del", "192.0.2.1/24", "dev", "eth0"]);
     lan.ip(0, &["address", "replace", "192.0.2.77/24", "dev", "eth0"]);
     let moved = "192.0.2.77:38400".parse().unwrap();
-    until_true("the new address is heard", PATIENCE, || {
-        boards[1].hinted(|hint| hint.node == id(0) && hint.endpoint == moved)
+    until_true("the new address is heard", TIMEOUT, || {
+        boards[1].has_hint(|hint| hint.node == id(0) && hint.endpoint == moved)
     });
-    assert!(boards[0].drawn.load(Ordering::SeqCst) > 100, "a new BOOTID");
+    assert!(
+        boards[0].last_boot_id.load(Ordering::SeqCst) > 100,
+        "a new BOOTID"
+    );
     let addresses = boards[0].discovery().addresses();
     assert_eq!(addresses[0].address.to_string(), "192.0.2.77");
     assert_eq!(addresses[0].name, "eth0");
@@ -288,21 +291,22 @@ fn interface_that_comes_later_is_taken_up_and_a_changed_address_is_told() {
 
 #[test]
 #[ignore = "needs root: ./tests/run"]
-fn carrier_that_comes_back_is_announced_on_anew() {
+fn board_announces_again_when_the_carrier_returns() {
     let lan = Lan::new(2);
     lan.set_port(0, "down");
     let boards = start_all(&lan, 2);
-    // Three searches and three sets of five are out; the next is many seconds away.
-    until_true("both have said all", PATIENCE, || {
+    // Wait for the three searches and three sets of five advertisements. The next is many seconds
+    // away.
+    until_true("both have said all", TIMEOUT, || {
         boards
             .iter()
             .all(|board| board.discovery().stats().sent >= 18)
     });
-    assert!(!boards[0].hears(1) && !boards[1].hears(0));
+    assert!(!boards[0].has_discovered(1) && !boards[1].has_discovered(0));
     lan.set_port(0, "up");
-    until_true("both hear", PATIENCE, || everyone_hears_everyone(&boards));
-    let drawn = boards[0].drawn.load(Ordering::SeqCst);
-    assert_eq!(drawn, 100, "the same address needs no new BOOTID");
+    until_true("both hear", TIMEOUT, || all_discovered(&boards));
+    let last_boot_id = boards[0].last_boot_id.load(Ordering::SeqCst);
+    assert_eq!(last_boot_id, 100, "the same address needs no new BOOTID");
 }
 
 #[test]
@@ -318,9 +322,7 @@ fn ipv6_alone_is_enough() {
         })
         .collect();
     // Duplicate address detection takes up to two seconds.
-    until_true("both hear", 2 * PATIENCE, || {
-        everyone_hears_everyone(&boards)
-    });
+    until_true("both hear", 2 * TIMEOUT, || all_discovered(&boards));
     let heard = boards[0].discovery().heard();
     assert!(
         heard
@@ -341,11 +343,9 @@ fn boards_share_one_host_on_loopback() {
             Board::start(&lan.host(0), settings)
         })
         .collect();
-    until_true("all hear all", PATIENCE, || {
-        everyone_hears_everyone(&boards)
-    });
+    until_true("all hear all", TIMEOUT, || all_discovered(&boards));
     let found = enter(&lan.host(0), || {
-        // The wildcard can still be bound by a program started later.
+        // A program that starts later can still bind the wildcard address.
         let late = socket2::Socket::new(socket2::Domain::IPV4, socket2::Type::DGRAM, None).unwrap();
         late.set_reuse_address(true).unwrap();
         let wildcard: std::net::SocketAddr = "0.0.0.0:1900".parse().unwrap();
@@ -372,7 +372,7 @@ fn boards_share_one_host_on_loopback() {
 
 #[test]
 #[ignore = "needs root: ./tests/run"]
-fn search_on_an_interface_that_is_not_there_says_so() {
+fn search_on_a_missing_interface_names_it() {
     let lan = Lan::new(1);
     let error = enter(&lan.host(0), || {
         let runtime = tokio::runtime::Builder::new_current_thread();

@@ -6,21 +6,23 @@ use roundel::base::access::{Access, Caller, Refusal, Scope};
 use roundel::base::call::{Call, CallError, Consistency, Reply, Unavailability};
 use roundel::base::id::Id;
 use roundel::base::item::{Key, Value};
-use roundel::base::program::{Author, By, Definition, Entry, Kind, Program, Shelf, Slot};
+use roundel::base::program::{
+    Author, Authority, Definition, Entry, Kind, Namespace, Program, Slot,
+};
 use roundel::base::version::{Stamp, Version};
 use roundel::service::call::{CallOptions, Channel, Client, Denial, ExecuteError};
 use roundel::service::http::caller::Keys;
 use roundel::service::quota::Overload;
-use roundel::service::relay::{Ask, Log};
+use roundel::service::relay::{Log, LogRequest};
 use tokio::sync::watch;
 
-use crate::fake::{Alone, Setup, alone};
+use crate::fake::{Setup, UnservedBoard, unserved};
 
 const WRITER: Caller = Caller::Token(Scope::Write);
 
 /// A service over a fake board, with a trigger on the prefix `lamp/` and a message log.
 struct Fixture {
-    alone: Alone,
+    alone: UnservedBoard,
     keys: watch::Sender<Arc<Keys>>,
     audit_lines: Arc<Mutex<Vec<String>>>,
 }
@@ -32,21 +34,21 @@ impl Fixture {
         let lines = audit_lines.clone();
         let log = Log {
             keeper: Some(Arc::new(move |ask| {
-                if let Ask::Audit(audit) = ask {
+                if let LogRequest::Audit(audit) = ask {
                     lines.lock().unwrap().push(audit.text);
                 }
                 Box::pin(async { Ok(Vec::new()) })
             })),
         };
         let setup = Setup {
-            facts: Box::new(|facts| {
+            env: Box::new(|facts| {
                 facts.entrance.keys = receiver;
                 facts.log = log;
                 facts.program = watch::channel(Arc::new(program())).1;
             }),
             ..Setup::default()
         };
-        let alone = alone(setup, "127.0.0.1:1".parse().unwrap());
+        let alone = unserved(setup, "127.0.0.1:1".parse().unwrap());
         Fixture {
             alone,
             keys,
@@ -80,7 +82,7 @@ fn program() -> Program {
     let definition = Definition {
         kind: Kind::Trigger,
         author: Author {
-            by: By::Owner,
+            by: Authority::Owner,
             key: [0; 8],
             board: Id::ZERO,
         },
@@ -88,7 +90,7 @@ fn program() -> Program {
         duty: None,
     };
     let slot = Slot {
-        shelf: Shelf::Named,
+        shelf: Namespace::Named,
         name: "lamps".into(),
     };
     let entry = Entry {

@@ -1,7 +1,7 @@
-//! A board in memory and a server around it, for tests of the service alone.
+//! An in-memory fake board with a server around it, for tests of the service layer alone.
 //!
-//! The bucket is a map, the ring is a list of members a test writes; a relay goes straight to the
-//! service of another fake. It checks nothing the real board checks.
+//! The bucket is a map, and the ring is a list of members that the test sets. A forwarded request
+//! goes directly to the service of another fake. The fake performs none of the real board's checks.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
@@ -31,21 +31,21 @@ use roundel::runtime::http::{handle_datagram, post_datagram};
 use roundel::runtime::owner::Keeper;
 use roundel::runtime::reception::Options;
 use roundel::runtime::update::Images;
-use roundel::service::http::caller::{Entrance, Keys};
+use roundel::service::http::caller::{AccessPolicy, Keys};
 use roundel::service::method::Table;
-use roundel::service::{Backend, Facts, Service};
+use roundel::service::{Backend, Environment, Service};
 use serde_json::value::RawValue;
 use tokio::net::{TcpListener, UdpSocket};
 use tokio::sync::{mpsc, watch};
 
-/// A test fails when something takes longer.
+/// The timeout for anything that a test waits for.
 pub const DEADLINE: Duration = Duration::from_secs(10);
 
-/// A board in memory.
+/// An in-memory board. Clones share their state.
 #[derive(Clone)]
-pub struct Fake(Arc<Mutex<State>>);
+pub struct FakeBoard(Arc<Mutex<State>>);
 
-/// What a test may set.
+/// The fake's state, which tests may read and modify.
 pub struct State {
     pub id: Id,
     pub endpoint: SocketAddr,
@@ -54,40 +54,40 @@ pub struct State {
     pub stamp: u64,
     pub state: NodeState,
     pub store: String,
-    /// Members that never answer a relay.
-    pub silent: BTreeSet<Id>,
+    /// Members that never answer a forwarded request.
+    pub unresponsive: BTreeSet<Id>,
     /// Members without protocol 5.
     pub outdated: Vec<Name>,
-    /// Services of other fakes.
-    pub others: BTreeMap<Id, Service<Fake>>,
-    /// The next call fails so.
+    /// The services of other fakes, by board id.
+    pub others: BTreeMap<Id, Service<FakeBoard>>,
+    /// If set, the next call fails with this error.
     pub failure: Option<CallError>,
     pub calls: Vec<Call>,
-    /// Waits take their time, as the feed needs it.
-    pub patient: bool,
+    /// Whether `sleep` really waits, which the event feed needs.
+    pub real_sleep: bool,
 }
 
-impl Fake {
+impl FakeBoard {
     pub fn state(&self) -> std::sync::MutexGuard<'_, State> {
         self.0.lock().unwrap()
     }
 
-    fn answer(&self, call: &Call) -> Result<Reply, CallError> {
+    fn handle_call(&self, call: &Call) -> Result<Reply, CallError> {
         let mut state = self.state();
         state.calls.push(call.clone());
         if let Some(failure) = state.failure.take() {
             return Err(failure);
         }
-        match state.bucket(call)? {
+        match state.handle_item_call(call)? {
             Some(reply) => Ok(reply),
-            None => state.ring(call),
+            None => state.handle_ring_call(call),
         }
     }
 }
 
 impl State {
-    /// Answers what concerns items.
-    fn bucket(&mut self, call: &Call) -> Result<Option<Reply>, CallError> {
+    /// Answers calls on items. Returns `None` for other calls.
+    fn handle_item_call(&mut self, call: &Call) -> Result<Option<Reply>, CallError> {
         let coverage = Coverage {
             acks: 1,
             hinted: 0,
@@ -153,8 +153,8 @@ impl State {
         }))
     }
 
-    /// Answers everything else.
-    fn ring(&self, call: &Call) -> Result<Reply, CallError> {
+    /// Answers all calls that are not on items.
+    fn handle_ring_call(&self, call: &Call) -> Result<Reply, CallError> {
         let this = self.node();
         Ok(match call {
             Call::FindSuccessor(target) | Call::FindPredecessor(target) => Reply::Lookup {
@@ -290,40 +290,43 @@ impl State {
     }
 }
 
-impl Backend for Fake {
-    // Boxed: a relay runs another fake's service within this one's.
+impl Backend for FakeBoard {
+    // Boxed, because forwarding recursively runs another fake's service.
     #[allow(refining_impl_trait)]
     fn call(&self, call: Call) -> Pin<Box<dyn Future<Output = Result<Reply, CallError>> + Send>> {
         let this = self.clone();
         Box::pin(async move {
             if let Call::Relay { dest, request } = &call {
-                let (silent, other) = {
+                let (unresponsive, other) = {
                     let state = this.state();
-                    (state.silent.contains(dest), state.others.get(dest).cloned())
+                    (
+                        state.unresponsive.contains(dest),
+                        state.others.get(dest).cloned(),
+                    )
                 };
-                if silent {
+                if unresponsive {
                     std::future::pending::<()>().await;
                 }
                 if let Some(other) = other {
                     return Ok(Reply::Relayed(other.handle_relayed(request.clone()).await));
                 }
             }
-            this.answer(&call)
+            this.handle_call(&call)
         })
     }
 
-    /// Bounds end at once unless the board is patient, so that tests of silence are quick; drawn
-    /// delays are not waited for.
+    /// Returns at once unless `real_sleep` is set, so that timeouts expire quickly in tests. Random
+    /// reply delays are skipped too.
     async fn sleep(&self, duration: Duration) {
-        let patient = self.state().patient;
-        match patient {
+        let real_sleep = self.state().real_sleep;
+        match real_sleep {
             true => tokio::time::sleep(duration).await,
             false => tokio::task::yield_now().await,
         }
     }
 }
 
-/// A member line of that id and address.
+/// A member with the given id and address.
 pub fn member(id: Id, endpoint: SocketAddr, alive: bool) -> MemberView {
     MemberView {
         id,
@@ -340,23 +343,23 @@ pub fn member(id: Id, endpoint: SocketAddr, alive: bool) -> MemberView {
     }
 }
 
-/// A served fake board: TCP and UDP of one port number on loopback.
-pub struct Served {
-    pub board: Fake,
-    pub service: Service<Fake>,
+/// A fake board that is served on loopback, with the same port for TCP and UDP.
+pub struct ServedBoard {
+    pub board: FakeBoard,
+    pub service: Service<FakeBoard>,
     pub at: SocketAddr,
     pub frames: mpsc::Receiver<FrameConnection>,
     pub stop: watch::Sender<bool>,
-    /// Tells the publisher of events that the board may have changed.
+    /// Notifies the event publisher that the board may have changed.
     pub changed: watch::Sender<()>,
 }
 
-/// What a test may change before the board is served.
+/// The settings that a test may change before the board is served.
 pub struct Setup {
     pub id: Id,
     pub table: Table,
     pub options: Options,
-    pub facts: Box<dyn FnOnce(&mut Facts)>,
+    pub env: Box<dyn FnOnce(&mut Environment)>,
 }
 
 impl Default for Setup {
@@ -365,28 +368,28 @@ impl Default for Setup {
             id: Id::of(b"fake"),
             table: Table::standard(),
             options: Options::new(|_| false),
-            facts: Box::new(|_| {}),
+            env: Box::new(|_| {}),
         }
     }
 }
 
-/// Serves a fake board as the product would.
-pub async fn served() -> Served {
+/// Serves a fake board with the default setup.
+pub async fn served() -> ServedBoard {
     served_with(Setup::default()).await
 }
 
-/// A fake board and its service, of which nothing is bound or served.
-pub struct Alone {
-    pub board: Fake,
-    pub service: Service<Fake>,
-    /// Tells the publisher of events that the board may have changed.
+/// A fake board and its service, without sockets.
+pub struct UnservedBoard {
+    pub board: FakeBoard,
+    pub service: Service<FakeBoard>,
+    /// Notifies the event publisher that the board may have changed.
     pub changed: watch::Sender<()>,
 }
 
-/// Makes a fake board and its service; needs a runtime for the publisher of events.
-// Long function: a line for each fact of the service.
-pub fn alone(setup: Setup, at: SocketAddr) -> Alone {
-    let board = Fake(Arc::new(Mutex::new(State {
+/// Creates a fake board and its service. Needs a Tokio runtime for the event publisher.
+// Long function: a line for each field of the service's environment.
+pub fn unserved(setup: Setup, at: SocketAddr) -> UnservedBoard {
+    let board = FakeBoard(Arc::new(Mutex::new(State {
         id: setup.id,
         endpoint: at,
         members: vec![member(setup.id, at, true)],
@@ -394,15 +397,15 @@ pub fn alone(setup: Setup, at: SocketAddr) -> Alone {
         stamp: 0,
         state: NodeState::Active,
         store: "open".into(),
-        silent: BTreeSet::new(),
+        unresponsive: BTreeSet::new(),
         outdated: Vec::new(),
         others: BTreeMap::new(),
         failure: None,
         calls: Vec::new(),
-        patient: false,
+        real_sleep: false,
     })));
     let (changed, changes) = watch::channel(());
-    let mut facts = Facts {
+    let mut env = Environment {
         id: setup.id,
         name: "fake".parse().unwrap(),
         version: "0.1.0".into(),
@@ -417,9 +420,9 @@ pub fn alone(setup: Setup, at: SocketAddr) -> Alone {
         config_id: Default::default(),
         server: "Linux/0 UPnP/1.1 roundel/0".into(),
         publisher: gena::start(board.clone(), changes, seeded([2; 32], 0)),
-        // Nobody owns it, and nothing can be kept there.
+        // The board is unclaimed, and no password can be stored at this path.
         owner: Keeper::new(Path::new("/nowhere"), None).unwrap(),
-        // It was not started from an image.
+        // The board was not booted from an image.
         installer: Images::new(Path::new("/nowhere"), None),
         peers: roundel::service::zre::off(),
         log: roundel::service::relay::Log::OFF,
@@ -433,7 +436,7 @@ pub fn alone(setup: Setup, at: SocketAddr) -> Alone {
         engine: Arc::new(roundel::script::Off("no engine in this test".into())),
         devices: Arc::new(roundel::service::program::device::Silent),
         journal: Arc::default(),
-        entrance: Entrance {
+        entrance: AccessPolicy {
             keys: watch::Sender::new(Arc::new(Keys {
                 is_private: false,
                 generation: 0,
@@ -454,25 +457,25 @@ pub fn alone(setup: Setup, at: SocketAddr) -> Alone {
         reply_delay_mean_ms: 0,
         seed: [1; 32],
     };
-    (setup.facts)(&mut facts);
-    let service = Service::with_table(board.clone(), facts, setup.table);
-    Alone {
+    (setup.env)(&mut env);
+    let service = Service::with_table(board.clone(), env, setup.table);
+    UnservedBoard {
         board,
         service,
         changed,
     }
 }
 
-/// Serves a fake board.
-pub async fn served_with(mut setup: Setup) -> Served {
+/// Serves a fake board with `setup`.
+pub async fn served_with(mut setup: Setup) -> ServedBoard {
     let (tcp, udp) = bind().await;
     let at = tcp.local_addr().unwrap();
     let options = std::mem::replace(&mut setup.options, Options::new(|_| false));
-    let Alone {
+    let UnservedBoard {
         board,
         service,
         changed,
-    } = alone(setup, at);
+    } = unserved(setup, at);
     let (frames_in, frames) = mpsc::channel(4);
     let (stop, stopped) = watch::channel(false);
     let (posts_in, posts) = mpsc::channel(4);
@@ -486,7 +489,7 @@ pub async fn served_with(mut setup: Setup) -> Served {
     );
     tokio::spawn(serving);
     tokio::spawn(serve_udp(udp, service.clone(), at, posts));
-    Served {
+    ServedBoard {
         board,
         service,
         at,
@@ -496,7 +499,7 @@ pub async fn served_with(mut setup: Setup) -> Served {
     }
 }
 
-/// TCP and UDP sockets of the same port.
+/// Binds a TCP and a UDP socket to the same port.
 async fn bind() -> (TcpListener, UdpSocket) {
     loop {
         let tcp = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -506,10 +509,11 @@ async fn bind() -> (TcpListener, UdpSocket) {
     }
 }
 
-/// One datagram after the other, so that a test sees silence by the order of answers.
+/// Handles datagrams strictly in order, so that a test can detect a missing reply from the order of
+/// replies.
 async fn serve_udp(
     socket: UdpSocket,
-    service: Service<Fake>,
+    service: Service<FakeBoard>,
     at: SocketAddr,
     mut posts: mpsc::Receiver<roundel::service::exchange::Post>,
 ) {
@@ -538,7 +542,7 @@ async fn serve_udp(
     }
 }
 
-impl Served {
+impl ServedBoard {
     /// Posts JSON to /rpc over TCP.
     pub async fn rpc(&self, body: &str) -> (u16, String) {
         self.post("/rpc", "application/json", body).await
@@ -570,18 +574,19 @@ impl Served {
         answer["result"].take()
     }
 
-    /// Status and error of a method that is expected to fail; checks that the reason is told.
+    /// Calls a method that is expected to fail, and returns the status, code and reason. Panics if
+    /// there is no reason.
     pub async fn error(&self, method: &str, params: serde_json::Value) -> (u16, i64, String) {
         let request = serde_json::json!({
             "jsonrpc": "2.0", "method": method, "params": params, "id": 1,
         });
         let (status, body) = self.rpc(&request.to_string()).await;
-        error_of(status, &body)
+        parse_error(status, &body)
     }
 }
 
-/// Status, code and reason of an error answer.
-pub fn error_of(status: u16, body: &str) -> (u16, i64, String) {
+/// The status, code and reason of an error response.
+pub fn parse_error(status: u16, body: &str) -> (u16, i64, String) {
     let answer: serde_json::Value = serde_json::from_str(body).unwrap();
     let code = answer["error"]["code"]
         .as_i64()

@@ -1,4 +1,5 @@
-//! HTTP around JSON-RPC: connections, heads, refusals, the GET form, other paths.
+//! HTTP as the transport of JSON-RPC: connections, request heads, refusals, the GET form and other
+//! paths.
 
 use std::time::{Duration, Instant};
 
@@ -12,12 +13,12 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use crate::fake::{DEADLINE, Served, Setup, error_of, served, served_with};
+use crate::fake::{DEADLINE, ServedBoard, Setup, parse_error, served, served_with};
 
 pub const ECHO: &str = r#"{"jsonrpc":"2.0","method":"echo","params":[1],"id":1}"#;
 
 /// Writes bytes to a fresh connection and reads until the other side closes it.
-async fn raw(served: &Served, text: &str) -> String {
+async fn exchange_raw(served: &ServedBoard, text: &str) -> String {
     let mut stream = TcpStream::connect(served.at).await.unwrap();
     stream.write_all(text.as_bytes()).await.unwrap();
     read_to_end(&mut stream).await
@@ -25,7 +26,7 @@ async fn raw(served: &Served, text: &str) -> String {
 
 async fn read_to_end(stream: &mut TcpStream) -> String {
     let mut answer = Vec::new();
-    // A reset after the answer is as good an end as any.
+    // A reset after the response also counts as the end.
     let _ = timeout(DEADLINE, stream.read_to_end(&mut answer))
         .await
         .expect("the other side ends");
@@ -68,7 +69,7 @@ async fn requests_of_one_connection_are_answered_in_order_even_when_pipelined() 
                 {close}\r\n{JSON}Content-Length: {length}\r\n\r\n{body}"
         ));
     }
-    let answer = raw(&served, &text).await;
+    let answer = exchange_raw(&served, &text).await;
     let ids: Vec<&str> = answer
         .split("\"id\":")
         .skip(1)
@@ -83,7 +84,7 @@ async fn requests_of_one_connection_are_answered_in_order_even_when_pipelined() 
 }
 
 #[tokio::test]
-async fn a_kept_connection_serves_many_requests_and_survives_bad_ones() {
+async fn keep_alive_connection_serves_many_requests_and_survives_bad_ones() {
     let served = served().await;
     let mut connection = Connection::new(served.at);
     for (body, expected) in [
@@ -105,24 +106,24 @@ async fn a_kept_connection_serves_many_requests_and_survives_bad_ones() {
 #[tokio::test]
 async fn http_1_0_needs_no_host_and_http_1_1_does() {
     let served = served().await;
-    let answer = raw(&served, "GET /healthz HTTP/1.0\r\n\r\n").await;
+    let answer = exchange_raw(&served, "GET /healthz HTTP/1.0\r\n\r\n").await;
     assert_eq!(status(&answer), 200, "{answer}");
-    let answer = raw(
+    let answer = exchange_raw(
         &served,
         "GET /healthz HTTP/1.1\r\nConnection: close\r\n\r\n",
     )
     .await;
     assert_eq!(status(&answer), 400);
-    assert!(error_of(400, body(&answer)).2.contains("Host"));
+    assert!(parse_error(400, body(&answer)).2.contains("Host"));
 }
 
 #[tokio::test]
 async fn head_is_answered_like_get_without_the_body() {
     let served = served().await;
     let host = "Host: localhost\r\nConnection: close\r\n\r\n";
-    let answer = raw(&served, &format!("HEAD /healthz HTTP/1.1\r\n{host}")).await;
+    let answer = exchange_raw(&served, &format!("HEAD /healthz HTTP/1.1\r\n{host}")).await;
     assert_eq!((status(&answer), body(&answer)), (200, ""));
-    let get = raw(&served, &format!("GET /healthz HTTP/1.1\r\n{host}")).await;
+    let get = exchange_raw(&served, &format!("GET /healthz HTTP/1.1\r\n{host}")).await;
     let length = format!("Content-Length: {}\r\n", body(&get).len());
     assert!(answer.contains(&length), "{answer}");
 }
@@ -131,13 +132,13 @@ async fn head_is_answered_like_get_without_the_body() {
 async fn put_means_the_same_as_post() {
     let served = served().await;
     let text = post("/rpc", &format!("Host: localhost\r\n{JSON}"), ECHO).replacen("POST", "PUT", 1);
-    let answer = raw(&served, &text).await;
+    let answer = exchange_raw(&served, &text).await;
     assert_eq!(status(&answer), 200);
     assert!(body(&answer).contains(r#""result":[1]"#));
 }
 
 #[tokio::test]
-async fn only_our_own_names_are_answered() {
+async fn only_the_boards_own_host_names_are_accepted() {
     let served = served().await;
     let at = served.at;
     for (host, expected) in [
@@ -164,19 +165,19 @@ async fn only_our_own_names_are_answered() {
         ("user@localhost".into(), 421),
         ("".into(), 421),
     ] {
-        let answer = raw(
+        let answer = exchange_raw(
             &served,
             &post("/rpc", &format!("Host: {host}\r\n{JSON}"), ECHO),
         )
         .await;
         assert_eq!(status(&answer), expected, "{host}");
         if expected == 421 {
-            assert_eq!(error_of(421, body(&answer)).1, -32600);
+            assert_eq!(parse_error(421, body(&answer)).1, -32600);
         }
     }
     let twice = format!("Host: localhost\r\nHost: localhost\r\n{JSON}");
     assert_eq!(
-        status(&raw(&served, &post("/rpc", &twice, ECHO)).await),
+        status(&exchange_raw(&served, &post("/rpc", &twice, ECHO)).await),
         400
     );
     let absolute = post(
@@ -184,11 +185,11 @@ async fn only_our_own_names_are_answered() {
         &format!("Host: localhost\r\n{JSON}"),
         ECHO,
     );
-    assert_eq!(status(&raw(&served, &absolute).await), 421);
+    assert_eq!(status(&exchange_raw(&served, &absolute).await), 421);
 }
 
 #[tokio::test]
-async fn pages_of_other_sites_are_refused() {
+async fn cross_origin_requests_are_refused() {
     let served = served().await;
     for (origin, expected) in [
         ("http://localhost:38400", 200),
@@ -199,12 +200,12 @@ async fn pages_of_other_sites_are_refused() {
         ("null", 403),
     ] {
         let headers = format!("Host: localhost:38400\r\nOrigin: {origin}\r\n{JSON}");
-        let answer = raw(&served, &post("/rpc", &headers, ECHO)).await;
+        let answer = exchange_raw(&served, &post("/rpc", &headers, ECHO)).await;
         assert_eq!(status(&answer), expected, "{origin}");
     }
     let preflight = "OPTIONS /rpc HTTP/1.1\r\nHost: localhost\r\nOrigin: \
         http://evil.example\r\nConnection: close\r\n\r\n";
-    assert_eq!(status(&raw(&served, preflight).await), 403);
+    assert_eq!(status(&exchange_raw(&served, preflight).await), 403);
 }
 
 #[tokio::test]
@@ -212,9 +213,9 @@ async fn bodies_of_another_type_are_refused_as_415() {
     let served = served().await;
     for kind in ["text/plain", "application/x-www-form-urlencoded"] {
         let (got, answer) = served.post("/rpc", kind, ECHO).await;
-        assert_eq!((got, error_of(got, &answer).1), (415, -32600), "{kind}");
+        assert_eq!((got, parse_error(got, &answer).1), (415, -32600), "{kind}");
     }
-    let none = raw(&served, &post("/rpc", "Host: localhost\r\n", ECHO)).await;
+    let none = exchange_raw(&served, &post("/rpc", "Host: localhost\r\n", ECHO)).await;
     assert_eq!(status(&none), 415);
     assert!(
         none.contains("\r\nAccept: application/json, application/json-rpc\r\n"),
@@ -224,16 +225,19 @@ async fn bodies_of_another_type_are_refused_as_415() {
         assert_eq!(served.post("/rpc", kind, ECHO).await.0, 200, "{kind}");
     }
     let html = format!("Host: localhost\r\nAccept: text/html\r\n{JSON}");
-    assert_eq!(status(&raw(&served, &post("/rpc", &html, ECHO)).await), 406);
+    assert_eq!(
+        status(&exchange_raw(&served, &post("/rpc", &html, ECHO)).await),
+        406
+    );
 }
 
 #[tokio::test]
-async fn an_answer_is_posted_to_its_client_and_to_nobody_else() {
+async fn async_response_is_posted_only_to_its_client() {
     let served = served().await;
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let at = listener.local_addr().unwrap();
     let headers = format!("Host: localhost\r\nX-Async-Location: http://{at}/mine\r\n{JSON}");
-    let answer = raw(&served, &post("/rpc", &headers, ECHO)).await;
+    let answer = exchange_raw(&served, &post("/rpc", &headers, ECHO)).await;
     assert_eq!(status(&answer), 202);
     let (mut stream, _) = listener.accept().await.unwrap();
     let mut posted = String::new();
@@ -246,14 +250,14 @@ async fn an_answer_is_posted_to_its_client_and_to_nobody_else() {
     assert!(posted.starts_with("POST /mine HTTP/1.1\r\n"), "{posted}");
     for header in ["X-Async-Location", "X-Aync-Location"] {
         let headers = format!("Host: localhost\r\n{header}: http://192.0.2.1:9\r\n{JSON}");
-        let answer = raw(&served, &post("/rpc", &headers, ECHO)).await;
+        let answer = exchange_raw(&served, &post("/rpc", &headers, ECHO)).await;
         assert_eq!(status(&answer), 400);
-        assert_eq!(error_of(400, body(&answer)).1, -32602);
+        assert_eq!(parse_error(400, body(&answer)).1, -32602);
     }
 }
 
 #[tokio::test]
-async fn the_get_form_asks_methods_that_read() {
+async fn get_form_calls_read_only_methods() {
     let served = served().await;
     served
         .result("put", json!({"key": "k", "value": {"a": 1}}))
@@ -280,14 +284,14 @@ async fn the_get_form_asks_methods_that_read() {
 }
 
 #[tokio::test]
-async fn the_get_form_refuses_what_changes_something() {
+async fn get_form_refuses_methods_that_write() {
     let served = served().await;
     for method in ["put", "remove", "leave-ring", "_join_ring", "remove_node"] {
         let (status, answer) = served
             .get(&format!("/rpc?jsonrpc&method={method}&id=1"))
             .await;
         assert_eq!(
-            (status, error_of(status, &answer).1),
+            (status, parse_error(status, &answer).1),
             (405, -32600),
             "{method}"
         );
@@ -302,12 +306,12 @@ async fn the_get_form_refuses_what_changes_something() {
     ] {
         let (status, answer) = served.get(&format!("/rpc{query}")).await;
         assert_eq!(status, expected, "{query}: {answer}");
-        error_of(status, &answer);
+        parse_error(status, &answer);
     }
 }
 
 #[tokio::test]
-async fn other_paths_and_methods_have_their_answers() {
+async fn unknown_paths_and_methods_get_404_and_405() {
     let served = served().await;
     let (status_, document) = served.get("/description.xml").await;
     assert_eq!(
@@ -322,25 +326,25 @@ async fn other_paths_and_methods_have_their_answers() {
     ] {
         let (status, answer) = served.get(path).await;
         assert_eq!(
-            (status, error_of(status, &answer).1),
+            (status, parse_error(status, &answer).1),
             (404, -32600),
             "{path}"
         );
     }
     let delete = "DELETE /rpc HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n";
-    let answer = raw(&served, delete).await;
+    let answer = exchange_raw(&served, delete).await;
     assert_eq!(status(&answer), 405);
     assert!(
         answer.contains("\r\nAllow: GET, HEAD, POST, PUT\r\n"),
         "{answer}"
     );
-    let answer = raw(&served, &post("/metrics", "Host: localhost\r\n", "")).await;
+    let answer = exchange_raw(&served, &post("/metrics", "Host: localhost\r\n", "")).await;
     assert_eq!(status(&answer), 405);
     assert!(answer.contains("\r\nAllow: GET, HEAD\r\n"), "{answer}");
 }
 
 #[tokio::test]
-async fn health_tells_live_from_ready() {
+async fn health_distinguishes_live_from_ready() {
     let served = served().await;
     let health = async || {
         let (status, body) = served.get("/healthz").await;
@@ -369,7 +373,7 @@ async fn metrics_are_prometheus_text() {
         "roundel_syncs_total 12",
         "roundel_members 1",
         "# TYPE roundel_items gauge",
-        // Nothing of the kind has happened yet.
+        // A counter is listed even while it is zero.
         "roundel_conflicts_total 0",
     ] {
         assert!(page.lines().any(|l| l == line), "{line} is not in {page}");
@@ -401,9 +405,9 @@ async fn a_request_over_1_mib_is_refused_and_the_listener_lives_on() {
     let served = served().await;
     let declared = "POST /rpc HTTP/1.1\r\nHost: localhost\r\nContent-Type: \
         application/json\r\nContent-Length: 1048577\r\n\r\n";
-    let answer = raw(&served, declared).await;
+    let answer = exchange_raw(&served, declared).await;
     assert_eq!(status(&answer), 413, "{answer}");
-    assert_eq!(error_of(413, body(&answer)).1, -32005);
+    assert_eq!(parse_error(413, body(&answer)).1, -32005);
 
     let mut stream = TcpStream::connect(served.at).await.unwrap();
     let head = "POST /rpc HTTP/1.1\r\nHost: localhost\r\nContent-Type: \
@@ -416,13 +420,13 @@ async fn a_request_over_1_mib_is_refused_and_the_listener_lives_on() {
         }
     }
     let answer = read_to_end(&mut stream).await;
-    // The answer may be lost to the reset that unread bytes cause; more than that must not be.
+    // The reset that unread bytes cause may discard the response. If one arrives, it must be 413.
     assert!(answer.is_empty() || status(&answer) == 413, "{answer}");
     assert_eq!(served.rpc(ECHO).await.0, 200);
 }
 
 #[tokio::test]
-async fn a_request_of_1_mib_is_taken() {
+async fn a_request_of_1_mib_is_accepted() {
     let served = served().await;
     let padding = " ".repeat(1_024 * 1_024 - ECHO.len());
     assert_eq!(served.rpc(&format!("{ECHO}{padding}")).await.0, 200);
@@ -438,11 +442,11 @@ fn quick_limits() -> Setup {
 }
 
 #[tokio::test]
-async fn a_head_that_does_not_come_ends_the_connection() {
+async fn header_timeout_closes_the_connection() {
     let served = served_with(quick_limits()).await;
     for text in ["", "P", "POST /rpc HTTP/1.1\r\nHost: loc"] {
         let start = Instant::now();
-        let answer = raw(&served, text).await;
+        let answer = exchange_raw(&served, text).await;
         assert!(
             answer.is_empty() || status(&answer) == 408,
             "{text:?}: {answer}"
@@ -452,10 +456,10 @@ async fn a_head_that_does_not_come_ends_the_connection() {
     assert_eq!(served.rpc(ECHO).await.0, 200);
 }
 
-/// Clients that pool connections send their next request over one that is about to be closed, if
-/// nobody tells them.
+/// Without this hint, clients that pool connections send their next request on one that is about to
+/// be closed.
 #[tokio::test]
-async fn a_kept_connection_says_how_long_and_waits_longer_than_for_a_head() {
+async fn keep_alive_timeout_is_announced_and_exceeds_the_header_timeout() {
     let mut setup = quick_limits();
     setup.options.idle_time_max = Duration::from_millis(600);
     let served = served_with(setup).await;
@@ -473,7 +477,7 @@ async fn a_kept_connection_says_how_long_and_waits_longer_than_for_a_head() {
         tokio::time::sleep(Duration::from_millis(300)).await;
     }
     assert_eq!(read_to_end(&mut stream).await, "");
-    assert!(limit::IDLE_TIME_MAX > Duration::from_secs(limit::IDLE_SECONDS_TOLD));
+    assert!(limit::IDLE_TIME_MAX > Duration::from_secs(limit::KEEP_ALIVE_SECONDS));
 }
 
 #[tokio::test]
@@ -481,9 +485,9 @@ async fn a_body_that_comes_too_slowly_is_refused_as_408() {
     let served = served_with(quick_limits()).await;
     let head =
         format!("POST /rpc HTTP/1.1\r\nHost: localhost\r\n{JSON}Content-Length: 50\r\n\r\n{{");
-    let answer = raw(&served, &head).await;
+    let answer = exchange_raw(&served, &head).await;
     assert_eq!(status(&answer), 408, "{answer}");
-    error_of(408, body(&answer));
+    parse_error(408, body(&answer));
 }
 
 #[tokio::test]
@@ -493,7 +497,7 @@ async fn a_head_too_long_or_of_too_many_fields_is_refused() {
         let text = format!(
             "GET /healthz HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n{fields}\r\n"
         );
-        status(&raw(&served, &text).await)
+        status(&exchange_raw(&served, &text).await)
     };
     let few = |count: usize| (0..count).map(|n| format!("X{n}: 1\r\n")).collect();
     assert_eq!(ask(few(limit::HEADERS_MAX - 2)).await, 200);
@@ -505,7 +509,7 @@ async fn a_head_too_long_or_of_too_many_fields_is_refused() {
 }
 
 #[tokio::test]
-async fn garbage_and_tls_end_their_connection_only() {
+async fn garbage_and_tls_close_only_their_connection() {
     let served = served().await;
     for text in [
         "\x16\x03\x01\x02\x00",
@@ -514,7 +518,7 @@ async fn garbage_and_tls_end_their_connection_only() {
         "GET\r\n\r\n",
         "get / http\r\n\r\n",
     ] {
-        let answer = raw(&served, text).await;
+        let answer = exchange_raw(&served, text).await;
         assert!(
             answer.is_empty() || status(&answer) == 400,
             "{text:?}: {answer}"
@@ -524,13 +528,13 @@ async fn garbage_and_tls_end_their_connection_only() {
         "GET / HTTP/1.1\r\nHost: localhost\r\nX: {}\r\n\r\n",
         "x".repeat(40_000)
     );
-    let answer = raw(&served, &huge).await;
+    let answer = exchange_raw(&served, &huge).await;
     assert!(answer.is_empty() || status(&answer) == 431, "{answer}");
     assert_eq!(served.rpc(ECHO).await.0, 200);
 }
 
 #[tokio::test]
-async fn a_frame_connection_is_handed_over_whole() {
+async fn frame_connection_is_passed_on_with_all_its_bytes() {
     let mut served = served().await;
     for first in [1_u8, 2] {
         let mut stream = TcpStream::connect(served.at).await.unwrap();
@@ -549,7 +553,7 @@ async fn a_frame_connection_is_handed_over_whole() {
 }
 
 #[tokio::test]
-async fn one_source_has_so_many_connections_and_no_more() {
+async fn connections_per_source_are_limited() {
     let mut setup = Setup::default();
     setup.options.loopback_is_exempt = false;
     setup.options.connections_per_source_max = 2;
@@ -560,19 +564,19 @@ async fn one_source_has_so_many_connections_and_no_more() {
         assert_eq!(connection.get("/healthz", DEADLINE).await.unwrap().0, 200);
     }
     let mut refused = TcpStream::connect(served.at).await.unwrap();
-    let mut told = Vec::new();
-    tokio::time::timeout(DEADLINE, refused.read_to_end(&mut told))
+    let mut response = Vec::new();
+    tokio::time::timeout(DEADLINE, refused.read_to_end(&mut response))
         .await
         .expect("it is closed at once")
         .unwrap();
-    let told = String::from_utf8(told).unwrap();
-    let (head, body) = told.split_once("\r\n\r\n").unwrap();
+    let response = String::from_utf8(response).unwrap();
+    let (head, body) = response.split_once("\r\n\r\n").unwrap();
     assert!(head.starts_with("HTTP/1.1 503 ") && head.contains("Retry-After: 1"));
     assert!(head.contains(&format!("Content-Length: {}\r\n", body.len())));
     let body: serde_json::Value = serde_json::from_str(body).unwrap();
     assert_eq!(body["error"]["code"], -32003);
     drop(first);
-    // The place is free once the server has seen the end.
+    // The connection slot is freed once the server has seen the close.
     let start = Instant::now();
     loop {
         let answer = Connection::new(served.at).get("/healthz", DEADLINE).await;
@@ -584,7 +588,7 @@ async fn one_source_has_so_many_connections_and_no_more() {
 }
 
 #[tokio::test]
-async fn told_to_stop_it_takes_no_more_connections() {
+async fn stopped_server_accepts_no_connections() {
     let served = served().await;
     assert_eq!(served.rpc(ECHO).await.0, 200);
     served.stop.send(true).unwrap();

@@ -1,4 +1,5 @@
-//! HTTPU: one datagram each way, the same checks as over TCP, silence where nothing was asked.
+//! HTTPU: one datagram in each direction, the same checks as over TCP, and no reply to anything but
+//! a request.
 
 use bytes::Bytes;
 use roundel::wire::httpu::Response;
@@ -6,11 +7,11 @@ use serde_json::json;
 use tokio::net::UdpSocket;
 use tokio::time::timeout;
 
-use crate::fake::{DEADLINE, Served, error_of, served};
+use crate::fake::{DEADLINE, ServedBoard, parse_error, served};
 use crate::http::{ECHO, JSON, post};
 
-/// Sends datagrams in turn and reads the first answer.
-async fn datagrams(served: &Served, texts: &[&str]) -> Response {
+/// Sends the datagrams in order and returns the first response.
+async fn send_datagrams(served: &ServedBoard, texts: &[&str]) -> Response {
     let socket = UdpSocket::bind("127.0.0.1:0").await.unwrap();
     for text in texts {
         socket.send_to(text.as_bytes(), served.at).await.unwrap();
@@ -29,13 +30,13 @@ fn text(response: &Response) -> &str {
 }
 
 #[tokio::test]
-async fn an_answer_too_large_for_a_datagram_is_413_with_where_to_ask() {
+async fn oversized_response_is_413_with_a_tcp_location() {
     let served = served().await;
     served
         .result("put", json!({"key": "k", "value": "v".repeat(2_000)}))
         .await;
     let get = r#"{"jsonrpc":"2.0","method":"get","params":["k"],"id":1}"#;
-    let response = datagrams(
+    let response = send_datagrams(
         &served,
         &[&post("/rpc", &format!("Host: localhost\r\n{JSON}"), get)],
     )
@@ -43,7 +44,7 @@ async fn an_answer_too_large_for_a_datagram_is_413_with_where_to_ask() {
     assert_eq!(response.status, 413);
     let location = response.headers.only("location").unwrap().unwrap();
     assert_eq!(location, format!("http://{}/rpc", served.at));
-    assert_eq!(error_of(413, text(&response)).1, -32005);
+    assert_eq!(parse_error(413, text(&response)).1, -32005);
     assert!(
         text(&response).contains("\"id\":1,"),
         "it says which request it answers"
@@ -56,7 +57,7 @@ async fn an_answer_too_large_for_a_datagram_is_413_with_where_to_ask() {
 }
 
 #[tokio::test]
-async fn datagrams_meet_the_same_checks_as_connections() {
+async fn datagrams_get_the_same_checks_as_connections() {
     let served = served().await;
     for (datagram, expected) in [
         (post("/rpc", "Host: evil.example\r\n", ECHO), 421),
@@ -78,21 +79,21 @@ async fn datagrams_meet_the_same_checks_as_connections() {
         ),
     ] {
         assert_eq!(
-            datagrams(&served, &[&datagram]).await.status,
+            send_datagrams(&served, &[&datagram]).await.status,
             expected,
             "{datagram}"
         );
     }
     let head = "HEAD /healthz HTTP/1.1\r\nHost: localhost\r\n\r\n";
-    let response = datagrams(&served, &[head]).await;
+    let response = send_datagrams(&served, &[head]).await;
     assert_eq!((response.status, response.body.len()), (200, 0));
 }
 
 #[tokio::test]
-async fn responses_and_garbage_are_met_with_silence() {
+async fn responses_and_garbage_get_no_reply() {
     let served = served().await;
     let marker = "GET /rpc?jsonrpc&method=echo&id=77 HTTP/1.1\r\nHost: localhost\r\n\r\n";
-    let response = datagrams(
+    let response = send_datagrams(
         &served,
         &[
             "HTTP/1.1 200 OK\r\n\r\n",

@@ -1,8 +1,8 @@
-//! The examples of the JSON-RPC 2.0 specification, §7, each over HTTP and over HTTPU, with the
-//! methods they suppose; and ids and batches beyond them.
+//! The examples of the JSON-RPC 2.0 specification, §7, each over HTTP and HTTPU, with the methods
+//! that they assume. Further tests cover ids and batches.
 //!
-//! Answers are compared as they stand there; `ts` and `error.data`, which the specification
-//! leaves open, are taken out first.
+//! Responses are compared with those in the specification, after removing `ts` and `error.data`,
+//! which it leaves open.
 
 use bytes::Bytes;
 use roundel::base::id::Id;
@@ -14,9 +14,9 @@ use serde_json::{Value, json};
 use tokio::net::UdpSocket;
 use tokio::time::timeout;
 
-use crate::fake::{DEADLINE, Served, Setup, served, served_with};
+use crate::fake::{DEADLINE, ServedBoard, Setup, served, served_with};
 
-/// A method that answers null.
+/// A method that returns null.
 fn method(name: &'static str, takes: Takes) -> Method {
     Method {
         name,
@@ -68,17 +68,17 @@ fn table() -> Table {
     Table::of(&*methods.leak())
 }
 
-/// The two ways a document may travel.
+/// The transport over which a document is sent.
 #[derive(Clone, Copy, Debug)]
-enum Way {
+enum Transport {
     Http,
     Httpu,
 }
 
-/// Sends a document; none when it was answered by nothing.
-async fn ask(served: &Served, way: Way, document: &str) -> Option<Value> {
-    let text = match way {
-        Way::Http => {
+/// Sends a document and returns the response, or `None` if there is none.
+async fn send(served: &ServedBoard, transport: Transport, document: &str) -> Option<Value> {
+    let text = match transport {
+        Transport::Http => {
             let (status, text) = served.rpc(document).await;
             assert_eq!(
                 status == 204,
@@ -87,14 +87,14 @@ async fn ask(served: &Served, way: Way, document: &str) -> Option<Value> {
             );
             text
         }
-        Way::Httpu => ask_httpu(served, document).await,
+        Transport::Httpu => send_httpu(served, document).await,
     };
     (!text.is_empty()).then(|| serde_json::from_str(&text).unwrap())
 }
 
-/// Sends a document as a datagram, then one that is certainly answered: datagrams are taken in
-/// order, so the first answer tells whether the document was answered.
-async fn ask_httpu(served: &Served, document: &str) -> String {
+/// Sends a document as a datagram, followed by a marker request that always gets a response.
+/// Datagrams are handled in order, so the first response shows whether the document got one.
+async fn send_httpu(served: &ServedBoard, document: &str) -> String {
     let socket = UdpSocket::bind("127.0.0.1:0").await.unwrap();
     let marker = r#"{"jsonrpc":"2.0","method":"get_data","id":"marker"}"#;
     for body in [document, marker] {
@@ -124,8 +124,8 @@ async fn ask_httpu(served: &Served, document: &str) -> String {
     }
 }
 
-/// An answer without what the specification leaves open.
-fn bare(mut answer: Value) -> Value {
+/// Removes the members of a response that the specification leaves open.
+fn without_extensions(mut answer: Value) -> Value {
     let responses = match &mut answer {
         Value::Array(responses) => responses.iter_mut().collect(),
         single => vec![single],
@@ -143,25 +143,27 @@ fn bare(mut answer: Value) -> Value {
     answer
 }
 
-/// Sends each document both ways and compares with what stands in the specification.
-async fn examples(examples: &[(&str, Option<&str>)]) {
+/// Sends each document over both transports, and compares the response with the specification's.
+async fn check_examples(examples: &[(&str, Option<&str>)]) {
     let served = served_with(Setup {
         table: table(),
         ..Setup::default()
     })
     .await;
-    for way in [Way::Http, Way::Httpu] {
+    for transport in [Transport::Http, Transport::Httpu] {
         for (document, expected) in examples {
             let expected = expected.map(|text| serde_json::from_str::<Value>(text).unwrap());
-            let answer = ask(&served, way, document).await.map(bare);
-            assert_eq!(answer, expected, "{way:?}: {document}");
+            let answer = send(&served, transport, document)
+                .await
+                .map(without_extensions);
+            assert_eq!(answer, expected, "{transport:?}: {document}");
         }
     }
 }
 
 #[tokio::test]
 async fn rpc_call_with_positional_parameters() {
-    examples(&[
+    check_examples(&[
         (
             r#"{"jsonrpc": "2.0", "method": "subtract", "params": [42, 23], "id": 1}"#,
             Some(r#"{"jsonrpc": "2.0", "result": 19, "id": 1}"#),
@@ -176,7 +178,7 @@ async fn rpc_call_with_positional_parameters() {
 
 #[tokio::test]
 async fn rpc_call_with_named_parameters() {
-    examples(&[
+    check_examples(&[
         (
             r#"{"jsonrpc": "2.0", "method": "subtract",
                 "params": {"subtrahend": 23, "minuend": 42}, "id": 3}"#,
@@ -193,7 +195,7 @@ async fn rpc_call_with_named_parameters() {
 
 #[tokio::test]
 async fn a_notification() {
-    examples(&[
+    check_examples(&[
         (
             r#"{"jsonrpc": "2.0", "method": "update", "params": [1,2,3,4,5]}"#,
             None,
@@ -205,7 +207,7 @@ async fn a_notification() {
 
 #[tokio::test]
 async fn rpc_call_of_non_existent_method() {
-    examples(&[(
+    check_examples(&[(
         r#"{"jsonrpc": "2.0", "method": "foobar", "id": "1"}"#,
         Some(
             r#"{"jsonrpc": "2.0", "error": {"code": -32601, "message": "Method not found"},
@@ -217,7 +219,7 @@ async fn rpc_call_of_non_existent_method() {
 
 #[tokio::test]
 async fn rpc_call_with_invalid_json() {
-    examples(&[(
+    check_examples(&[(
         r#"{"jsonrpc": "2.0", "method": "foobar, "params": "bar", "baz]"#,
         Some(
             r#"{"jsonrpc": "2.0", "error": {"code": -32700, "message": "Parse error"},
@@ -229,7 +231,7 @@ async fn rpc_call_with_invalid_json() {
 
 #[tokio::test]
 async fn rpc_call_with_invalid_request_object() {
-    examples(&[(
+    check_examples(&[(
         r#"{"jsonrpc": "2.0", "method": 1, "params": "bar"}"#,
         Some(
             r#"{"jsonrpc": "2.0", "error": {"code": -32600, "message": "Invalid Request"},
@@ -241,7 +243,7 @@ async fn rpc_call_with_invalid_request_object() {
 
 #[tokio::test]
 async fn rpc_call_batch_invalid_json() {
-    examples(&[(
+    check_examples(&[(
         r#"[
   {"jsonrpc": "2.0", "method": "sum", "params": [1,2,4], "id": "1"},
   {"jsonrpc": "2.0", "method"
@@ -256,7 +258,7 @@ async fn rpc_call_batch_invalid_json() {
 
 #[tokio::test]
 async fn rpc_call_with_an_empty_array() {
-    examples(&[(
+    check_examples(&[(
         "[]",
         Some(
             r#"{"jsonrpc": "2.0", "error": {"code": -32600, "message": "Invalid Request"},
@@ -268,7 +270,7 @@ async fn rpc_call_with_an_empty_array() {
 
 #[tokio::test]
 async fn rpc_call_with_an_invalid_batch() {
-    examples(&[
+    check_examples(&[
         (
             "[1]",
             Some(
@@ -293,7 +295,7 @@ async fn rpc_call_with_an_invalid_batch() {
 
 #[tokio::test]
 async fn rpc_call_batch() {
-    examples(&[(
+    check_examples(&[(
         r#"[
         {"jsonrpc": "2.0", "method": "sum", "params": [1,2,4], "id": "1"},
         {"jsonrpc": "2.0", "method": "notify_hello", "params": [7]},
@@ -317,7 +319,7 @@ async fn rpc_call_batch() {
 
 #[tokio::test]
 async fn rpc_call_batch_all_notifications() {
-    examples(&[(
+    check_examples(&[(
         r#"[
         {"jsonrpc": "2.0", "method": "notify_sum", "params": [1,2,4]},
         {"jsonrpc": "2.0", "method": "notify_hello", "params": [7]}
@@ -383,9 +385,10 @@ async fn the_lamport_clock_moves_only_for_requests_with_ts() {
     assert_eq!(ts(",\"ts\":2").await, 9);
 }
 
-/// A library is told what JSON-RPC 2.0 knows, and by 200 that it was.
+/// For client libraries, /jsonrpc sends only the members of JSON-RPC 2.0, and status 200 also for
+/// errors.
 #[tokio::test]
-async fn at_jsonrpc_the_specification_holds_to_the_letter() {
+async fn jsonrpc_path_follows_the_specification_strictly() {
     let served = served().await;
     let ask = async |body: &str| {
         let answer = served.post("/jsonrpc", "application/json", body).await;
@@ -429,25 +432,25 @@ async fn at_jsonrpc_the_specification_holds_to_the_letter() {
     }
     let notified = ask(r#"{"jsonrpc":"2.0","method":"echo"}"#).await;
     assert_eq!(notified, (204, String::new()));
-    // Who sends a time is told one.
-    let (_, told) = ask(r#"{"jsonrpc":"2.0","method":"echo","id":1,"ts":5}"#).await;
-    assert!(told.contains(r#""ts":"#), "{told}");
+    // The response has `ts` only if the request had one.
+    let (_, response) = ask(r#"{"jsonrpc":"2.0","method":"echo","id":1,"ts":5}"#).await;
+    assert!(response.contains(r#""ts":"#), "{response}");
 }
 
 #[tokio::test]
-async fn a_vector_time_goes_with_each_answer_and_is_taken_over() {
+async fn vector_time_is_merged_and_sent_with_each_response() {
     let vector = Setup {
-        facts: Box::new(|facts| facts.has_vector_clock = true),
+        env: Box::new(|facts| facts.has_vector_clock = true),
         ..Setup::default()
     };
     let (served, without) = (served_with(vector).await, served().await);
     let far = Id::of(b"far").to_string();
     let request = json!({"jsonrpc": "2.0", "id": 1, "method": "echo", "vts": {&far: 9}});
     let (_, answer) = served.rpc(&request.to_string()).await;
-    let told: Value = serde_json::from_str(&answer).unwrap();
+    let response: Value = serde_json::from_str(&answer).unwrap();
     let own = Id::of(b"fake").to_string();
     assert_eq!(
-        (&told["vts"][&far], told["vts"][&own].as_u64()),
+        (&response["vts"][&far], response["vts"][&own].as_u64()),
         (&json!(9), Some((4 << 32) + 1))
     );
     let (_, next) = served

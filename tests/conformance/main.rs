@@ -1,6 +1,6 @@
-//! Conformance: what the standards and the protocol page say, a test for each rule: against the
-//! machines, over real sockets on loopback, and, where a kernel is needed, in network namespaces
-//! made for the test. Not a place for product scenarios.
+//! Conformance tests: one for each rule of the standards and of the protocol page. They run against
+//! the state machines, over real sockets on loopback, or in temporary network namespaces where they
+//! need a kernel. Product scenarios belong elsewhere.
 
 mod access;
 mod chord;

@@ -1,4 +1,5 @@
-//! Every method's names, parameters and result shape, and what is left out of this version.
+//! The names, parameters and result format of every method, and the refusal of unsupported
+//! features.
 
 use roundel::base::call::{Call, CallError, Consistency, LeaveMode, WriteOutcome};
 use roundel::base::id::Id;
@@ -7,10 +8,10 @@ use roundel::base::keys::Digits;
 use roundel::base::problem::Problem;
 use serde_json::{Value, json};
 
-use crate::fake::{Setup, error_of, served, served_with};
+use crate::fake::{Setup, parse_error, served, served_with};
 
 #[tokio::test]
-async fn put_get_and_remove_answer_their_shapes() {
+async fn put_get_and_remove_return_the_documented_results() {
     let served = served().await;
     let id = Id::of(b"fake").to_string();
     let version = |n: u8| format!("{n:016x}-{id}");
@@ -35,7 +36,7 @@ async fn put_get_and_remove_answer_their_shapes() {
 }
 
 #[tokio::test]
-async fn values_come_back_as_the_characters_that_were_sent() {
+async fn values_are_returned_verbatim() {
     let served = served().await;
     for value in [
         "1.50e+3",
@@ -71,7 +72,7 @@ async fn bytes_travel_as_base64() {
 }
 
 #[tokio::test]
-async fn pages_follow_each_other() {
+async fn listing_is_paginated() {
     let served = served().await;
     for key in ["a1", "a2", "a3", "b"] {
         served
@@ -92,7 +93,7 @@ async fn pages_follow_each_other() {
 }
 
 #[tokio::test]
-async fn ring_methods_answer_their_shapes() {
+async fn ring_methods_return_the_documented_results() {
     let served = served().await;
     let id = Id::of(b"fake").to_string();
     let node = json!({"id": id, "name": "fake", "address": served.at.to_string(), "alive": true});
@@ -181,7 +182,7 @@ async fn confirmation_names_the_digits_that_were_compared() {
 }
 
 #[tokio::test]
-async fn state_methods_answer_rounds_shapes() {
+async fn state_methods_return_rounds_result_format() {
     let served = served().await;
     let id = Id::of(b"fake").to_string();
     let (addr, port) = (served.at.ip().to_string(), served.at.port());
@@ -220,7 +221,7 @@ async fn state_methods_answer_rounds_shapes() {
             "addr": "192.0.2.9", "port": 38400, "state": "unknown"}]}]})
     );
     let mut stats = served.result("get_node_stats", json!({})).await;
-    // They are counted where operations end, in the driver, for the whole process.
+    // The driver counts operations for the whole process, so the fake has none.
     assert_eq!(
         stats["operations"].take(),
         json!({"put": 0, "get": 0, "remove": 0, "failed": 0, "latency_us": []})
@@ -245,7 +246,7 @@ async fn state_methods_answer_rounds_shapes() {
 }
 
 #[tokio::test]
-async fn the_seeds_hyphenated_names_and_rounds_underscore_are_understood() {
+async fn hyphenated_and_underscored_method_names_are_accepted() {
     let served = served().await;
     for name in [
         "get-ring-fingers",
@@ -261,8 +262,8 @@ async fn the_seeds_hyphenated_names_and_rounds_underscore_are_understood() {
     }
 }
 
-/// Asks for each and expects that code, and a reason that contains the hint.
-async fn refused(requests: Vec<(&str, Value, i64, &str)>) {
+/// Calls each method, and expects the given error code and a reason that contains the hint.
+async fn assert_all_refused(requests: Vec<(&str, Value, i64, &str)>) {
     let served = served().await;
     for (method, params, code, hint) in requests {
         let (_, got, reason) = served.error(method, params.clone()).await;
@@ -273,8 +274,8 @@ async fn refused(requests: Vec<(&str, Value, i64, &str)>) {
 }
 
 #[tokio::test]
-async fn a_bad_put_is_refused_by_the_name_of_its_parameter() {
-    refused(vec![
+async fn bad_put_error_names_the_parameter() {
+    assert_all_refused(vec![
         ("put", json!({"key": "k"}), -32602, "value_base64"),
         ("put", json!({"value": 1}), -32602, "'key'"),
         ("put", json!({"key": null, "value": 1}), -32602, "null"),
@@ -327,8 +328,8 @@ async fn a_bad_put_is_refused_by_the_name_of_its_parameter() {
 }
 
 #[tokio::test]
-async fn a_bad_read_is_refused_by_the_name_of_its_parameter() {
-    refused(vec![
+async fn bad_read_error_names_the_parameter() {
+    assert_all_refused(vec![
         ("get", json!({"key": 7}), -32602, "string"),
         (
             "get",
@@ -356,8 +357,8 @@ async fn a_bad_read_is_refused_by_the_name_of_its_parameter() {
 }
 
 #[tokio::test]
-async fn a_bad_ring_call_is_refused_by_the_name_of_its_parameter() {
-    refused(vec![
+async fn bad_ring_call_error_names_the_parameter() {
+    assert_all_refused(vec![
         ("find_ring_successor", json!({"id": "12"}), -32602, "64 hex"),
         (
             "find_ring_successor",
@@ -386,9 +387,9 @@ async fn a_bad_ring_call_is_refused_by_the_name_of_its_parameter() {
 }
 
 #[tokio::test]
-async fn problems_of_the_start_are_in_state_figures_and_the_document() {
+async fn startup_problems_appear_in_state_stats_and_page() {
     let served = served_with(Setup {
-        facts: Box::new(|facts| {
+        env: Box::new(|facts| {
             let of_file =
                 Problem::of_file("/boot/roundel.toml", Some(3), "<b> is wrong", "mend it");
             let of_script = Problem::from_line("data: it was repaired").unwrap();
@@ -418,7 +419,7 @@ async fn problems_of_the_start_are_in_state_figures_and_the_document() {
 }
 
 #[tokio::test]
-async fn what_this_version_leaves_out_is_refused_and_never_ignored() {
+async fn unsupported_features_are_refused_not_ignored() {
     let served = served().await;
     for method in ["add_node", "exec"] {
         let (status, code, _) = served.error(method, json!({})).await;
@@ -426,7 +427,7 @@ async fn what_this_version_leaves_out_is_refused_and_never_ignored() {
     }
     let request = r#"{"jsonrpc":"2.0","method":"put","params":["k",1],"type":"1","id":1}"#;
     let (status, body) = served.rpc(request).await;
-    let (status, code, reason) = error_of(status, &body);
+    let (status, code, reason) = parse_error(status, &body);
     assert_eq!((status, code), (400, -32602));
     assert!(reason.contains("type is"), "{reason}");
     assert!(
@@ -452,7 +453,7 @@ async fn consistency_reaches_the_board() {
 }
 
 #[tokio::test]
-async fn an_unavailable_write_tells_its_outcome() {
+async fn unavailable_write_reports_its_outcome() {
     let served = served().await;
     let absent = Id::of(b"absent");
     served.board.state().failure = Some(CallError::Unavailable {
@@ -487,7 +488,7 @@ async fn duplicate_keys_and_deep_documents_are_refused() {
         format!(r#"{{"jsonrpc":"2.0","method":"echo","params":{deep},"id":1}}"#),
     ] {
         let (status, body) = served.rpc(&body).await;
-        let (status, code, _) = error_of(status, &body);
+        let (status, code, _) = parse_error(status, &body);
         assert_eq!((status, code), (400, -32600), "{body}");
     }
 }

@@ -1,59 +1,60 @@
-//! The owner at the page, by requests and answers alone: who is let in, over what, and with what
-//! cookie. Real connections are for `tests/daemon`, real browsers for `tests/browser`.
+//! Owner login on the web page, tested without sockets: which clients are admitted, over which
+//! transport, and with which cookie. `tests/daemon` uses real connections, and `tests/browser` real
+//! browsers.
 
 use roundel::base::access::Scope;
 use roundel::runtime::owner::Keeper;
 use roundel::service::exchange::{Answer, Fields, Request, Transport};
-use roundel::service::owner::Desk;
+use roundel::service::owner::OwnerStore;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::fake::{Alone, Setup, alone};
+use crate::fake::{Setup, UnservedBoard, unserved};
 
 const AT: &str = "192.0.2.1:38400";
-const STRANGER: &str = "192.0.2.7:50000";
+const REMOTE: &str = "192.0.2.7:50000";
 const LOOPBACK: &str = "127.0.0.1:50000";
 const PASSWORD: &str = "correct horse";
 
-/// A board that keeps its owner in a directory.
-struct Owned {
-    board: Alone,
+/// A fake board that stores its owner file in a temporary directory.
+struct OwnedBoard {
+    board: UnservedBoard,
     _directory: TempDir,
 }
 
-/// What a request came over.
+/// The source address of a request, and whether it uses TLS.
 #[derive(Clone, Copy)]
-struct Way {
+struct Client {
     from: &'static str,
     secure: bool,
 }
 
-const TLS: Way = Way {
-    from: STRANGER,
+const TLS: Client = Client {
+    from: REMOTE,
     secure: true,
 };
-const PLAIN: Way = Way {
-    from: STRANGER,
+const PLAIN: Client = Client {
+    from: REMOTE,
     secure: false,
 };
-const HERE: Way = Way {
+const LOCAL: Client = Client {
     from: LOOPBACK,
     secure: false,
 };
 
-impl Owned {
+impl OwnedBoard {
     fn new() -> Self {
-        Owned::granting(Scope::Admin)
+        OwnedBoard::with_loopback_scope(Scope::Admin)
     }
 
-    /// Whose own machine may do so much without credentials.
-    fn granting(loopback: Scope) -> Self {
-        Owned::with(loopback, None)
+    /// A board that grants loopback clients this scope without credentials.
+    fn with_loopback_scope(loopback: Scope) -> Self {
+        OwnedBoard::with(loopback, None)
     }
 
-    /// That runs from a card on which this is written.
-    fn of_card(text: &str) -> Self {
-        Owned::with(Scope::Admin, Some(text))
+    /// A board whose SD card has an `owner-code.txt` with this text.
+    fn with_code_file(text: &str) -> Self {
+        OwnedBoard::with(Scope::Admin, Some(text))
     }
 
     fn with(loopback: Scope, card: Option<&str>) -> Self {
@@ -65,37 +66,37 @@ impl Owned {
         });
         let keeper = Keeper::new(directory.path(), file.as_deref()).unwrap();
         let setup = Setup {
-            facts: Box::new(move |facts| {
+            env: Box::new(move |facts| {
                 facts.owner = keeper;
                 facts.entrance.loopback = loopback;
             }),
             ..Setup::default()
         };
-        Owned {
-            board: alone(setup, AT.parse().unwrap()),
+        OwnedBoard {
+            board: unserved(setup, AT.parse().unwrap()),
             _directory: directory,
         }
     }
 
-    fn desk(&self) -> &dyn Desk {
-        &*self.board.service.facts().owner
+    fn owner_store(&self) -> &dyn OwnerStore {
+        &*self.board.service.env().owner
     }
 
     async fn send(
         &self,
-        way: Way,
+        client: Client,
         method: &str,
         path: &str,
         body: &str,
-        more: &[Field<'_>],
+        extra_fields: &[Field<'_>],
     ) -> Answer {
-        let scheme = if way.secure { "https" } else { "http" };
+        let scheme = if client.secure { "https" } else { "http" };
         let origin = format!("{scheme}://{AT}");
         let mut fields = vec![("Host", AT), ("Origin", &origin)];
         if method == "POST" {
             fields.push(("Content-Type", "application/json"));
         }
-        for (name, value) in more {
+        for (name, value) in extra_fields {
             fields.retain(|(known, _)| *known != *name);
             fields.push((*name, *value));
         }
@@ -106,30 +107,32 @@ impl Owned {
             minor: 1,
             fields: Fields::collect(fields),
             body: body.to_owned().into(),
-            from: way.from.parse().unwrap(),
+            from: client.from.parse().unwrap(),
             local: AT.parse().unwrap(),
-            secure: way.secure,
+            secure: client.secure,
             transport: Transport::Tcp,
         };
         self.board.service.handle(&request).await
     }
 
-    async fn post(&self, way: Way, name: &str, body: Value, cookie: &str) -> Answer {
+    async fn post(&self, client: Client, name: &str, body: Value, cookie: &str) -> Answer {
         let path = format!("/presentation/{name}");
         let cookie = [("Cookie", cookie)];
-        self.send(way, "POST", &path, &body.to_string(), &cookie)
+        self.send(client, "POST", &path, &body.to_string(), &cookie)
             .await
     }
 
-    async fn session(&self, way: Way, cookie: &str) -> Value {
+    async fn session(&self, client: Client, cookie: &str) -> Value {
         let path = "/presentation/session";
-        let answer = self.send(way, "GET", path, "", &[("Cookie", cookie)]).await;
+        let answer = self
+            .send(client, "GET", path, "", &[("Cookie", cookie)])
+            .await;
         json(&answer)
     }
 
-    /// Claims the board over TLS; the session's cookie.
+    /// Claims the board over TLS and returns the session cookie.
     async fn claim(&self) -> String {
-        let code = self.desk().code().unwrap();
+        let code = self.owner_store().code().unwrap();
         let body = json!({"code": code.to_lowercase(), "password": PASSWORD});
         let answer = self.post(TLS, "claim", body, "").await;
         assert_eq!(answer.status, 200, "{answer:?}");
@@ -149,7 +152,7 @@ fn set_cookie(answer: &Answer) -> &str {
     &found.expect("a cookie is set").1
 }
 
-/// What a browser sends back.
+/// The part of `Set-Cookie` that a browser sends back.
 fn cookie(answer: &Answer) -> String {
     set_cookie(answer).split(';').next().unwrap().to_owned()
 }
@@ -164,7 +167,7 @@ fn assert_refused(answer: &Answer, status: u16, hint: &str) {
 
 #[tokio::test]
 async fn board_is_claimed_with_the_code_of_its_console() {
-    let board = Owned::new();
+    let board = OwnedBoard::new();
     let before = board.session(TLS, "").await;
     assert_eq!(
         (&before["claimed"], &before["owner"]),
@@ -182,7 +185,7 @@ async fn board_is_claimed_with_the_code_of_its_console() {
         401,
         "the code is wrong",
     );
-    let code = board.desk().code().unwrap();
+    let code = board.owner_store().code().unwrap();
     let body = json!({"code": code, "password": "short"});
     assert_refused(
         &board.post(TLS, "claim", body, "").await,
@@ -200,15 +203,15 @@ async fn board_is_claimed_with_the_code_of_its_console() {
 }
 
 #[tokio::test]
-async fn board_of_a_card_is_the_first_comers_and_is_taken_back_with_the_card() {
-    let board = Owned::of_card("\u{feff}0123-4567\r\n\r\nWith this code …");
+async fn first_claimant_owns_an_imaged_board_until_the_card_code_is_used() {
+    let board = OwnedBoard::with_code_file("\u{feff}0123-4567\r\n\r\nWith this code …");
     assert_eq!(board.session(TLS, "").await["claimed_by"], "first");
     let first = json!({"password": PASSWORD});
     let in_the_clear = board.post(PLAIN, "claim", first.clone(), "").await;
     assert_refused(&in_the_clear, 403, "only over TLS");
-    let stranger = board.post(TLS, "claim", first.clone(), "").await;
-    assert_eq!(stranger.status, 200, "{stranger:?}");
-    let stranger = cookie(&stranger);
+    let first_claimant = board.post(TLS, "claim", first.clone(), "").await;
+    assert_eq!(first_claimant.status, 200, "{first_claimant:?}");
+    let first_claimant = cookie(&first_claimant);
     let second = board.post(TLS, "claim", first, "").await;
     assert_refused(&second, 401, "owner-code.txt");
     assert_eq!(board.session(TLS, "").await["claimed_by"], "card");
@@ -217,9 +220,9 @@ async fn board_of_a_card_is_the_first_comers_and_is_taken_back_with_the_card() {
         let owner = board.post(TLS, "claim", body, "").await;
         assert_eq!(owner.status, 200, "{owner:?}");
     }
-    assert_eq!(board.session(TLS, &stranger).await["owner"], false);
-    // A file that says nothing leaves the board as one without a card.
-    let board = Owned::of_card("roundel");
+    assert_eq!(board.session(TLS, &first_claimant).await["owner"], false);
+    // A file without a code is treated like a missing file.
+    let board = OwnedBoard::with_code_file("roundel");
     assert_eq!(board.session(TLS, "").await["claimed_by"], "console");
     let body = json!({"password": PASSWORD});
     let refused = board.post(TLS, "claim", body, "").await;
@@ -228,13 +231,13 @@ async fn board_of_a_card_is_the_first_comers_and_is_taken_back_with_the_card() {
 
 #[tokio::test]
 async fn the_cookie_is_out_of_reach_of_scripts_other_sites_and_plain_http() {
-    let board = Owned::new();
+    let board = OwnedBoard::new();
     let session = board.claim().await;
-    let log_in = |way| board.post(way, "login", json!({"password": PASSWORD}), "");
+    let log_in = |client| board.post(client, "login", json!({"password": PASSWORD}), "");
     let within_tls = log_in(TLS).await;
     let flags: Vec<_> = set_cookie(&within_tls).split("; ").skip(1).collect();
     assert_eq!(flags, ["Path=/", "HttpOnly", "SameSite=Strict", "Secure"]);
-    let here = log_in(HERE).await;
+    let here = log_in(LOCAL).await;
     assert!(
         !set_cookie(&here).contains("Secure"),
         "browsers would drop it"
@@ -242,7 +245,7 @@ async fn the_cookie_is_out_of_reach_of_scripts_other_sites_and_plain_http() {
     for answer in [&within_tls, &here] {
         let value = cookie(answer);
         let (name, token) = value.split_once('=').unwrap();
-        let id = board.board.service.facts().id.short();
+        let id = board.board.service.env().id.short();
         assert_eq!(
             name,
             format!("roundel-{id}"),
@@ -265,8 +268,8 @@ async fn the_cookie_is_out_of_reach_of_scripts_other_sites_and_plain_http() {
 }
 
 #[tokio::test]
-async fn secrets_are_refused_over_plain_http_and_the_way_is_shown() {
-    let board = Owned::new();
+async fn secrets_over_plain_http_are_refused_with_the_https_url() {
+    let board = OwnedBoard::new();
     board.claim().await;
     let bodies = [
         ("claim", json!({"code": "0000-0000", "password": PASSWORD})),
@@ -289,7 +292,7 @@ async fn secrets_are_refused_over_plain_http_and_the_way_is_shown() {
 
 #[tokio::test]
 async fn wrong_passwords_are_counted_before_they_are_hashed() {
-    let board = Owned::new();
+    let board = OwnedBoard::new();
     let session = board.claim().await;
     let wrong = json!({"password": "battery staple"});
     for _ in 0..5 {
@@ -299,14 +302,14 @@ async fn wrong_passwords_are_counted_before_they_are_hashed() {
     let right = json!({"password": PASSWORD});
     let refused = board.post(TLS, "login", right.clone(), "").await;
     assert_refused(&refused, 429, "too many attempts; try again in");
-    let here = board.post(HERE, "login", right, "").await;
+    let here = board.post(LOCAL, "login", right, "").await;
     assert_eq!(here.status, 200, "the board itself is another source");
     assert_eq!(board.session(TLS, &session).await["owner"], true);
 }
 
 #[tokio::test]
 async fn a_new_password_ends_the_other_sessions() {
-    let board = Owned::new();
+    let board = OwnedBoard::new();
     let first = board.claim().await;
     let body = json!({"password": PASSWORD});
     let second = cookie(&board.post(TLS, "login", body, "").await);
@@ -328,8 +331,8 @@ async fn a_new_password_ends_the_other_sessions() {
 }
 
 #[tokio::test]
-async fn logging_out_ends_the_session_and_takes_the_cookie() {
-    let board = Owned::new();
+async fn logout_ends_the_session_and_clears_the_cookie() {
+    let board = OwnedBoard::new();
     let session = board.claim().await;
     let answer = board.post(TLS, "logout", json!({}), &session).await;
     assert_eq!(
@@ -341,37 +344,37 @@ async fn logging_out_ends_the_session_and_takes_the_cookie() {
 }
 
 #[tokio::test]
-async fn the_code_is_told_on_the_board_alone_and_sets_a_forgotten_password() {
-    let board = Owned::new();
+async fn owner_code_is_shown_only_on_loopback_and_resets_the_password() {
+    let board = OwnedBoard::new();
     let session = board.claim().await;
     let refused = board.post(TLS, "owner-code", json!({}), &session).await;
     assert_refused(&refused, 403, "on the board itself alone");
-    let told = json(&board.post(HERE, "owner-code", json!({}), "").await);
-    let body = json!({"code": told["code"], "password": "battery staple"});
+    let reply = json(&board.post(LOCAL, "owner-code", json!({}), "").await);
+    let body = json!({"code": reply["code"], "password": "battery staple"});
     let claimed = board.post(TLS, "claim", body, "").await;
     assert_eq!(claimed.status, 200);
     assert_eq!(board.session(TLS, &session).await["owner"], false);
 }
 
 #[tokio::test]
-async fn strangers_behind_a_proxy_on_the_board_get_no_code() {
+async fn clients_behind_a_local_proxy_get_no_code() {
     for granted in [Scope::Read, Scope::Write] {
-        let board = Owned::granting(granted);
-        let refused = board.post(HERE, "owner-code", json!({}), "").await;
+        let board = OwnedBoard::with_loopback_scope(granted);
+        let refused = board.post(LOCAL, "owner-code", json!({}), "").await;
         assert_refused(&refused, 403, "owner-code --key");
     }
 }
 
 #[tokio::test]
 async fn other_sites_and_other_forms_cannot_log_in() {
-    let board = Owned::new();
+    let board = OwnedBoard::new();
     board.claim().await;
     let path = "/presentation/login";
     let body = json!({"password": PASSWORD}).to_string();
     let site = [("Origin", "https://evil.example")];
     let refused = board.send(TLS, "POST", path, &body, &site).await;
     assert_refused(&refused, 403, "pages of other sites");
-    // The same host without TLS is another site as well.
+    // The same host without TLS is a different origin too.
     let plain = [("Origin", "http://192.0.2.1:38400")];
     let refused = board.send(TLS, "POST", path, &body, &plain).await;
     assert_refused(&refused, 403, "pages of other sites");
@@ -385,18 +388,18 @@ async fn other_sites_and_other_forms_cannot_log_in() {
 }
 
 #[tokio::test]
-async fn owner_is_known_again_after_a_restart_and_the_file_is_private() {
+async fn owner_survives_a_restart_and_the_file_is_private() {
     use std::os::unix::fs::PermissionsExt;
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("owner");
     let with = || {
         let keeper = Keeper::new(directory.path(), None).unwrap();
         let setup = Setup {
-            facts: Box::new(move |facts| facts.owner = keeper),
+            env: Box::new(move |facts| facts.owner = keeper),
             ..Setup::default()
         };
-        Owned {
-            board: alone(setup, AT.parse().unwrap()),
+        OwnedBoard {
+            board: unserved(setup, AT.parse().unwrap()),
             _directory: tempfile::tempdir().unwrap(),
         }
     };
@@ -413,7 +416,7 @@ async fn owner_is_known_again_after_a_restart_and_the_file_is_private() {
         .post(TLS, "login", json!({"password": PASSWORD}), "")
         .await;
     assert_eq!(answer.status, 200);
-    // A damaged file lets nobody in, and the console's code mends it.
+    // A damaged file admits nobody. Claiming with the console's code repairs it.
     let text = std::fs::read_to_string(&path).unwrap();
     assert!(text.starts_with("roundel-owner-1 1 $argon2id$") && !text.contains(PASSWORD));
     std::fs::write(&path, &text[..40]).unwrap();
@@ -426,20 +429,20 @@ async fn owner_is_known_again_after_a_restart_and_the_file_is_private() {
 }
 
 #[tokio::test]
-async fn a_password_that_cannot_be_kept_is_not_set() {
+async fn a_password_that_cannot_be_stored_is_not_set() {
     let directory = tempfile::tempdir().unwrap();
     let gone = directory.path().join("gone");
     let keeper = Keeper::new(&gone, None).unwrap();
     let setup = Setup {
-        facts: Box::new(move |facts| facts.owner = keeper),
+        env: Box::new(move |facts| facts.owner = keeper),
         ..Setup::default()
     };
-    let board = Owned {
-        board: alone(setup, AT.parse().unwrap()),
+    let board = OwnedBoard {
+        board: unserved(setup, AT.parse().unwrap()),
         _directory: directory,
     };
-    let body = json!({"code": board.desk().code().unwrap(), "password": PASSWORD});
+    let body = json!({"code": board.owner_store().code().unwrap(), "password": PASSWORD});
     let refused = board.post(TLS, "claim", body, "").await;
     assert_refused(&refused, 503, "could not be kept");
-    assert!(!board.desk().is_claimed());
+    assert!(!board.owner_store().is_claimed());
 }

@@ -1,5 +1,5 @@
-//! The page over HTTP: its headers, what is refused, and its feed. What it looks like and does is
-//! for `tests/browser`.
+//! The web page over HTTP: its headers, refusals and event feed. `tests/browser` tests its
+//! appearance and behaviour.
 
 use std::time::{Duration, Instant};
 
@@ -13,10 +13,15 @@ use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use crate::fake::{DEADLINE, Served, error_of, served};
+use crate::fake::{DEADLINE, ServedBoard, parse_error, served};
 
 /// Sends a request without a body and reads until the end.
-async fn ask(served: &Served, method: &str, path: &str, fields: &str) -> (u16, String, String) {
+async fn fetch(
+    served: &ServedBoard,
+    method: &str,
+    path: &str,
+    fields: &str,
+) -> (u16, String, String) {
     let mut stream = TcpStream::connect(served.at).await.unwrap();
     let host = match fields.contains("Host: ") {
         true => String::new(),
@@ -32,18 +37,18 @@ async fn ask(served: &Served, method: &str, path: &str, fields: &str) -> (u16, S
     (status, head.to_ascii_lowercase(), body.to_owned())
 }
 
-/// A page's stream.
-struct Page(BufReader<TcpStream>);
+/// A connection to the page's feed of server-sent events.
+struct Feed(BufReader<TcpStream>);
 
-impl Page {
-    async fn open(served: &Served) -> Page {
+impl Feed {
+    async fn open(served: &ServedBoard) -> Feed {
         let mut stream = TcpStream::connect(served.at).await.unwrap();
         let text = format!(
             "GET /presentation/events HTTP/1.1\r\nHost: {}\r\n\r\n",
             served.at
         );
         stream.write_all(text.as_bytes()).await.unwrap();
-        Page(BufReader::new(stream))
+        Feed(BufReader::new(stream))
     }
 
     async fn line(&mut self) -> Option<String> {
@@ -53,8 +58,8 @@ impl Page {
         (count > 0).then(|| line.trim_end().to_owned())
     }
 
-    /// The data of the next message of that name.
-    async fn next(&mut self, name: &str) -> Value {
+    /// Returns the data of the next event with this name.
+    async fn next_event(&mut self, name: &str) -> Value {
         let wanted = format!("event: {name}");
         while self.line().await.expect("the feed goes on") != wanted {}
         let line = self.line().await.expect("a message has data");
@@ -70,7 +75,7 @@ fn now(ms: u64) -> Now {
 }
 
 #[tokio::test]
-async fn every_part_of_the_page_carries_the_policy() {
+async fn every_asset_has_the_content_security_policy() {
     let served = served().await;
     let assets = web::assets().iter().map(|asset| asset.name);
     for name in assets.map(Some).chain([None]) {
@@ -78,7 +83,7 @@ async fn every_part_of_the_page_carries_the_policy() {
             || "/presentation".to_owned(),
             |it| format!("/presentation/{it}"),
         );
-        let (status, head, body) = ask(&served, "GET", &path, "").await;
+        let (status, head, body) = fetch(&served, "GET", &path, "").await;
         assert_eq!(status, 200, "{path}");
         assert!(!body.is_empty(), "{path}");
         let policy = head
@@ -93,7 +98,7 @@ async fn every_part_of_the_page_carries_the_policy() {
         ] {
             assert!(head.lines().any(|line| line == field), "{path}: {head}");
         }
-        let (status, head_only, nothing) = ask(&served, "HEAD", &path, "").await;
+        let (status, head_only, nothing) = fetch(&served, "HEAD", &path, "").await;
         assert_eq!((status, nothing.as_str()), (200, ""), "{path}");
         let length = |head: &str| {
             let found = head
@@ -102,30 +107,30 @@ async fn every_part_of_the_page_carries_the_policy() {
             found.map(str::to_owned)
         };
         assert_eq!(length(&head_only), length(&head), "{path}");
-        let (status, head, _) = ask(&served, "DELETE", &path, "").await;
+        let (status, head, _) = fetch(&served, "DELETE", &path, "").await;
         assert_eq!(status, 405, "{path}");
         assert!(head.contains("allow: get, head"), "{head}");
     }
 }
 
 #[tokio::test]
-async fn an_asset_is_sent_once_and_the_root_leads_to_the_page() {
+async fn assets_are_cacheable_and_the_root_redirects_to_the_page() {
     let served = served().await;
-    let (_, head, _) = ask(&served, "GET", "/presentation/page.js", "").await;
+    let (_, head, _) = fetch(&served, "GET", "/presentation/page.js", "").await;
     let etag = head
         .lines()
         .find_map(|line| line.strip_prefix("etag: "))
         .unwrap();
     let fields = format!("If-None-Match: {etag}\r\n");
-    let (status, _, body) = ask(&served, "GET", "/presentation/page.js", &fields).await;
+    let (status, _, body) = fetch(&served, "GET", "/presentation/page.js", &fields).await;
     assert_eq!((status, body.as_str()), (304, ""));
-    let (status, head, _) = ask(&served, "GET", "/", "").await;
+    let (status, head, _) = fetch(&served, "GET", "/", "").await;
     assert_eq!(status, 302);
     assert!(head.contains("location: /presentation"), "{head}");
 }
 
 #[tokio::test]
-async fn foreign_hosts_and_pages_of_other_sites_are_refused() {
+async fn foreign_hosts_and_origins_are_refused() {
     let served = served().await;
     for path in [
         "/",
@@ -133,20 +138,24 @@ async fn foreign_hosts_and_pages_of_other_sites_are_refused() {
         "/presentation/page.js",
         "/presentation/events",
     ] {
-        let rebound = ask(&served, "GET", path, "Host: evil.example\r\n").await;
+        let rebound = fetch(&served, "GET", path, "Host: evil.example\r\n").await;
         assert_eq!(rebound.0, 421, "{path}");
-        assert!(error_of(421, &rebound.2).2.contains("does not answer to"));
+        assert!(
+            parse_error(421, &rebound.2)
+                .2
+                .contains("does not answer to")
+        );
         let fields = "Origin: http://evil.example\r\n";
-        let foreign = ask(&served, "GET", path, fields).await;
+        let foreign = fetch(&served, "GET", path, fields).await;
         assert_eq!(foreign.0, 403, "{path}");
     }
 }
 
 #[tokio::test]
-async fn what_other_boards_say_of_themselves_is_text_in_the_document() {
+async fn text_from_other_boards_is_escaped() {
     let served = served().await;
     served.board.state().members[0].version = Some("<script>alert(1)</script>".into());
-    let (_, _, body) = ask(&served, "GET", "/presentation", "").await;
+    let (_, _, body) = fetch(&served, "GET", "/presentation", "").await;
     assert!(
         body.contains("&lt;script&gt;alert(1)&lt;/script&gt;"),
         "{body}"
@@ -157,38 +166,38 @@ async fn what_other_boards_say_of_themselves_is_text_in_the_document() {
 }
 
 #[tokio::test]
-async fn the_feed_says_what_the_methods_say() {
+async fn feed_matches_the_rpc_methods() {
     let served = served().await;
-    served.board.state().patient = true;
+    served.board.state().real_sleep = true;
     served
         .service
-        .happened(now(3), &Event::NodeUp(Id::of(b"other")));
-    let mut page = Page::open(&served).await;
+        .record_event(now(3), &Event::NodeUp(Id::of(b"other")));
+    let mut page = Feed::open(&served).await;
     let head = page.line().await.unwrap();
     assert_eq!(head, "HTTP/1.1 200 OK");
     let none = json!({});
-    let node = page.next("node").await;
+    let node = page.next_event("node").await;
     assert_eq!(node, served.result("get_node_state", none.clone()).await);
-    let cluster = page.next("cluster").await;
+    let cluster = page.next_event("cluster").await;
     assert_eq!(
         cluster,
         served.result("get_cluster_state", none.clone()).await
     );
-    let stats = page.next("stats").await;
+    let stats = page.next_event("stats").await;
     assert_eq!(stats, served.result("get_node_stats", none.clone()).await);
-    let events = page.next("events").await;
+    let events = page.next_event("events").await;
     assert_eq!(events, served.result("get_node_events", none).await);
     assert_eq!(events["events"][0]["event"], "node_up");
     assert_eq!(events["events"][0]["node"], Id::of(b"other").to_string());
 
-    // What happens is told at once, with the ring if it has changed.
+    // An event is pushed at once, together with the ring's state if that has changed.
     served.board.state().members[0].suspect = true;
     let start = Instant::now();
     served
         .service
-        .happened(now(9), &Event::NodeSuspected(Id::of(b"fake")));
-    let cluster = page.next("cluster").await;
-    let events = page.next("events").await;
+        .record_event(now(9), &Event::NodeSuspected(Id::of(b"fake")));
+    let cluster = page.next_event("cluster").await;
+    let events = page.next_event("events").await;
     assert!(
         start.elapsed() < Duration::from_secs(1),
         "{:?}",
@@ -206,13 +215,13 @@ async fn the_feed_says_what_the_methods_say() {
 }
 
 #[tokio::test]
-async fn a_feed_nobody_listens_to_costs_nothing() {
+async fn feed_without_listeners_stops_polling() {
     let served = served().await;
-    served.board.state().patient = true;
+    served.board.state().real_sleep = true;
     let calls = || served.board.state().calls.len();
-    let mut page = Page::open(&served).await;
-    page.next("stats").await;
-    page.next("stats").await;
+    let mut page = Feed::open(&served).await;
+    page.next_event("stats").await;
+    page.next_event("stats").await;
     assert!(calls() >= 3, "the board is looked at");
     drop(page);
     let start = Instant::now();
@@ -227,18 +236,18 @@ async fn a_feed_nobody_listens_to_costs_nothing() {
 }
 
 #[tokio::test]
-async fn feeds_are_bounded_over_tcp_alone_and_end_with_the_board() {
+async fn feeds_are_limited_tcp_only_and_end_on_stop() {
     let served = served().await;
-    served.board.state().patient = true;
+    served.board.state().real_sleep = true;
     let mut pages = Vec::new();
     for _ in 0..limit::FEED_STREAMS_MAX {
-        let mut page = Page::open(&served).await;
-        page.next("node").await;
+        let mut page = Feed::open(&served).await;
+        page.next_event("node").await;
         pages.push(page);
     }
-    let (status, _, body) = ask(&served, "GET", "/presentation/events", "").await;
+    let (status, _, body) = fetch(&served, "GET", "/presentation/events", "").await;
     assert_eq!(status, 503);
-    assert!(error_of(503, &body).2.contains("too many pages"));
+    assert!(parse_error(503, &body).2.contains("too many pages"));
 
     let socket = tokio::net::UdpSocket::bind("127.0.0.1:0").await.unwrap();
     let request = "GET /presentation/events HTTP/1.1\r\nHost: localhost\r\n\r\n";

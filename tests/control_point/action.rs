@@ -1,4 +1,4 @@
-//! Every action called by a strict foreign client, with good arguments and with bad ones.
+//! Every UPnP action, called by a strict third-party client with valid and invalid arguments.
 
 use roundel::service::upnp::device::SERVICES;
 use roundel_test_support::lab::node::Node;
@@ -7,21 +7,20 @@ use roundel_test_support::wait;
 use serde_json::Value;
 
 use crate::ROUNDEL;
-use crate::client::{json_lines, location, start_on_loopback, strict};
+use crate::client::{json_lines, location, run_strict_client, start_on_loopback};
 
-/// Runs an action; its out arguments.
+/// Calls an action and returns its output arguments.
 ///
-/// # Errors
-/// What the client said.
+/// # Errors The client's output.
 fn call(board: &Board, url: &str, action: &str, arguments: &[&str]) -> Result<Value, String> {
-    let said = strict(board, &[&["call-action", url, action], arguments].concat());
-    match json_lines(&said).pop() {
+    let output = run_strict_client(board, &[&["call-action", url, action], arguments].concat());
+    match json_lines(&output).pop() {
         Some(answer) => Ok(answer["out_parameters"].clone()),
-        None => Err(said),
+        None => Err(output),
     }
 }
 
-/// Has the node of that name carry out actions that change something.
+/// Configures the board `name` to allow SOAP actions that write.
 fn allow_writes(lab: &Lab, name: &str) {
     let path = lab.directory().join(format!("{name}.toml"));
     std::fs::write(path, "soap_writes = true\n").expect("the lab's directory is there");
@@ -36,23 +35,23 @@ fn text<'a>(answer: &'a Value, name: &str) -> &'a str {
         .unwrap_or_else(|| panic!("{name} in {answer}"))
 }
 
-/// Two boards of one ring that carry out every action.
+/// Forms a ring of two boards that allow every action.
 fn ring_of_two(lab: &Lab) -> (Node<'_>, Node<'_>) {
     for name in ["n1", "n2"] {
         allow_writes(lab, name);
     }
     let (node, other) = (Node::start(lab, 0), Node::start(lab, 1));
     let ids = [node.id.clone(), other.id.clone()];
-    let look = || node.sees_ring(&ids).and(other.sees_ring(&ids));
-    wait::until("a ring of two", crate::client::PATIENCE, look);
+    let check = || node.sees_ring(&ids).and(other.sees_ring(&ids));
+    wait::until("a ring of two", crate::client::TIMEOUT, check);
     (node, other)
 }
 
 #[test]
-fn every_action_succeeds_with_good_arguments() {
+fn every_action_succeeds_with_valid_arguments() {
     let lab = Lab::new(ROUNDEL, "cp-actions", 3);
     let (node, other) = ring_of_two(&lab);
-    // On the board itself: from elsewhere on the LAN nobody may change the ring.
+    // Call from the board itself: other hosts may not change the ring.
     let (board, url) = (lab.board(0), location(&node));
     let other_at = format!("Sponsor={}", other.endpoint());
     let put = [
@@ -79,7 +78,7 @@ fn every_action_succeeds_with_good_arguments() {
     for (action, arguments) in steps {
         let named = format!("urn:roundel-org:service:{}", action.replace('/', ":1/"));
         let answer = call(board, &url, &named, arguments);
-        answers.push(answer.unwrap_or_else(|said| panic!("{action} {arguments:?}: {said}")));
+        answers.push(answer.unwrap_or_else(|output| panic!("{action} {arguments:?}: {output}")));
     }
     assert_eq!(text(&answers[0], "Id"), node.id);
     assert_eq!(text(&answers[1], "Predecessor"), other.id);
@@ -118,13 +117,13 @@ fn every_action_succeeds_with_good_arguments() {
 }
 
 #[test]
-fn strong_keys_are_put_got_and_removed_like_others() {
+fn strong_keys_support_put_get_list_and_remove() {
     let lab = Lab::new(ROUNDEL, "cp-strong", 3);
     let (node, _other) = ring_of_two(&lab);
     let (board, url) = (lab.board(0), location(&node));
     let bucket = |action: &str, arguments: &[&str]| {
         let answer = call(board, &url, &format!("{BUCKET}/{action}"), arguments);
-        answer.unwrap_or_else(|said| panic!("{action}: {said}"))
+        answer.unwrap_or_else(|output| panic!("{action}: {output}"))
     };
     let put = ["Key=strong/a", "Value=1", "ValueBytes=", "Consistency=all"];
     assert_eq!(bucket("Put", &put)["Acks"], 2, "both boards vote");
@@ -137,7 +136,7 @@ fn strong_keys_are_put_got_and_removed_like_others() {
 }
 
 #[test]
-fn wrong_calls_get_the_error_of_the_standard() {
+fn invalid_calls_get_standard_upnp_errors() {
     let lab = Lab::unplugged(ROUNDEL, "cp-errors", 1);
     allow_writes(&lab, "n1");
     let node = start_on_loopback(&lab);
@@ -161,11 +160,14 @@ fn wrong_calls_get_the_error_of_the_standard() {
             vec!["Key=nothing", "Consistency=quorum"],
         ),
     ] {
-        let said = call(board, &url, &action, &arguments).expect_err(&action);
+        let output = call(board, &url, &action, &arguments).expect_err(&action);
         let expected = format!("upnp error: {code} (");
-        assert!(said.contains(&expected), "{action} {arguments:?}: {said}");
+        assert!(
+            output.contains(&expected),
+            "{action} {arguments:?}: {output}"
+        );
     }
-    // The client knows the descriptions and refuses by itself what they do not allow.
+    // The client itself rejects arguments that the service descriptions do not allow.
     for (action, arguments) in [
         (format!("{BUCKET}/Get"), vec!["Key=a", "Consistency=most"]),
         (format!("{RING}/Leave"), vec!["Mode=loud"]),
@@ -174,7 +176,7 @@ fn wrong_calls_get_the_error_of_the_standard() {
             vec!["Prefix=", "After=", "Limit=1001"],
         ),
     ] {
-        let said = call(board, &url, &action, &arguments).expect_err(&action);
-        assert!(said.contains("UpnpValueError"), "{action}: {said}");
+        let output = call(board, &url, &action, &arguments).expect_err(&action);
+        assert!(output.contains("UpnpValueError"), "{action}: {output}");
     }
 }

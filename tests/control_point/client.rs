@@ -1,4 +1,4 @@
-//! Foreign programs on a board of the lab: run to their end, or listening in the background.
+//! Runs third-party programs on a lab host, either to completion or in the background.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -7,16 +7,17 @@ use std::time::Duration;
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
-use roundel_test_support::lab::node::{Node, Start};
+use roundel_test_support::lab::node::{Node, StartOptions};
 use roundel_test_support::lab::{Board, Lab};
 use roundel_test_support::process::bound_command;
 use roundel_test_support::wait;
 use serde_json::Value;
 
-/// What a control point does takes less.
-pub const PATIENCE: Duration = Duration::from_secs(15);
+/// Deadline for any operation of a control point.
+pub const TIMEOUT: Duration = Duration::from_secs(15);
 
-/// async-upnp-client's program, from where `./tests/run` installs it.
+/// Returns async-upnp-client's program: the one that `./tests/run` installs, or else the one on the
+/// PATH.
 pub fn upnp_client() -> String {
     let installed = Path::new(env!("CARGO_MANIFEST_DIR")).join("target/venv/bin/upnp-client");
     match installed.exists() {
@@ -25,40 +26,40 @@ pub fn upnp_client() -> String {
     }
 }
 
-/// A program or library below `target/`, where `./tests/run` installs it.
+/// Returns the path of a program or library that `./tests/run` installs under `target/`.
 pub fn installed(name: &str) -> String {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("target");
     path.join(name).display().to_string()
 }
 
-/// A script beside this file.
+/// Returns the path of a script in this directory.
 pub fn script(name: &str) -> String {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/control_point");
     path.join(name).display().to_string()
 }
 
-/// Where a node's description is.
+/// Returns the URL of a board's device description.
 pub fn location(node: &Node) -> String {
     format!("http://{}/description.xml", node.endpoint())
 }
 
-/// Runs the strict client; its output, both streams.
-pub fn strict(board: &Board, arguments: &[&str]) -> String {
+/// Runs `upnp-client --strict` and returns its stdout followed by its stderr.
+pub fn run_strict_client(board: &Board, arguments: &[&str]) -> String {
     board.output(&upnp_client(), &[&["--strict"], arguments].concat())
 }
 
-/// Starts a node on a board's loopback interface alone.
+/// Starts a board that uses only the loopback interface.
 pub fn start_on_loopback(lab: &Lab) -> Node<'_> {
-    let start = Start {
+    let start = StartOptions {
         interface: Some("lo"),
-        ..Start::on(0)
+        ..StartOptions::on(0)
     };
     let mut node = Node::exec(lab, 0, start);
     node.wait_ready();
     node
 }
 
-/// The lines of JSON in an output.
+/// Parses the lines of `text` that are JSON objects.
 pub fn json_lines(text: &str) -> Vec<Value> {
     let lines = text.lines().filter(|line| line.starts_with('{'));
     lines
@@ -66,14 +67,14 @@ pub fn json_lines(text: &str) -> Vec<Value> {
         .collect()
 }
 
-/// A program that listens; ended when it is dropped.
-pub struct Listening {
+/// A program that runs in the background. Terminated on drop.
+pub struct BackgroundProgram {
     child: Child,
     output: PathBuf,
 }
 
-impl Listening {
-    /// Starts it on a board; its output goes to a file in the lab's directory.
+impl BackgroundProgram {
+    /// Starts `program` on a host. Its output goes to a file in the lab's directory.
     pub fn start(lab: &Lab, board: usize, name: &str, program: &str, arguments: &[&str]) -> Self {
         let output = lab.directory().join(format!("{name}.txt"));
         let file = File::create(&output).expect("the lab's directory is there");
@@ -87,27 +88,28 @@ impl Listening {
             .stderr(errors);
         let child = lab.board(board).agent().run(move || command.spawn());
         let child = child.expect("setpriv runs (util-linux)");
-        Listening { child, output }
+        BackgroundProgram { child, output }
     }
 
-    /// What it has said.
-    pub fn said(&self) -> String {
+    /// Returns the output so far.
+    pub fn output(&self) -> String {
         fs::read_to_string(&self.output).unwrap_or_default()
     }
 
-    /// Waits until what it said is so; how long that took.
-    pub fn until(&self, what: &str, is_so: impl Fn(&str) -> bool) -> Duration {
-        let look = || match self.said() {
-            said if is_so(&said) => Ok(()),
-            said => Err(format!("it said {said}")),
+    /// Waits until the output satisfies `condition`, and returns the time taken.
+    pub fn wait_until(&self, what: &str, condition: impl Fn(&str) -> bool) -> Duration {
+        let check = || match self.output() {
+            output if condition(&output) => Ok(()),
+            output => Err(format!("it said {output}")),
         };
-        wait::until_timed(what, PATIENCE, look).1
+        wait::until_timed(what, TIMEOUT, check).1
     }
 }
 
-impl Drop for Listening {
+impl Drop for BackgroundProgram {
     fn drop(&mut self) {
-        // It may have ended by itself. A shell may have it ignore SIGINT.
+        // The program may have exited already. Use SIGTERM, because a shell may have made it ignore
+        // SIGINT.
         let _ = kill(Pid::from_raw(self.child.id() as i32), Signal::SIGTERM);
         let _ = self.child.wait();
     }

@@ -1,41 +1,41 @@
-//! Boards and Avahi that want the same `.local` name: the first keeps it, and the page answers
-//! under the name that the second gets.
+//! mDNS name conflicts between boards and Avahi: the first claimant keeps the `.local` name, and
+//! the page is served under the name that the second one gets.
 
 use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, UdpSocket};
 use std::time::Duration;
 
 use nix::sched::{CloneFlags, unshare};
-use roundel::wire::mdns::{Asked, Data, Kind, Message, Record};
+use roundel::wire::mdns::{Data, DnsQuestion, Kind, Message, Record};
 use roundel_test_support::lab::node::Node;
 use roundel_test_support::lab::{Board, Lab};
 use roundel_test_support::wait;
 
 use crate::ROUNDEL;
-use crate::client::{Listening, installed, script};
+use crate::client::{BackgroundProgram, installed, script};
 
 const GROUP: Ipv4Addr = Ipv4Addr::new(224, 0, 0, 251);
 const SETTINGS: &str = "mdns = true\n";
 const DEADLINE: Duration = Duration::from_secs(40);
 
 /// Sets the host name of the programs that start on a host from now on, and starts Avahi there.
-fn start_avahi(lab: &Lab, at: usize, host: &'static str) -> Listening {
+fn start_avahi(lab: &Lab, at: usize, host: &'static str) -> BackgroundProgram {
     lab.board(at).agent().run(move || {
         unshare(CloneFlags::CLONE_NEWUTS).expect("root may make namespaces");
         nix::unistd::sethostname(host).expect("the namespace is ours");
     });
     let arguments = ["--mount", &script("avahi.sh"), &installed("avahi")];
-    let avahi = Listening::start(lab, at, &format!("avahi{at}"), "unshare", &arguments);
-    avahi.until("Avahi has its names", |said| {
-        said.contains("successfully established")
+    let avahi = BackgroundProgram::start(lab, at, &format!("avahi{at}"), "unshare", &arguments);
+    avahi.wait_until("Avahi has its names", |output| {
+        output.contains("successfully established")
     });
     avahi
 }
 
-/// Asks as a plain DNS client does, and returns the answers of all responders as text.
-fn lookup(asker: &Board, to: Ipv4Addr, name: &str, kind: Kind) -> BTreeSet<String> {
-    let socket = asker.agent().run(|| UdpSocket::bind("0.0.0.0:0")).unwrap();
-    let question = Asked {
+/// Sends a query as a plain DNS client would, and returns the answers of all responders as text.
+fn lookup(client: &Board, to: Ipv4Addr, name: &str, kind: Kind) -> BTreeSet<String> {
+    let socket = client.agent().run(|| UdpSocket::bind("0.0.0.0:0")).unwrap();
+    let question = DnsQuestion {
         name: name.split('.').map(str::to_owned).collect(),
         kind,
         unicast: false,
@@ -69,40 +69,40 @@ fn lookup(asker: &Board, to: Ipv4Addr, name: &str, kind: Kind) -> BTreeSet<Strin
     answers
 }
 
-/// Waits until this is the only answer.
-fn expect(asker: &Board, to: Ipv4Addr, (name, kind): (&str, Kind), answer: &str) {
+/// Waits until `answer` is the only answer to the query.
+fn expect(client: &Board, to: Ipv4Addr, (name, kind): (&str, Kind), answer: &str) {
     wait::until(&format!("{name} is {answer}"), DEADLINE, || {
-        let answers = lookup(asker, to, name, kind);
+        let answers = lookup(client, to, name, kind);
         let is_right = answers.iter().eq([answer]);
         is_right.then_some(()).ok_or(format!("{answers:?}"))
     });
 }
 
-/// Waits until a host name leads to `owner`, and a service name to that host name.
-fn expect_names(asker: &Board, host: &str, service: &str, owner: &Board) {
+/// Waits until the host name resolves to `owner`, and the service name to that host name.
+fn expect_names(client: &Board, host: &str, service: &str, owner: &Board) {
     let (host, service) = (
         format!("{host}.local"),
         format!("{service}._http._tcp.local"),
     );
     expect(
-        asker,
+        client,
         GROUP,
         (&host, Kind::V4),
         &owner.address().to_string(),
     );
-    expect(asker, GROUP, (&service, Kind::Service), &host);
+    expect(client, GROUP, (&service, Kind::Service), &host);
 }
 
-/// The HTTP status of the page under a name.
-fn page_status(asker: &Board, node: &Node, name: &str) -> String {
+/// Returns the HTTP status of the page when it is requested under `name`.
+fn page_status(client: &Board, node: &Node, name: &str) -> String {
     let url = format!("http://{}/presentation", node.endpoint());
     let host = format!("Host: {name}:{}", node.endpoint().port());
     let status = ["-so", "/dev/null", "-w", "%{http_code}", "-H", &host, &url];
-    asker.output("curl", &status)
+    client.output("curl", &status)
 }
 
 #[test]
-fn a_second_board_of_the_same_name_takes_the_next_one() {
+fn second_board_with_same_name_takes_next_name() {
     let lab = Lab::new(ROUNDEL, "cp-conflict", 3);
     let phone = lab.board(2);
     let rule = "add table ip t; add chain ip t c { type filter hook input priority 0; }; \
@@ -124,18 +124,18 @@ fn a_second_board_of_the_same_name_takes_the_next_one() {
     );
     let https = ("kitchen.local", Kind::Other(65));
     expect(phone, first, https, "Only([V4, V6])");
-    for asker in [phone, lab.board(0)] {
-        let arguments = [&script("name.py"), &asker.address().to_string(), "kitchen"];
-        let said = asker.output(&installed("venv/bin/python"), &arguments);
+    for client in [phone, lab.board(0)] {
+        let arguments = [&script("name.py"), &client.address().to_string(), "kitchen"];
+        let output = client.output(&installed("venv/bin/python"), &arguments);
         assert!(
-            said.contains(&format!("host kitchen.local. {first}")),
-            "{said}"
+            output.contains(&format!("host kitchen.local. {first}")),
+            "{output}"
         );
     }
 }
 
 #[test]
-fn of_a_board_and_avahi_the_first_keeps_its_names() {
+fn first_of_board_and_avahi_keeps_its_names() {
     let lab = Lab::new(ROUNDEL, "cp-avahi", 5);
     let phone = lab.board(4);
     let _attic = Node::start_configured(&lab, 0, "attic", SETTINGS);
@@ -150,7 +150,7 @@ fn of_a_board_and_avahi_the_first_keeps_its_names() {
 }
 
 #[test]
-fn the_page_answers_under_the_name_that_avahi_chose() {
+fn page_is_served_under_name_that_avahi_chose() {
     let lab = Lab::new(ROUNDEL, "cp-renamed", 2);
     let _both = [0, 1].map(|at| start_avahi(&lab, at, "raspberrypi"));
     let (node, phone) = (Node::start(&lab, 1), lab.board(0));

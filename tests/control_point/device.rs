@@ -1,4 +1,5 @@
-//! Device and service descriptions read by a foreign library in Rust (rupnp), and an action called.
+//! A third-party Rust library (rupnp) reads the device and service descriptions and calls an
+//! action.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +11,7 @@ use rupnp::Device;
 use crate::ROUNDEL;
 use crate::client::{location, start_on_loopback};
 
-/// What rupnp made of a board: each service's actions, and what an action answered.
+/// Reads a board with rupnp. Returns each service's actions, and the output of one action.
 async fn read(url: String) -> (BTreeMap<String, Vec<String>>, BTreeMap<String, String>) {
     let device = Device::from_url(url.parse().expect("a URL"))
         .await
@@ -39,16 +40,16 @@ async fn read(url: String) -> (BTreeMap<String, Vec<String>>, BTreeMap<String, S
 #[test]
 fn rupnp_reads_device_and_services_on_loopback() {
     let lab = Lab::unplugged(ROUNDEL, "cp-rupnp-lo", 1);
-    reads_everything(lab.board(0), &start_on_loopback(&lab));
+    assert_reads_everything(lab.board(0), &start_on_loopback(&lab));
 }
 
 #[test]
 fn rupnp_reads_device_and_services_over_the_bridge() {
     let lab = Lab::new(ROUNDEL, "cp-rupnp", 2);
-    reads_everything(lab.board(1), &Node::start(&lab, 0));
+    assert_reads_everything(lab.board(1), &Node::start(&lab, 0));
 }
 
-fn reads_everything(from: &Board, node: &Node) {
+fn assert_reads_everything(from: &Board, node: &Node) {
     let url = location(node);
     let (actions, answer) = from.agent().run(move || {
         let runtime = tokio::runtime::Builder::new_current_thread();

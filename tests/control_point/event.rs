@@ -1,4 +1,4 @@
-//! Events as a strict foreign client hears them, and a subscriber that never answers.
+//! UPnP events as a strict third-party client receives them, and a subscriber that never responds.
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
@@ -12,65 +12,66 @@ use roundel_test_support::wait::{until, until_timed};
 use serde_json::{Value, json};
 
 use crate::ROUNDEL;
-use crate::client::{Listening, json_lines, location, upnp_client};
+use crate::client::{BackgroundProgram, json_lines, location, upnp_client};
 
-/// The values of a variable, in the order they were told.
-fn told(said: &str, variable: &str) -> Vec<Value> {
-    let whole = &said[..said.rfind('\n').map_or(0, |end| end + 1)];
+/// Returns the values of `variable` in the client's output, in the order received.
+fn event_values(output: &str, variable: &str) -> Vec<Value> {
+    let whole = &output[..output.rfind('\n').map_or(0, |end| end + 1)];
     let lines = json_lines(whole).into_iter();
     let values = lines.map(|line| line["state_variables"][variable].clone());
     values.filter(|value| !value.is_null()).collect()
 }
 
 #[test]
-fn strict_client_hears_a_join_and_a_leave() {
+fn strict_client_receives_join_and_leave_events() {
     let lab = Lab::new(ROUNDEL, "cp-events", 3);
     let node = Node::start(&lab, 0);
     let arguments = ["--strict", "subscribe", &location(&node), "*"];
-    let listening = Listening::start(&lab, 2, "events", &upnp_client(), &arguments);
-    let last = |said: &str, variable: &str| told(said, variable).pop();
-    let first = listening.until("the first events", |said| {
+    let client = BackgroundProgram::start(&lab, 2, "events", &upnp_client(), &arguments);
+    let last = |output: &str, variable: &str| event_values(output, variable).pop();
+    let first = client.wait_until("the first events", |output| {
         ["MemberCount", "State", "ItemCount", "Port"]
             .iter()
-            .all(|variable| last(said, variable).is_some())
+            .all(|variable| last(output, variable).is_some())
     });
     println!("every first event after {first:?}, the client's start included");
-    assert_eq!(last(&listening.said(), "MemberCount"), Some(1.into()));
-    assert_eq!(last(&listening.said(), "State"), Some("active".into()));
+    assert_eq!(last(&client.output(), "MemberCount"), Some(1.into()));
+    assert_eq!(last(&client.output(), "State"), Some("active".into()));
     let mut other = Node::start(&lab, 1);
-    let joined = |said: &str| {
-        last(said, "MemberCount") == Some(2.into())
-            && last(said, "Successor") == Some(other.id.as_str().into())
-            && last(said, "Predecessor") == Some(other.id.as_str().into())
+    let joined = |output: &str| {
+        last(output, "MemberCount") == Some(2.into())
+            && last(output, "Successor") == Some(other.id.as_str().into())
+            && last(output, "Predecessor") == Some(other.id.as_str().into())
     };
-    let after = listening.until("the join is told", joined);
+    let after = client.wait_until("the join is told", joined);
     println!("the join was told {after:?} after the other board was ready");
     node.put("lamp", "on").expect("a ring of two takes a put");
-    listening.until("the item is counted", |said| {
-        last(said, "ItemCount") == Some(1.into())
+    client.wait_until("the item is counted", |output| {
+        last(output, "ItemCount") == Some(1.into())
     });
-    let layouts = told(&listening.said(), "Layout").len();
+    let layouts = event_values(&client.output(), "Layout").len();
     other.terminate();
-    let alone = |said: &str| {
-        last(said, "MemberCount") == Some(1.into())
-            && last(said, "Successor") == Some(node.id.as_str().into())
+    let alone = |output: &str| {
+        last(output, "MemberCount") == Some(1.into())
+            && last(output, "Successor") == Some(node.id.as_str().into())
     };
-    let after = listening.until("the leave is told", alone);
+    let after = client.wait_until("the leave is told", alone);
     println!("the leave was told {after:?} after the other board had ended");
-    let said = listening.said();
+    let output = client.output();
     assert!(
-        told(&said, "Layout").len() > layouts,
+        event_values(&output, "Layout").len() > layouts,
         "the layout changed with it"
     );
     for complaint in ["ERROR", "WARNING", "Traceback"] {
-        assert!(!said.contains(complaint), "{said}");
+        assert!(!output.contains(complaint), "{output}");
     }
 }
 
-/// A subscriber that takes connections and never answers; how many it took.
+/// Starts a subscriber that accepts connections and never responds. Returns its address and its
+/// connection count.
 fn silent_subscriber(lab: &Lab, board: usize) -> (SocketAddr, Arc<AtomicUsize>) {
-    let (taken, address) = (Arc::new(AtomicUsize::new(0)), lab.board(board).address());
-    let counted = taken.clone();
+    let (accepted, address) = (Arc::new(AtomicUsize::new(0)), lab.board(board).address());
+    let counted = accepted.clone();
     let at = lab.board(board).agent().run(move || {
         let listener = TcpListener::bind((address, 0)).expect("the address is there");
         let at = listener.local_addr().expect("it is bound");
@@ -83,10 +84,10 @@ fn silent_subscriber(lab: &Lab, board: usize) -> (SocketAddr, Arc<AtomicUsize>) 
         });
         at
     });
-    (at, taken)
+    (at, accepted)
 }
 
-/// Sends SUBSCRIBE for the item count with these fields; the head of the answer.
+/// Sends a SUBSCRIBE for the bucket's events with these header `fields`, and returns the response.
 fn subscribe(lab: &Lab, board: usize, to: SocketAddr, fields: String) -> String {
     lab.board(board).agent().run(move || {
         let mut stream = TcpStream::connect(to).expect("the board answers");
@@ -117,7 +118,7 @@ fn subscriber_that_never_answers_is_dropped() {
 fn serve_silent_subscriber(until_dropped: bool) {
     let lab = Lab::new(ROUNDEL, "cp-silent", 2);
     let node = Node::start(&lab, 0);
-    let (at, taken) = silent_subscriber(&lab, 1);
+    let (at, accepted) = silent_subscriber(&lab, 1);
     let fields = format!("NT: upnp:event\r\nCALLBACK: <http://{at}/>\r\n");
     let answer = subscribe(&lab, 1, node.endpoint(), fields);
     assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");
@@ -130,29 +131,29 @@ fn serve_silent_subscriber(until_dropped: bool) {
         &url,
         "urn:roundel-org:service:Bucket:1",
     ];
-    let listening = Listening::start(&lab, 1, "beside", &upnp_client(), &arguments);
-    listening.until("the other's first event", |said| {
-        !told(said, "ItemCount").is_empty()
+    let client = BackgroundProgram::start(&lab, 1, "beside", &upnp_client(), &arguments);
+    client.wait_until("the other's first event", |output| {
+        !event_values(output, "ItemCount").is_empty()
     });
     for key in 0..8 {
         node.put(&key.to_string(), "on")
             .expect("a lone board takes a put");
         std::thread::sleep(Duration::from_millis(250));
     }
-    listening.until("the other hears them all", |said| {
-        told(said, "ItemCount").last() == Some(&8.into())
+    client.wait_until("the other hears them all", |output| {
+        event_values(output, "ItemCount").last() == Some(&8.into())
     });
     assert_eq!(
-        taken.load(Ordering::SeqCst),
+        accepted.load(Ordering::SeqCst),
         1,
         "one event at a time waits for it"
     );
     if !until_dropped {
         return;
     }
-    let dropped = || match taken.load(Ordering::SeqCst) {
+    let dropped = || match accepted.load(Ordering::SeqCst) {
         3 => Ok(()),
-        taken => Err(format!("it took {taken} connections")),
+        accepted => Err(format!("it took {accepted} connections")),
     };
     until("three events were tried", Duration::from_secs(80), dropped);
     let renewed = || {
@@ -164,8 +165,8 @@ fn serve_silent_subscriber(until_dropped: bool) {
     println!("dropped {after:?} after its third event");
     node.call("remove", json!({"key": "0"}))
         .expect("a lone board removes");
-    listening.until("the other hears of it", |said| {
-        told(said, "ItemCount").last() == Some(&7.into())
+    client.wait_until("the other hears of it", |output| {
+        event_values(output, "ItemCount").last() == Some(&7.into())
     });
-    assert_eq!(taken.load(Ordering::SeqCst), 3, "nothing more is tried");
+    assert_eq!(accepted.load(Ordering::SeqCst), 3, "nothing more is tried");
 }

@@ -1,4 +1,4 @@
-//! JSON-RPC libraries that know nothing of this product call it at `/jsonrpc`.
+//! Generic third-party JSON-RPC libraries call a board at `/jsonrpc`.
 
 use roundel_test_support::lab::Lab;
 
@@ -6,7 +6,7 @@ use crate::ROUNDEL;
 use crate::client::{installed, script, start_on_loopback};
 
 #[test]
-fn json_rpc_libraries_read_answers_and_errors() {
+fn json_rpc_libraries_parse_results_and_errors() {
     let lab = Lab::new(ROUNDEL, "cp-library", 1);
     let node = start_on_loopback(&lab);
     let (at, board) = (node.endpoint().to_string(), lab.board(0));
@@ -14,8 +14,8 @@ fn json_rpc_libraries_read_answers_and_errors() {
         &installed("venv/bin/python"),
         &[&script("library.py"), &at, &installed("jsonrpcclient4")],
     );
-    let script_of_node = board.output("node", &[&script("library.js"), &at, &installed("library")]);
-    let said = format!("{python}{script_of_node}");
+    let node_js = board.output("node", &[&script("library.js"), &at, &installed("library")]);
+    let output = format!("{python}{node_js}");
     for name in [
         "jsonrpcclient 3",
         "tinyrpc",
@@ -23,10 +23,10 @@ fn json_rpc_libraries_read_answers_and_errors() {
         "jayson",
         "ethers",
     ] {
-        let line = said
+        let line = output
             .lines()
             .find(|line| line.starts_with(&format!("{name}: ")));
-        let line = line.unwrap_or_else(|| panic!("{name} is missing in {said}"));
+        let line = line.unwrap_or_else(|| panic!("{name} is missing in {output}"));
         println!("{line}");
         assert!(line.to_lowercase().contains("not found"), "{line}");
     }

@@ -1,5 +1,5 @@
-//! A script switches a lamp that is not ours: GUPnP's network light, under a display of its own,
-//! and a web server whose name Python's zeroconf announces.
+//! Scripts control third-party lamps: GUPnP's network light, on a virtual display, and a web server
+//! whose name Python's zeroconf announces.
 
 use roundel_test_support::lab::Lab;
 use roundel_test_support::lab::node::{Node, binary};
@@ -7,12 +7,12 @@ use roundel_test_support::wait;
 use serde_json::{Value, json};
 
 use crate::ROUNDEL;
-use crate::client::{Listening, PATIENCE, installed, json_lines};
+use crate::client::{BackgroundProgram, TIMEOUT, installed, json_lines};
 
-/// What the light calls its service.
+/// Name of the light's UPnP service.
 const SERVICE: &str = "SwitchPower";
 
-/// Answers for `lamp.local` with the given address, and serves HTTP.
+/// A Python program that announces `lamp.local` at the given address and serves HTTP.
 const NAMED_LAMP: &str = "
 import http.server, sys, zeroconf
 address: str = sys.argv[1]
@@ -28,18 +28,18 @@ http.server.HTTPServer(('', 80), Lamp).serve_forever()
 ";
 
 fn job(node: &Node, code: &str) -> Result<Value, String> {
-    let asked = json!({"code": code, "timeout": 20_000});
-    node.call("post_job", asked)
+    let params = json!({"code": code, "timeout": 20_000});
+    node.call("post_job", params)
         .map_err(|error| format!("{error:?}"))
 }
 
 #[test]
-fn a_script_switches_a_light_of_another_make() {
+fn script_switches_third_party_upnp_light() {
     let lab = Lab::new(ROUNDEL, "cp-light", 2);
     let node = Node::start(&lab, 0);
     node.call("confirm_cluster", json!({}))
         .expect("the board is asked on its own machine");
-    let light = Listening::start(
+    let light = BackgroundProgram::start(
         &lab,
         1,
         "light",
@@ -58,9 +58,9 @@ fn a_script_switches_a_light_of_another_make() {
     let find = || {
         let found = json_lines(&lab.board(0).output(&binary(ROUNDEL), &search));
         let hall = found.into_iter().find(|device| device["name"] == "Hall");
-        hall.ok_or_else(|| light.said())
+        hall.ok_or_else(|| light.output())
     };
-    let hall = wait::until("the light is found", PATIENCE, find);
+    let hall = wait::until("the light is found", TIMEOUT, find);
     let usn = hall["udn"].as_str().expect("it has a name of its own");
     node.call("set_device", json!({"name": "hall", "usn": usn}))
         .expect("an administrator defines it");
@@ -81,14 +81,14 @@ fn a_script_switches_a_light_of_another_make() {
 }
 
 #[test]
-fn a_script_reaches_another_host_by_its_local_name() {
+fn script_reaches_host_by_its_mdns_name() {
     let lab = Lab::new(ROUNDEL, "cp-named", 2);
     let node = Node::start(&lab, 0);
     node.call("confirm_cluster", json!({}))
         .expect("the board is asked on its own machine");
     let address = lab.board(1).address().to_string();
     let python = installed("venv/bin/python");
-    let lamp = Listening::start(&lab, 1, "lamp", &python, &["-c", NAMED_LAMP, &address]);
+    let lamp = BackgroundProgram::start(&lab, 1, "lamp", &python, &["-c", NAMED_LAMP, &address]);
     node.call(
         "set_device",
         json!({"name": "lamp", "url": "http://lamp.local/"}),
@@ -96,7 +96,7 @@ fn a_script_reaches_another_host_by_its_local_name() {
     .expect("an administrator defines it");
     let request = || {
         let status = job(&node, "ring.request('lamp', {method: 'post'}).status");
-        status.map_err(|error| format!("{error}: {}", lamp.said()))
+        status.map_err(|error| format!("{error}: {}", lamp.output()))
     };
-    assert_eq!(wait::until("the lamp answers", PATIENCE, request), 204);
+    assert_eq!(wait::until("the lamp answers", TIMEOUT, request), 204);
 }

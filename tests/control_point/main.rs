@@ -1,18 +1,18 @@
-//! Real UPnP control points and JSON-RPC libraries against real boards, over a bridge and on `lo`:
-//! what they find, call and hear. Needs root; the lab is that of `tests/lan`, and nothing leaves by
-//! the host's own interfaces. `./tests/run` installs the control points and runs these against the
-//! release binary: figures are asserted at five times the goal, and printed.
+//! Third-party UPnP control points and JSON-RPC libraries against real boards, over a bridge and on
+//! `lo`: discovery, actions and events. Needs root. Uses the lab of `tests/lan`, so no traffic
+//! leaves through the host's interfaces. `./tests/run` installs the control points and runs these
+//! tests against the release binary. Measurements are printed, and asserted at five times the goal.
 
 mod action;
 mod client;
 mod conflict;
 mod device;
+mod discovery;
 mod event;
-mod finding;
 mod library;
 mod light;
-mod name;
-mod question;
+mod mdns;
+mod multicast;
 mod search;
 mod timing;
 mod zeromq;

@@ -1,4 +1,5 @@
-//! `roundel search --all`: boards, and devices of others that are sound, slow or hostile.
+//! `roundel search --all` with boards and with third-party devices that are well-behaved, slow or
+//! hostile.
 
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
@@ -14,12 +15,13 @@ use crate::ROUNDEL;
 use crate::client::json_lines;
 
 const GROUP: Ipv4Addr = Ipv4Addr::new(239, 255, 255, 250);
-/// Its name has the one control that colours terminals and that XML can carry (CSI in 8 bits).
+/// A description whose name contains the 8-bit CSI, the only terminal colour escape that XML can
+/// carry.
 const CAMERA: &str = "<root xmlns='urn:schemas-upnp-org:device-1-0'><device>\
      <deviceType>urn:example-com:device:Camera:1</deviceType>\
      <friendlyName>&lt;b&gt;garden&#x9b;31m</friendlyName></device></root>";
 
-/// A device that answers every search with this LOCATION, for as long as the lab stands.
+/// Starts a device that answers every search with `location`, for the lifetime of the lab.
 fn announce(board: &Board, udn: &'static str, location: String) {
     let address = board.address();
     board.agent().run(move || {
@@ -45,7 +47,8 @@ fn announce(board: &Board, udn: &'static str, location: String) {
     });
 }
 
-/// A web server that answers every request so, or never; how many requests it had.
+/// Starts a web server that replies to every request with `answer`, or never if that is `None`.
+/// Returns its connection count.
 fn serve(board: &Board, port: u16, answer: Option<String>) -> Arc<AtomicUsize> {
     let count = Arc::new(AtomicUsize::new(0));
     let (counted, address) = (count.clone(), board.address());
@@ -80,20 +83,20 @@ fn by_udn<'a>(devices: &'a [Value], udn: &str) -> &'a Value {
 }
 
 #[test]
-fn nobody_on_the_lan_is_said_and_not_listed() {
+fn search_without_devices_prints_advice_instead_of_list() {
     let lab = Lab::new(ROUNDEL, "cp-nobody", 1);
-    let said = lab.board(0).output(
+    let output = lab.board(0).output(
         &binary(ROUNDEL),
         &["search", "--all", "--interface", "eth0"],
     );
     assert!(
-        said.starts_with("roundel: no UPnP device answers on the LAN\n  next: "),
-        "{said}"
+        output.starts_with("roundel: no UPnP device answers on the LAN\n  next: "),
+        "{output}"
     );
 }
 
 #[test]
-fn every_device_is_listed_and_only_fetched_from_where_it_answered() {
+fn search_lists_every_device_and_fetches_only_from_responding_host() {
     let lab = Lab::new(ROUNDEL, "cp-all", 7);
     let node = Node::start(&lab, 0);
     let url = |board: usize, port: u16| {
@@ -116,15 +119,15 @@ fn every_device_is_listed_and_only_fetched_from_where_it_answered() {
     announce(lab.board(5), "silent", url(5, 80));
     let binary = binary(ROUNDEL);
     let start = Instant::now();
-    let said = lab.board(6).output(
+    let output = lab.board(6).output(
         &binary,
         &["search", "--all", "--interface", "eth0", "--json"],
     );
     let took = start.elapsed();
     println!("six devices, one of them silent, were listed after {took:?}");
     assert!(took < Duration::from_secs(15), "{took:?}");
-    let devices = json_lines(&said);
-    assert_eq!(devices.len(), 6, "{said}");
+    let devices = json_lines(&output);
+    assert_eq!(devices.len(), 6, "{output}");
     let camera = by_udn(&devices, "camera");
     assert_eq!(camera["type"], "urn:example-com:device:Camera:1");
     assert_eq!(camera["server"], "Camera/1 UPnP/1.0");
@@ -148,9 +151,12 @@ fn every_device_is_listed_and_only_fetched_from_where_it_answered() {
         .find(|device| device["name"] == node.name.as_str());
     let board = board.expect("the board is listed by its name");
     assert_eq!(board["type"], "urn:roundel-org:device:RingNode:1");
-    let said = lab
+    let output = lab
         .board(6)
         .output(&binary, &["search", "--all", "--interface", "eth0"]);
-    assert!(said.contains("<b>garden\\u{9b}31m"), "it is text: {said}");
-    assert!(said.starts_with("TYPE "), "{said}");
+    assert!(
+        output.contains("<b>garden\\u{9b}31m"),
+        "it is text: {output}"
+    );
+    assert!(output.starts_with("TYPE "), "{output}");
 }

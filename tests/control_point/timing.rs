@@ -1,14 +1,14 @@
-//! How soon a board is heard and answers. Asserted at five times the goal.
+//! How quickly a board announces itself and answers searches. Asserted at five times the goal.
 
 use std::net::{Ipv4Addr, UdpSocket};
 use std::time::{Duration, Instant};
 
 use roundel_test_support::lab::Lab;
-use roundel_test_support::lab::node::{Node, Start};
+use roundel_test_support::lab::node::{Node, StartOptions};
 use roundel_test_support::wait::median_and_p99;
 
 use crate::ROUNDEL;
-use crate::client::PATIENCE;
+use crate::client::TIMEOUT;
 
 const GROUP: Ipv4Addr = Ipv4Addr::new(239, 255, 255, 250);
 const SECOND: Duration = Duration::from_secs(1);
@@ -30,7 +30,7 @@ fn search(host: &str, mx: &str) -> String {
 }
 
 #[test]
-fn alive_is_heard_soon_after_exec() {
+fn alive_is_announced_soon_after_exec() {
     const GOAL: Duration = Duration::from_millis(150);
     let lab = Lab::in_memory(ROUNDEL, "cp-alive", 2);
     let mut times = Vec::new();
@@ -43,18 +43,18 @@ fn alive_is_heard_soon_after_exec() {
                 .expect("there is a route");
             socket
         });
-        let mut start = Start {
+        let mut start = StartOptions {
             name: format!("alive{start}"),
             data: format!("alive{start}"),
-            ..Start::on(0)
+            ..StartOptions::on(0)
         };
         start.cluster = "lab";
         let mut node = Node::exec(&lab, 0, start);
-        let deadline = Instant::now() + PATIENCE;
-        let heard = std::iter::from_fn(|| receive(&socket, deadline))
+        let deadline = Instant::now() + TIMEOUT;
+        let is_received = std::iter::from_fn(|| receive(&socket, deadline))
             .any(|text| text.contains("NTS: ssdp:alive"));
         let after = node.age();
-        assert!(heard, "an alive within {PATIENCE:?}");
+        assert!(is_received, "an alive within {TIMEOUT:?}");
         times.push(after);
         node.kill();
     }
@@ -74,15 +74,15 @@ fn searches_are_answered_in_time() {
         .agent()
         .run(move || UdpSocket::bind((address, 0)));
     let socket = socket.expect("the address is there");
-    let ask = |to: Ipv4Addr, text: String, patience| {
-        // Answers to an earlier search are late for this one.
+    let time_search = |to: Ipv4Addr, text: String, timeout| {
+        // Discard late responses to earlier searches.
         while receive(&socket, Instant::now() + Duration::from_millis(5)).is_some() {}
         let start = Instant::now();
         socket
             .send_to(text.as_bytes(), (to, 1_900))
             .expect("there is a route");
-        let answer = receive(&socket, start + patience);
-        let answer = answer.unwrap_or_else(|| panic!("no answer within {patience:?} to {text}"));
+        let answer = receive(&socket, start + timeout);
+        let answer = answer.unwrap_or_else(|| panic!("no answer within {timeout:?} to {text}"));
         assert!(
             answer.contains("ST: urn:roundel-org:service:Bucket:1\r\n"),
             "{answer}"
@@ -90,12 +90,13 @@ fn searches_are_answered_in_time() {
         start.elapsed()
     };
     let host = format!("{GROUP}:1900");
-    let multicast = (0..5).map(|_| ask(GROUP, search(&host, "MX: 1\r\n"), SECOND * 5));
+    let multicast = (0..5).map(|_| time_search(GROUP, search(&host, "MX: 1\r\n"), SECOND * 5));
     let (median, worst) = median_and_p99(multicast.collect());
     println!("an M-SEARCH with MX 1 answered after {median:?} (worst of 5 {worst:?}; goal 1 s)");
     assert!(worst <= SECOND * 5);
     let board = lab.board(0).address();
-    let unicast = (0..20).map(|_| ask(board, search(&format!("{board}:1900"), ""), SECOND * 5));
+    let unicast =
+        (0..20).map(|_| time_search(board, search(&format!("{board}:1900"), ""), SECOND * 5));
     let (median, worst) = median_and_p99(unicast.collect());
     println!("a unicast M-SEARCH answered after {median:?} (worst of 20 {worst:?}; goal {GOAL:?})");
     assert!(median <= GOAL * 5, "{median:?}");

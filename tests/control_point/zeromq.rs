@@ -1,4 +1,4 @@
-//! Clients of libzmq and of JeroMQ ask a board over ZeroMQ.
+//! libzmq and JeroMQ clients call a board over ZeroMQ.
 
 use roundel_test_support::lab::Lab;
 use roundel_test_support::lab::node::Node;
@@ -6,20 +6,20 @@ use roundel_test_support::wait;
 use serde_json::{Value, json};
 
 use crate::ROUNDEL;
-use crate::client::{PATIENCE, installed, json_lines, script, start_on_loopback};
+use crate::client::{TIMEOUT, installed, json_lines, script, start_on_loopback};
 
 #[test]
-fn sockets_of_libzmq_put_get_and_call() {
+fn libzmq_sockets_put_get_and_call() {
     let lab = Lab::new(ROUNDEL, "cp-zeromq", 1);
     let node = start_on_loopback(&lab);
     let to = format!("tcp://{}", node.endpoint());
-    let said = (lab.board(0)).output(&installed("venv/bin/python"), &[&script("zeromq.py"), &to]);
-    println!("{said}");
+    let output = (lab.board(0)).output(&installed("venv/bin/python"), &[&script("zeromq.py"), &to]);
+    println!("{output}");
     let frames = |name: &str| -> Vec<String> {
-        let mut lines = said.lines().filter_map(|line| line.strip_prefix(name));
+        let mut lines = output.lines().filter_map(|line| line.strip_prefix(name));
         let line = lines
             .next_back()
-            .unwrap_or_else(|| panic!("no {name} in {said}"));
+            .unwrap_or_else(|| panic!("no {name} in {output}"));
         serde_json::from_str(line).expect("frames")
     };
     let answer = |name: &str| -> Value {
@@ -34,8 +34,8 @@ fn sockets_of_libzmq_put_get_and_call() {
         "reply-to ROUTER ",
         "reply-to REP ",
     ] {
-        let told = answer(name);
-        let value = (&told["reply"], &told["data"]["value"]);
+        let reply = answer(name);
+        let value = (&reply["reply"], &reply["data"]["value"]);
         assert_eq!(value, (&json!("get"), &json!([1, "ü"])), "{name}");
     }
     assert_eq!(frames("envelope ")[..2], ["mine", ""]);
@@ -44,7 +44,7 @@ fn sockets_of_libzmq_put_get_and_call() {
     assert_eq!(frames("notification "), [""]);
     assert_eq!(answer("foreign ")["status"], "error");
     assert_eq!(answer("large ")["status"], "ok");
-    let ring = said.lines().filter(|line| line.starts_with("ring "));
+    let ring = output.lines().filter(|line| line.starts_with("ring "));
     assert_eq!(
         ring.clone().count(),
         13,
@@ -52,12 +52,12 @@ fn sockets_of_libzmq_put_get_and_call() {
     );
     assert!(
         ring.clone().filter(|line| line.ends_with(" ok")).count() >= 7,
-        "{said}"
+        "{output}"
     );
 }
 
 #[test]
-fn socket_of_version_two_is_answered() {
+fn jeromq_client_with_zmtp_2_is_served() {
     let lab = Lab::new(ROUNDEL, "cp-jeromq", 1);
     let node = start_on_loopback(&lab);
     let to = format!("tcp://{}", node.endpoint());
@@ -65,9 +65,10 @@ fn socket_of_version_two_is_answered() {
     let get = r#"{"do":"get","data":{"key":"j"}}"#;
     let jar = "/usr/share/java/jeromq.jar";
     let program = script("Zeromq.java");
-    let said = (lab.board(0)).output("java", &["-cp", jar, &program, &to, put, get]);
-    println!("{said}");
-    let last: Value = serde_json::from_str(said.lines().last().expect("an answer")).expect("JSON");
+    let output = (lab.board(0)).output("java", &["-cp", jar, &program, &to, put, get]);
+    println!("{output}");
+    let last: Value =
+        serde_json::from_str(output.lines().last().expect("an answer")).expect("JSON");
     assert_eq!(last["data"]["value"], 5);
 }
 
@@ -76,14 +77,14 @@ fn heartbeats_are_answered_during_a_watch_and_a_probe_is_skipped() {
     let lab = Lab::new(ROUNDEL, "cp-heartbeat", 2);
     let node = Node::start(&lab, 0);
     let params = json!({"prefix": "strong/"});
-    let watch = wait::until("strong keys work", PATIENCE, || {
+    let watch = wait::until("strong keys work", TIMEOUT, || {
         let watch = node.call("watch_items", params.clone());
         watch.map_err(|error| error.message)
     });
     let to = format!("tcp://{}", node.endpoint());
     let arguments = [script("heartbeat.py"), to, watch["since"].to_string()];
     let arguments = arguments.each_ref().map(String::as_str);
-    let said = (lab.board(1)).output(&installed("venv/bin/python"), &arguments);
+    let output = (lab.board(1)).output(&installed("venv/bin/python"), &arguments);
     let answered = |count: u64| Vec::from_iter(0..count);
     let expected = json!({
         "REQ": answered(1),
@@ -94,5 +95,5 @@ fn heartbeats_are_answered_during_a_watch_and_a_probe_is_skipped() {
         "probing DEALER": answered(2),
         "probing REQ": answered(1),
     });
-    assert_eq!(json_lines(&said), [expected], "{said}");
+    assert_eq!(json_lines(&output), [expected], "{output}");
 }

@@ -1,4 +1,4 @@
-//! Boards among peers of pyre: they see each other, whisper and shout.
+//! Boards and pyre peers discover each other, whisper and shout.
 
 use std::time::Duration;
 
@@ -8,28 +8,29 @@ use roundel_test_support::wait;
 use serde_json::{Value, json};
 
 use crate::ROUNDEL;
-use crate::client::{Listening, installed, script};
+use crate::client::{BackgroundProgram, installed, script};
 
-/// Longer than any of these conversations takes.
+/// Lifetime of a pyre peer, longer than any of these tests.
 const SECONDS: &str = "40";
 
-fn peer(lab: &Lab, at: usize, name: &str, more: &[&str]) -> Listening {
+fn start_peer(lab: &Lab, at: usize, name: &str, more: &[&str]) -> BackgroundProgram {
     let script = script("zre.py");
     let arguments = [&[script.as_str(), name, SECONDS], more].concat();
-    Listening::start(lab, at, name, &installed("venv/bin/python"), &arguments)
+    BackgroundProgram::start(lab, at, name, &installed("venv/bin/python"), &arguments)
 }
 
-/// Waits until a peer has printed an event that fits.
-fn heard(peer: &Listening, what: &str, fits: impl Fn(&Value) -> bool) -> Value {
-    let look = || {
-        let said = peer.said();
-        let events = said
+/// Waits until a peer has printed an event that satisfies `fits`, and returns the latest such
+/// event.
+fn wait_for_event(peer: &BackgroundProgram, what: &str, fits: impl Fn(&Value) -> bool) -> Value {
+    let check = || {
+        let content = peer.output();
+        let events = content
             .lines()
             .filter_map(|line| serde_json::from_str::<Value>(line).ok());
         let found = events.filter(|it| fits(it)).last();
-        found.ok_or_else(|| said.clone())
+        found.ok_or_else(|| content.clone())
     };
-    wait::until(what, Duration::from_secs(30), look)
+    wait::until(what, Duration::from_secs(30), check)
 }
 
 #[test]
@@ -37,17 +38,17 @@ fn boards_and_pyre_peers_whisper_and_shout() {
     let lab = Lab::new(ROUNDEL, "cp-zre", 3);
     let mut node = Node::start_configured(&lab, 0, "kitchen", "[zre]\non = true\n");
     let ask = r#"{"do":"get","data":{"key":"nothing"}}"#;
-    let alpha = peer(&lab, 1, "alpha", &["--ask", ask]);
-    let beta = peer(&lab, 2, "beta", &[]);
+    let alpha = start_peer(&lab, 1, "alpha", &["--ask", ask]);
+    let beta = start_peer(&lab, 2, "beta", &[]);
     let is = |kind: &str, name: &str| {
         let (kind, name) = (json!(kind), json!(name));
         move |it: &Value| it["event"] == kind && it["name"] == name
     };
     for it in [&alpha, &beta] {
-        heard(it, "the board enters", is("ENTER", "kitchen"));
-        heard(it, "the board is in its group", is("JOIN", "kitchen"));
+        wait_for_event(it, "the board enters", is("ENTER", "kitchen"));
+        wait_for_event(it, "the board is in its group", is("JOIN", "kitchen"));
     }
-    let answer = heard(
+    let answer = wait_for_event(
         &alpha,
         "a whispered request is answered",
         is("WHISPER", "kitchen"),
@@ -78,14 +79,17 @@ fn boards_and_pyre_peers_whisper_and_shout() {
         call("shout", json!({"group": "boards", "text": "all of you"}))["heard"],
         2
     );
-    let said = |text: &'static str| move |it: &Value| it["content"].to_string().contains(text);
-    heard(&beta, "a whisper", said("hello"));
-    heard(&beta, "a shout", said("all of you"));
-    heard(&alpha, "a shout", said("all of you"));
-    assert!(!alpha.said().contains("\"hello\""), "whispers are for one");
+    let content = |text: &'static str| move |it: &Value| it["content"].to_string().contains(text);
+    wait_for_event(&beta, "a whisper", content("hello"));
+    wait_for_event(&beta, "a shout", content("all of you"));
+    wait_for_event(&alpha, "a shout", content("all of you"));
+    assert!(
+        !alpha.output().contains("\"hello\""),
+        "whispers are for one"
+    );
     node.terminate();
     let began = std::time::Instant::now();
-    heard(&beta, "the board goes", is("EXIT", "kitchen"));
+    wait_for_event(&beta, "the board goes", is("EXIT", "kitchen"));
     assert!(
         began.elapsed() < Duration::from_secs(5),
         "its farewell was heard"
@@ -93,13 +97,16 @@ fn boards_and_pyre_peers_whisper_and_shout() {
 }
 
 #[test]
-fn peer_that_holds_elections_and_crashes_is_answered_at_each_start() {
+fn electing_peer_is_answered_after_each_crash_and_restart() {
     let lab = Lab::new(ROUNDEL, "cp-zre-crash", 2);
     let node = Node::start_configured(&lab, 0, "kitchen", "[zre]\non = true\n");
     let (script, to) = (script("zre_crash.py"), format!("tcp://{}", node.endpoint()));
     for start in 0..3 {
-        let said = (lab.board(1)).output(&installed("venv/bin/python"), &[&script, &to]);
-        assert!(said.contains(r#""result":["elected"]"#), "{start}: {said}");
+        let content = (lab.board(1)).output(&installed("venv/bin/python"), &[&script, &to]);
+        assert!(
+            content.contains(r#""result":["elected"]"#),
+            "{start}: {content}"
+        );
     }
     let metrics = format!("http://{}/metrics", node.endpoint());
     let metrics = lab.board(0).output("curl", &["-s", &metrics]);
@@ -107,30 +114,30 @@ fn peer_that_holds_elections_and_crashes_is_answered_at_each_start() {
 }
 
 #[test]
-fn server_of_once_tells_peers_of_each_other() {
+fn once_server_introduces_peers_to_each_other() {
     let lab = Lab::new(ROUNDEL, "cp-once", 3);
     let _node = Node::start_configured(&lab, 0, "server", "[zre]\nserver = true\n");
-    let first = peer(&lab, 1, "first", &["--port", "5671"]);
-    heard(&first, "the server", |it| {
+    let first = start_peer(&lab, 1, "first", &["--port", "5671"]);
+    wait_for_event(&first, "the server", |it| {
         it["event"] == "ENTER" && it["name"] == "server"
     });
-    let second = peer(&lab, 2, "second", &["--port", "5671", "--once"]);
-    let list = heard(&second, "a list", |it| {
+    let second = start_peer(&lab, 2, "second", &["--port", "5671", "--once"]);
+    let list = wait_for_event(&second, "a list", |it| {
         it["event"] == "WHISPER" && it["content"].to_string().contains("tcp://")
     });
     let list = list["content"].to_string();
     let first_at = lab.board(1).address().to_string();
     let own = lab.board(2).address().to_string();
     assert!(list.contains(&first_at) && !list.contains(&own), "{list}");
-    // Whoever asks nothing is challenged, as the reference's clients want it.
-    heard(&first, "a challenge", |it| {
+    // A peer that sends no request gets a challenge, as the reference clients expect.
+    wait_for_event(&first, "a challenge", |it| {
         it["content"].to_string().contains("SIMPLE")
     });
 }
 
-/// Two networks on one cable, told apart by the port of their beacons, and a server between them.
+/// Two ZRE networks on one LAN, distinguished by their beacon ports, with a server between them.
 #[test]
-fn bridges_of_once_join_two_networks() {
+fn once_bridges_join_two_networks() {
     let lab = Lab::new(ROUNDEL, "cp-bridge", 5);
     let server =
         Node::start_configured(&lab, 0, "server", "cluster = \"s\"\n[zre]\nserver = true\n");
@@ -142,20 +149,20 @@ fn bridges_of_once_join_two_networks() {
         Node::start_configured(&lab, 1, "west", &bridge(5_680)),
         Node::start_configured(&lab, 2, "east", &bridge(5_690)),
     ];
-    let east = peer(&lab, 4, "beta", &["--port", "5690", "--group", "chat"]);
-    heard(&east, "its bridge", |it| {
+    let east = start_peer(&lab, 4, "beta", &["--port", "5690", "--group", "chat"]);
+    wait_for_event(&east, "its bridge", |it| {
         it["event"] == "ENTER" && it["name"] == "east"
     });
-    let said = ["--port", "5680", "--group", "chat", "--shout", "over there"];
-    let west = peer(&lab, 3, "alpha", &said);
-    heard(&west, "its bridge", |it| {
+    let content = ["--port", "5680", "--group", "chat", "--shout", "over there"];
+    let west = start_peer(&lab, 3, "alpha", &content);
+    wait_for_event(&west, "its bridge", |it| {
         it["event"] == "ENTER" && it["name"] == "west"
     });
-    let shout = heard(&east, "what is said in the other network", |it| {
+    let shout = wait_for_event(&east, "what is said in the other network", |it| {
         it["event"] == "SHOUT" && it["content"].to_string().contains("over there")
     });
     assert_eq!(shout["name"], "east", "its own bridge says it");
-    heard(&east, "who is there", |it| {
+    wait_for_event(&east, "who is there", |it| {
         it["event"] == "SHOUT" && it["content"].to_string().contains("alpha")
     });
 }

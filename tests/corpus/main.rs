@@ -1,5 +1,5 @@
-//! Replays the corpora of the fuzz targets: inputs that once found something, and seeds of every
-//! kind of message. A directory here for each target of `tests/fuzz/target.rs`.
+//! Replays the corpora of the fuzz targets: inputs that once exposed a bug, and seeds for every
+//! kind of message. Each target of `tests/fuzz/target.rs` has a directory here.
 
 use std::fs;
 use std::path::Path;
@@ -8,7 +8,7 @@ use std::path::Path;
 mod target;
 
 #[test]
-fn every_target_has_a_corpus_and_bears_all_of_it() {
+fn every_target_has_a_corpus_and_passes_it() {
     let corpora = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/corpus");
     for (name, run) in target::TARGETS {
         let directory = corpora.join(name);

@@ -1,7 +1,7 @@
-//! A board with a key: what the command line proves itself with, and what proving costs.
+//! A board with a cluster key: how the command line authenticates, and what authentication costs.
 //!
-//! The figures are printed by an ignored test, which wants a release build and a quiet machine:
-//! `cargo test --release --test daemon -- --ignored --nocapture access`.
+//! An ignored test prints the measurements. It needs a release build and a quiet machine: `cargo
+//! test --release --test daemon -- --ignored --nocapture access`.
 
 use std::fs;
 use std::net::{SocketAddr, UdpSocket};
@@ -23,20 +23,21 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 use crate::ROUNDEL;
-use crate::process::{DEADLINE, assert_well, start_board};
+use crate::process::{DEADLINE, assert_healthy, start_board};
 
-/// A directory with a key, and the configuration of a board that grants loopback only reads.
-struct Place {
+/// A directory with a cluster key, and a configuration that gives loopback clients read access
+/// only.
+struct Fixture {
     directory: TempDir,
 }
 
-impl Place {
+impl Fixture {
     fn new() -> Self {
         let directory = tempfile::tempdir().expect("a directory");
-        let place = Place { directory };
-        fs::write(place.key_file(), key().to_text()).expect("it is ours");
-        fs::write(place.config(), "loopback = \"read\"\n").expect("it is ours");
-        place
+        let fixture = Fixture { directory };
+        fs::write(fixture.key_file(), key().to_text()).expect("it is ours");
+        fs::write(fixture.config(), "loopback = \"read\"\n").expect("it is ours");
+        fixture
     }
 
     fn key_file(&self) -> PathBuf {
@@ -76,22 +77,25 @@ fn file(path: &Path) -> &str {
 }
 
 #[test]
-fn verbs_prove_themselves_with_a_key_or_a_token() {
+fn cli_authenticates_with_cluster_key_or_token() {
     alone(|| {
-        let place = Place::new();
-        let mut board = place.board();
-        let node = board.at.to_string();
+        let fixture = Fixture::new();
+        let mut board = fixture.board();
+        let node = board.address.to_string();
         let put = |more: &[&str], environment: &[(&str, &str)]| {
             let args = [&["put", "lamp", "1", "--node", &node], more].concat();
             let output = roundel(&args, environment);
             (output.status.code(), text(&output.stderr))
         };
-        let (code, said) = put(&[], &[]);
-        assert!(code == Some(5) && said.contains("--key FILE"), "{said}");
+        let (code, printed) = put(&[], &[]);
+        assert!(
+            code == Some(5) && printed.contains("--key FILE"),
+            "{printed}"
+        );
         let status = text(&roundel(&["status", "--node", &node], &[]).stdout);
         assert!(status.contains("keyed: strangers may read"), "{status}");
 
-        let key_file = place.key_file();
+        let key_file = fixture.key_file();
         assert_eq!(
             put(&["--key", file(&key_file)], &[]),
             (Some(0), String::new())
@@ -108,12 +112,12 @@ fn verbs_prove_themselves_with_a_key_or_a_token() {
             "--key",
             file(&key_file),
         ];
-        let said = roundel(&shell, &[]);
-        assert!(said.status.success(), "{}", text(&said.stderr));
+        let printed = roundel(&shell, &[]);
+        assert!(printed.status.success(), "{}", text(&printed.stderr));
 
         let token = |scope: &str| {
-            // From the board's own keyring, as its owner would on the board.
-            let data = place.directory.path().join("data");
+            // Derive the token from the board's keyring, as the owner would on the board.
+            let data = fixture.directory.path().join("data");
             let args = ["key", "token", "--scope", scope, "--data", file(&data)];
             text(&roundel(&args, &[]).stdout)
         };
@@ -122,48 +126,56 @@ fn verbs_prove_themselves_with_a_key_or_a_token() {
             (Some(0), String::new())
         );
         let read = token("read");
-        let (code, said) = put(&[], &[("ROUNDEL_TOKEN", &read)]);
-        assert!(code == Some(5) && said.contains("has 'read'"), "{said}");
-        let (code, said) = put(&["--token", &read, "--key", file(&key_file)], &[]);
-        assert!(code == Some(2) && said.contains("keep one"), "{said}");
+        let (code, printed) = put(&[], &[("ROUNDEL_TOKEN", &read)]);
+        assert!(
+            code == Some(5) && printed.contains("has 'read'"),
+            "{printed}"
+        );
+        let (code, printed) = put(&["--token", &read, "--key", file(&key_file)], &[]);
+        assert!(code == Some(2) && printed.contains("keep one"), "{printed}");
         let got = roundel(&["get", "lamp", "--node", &node, "--token", &read], &[]);
         assert_eq!(text(&got.stdout), "1");
-        let far = roundel(
+        let remote = roundel(
             &["get", "lamp", "--node", "192.0.2.1", "--token", &read],
             &[],
         );
         assert!(
-            text(&far.stderr).contains("in the clear"),
+            text(&remote.stderr).contains("in the clear"),
             "{}",
-            text(&far.stderr)
+            text(&remote.stderr)
         );
-        assert_eq!(board.logged(&token("read")[..40]), 0, "no token is logged");
+        assert_eq!(
+            board.log_count(&token("read")[..40]),
+            0,
+            "no token is logged"
+        );
         board.signal(nix::sys::signal::Signal::SIGTERM);
         board.wait_exit(DEADLINE);
     });
 }
 
-/// What a board answers to every method, in its documents, through the verbs, and in its log.
-fn everything_said(board: &Daemon) -> Vec<u8> {
-    let mut said = Vec::new();
-    let node = board.at.to_string();
-    let mut asked = 0;
+/// Collects all output of a board: the responses to every method, its documents, the output of
+/// subcommands, and its log.
+fn collect_all_output(board: &Daemon) -> Vec<u8> {
+    let mut printed = Vec::new();
+    let node = board.address.to_string();
+    let mut call_count = 0;
     for method in roundel::service::method::Table::standard().methods() {
-        // These end the board, or the key that is looked for.
+        // These would make the board leave, or replace the key that the test searches for.
         if ["leave_ring", "rotate_key"].contains(&method.name) {
             continue;
         }
         for params in [serde_json::json!({}), serde_json::json!(["a"])] {
             let call = serde_json::json!({"jsonrpc": "2.0", "id": 1, "method": method.name,
                     "params": params});
-            said.extend(
+            printed.extend(
                 board
                     .client()
                     .post(call.to_string().as_bytes())
                     .body
                     .into_bytes(),
             );
-            asked += 1;
+            call_count += 1;
         }
     }
     let paths = [
@@ -176,7 +188,7 @@ fn everything_said(board: &Daemon) -> Vec<u8> {
         "/rnd1",
     ];
     for path in paths {
-        said.extend(board.client().get(path).unwrap().body.into_bytes());
+        printed.extend(board.client().get(path).unwrap().body.into_bytes());
     }
     for verb in [
         &["status"][..],
@@ -186,38 +198,42 @@ fn everything_said(board: &Daemon) -> Vec<u8> {
         &["doctor"],
     ] {
         let output = roundel(&[verb, &["--node", &node]].concat(), &[]);
-        said.extend(output.stdout);
+        printed.extend(output.stdout);
     }
-    said.extend(board.log().into_bytes());
-    assert!(asked > 40 && said.len() > 10_000, "{asked}, {}", said.len());
-    said
+    printed.extend(board.log().into_bytes());
+    assert!(
+        call_count > 40 && printed.len() > 10_000,
+        "{call_count}, {}",
+        printed.len()
+    );
+    printed
 }
 
 #[test]
-fn no_method_and_no_document_tells_a_secret() {
+fn no_output_reveals_secrets() {
     alone(|| {
         let directory = tempfile::tempdir().expect("a directory");
         let key_file = directory.path().join("cluster.key");
         fs::write(&key_file, key().to_text()).expect("it is ours");
         let data = directory.path().join("data");
         let mut board = start_board(&data, &["--key-file", file(&key_file)]);
-        let told = roundel(
+        let minted = roundel(
             &["key", "token", "--scope", "admin", "--data", file(&data)],
             &[],
         );
-        let token = text(&told.stdout);
+        let token = text(&minted.stdout);
         let identity = fs::read(data.join("identity.pk8")).expect("the board made it");
-        // Where PKCS#8 of this curve has the secret key.
+        // In PKCS#8 for this curve, the private key is at bytes 36 to 68.
         let secrets: Vec<(&str, Vec<u8>)> = vec![
             ("the cluster's key", key().secret().to_vec()),
             ("the secret key", identity[36..68].to_vec()),
             ("a token", token.into_bytes()),
         ];
-        let said = everything_said(&board);
-        let whole = String::from_utf8_lossy(&said).to_lowercase();
+        let printed = collect_all_output(&board);
+        let whole = String::from_utf8_lossy(&printed).to_lowercase();
         assert!(whole.contains(&key().kid().to_string()), "its name is told");
         for (name, secret) in secrets {
-            let raw = said.windows(secret.len()).any(|part| part == secret);
+            let raw = printed.windows(secret.len()).any(|part| part == secret);
             assert!(!raw, "{name} is told");
             assert!(
                 !whole.contains(&hex::encode(&secret)),
@@ -228,54 +244,57 @@ fn no_method_and_no_document_tells_a_secret() {
                 assert!(!whole.contains(&packed), "{name} is told in base64");
             }
         }
-        assert_well(&mut board);
+        assert_healthy(&mut board);
     });
 }
 
 #[test]
-fn a_key_of_another_cluster_is_refused_and_one_is_not_asked_for_where_there_is_none() {
+fn wrong_or_unneeded_cluster_key_is_rejected() {
     alone(|| {
-        let place = Place::new();
-        let other = place.directory.path().join("other.key");
+        let fixture = Fixture::new();
+        let other = fixture.directory.path().join("other.key");
         fs::write(&other, ClusterKey::new(3, [1; 32]).to_text()).expect("it is ours");
         let put = |board: &Daemon| {
-            let node = board.at.to_string();
+            let node = board.address.to_string();
             let args = ["put", "lamp", "1", "--node", &node, "--key", file(&other)];
             let output = roundel(&args, &[]);
             (output.status.code(), text(&output.stderr))
         };
-        let (code, said) = put(&place.board());
+        let (code, printed) = put(&fixture.board());
         assert!(
-            code == Some(5) && said.contains("this cluster's key"),
-            "{said}"
+            code == Some(5) && printed.contains("this cluster's key"),
+            "{printed}"
         );
-        fs::write(place.config(), "open = true\n").expect("it is ours");
-        let (data, config) = (place.directory.path().join("open"), place.config());
+        fs::write(fixture.config(), "open = true\n").expect("it is ours");
+        let (data, config) = (fixture.directory.path().join("open"), fixture.config());
         let keyless = start_board(&data, &["--config", file(&config)]);
-        let (code, said) = put(&keyless);
-        assert!(code == Some(5) && said.contains("it has no key"), "{said}");
+        let (code, printed) = put(&keyless);
+        assert!(
+            code == Some(5) && printed.contains("it has no key"),
+            "{printed}"
+        );
     });
 }
 
 #[test]
-fn a_key_and_an_open_cluster_are_a_contradiction() {
+fn cluster_key_with_open_setting_fails_to_start() {
     alone(|| {
-        let place = Place::new();
-        fs::write(place.config(), "open = true\n").expect("it is ours");
-        let data = place.directory.path().join("data");
-        let (config, key_file) = (place.config(), place.key_file());
+        let fixture = Fixture::new();
+        fs::write(fixture.config(), "open = true\n").expect("it is ours");
+        let data = fixture.directory.path().join("data");
+        let (config, key_file) = (fixture.config(), fixture.key_file());
         let more = ["--config", file(&config), "--key-file", file(&key_file)];
-        let ended = crate::process::ends(crate::process::command(&data, &more));
+        let ended = crate::process::run_to_exit(crate::process::command(&data, &more));
         assert_eq!(ended.code, Some(1));
         assert!(
-            ended.said.contains("open = true means no key"),
+            ended.stderr.contains("open = true means no key"),
             "{}",
-            ended.said
+            ended.stderr
         );
     });
 }
 
-/// A datagram of a JSON-RPC call, with these header fields more.
+/// Builds the datagram of a JSON-RPC call, with additional header fields.
 fn datagram(at: SocketAddr, fields: &str, body: &str) -> Vec<u8> {
     format!(
         "POST /rpc HTTP/1.1\r\nHost: {at}\r\nContent-Type: application/json\r\n{fields}\
@@ -285,15 +304,15 @@ fn datagram(at: SocketAddr, fields: &str, body: &str) -> Vec<u8> {
     .into_bytes()
 }
 
-/// A session by the board's challenge.
+/// Creates a signing session from the board's challenge.
 fn session(at: SocketAddr) -> ClientSession {
-    let said: Value = Client::new(at, DEADLINE).get("/rnd1").unwrap().json();
-    let member = |name: &str| said[name].as_str().expect("a challenge has it");
+    let printed: Value = Client::new(at, DEADLINE).get("/rnd1").unwrap().json();
+    let member = |name: &str| printed[name].as_str().expect("a challenge has it");
     let (board, nonce) = (hex::decode(member("to")), hex::decode(member("nonce")));
     ClientSession::new(
         &key(),
         board.expect("an id"),
-        said["boot"].as_u64().expect("a count"),
+        printed["boot"].as_u64().expect("a count"),
         nonce.expect("16 bytes"),
         [1; 16],
     )
@@ -308,11 +327,11 @@ fn signed(at: SocketAddr, session: &mut ClientSession, body: &str) -> Vec<u8> {
         host: &host,
         content_type: "application/json",
     };
-    let shown = session.sign(&sent, body.as_bytes());
-    datagram(at, &format!("Authorization: {shown}\r\n"), body)
+    let authorization = session.sign(&sent, body.as_bytes());
+    datagram(at, &format!("Authorization: {authorization}\r\n"), body)
 }
 
-/// What a number of datagrams took.
+/// Wall and CPU time spent on `count` datagrams.
 #[derive(Default)]
 struct Cost {
     wall: Duration,
@@ -339,11 +358,12 @@ impl Cost {
     }
 }
 
-/// Sends all, with so many under way that none is lost, and takes an answer of that status to each.
-fn pump(board: &Daemon, datagrams: &[Vec<u8>], status: &str) -> Cost {
-    const UNDER_WAY_MAX: usize = 48;
+/// Sends all datagrams, with few enough in flight that none is lost, and asserts the status of each
+/// reply.
+fn send_all(board: &Daemon, datagrams: &[Vec<u8>], status: &str) -> Cost {
+    const IN_FLIGHT_MAX: usize = 48;
     let socket = UdpSocket::bind("127.0.0.1:0").expect("lo is up");
-    socket.connect(board.at).expect("lo is up");
+    socket.connect(board.address).expect("lo is up");
     socket.set_read_timeout(Some(DEADLINE)).expect("a deadline");
     let expected = format!("HTTP/1.1 {status} ");
     let (cpu, start) = (board.cpu(), Instant::now());
@@ -359,11 +379,11 @@ fn pump(board: &Daemon, datagrams: &[Vec<u8>], status: &str) -> Cost {
     };
     for (number, datagram) in datagrams.iter().enumerate() {
         socket.send(datagram).expect("lo is up");
-        if number >= UNDER_WAY_MAX {
+        if number >= IN_FLIGHT_MAX {
             answer();
         }
     }
-    for _ in 0..UNDER_WAY_MAX.min(datagrams.len()) {
+    for _ in 0..IN_FLIGHT_MAX.min(datagrams.len()) {
         answer();
     }
     Cost {
@@ -381,13 +401,13 @@ impl std::ops::AddAssign for Cost {
     }
 }
 
-/// Calls of one number each, as their senders would make them.
+/// Equally long sets of request datagrams, one for each way to authenticate or fail to.
 struct Calls {
     plain: Vec<Vec<u8>>,
-    proved: Vec<Vec<u8>>,
-    /// Under a session that the board does not know.
+    authenticated: Vec<Vec<u8>>,
+    /// Signed in a session that the board does not know.
     unknown: Vec<Vec<u8>>,
-    /// With another body than was signed.
+    /// With a body that was changed after signing.
     forged: Vec<Vec<u8>>,
     /// Writes without credentials.
     forbidden: Vec<Vec<u8>>,
@@ -399,18 +419,18 @@ impl Calls {
             format!(r#"{{"jsonrpc":"2.0","id":{number},"method":"get","params":{{"key":"lamp"}}}}"#)
         };
         let put = |number: usize| body(number).replace("\"get\"", "\"put\"");
-        let mut stranger = ClientSession::new(&key(), [0; 32], 1, [9; 16], [9; 16]);
-        let proved: Vec<_> = (0..count).map(|n| signed(at, client, &body(n))).collect();
+        let mut unknown_session = ClientSession::new(&key(), [0; 32], 1, [9; 16], [9; 16]);
+        let authenticated: Vec<_> = (0..count).map(|n| signed(at, client, &body(n))).collect();
         let forge = |it: &Vec<u8>| {
             let text = String::from_utf8_lossy(it);
             text.replace("lamp", "limp").into_bytes()
         };
         Calls {
             plain: (0..count).map(|n| datagram(at, "", &body(n))).collect(),
-            forged: proved.iter().map(forge).collect(),
-            proved,
+            forged: authenticated.iter().map(forge).collect(),
+            authenticated,
             unknown: (0..count)
-                .map(|n| signed(at, &mut stranger, &body(n)))
+                .map(|n| signed(at, &mut unknown_session, &body(n)))
                 .collect(),
             forbidden: (0..count).map(|n| datagram(at, "", &put(n))).collect(),
         }
@@ -419,38 +439,42 @@ impl Calls {
 
 #[test]
 #[ignore = "figures: wants a release build and a quiet machine"]
-fn proving_costs_little_and_refusing_less() {
+fn authentication_and_rejection_are_cheap() {
     const CALLS: usize = 96_000;
-    // By turns, so that what else the machine does weighs on both alike.
+    // Alternate between the two kinds, so that background load affects both equally.
     const TURN: usize = CALLS / 16;
     alone(|| {
-        let place = Place::new();
-        let board = place.board();
-        let mut client = session(board.at);
+        let fixture = Fixture::new();
+        let board = fixture.board();
+        let mut client = session(board.address);
         let lamp = r#"{"jsonrpc":"2.0","id":0,"method":"put","params":{"key":"lamp","value":1}}"#;
-        pump(&board, &[signed(board.at, &mut client, lamp)], "200");
-        let calls = Calls::new(board.at, &mut client, CALLS);
-        pump(&board, &calls.plain[..TURN], "200");
-        let (mut plain, mut proved) = (Cost::default(), Cost::default());
-        for (without, with) in calls.plain.chunks(TURN).zip(calls.proved.chunks(TURN)) {
-            plain += pump(&board, without, "200");
-            proved += pump(&board, with, "200");
+        send_all(&board, &[signed(board.address, &mut client, lamp)], "200");
+        let calls = Calls::new(board.address, &mut client, CALLS);
+        send_all(&board, &calls.plain[..TURN], "200");
+        let (mut plain, mut authenticated) = (Cost::default(), Cost::default());
+        for (without, with) in calls
+            .plain
+            .chunks(TURN)
+            .zip(calls.authenticated.chunks(TURN))
+        {
+            plain += send_all(&board, without, "200");
+            authenticated += send_all(&board, with, "200");
         }
-        let ratio = proved.per_cpu_second() / plain.per_cpu_second();
+        let ratio = authenticated.per_cpu_second() / plain.per_cpu_second();
         plain.print("calls without a MAC");
-        proved.print("calls with a MAC");
+        authenticated.print("calls with a MAC");
         println!("a call with a MAC has {ratio:.2} of the rate of one without");
         for (name, datagrams) in [
-            ("replayed", &calls.proved),
+            ("replayed", &calls.authenticated),
             ("forged", &calls.forged),
             ("of an unknown session", &calls.unknown),
             ("without credentials", &calls.forbidden),
         ] {
-            let refused = pump(&board, datagrams, "401");
+            let refused = send_all(&board, datagrams, "401");
             refused.print(&format!("refused: {name}"));
             assert!(refused.per_cpu_second() >= 40_000.0, "{name}");
         }
         assert!(ratio >= 0.8, "{ratio}");
-        assert!(proved.per_cpu_second() >= 20_000.0);
+        assert!(authenticated.per_cpu_second() >= 20_000.0);
     });
 }

@@ -14,9 +14,11 @@ use crate::keyed::{job, keyed};
 use crate::process::{DEADLINE, start_board};
 
 /// Runs the command line, and returns its exit code and all that it printed.
-pub fn roundel(board: &Daemon, words: &[&str]) -> (i32, String) {
+pub fn roundel(board: &Daemon, args: &[&str]) -> (i32, String) {
     let mut command = process::command(ROUNDEL);
-    command.args(words).args(["--node", &board.at.to_string()]);
+    command
+        .args(args)
+        .args(["--node", &board.address.to_string()]);
     let output = command.output().unwrap();
     let printed = [output.stdout, output.stderr].concat();
     (
@@ -25,7 +27,7 @@ pub fn roundel(board: &Daemon, words: &[&str]) -> (i32, String) {
     )
 }
 
-/// Defines one of each kind. The trigger notes each alarm under `sent/`.
+/// Stores an item and definitions of every kind. The trigger records each alarm under `sent/`.
 fn fill(board: &Daemon) {
     board
         .call("put", json!({"key": "alarm/old", "value": 1}))
@@ -54,8 +56,8 @@ fn fill(board: &Daemon) {
         .unwrap();
 }
 
-/// Fires the trigger once, and returns all that it has sent by then.
-fn sent(board: &Daemon) -> Value {
+/// Fires the trigger once and returns all keys that it has recorded by then.
+fn probe_trigger(board: &Daemon) -> Value {
     board
         .call("put", json!({"key": "alarm/probe", "value": 1}))
         .unwrap();
@@ -71,29 +73,29 @@ fn sent(board: &Daemon) -> Value {
     keys
 }
 
-/// Exports a filled ring with these options, and returns the file and what was printed.
+/// Exports a filled ring with these options. Returns the file's path and the command's output.
 fn backup(directory: &Path, options: &'static [&str]) -> (String, String) {
     let file = directory.join("backup").to_str().unwrap().to_owned();
-    let (to, (printed, taken)) = (file.clone(), std::sync::mpsc::channel());
+    let (to, (printed, receiver)) = (file.clone(), std::sync::mpsc::channel());
     keyed(move |board| {
         fill(board);
-        let (code, said) = roundel(board, &[&["export", &to], options].concat());
-        assert_eq!(code, 0, "{said}");
-        printed.send(said).unwrap();
+        let (code, output_text) = roundel(board, &[&["export", &to], options].concat());
+        assert_eq!(code, 0, "{output_text}");
+        printed.send(output_text).unwrap();
     });
-    (file, taken.recv().unwrap())
+    (file, receiver.recv().unwrap())
 }
 
 #[test]
-fn a_backup_restores_every_definition_and_fires_no_trigger() {
+fn restore_recreates_definitions_and_fires_no_trigger() {
     let directory = tempfile::tempdir().unwrap();
-    let (file, said) = backup(directory.path(), &["--all"]);
+    let (file, output_text) = backup(directory.path(), &["--all"]);
     for part in [
         "1 items and 8 definitions",
         "keep it private",
         "not in the backup: locks",
     ] {
-        assert!(said.contains(part), "{said}");
+        assert!(output_text.contains(part), "{output_text}");
     }
     let mode = std::fs::metadata(&file).unwrap().permissions().mode();
     assert_eq!(mode & 0o777, 0o600);
@@ -104,51 +106,60 @@ fn a_backup_restores_every_definition_and_fires_no_trigger() {
         "sesame"
     );
     keyed(move |board| {
-        // The second time, the triggers are already there.
+        // On the second import the triggers already exist.
         for _ in 0..2 {
-            let (code, said) = roundel(board, &["import", &file]);
-            assert_eq!(code, 0, "{said}");
-            assert!(said.contains("8 definitions restored"), "{said}");
+            let (code, output_text) = roundel(board, &["import", &file]);
+            assert_eq!(code, 0, "{output_text}");
+            assert!(
+                output_text.contains("8 definitions restored"),
+                "{output_text}"
+            );
             let restored = board.call("export_program", json!({})).unwrap();
             assert_eq!(restored["program"], header["program"]);
-            assert_eq!(sent(board), json!(["sent/alarm/probe"]));
+            assert_eq!(probe_trigger(board), json!(["sent/alarm/probe"]));
         }
         let cut: Vec<_> = text.lines().take(2).collect();
         std::fs::write(&file, cut.join("\r\n")).unwrap();
-        let (code, said) = roundel(board, &["import", &file]);
-        assert!(code == 1 && said.contains("cut short"), "{said}");
+        let (code, output_text) = roundel(board, &["import", &file]);
+        assert!(
+            code == 1 && output_text.contains("cut short"),
+            "{output_text}"
+        );
     });
 }
 
 #[test]
-fn a_backup_without_secrets_names_the_devices_that_need_them() {
+fn backup_without_secrets_lists_affected_devices() {
     let directory = tempfile::tempdir().unwrap();
-    let (file, said) = backup(directory.path(), &["--all", "--no-secrets"]);
-    assert!(said.contains("the secrets of devices: phone\n"), "{said}");
+    let (file, output_text) = backup(directory.path(), &["--all", "--no-secrets"]);
+    assert!(
+        output_text.contains("the secrets of devices: phone\n"),
+        "{output_text}"
+    );
     let text = std::fs::read_to_string(&file).unwrap();
     assert!(!text.contains("sesame") && !text.contains("my-topic"));
     let copy = file.clone();
     keyed(move |board| {
-        let (code, said) = roundel(board, &["import", &copy]);
+        let (code, output_text) = roundel(board, &["import", &copy]);
         assert!(
-            code == 1 && said.contains("device phone is left out"),
-            "{said}"
+            code == 1 && output_text.contains("device phone is left out"),
+            "{output_text}"
         );
         assert!(
-            said.contains("7 definitions restored, 1 left out"),
-            "{said}"
+            output_text.contains("7 definitions restored, 1 left out"),
+            "{output_text}"
         );
-        assert_eq!(sent(board), json!(["sent/alarm/probe"]));
+        assert_eq!(probe_trigger(board), json!(["sent/alarm/probe"]));
     });
     alone(|| {
         let config = directory.path().join("roundel.toml");
         std::fs::write(&config, "open = true\n").unwrap();
         let options = ["--config", config.to_str().unwrap()];
         let open = start_board(&directory.path().join("data"), &options);
-        let (code, said) = roundel(&open, &["import", &file]);
+        let (code, output_text) = roundel(&open, &["import", &file]);
         assert!(
-            code != 0 && said.contains("scripts were not restored"),
-            "{said}"
+            code != 0 && output_text.contains("scripts were not restored"),
+            "{output_text}"
         );
         open.call("get", json!({"key": "alarm/old"}))
             .expect("the items are restored");
@@ -156,14 +167,14 @@ fn a_backup_without_secrets_names_the_devices_that_need_them() {
 }
 
 #[test]
-fn a_plain_import_fires_triggers_unless_told_not_to() {
+fn plain_import_fires_triggers_unless_disabled() {
     let directory = tempfile::tempdir().unwrap();
     let (file, _) = backup(directory.path(), &[]);
     assert_eq!(std::fs::read_to_string(&file).unwrap().lines().count(), 1);
     keyed(move |board| {
         fill(board);
         assert_eq!(roundel(board, &["import", "--no-triggers", &file]).0, 0);
-        assert_eq!(sent(board), json!(["sent/alarm/probe"]));
+        assert_eq!(probe_trigger(board), json!(["sent/alarm/probe"]));
         let error = job(board, "ring.put('alarm/x', 1, {triggers: false})").unwrap_err();
         assert!(
             error.to_string().contains("only an administrator"),
@@ -179,7 +190,7 @@ fn a_plain_import_fires_triggers_unless_told_not_to() {
 }
 
 #[test]
-fn an_owners_script_or_alias_takes_precedence_over_a_newer_built_in_method() {
+fn script_or_alias_shadows_newer_built_in_method() {
     keyed(|board| {
         let code = "function export_program() { return 'mine' }";
         board

@@ -11,7 +11,7 @@ use roundel_test_support::namespace::alone;
 use roundel_test_support::wait::until;
 use serde_json::{Map, Value, json};
 
-use crate::process::{DEADLINE, assert_well, start_logging};
+use crate::process::{DEADLINE, assert_healthy, start_logging};
 
 /// Methods that break up the ring when they succeed, so they are called last.
 const LAST: [&str; 2] = ["set_private", "leave_ring"];
@@ -36,7 +36,7 @@ const LENGTHS: [usize; 6] = [
 ];
 
 /// A valid value, so that the parameter under test is reached.
-fn usual(method: &Method, name: &str) -> Value {
+fn valid_value(method: &Method, name: &str) -> Value {
     match name {
         "key" | "prefix" => json!("strong/a"),
         "then" => json!([{"get": {"key": "strong/a"}}]),
@@ -128,7 +128,7 @@ fn requests(method: &Method) -> Vec<String> {
     };
     let given = params.iter().filter(|param| is_given(method, param));
     let base: Map<_, _> = given
-        .map(|it| (it.name.into(), usual(method, it.name)))
+        .map(|it| (it.name.into(), valid_value(method, it.name)))
         .collect();
     let mut requests = vec![request(method, &base)];
     for param in params {
@@ -149,7 +149,7 @@ fn requests(method: &Method) -> Vec<String> {
 }
 
 #[test]
-fn every_parameter_at_and_past_its_limit_gets_a_result_or_a_reason() {
+fn boundary_parameters_get_result_or_error_with_reason() {
     alone(|| {
         let directory = tempfile::tempdir().unwrap();
         let key = directory.path().join("cluster.key");
@@ -174,7 +174,7 @@ fn every_parameter_at_and_past_its_limit_gets_a_result_or_a_reason() {
         methods.sort_by_key(|method| LAST.iter().position(|name| *name == method.name));
         for method in methods {
             if LAST.contains(&method.name) {
-                boards.iter_mut().for_each(assert_well);
+                boards.iter_mut().for_each(assert_healthy);
             }
             for (number, request) in requests(method).iter().enumerate() {
                 // One board leaves, and the other two remain a ring.
@@ -195,7 +195,7 @@ fn every_parameter_at_and_past_its_limit_gets_a_result_or_a_reason() {
                 );
             }
         }
-        boards[..2].iter_mut().for_each(assert_well);
+        boards[..2].iter_mut().for_each(assert_healthy);
         boards[2]
             .call("echo", json!([]))
             .expect("the board that left still runs");

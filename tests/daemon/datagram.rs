@@ -1,4 +1,4 @@
-//! Datagrams that are nothing, nearly something, or forged: on the board's own port and on SSDP's.
+//! Empty, malformed and forged datagrams, sent to the board's own port and to the SSDP port.
 
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
@@ -9,13 +9,15 @@ use roundel::base::limit;
 use roundel::base::rng::{RngExt, seeded};
 use roundel::wire::frame::Frame;
 use roundel::wire::peer::{Message, RingCall};
-use roundel_test_support::client::{Answer, Client};
+use roundel_test_support::client::{Client, Response};
 use roundel_test_support::namespace::alone;
 use roundel_test_support::wait::until;
 use serde_json::{Value, json};
 
-use crate::peer::{hello, stranger};
-use crate::process::{CLUSTER, DEADLINE, assert_small, assert_well, id_of, start_board};
+use crate::peer::{hello, new_identity};
+use crate::process::{
+    CLUSTER, DEADLINE, assert_healthy, assert_memory_bounded, id_of, start_board,
+};
 
 const SSDP: SocketAddr = SocketAddr::new(
     std::net::IpAddr::V4(Ipv4Addr::new(239, 255, 255, 250)),
@@ -32,7 +34,8 @@ fn socket() -> UdpSocket {
     socket
 }
 
-/// Datagrams that wait in the sockets of a port, and those that found no room.
+/// Returns the bytes queued in the UDP sockets of a port, and the number of datagrams dropped for
+/// lack of room.
 fn queue(port: u16) -> (u64, u64) {
     let table = fs::read_to_string("/proc/thread-self/net/udp").expect("the kernel has it");
     let hex = |text: &str| u64::from_str_radix(text, 16).expect("a hex number");
@@ -48,8 +51,8 @@ fn queue(port: u16) -> (u64, u64) {
     sum
 }
 
-/// Waits until the board has read what was sent.
-fn drained(port: u16) {
+/// Waits until the board has read all datagrams sent to `port`.
+fn wait_until_drained(port: u16) {
     until("the datagrams are read", DEADLINE, || match queue(port) {
         (0, _) => Ok(()),
         (bytes, _) => Err(format!("{bytes} bytes wait")),
@@ -62,26 +65,26 @@ fn httpu(head: &str, body: &str) -> Vec<u8> {
 
 const ECHO: &str = r#"{"jsonrpc":"2.0","method":"echo","params":["still here"],"id":1}"#;
 
-/// Sends a good HTTPU request and takes its answer, which must be the next datagram.
-fn assert_answers(socket: &UdpSocket, at: SocketAddr) {
+/// Sends a valid HTTPU request and asserts that the next datagram is its response.
+fn assert_responds(socket: &UdpSocket, at: SocketAddr) {
     let head = format!("POST /rpc HTTP/1.1\r\nHost: {at}\r\nContent-Type: application/json");
     let good = httpu(&head, ECHO);
     socket.send_to(&good, at).expect("lo is up");
     let mut answer = [0; 2_048];
     let length = socket.recv(&mut answer).expect("it answers");
-    let answer = Answer::parse(&answer[..length]).unwrap();
+    let answer = Response::parse(&answer[..length]).unwrap();
     assert_eq!(answer.status, 200);
     assert_eq!(answer.json()["result"][0], "still here");
 }
 
 #[test]
-fn datagrams_that_are_no_message_are_dropped_in_silence() {
+fn malformed_datagrams_are_dropped_silently() {
     alone(|| {
         let data = tempfile::tempdir().expect("a directory");
         let mut daemon = start_board(data.path(), &[]);
         let before_bytes = daemon.rss_bytes();
         let socket = socket();
-        let whole = Message::Hello(hello(&stranger())).encode();
+        let whole = Message::Hello(hello(&new_identity())).encode();
         let mut damaged = whole.to_vec();
         damaged[20] ^= 0x40;
         let mut too_long = whole.to_vec();
@@ -113,7 +116,7 @@ fn datagrams_that_are_no_message_are_dropped_in_silence() {
             frame(0x12, b"\x01\xff\xff\xff\xff\x0f"),
             frame(0x15, b"\x00"),
             Message::RingCall { call: 1, body }.encode().to_vec(),
-            // A letter first, but no request.
+            // These start with a letter but are not requests.
             b"x".to_vec(),
             b"hello, is anybody there?\r\n\r\n".to_vec(),
             b"HTTP/1.1 200 OK\r\n\r\n".to_vec(),
@@ -124,30 +127,30 @@ fn datagrams_that_are_no_message_are_dropped_in_silence() {
         cases.extend((0..2_000).map(|_| {
             let length = rng.random_range(1..300);
             let mut noise: Vec<u8> = (0..length).map(|_| rng.random()).collect();
-            // Frames of the version that is spoken get further.
+            // Noise that starts with the supported frame version gets further into the parser.
             noise[0] = if rng.random() { 1 } else { noise[0] & 0x3f };
             noise
         }));
         for case in cases {
-            socket.send_to(&case, daemon.at).expect("lo is up");
-            drained(daemon.at.port());
+            socket.send_to(&case, daemon.address).expect("lo is up");
+            wait_until_drained(daemon.address.port());
         }
-        // The first datagram that comes back answers this.
-        assert_answers(&socket, daemon.at);
-        assert_eq!(queue(daemon.at.port()).1, 0, "every datagram was read");
-        assert_small(&daemon, before_bytes);
-        assert_well(&mut daemon);
+        // The first datagram received must be the response to this request.
+        assert_responds(&socket, daemon.address);
+        assert_eq!(queue(daemon.address.port()).1, 0, "every datagram was read");
+        assert_memory_bounded(&daemon, before_bytes);
+        assert_healthy(&mut daemon);
     });
 }
 
 #[test]
-fn requests_with_bad_heads_are_told_so_in_one_small_datagram() {
+fn bad_requests_get_error_in_one_small_datagram() {
     alone(|| {
         let data = tempfile::tempdir().expect("a directory");
         let mut daemon = start_board(data.path(), &[]);
         let before_bytes = daemon.rss_bytes();
         let socket = socket();
-        let (at, json) = (daemon.at, "Content-Type: application/json");
+        let (at, json) = (daemon.address, "Content-Type: application/json");
         let post = format!("POST /rpc HTTP/1.1\r\nHost: {at}\r\n{json}");
         let many: String = (0..200).map(|i| format!("\r\nX-{i}: y")).collect();
         let long = "k".repeat(50_000);
@@ -189,13 +192,13 @@ fn requests_with_bad_heads_are_told_so_in_one_small_datagram() {
                 .recv(&mut answer)
                 .unwrap_or_else(|e| panic!("{e}: {shown}"));
             assert!(length <= limit::DATAGRAM_BYTES_MAX);
-            let answer = Answer::parse(&answer[..length]).unwrap();
+            let answer = Response::parse(&answer[..length]).unwrap();
             assert_eq!(answer.status, status, "{shown}: {answer:?}");
             assert!(answer.json()["error"]["code"].is_i64(), "{answer:?}");
         }
-        assert_answers(&socket, at);
-        assert_small(&daemon, before_bytes);
-        assert_well(&mut daemon);
+        assert_responds(&socket, at);
+        assert_memory_bounded(&daemon, before_bytes);
+        assert_healthy(&mut daemon);
     });
 }
 
@@ -222,7 +225,7 @@ fn members(at: SocketAddr) -> Value {
 }
 
 #[test]
-fn forged_announcements_make_no_member_and_fill_no_memory() {
+fn forged_announcements_add_no_member_and_bounded_memory() {
     alone(|| {
         let data = tempfile::tempdir().expect("a directory");
         let mut daemon = start_board(data.path(), &[]);
@@ -231,19 +234,19 @@ fn forged_announcements_make_no_member_and_fill_no_memory() {
         for index in 0..10_000 {
             socket.send_to(&notify(index, ""), SSDP).expect("lo is up");
             if index % 64 == 0 {
-                drained(SSDP.port());
+                wait_until_drained(SSDP.port());
             }
         }
-        drained(SSDP.port());
+        wait_until_drained(SSDP.port());
         assert_eq!(queue(SSDP.port()).1, 0, "every announcement was read");
-        assert_eq!(members(daemon.at).as_array().map(Vec::len), Some(1));
-        assert_small(&daemon, before_bytes);
-        assert_well(&mut daemon);
+        assert_eq!(members(daemon.address).as_array().map(Vec::len), Some(1));
+        assert_memory_bounded(&daemon, before_bytes);
+        assert_healthy(&mut daemon);
     });
 }
 
 #[test]
-fn rubbish_on_the_discovery_port_is_survived() {
+fn discovery_survives_malformed_datagrams() {
     alone(|| {
         let data = tempfile::tempdir().expect("a directory");
         let mut daemon = start_board(data.path(), &[]);
@@ -279,13 +282,13 @@ fn rubbish_on_the_discovery_port_is_survived() {
                 socket.send_to(case, to).expect("lo is up");
             }
             if index % 16 == 0 || case.len() > 10_000 {
-                drained(SSDP.port());
+                wait_until_drained(SSDP.port());
             }
         }
-        drained(SSDP.port());
+        wait_until_drained(SSDP.port());
         assert_eq!(queue(SSDP.port()).1, 0, "every datagram was read");
-        assert_eq!(members(daemon.at).as_array().map(Vec::len), Some(1));
-        // Discovery itself is alive: it answers a search.
+        assert_eq!(members(daemon.address).as_array().map(Vec::len), Some(1));
+        // Discovery still works: it responds to a search.
         let search = "M-SEARCH * HTTP/1.1\r\nHOST: 127.0.0.1:1900\r\nMAN: \"ssdp:discover\"\r\n\
                       ST: upnp:rootdevice\r\n\r\n";
         socket.send_to(search.as_bytes(), own).expect("lo is up");
@@ -296,10 +299,10 @@ fn rubbish_on_the_discovery_port_is_survived() {
                 .recv(&mut answer)
                 .map_err(|error| error.to_string())?;
             let text = String::from_utf8_lossy(&answer[..length]).into_owned();
-            let is_it = text.contains(&udn) && text.contains("ST: upnp:rootdevice");
-            is_it.then_some(()).ok_or(text)
+            let is_match = text.contains(&udn) && text.contains("ST: upnp:rootdevice");
+            is_match.then_some(()).ok_or(text)
         });
-        assert_small(&daemon, before_bytes);
-        assert_well(&mut daemon);
+        assert_memory_bounded(&daemon, before_bytes);
+        assert_healthy(&mut daemon);
     });
 }

@@ -1,4 +1,4 @@
-//! Named delays on a real board: what a run can do with them, and what is refused.
+//! Named delays on a real board: how scripts use them, and which ones are rejected.
 
 use roundel_test_support::daemon::Daemon;
 use roundel_test_support::wait::until;
@@ -27,7 +27,7 @@ fn wait_for(board: &Daemon, key: &str) -> Value {
 }
 
 #[test]
-fn a_run_starts_restarts_and_cancels_a_delay() {
+fn script_starts_restarts_and_cancels_delay() {
     keyed(|board| {
         define(
             board,
@@ -59,7 +59,7 @@ fn a_run_starts_restarts_and_cancels_a_delay() {
 }
 
 #[test]
-fn restarts_are_no_writes_and_a_delay_that_restarts_itself_is_no_circle() {
+fn delay_restarts_hit_neither_write_limit_nor_loop_limit() {
     keyed(|board| {
         let body = "for (let i = 0; i < 10; i++) ring.delay('hall', 3600000, 'echo'); \
                     if (params < 10) ring.delay('next', 100, 'step', params + 1); \
@@ -71,7 +71,7 @@ fn restarts_are_no_writes_and_a_delay_that_restarts_itself_is_no_circle() {
 }
 
 #[test]
-fn a_delay_that_cannot_work_is_refused_and_a_dry_run_starts_none() {
+fn invalid_delay_is_rejected_and_dry_run_starts_none() {
     keyed(|board| {
         let set = |change: Value| {
             let mut params = json!({"name": "a", "duration": 60_000, "method": "echo"});
@@ -112,7 +112,7 @@ fn a_delay_that_cannot_work_is_refused_and_a_dry_run_starts_none() {
 }
 
 #[test]
-fn a_delay_and_the_values_of_each_outlast_a_pause_of_their_method() {
+fn delay_and_each_trigger_values_survive_method_pause() {
     keyed(|board| {
         define(
             board,
@@ -128,7 +128,8 @@ fn a_delay_and_the_values_of_each_outlast_a_pause_of_their_method() {
                 .call("put", json!({"key": "door", "value": value}))
                 .unwrap();
         }
-        // The delay that is due is tried before the one that ends after it.
+        // The earlier delay is attempted first, so it has met the paused method once this one has
+        // run.
         job(
             board,
             "ring.delay('later', 2500, 'put', {key: 'passed', value: 1})",

@@ -1,5 +1,5 @@
-//! A card that fills up: puts are refused with the reason, everything else goes on, and so do puts
-//! once there is room.
+//! A full SD card: puts are rejected with a reason while other operations continue, and they
+//! succeed again once there is space.
 
 use std::fs::{self, File};
 use std::io::Write;
@@ -10,9 +10,9 @@ use roundel_test_support::namespace::{alone, run};
 use roundel_test_support::wait::until;
 use serde_json::{Value, json};
 
-use crate::process::{DEADLINE, assert_well, start_board};
+use crate::process::{DEADLINE, assert_healthy, start_board};
 
-/// A little more than a board wants free.
+/// Size of the simulated SD card: slightly more than the free space that a board requires.
 const CARD_MIB: u64 = 130;
 
 fn put(daemon: &Daemon, key: &str) -> Result<Value, Value> {
@@ -27,7 +27,7 @@ fn fill(path: &Path, mib: u64) {
     }
 }
 
-/// Runs a board on a card of its own. The mount is the namespace's alone and ends with it.
+/// Runs a board on its own tmpfs, which is mounted only in the test's namespace.
 fn with_card(work: impl FnOnce(&mut Daemon, &Path) + Send) {
     alone(|| {
         let card = tempfile::tempdir().expect("a directory");
@@ -35,15 +35,15 @@ fn with_card(work: impl FnOnce(&mut Daemon, &Path) + Send) {
         let size = format!("size={CARD_MIB}m");
         run("mount", &["-t", "tmpfs", "-o", &size, "card", &path]);
         let mut daemon = start_board(&card.path().join("data"), &[]);
-        assert_well(&mut daemon);
+        assert_healthy(&mut daemon);
         work(&mut daemon, &card.path().join("ballast"));
     });
 }
 
-/// Fills the card until a put is refused, and returns its key and its error.
-fn refused(daemon: &Daemon, ballast: &Path) -> (String, Value) {
+/// Fills the SD card and puts until a put is rejected. Returns that put's key and error.
+fn fill_until_rejected(daemon: &Daemon, ballast: &Path) -> (String, Value) {
     fill(ballast, CARD_MIB - 96 + 4);
-    // The board looks at the card once a second: the first puts may pass.
+    // The board checks free space once a second, so the first puts may succeed.
     let mut tried = 0;
     until("a put is refused", DEADLINE, || {
         tried += 1;
@@ -56,14 +56,14 @@ fn refused(daemon: &Daemon, ballast: &Path) -> (String, Value) {
 }
 
 #[test]
-fn a_full_card_refuses_puts_alone_and_recovers_by_itself() {
+fn full_disk_rejects_only_puts_and_recovers() {
     with_card(|daemon, ballast| {
         for key in ["a", "b"] {
             put(daemon, key).expect("there is room");
         }
-        let (refused, error) = refused(daemon, ballast);
+        let (refused, error) = fill_until_rejected(daemon, ballast);
         assert_eq!(error["code"], -32003, "{error}");
-        daemon.logs("the medium is nearly full");
+        daemon.wait_for_log("the medium is nearly full");
         let read = daemon.call("get", json!({"key": "a"})).expect("a get");
         assert_eq!(read["value"], "v");
         let removed = daemon
@@ -78,14 +78,14 @@ fn a_full_card_refuses_puts_alone_and_recovers_by_itself() {
         until("puts are taken again", DEADLINE, || {
             put(daemon, &refused).map_err(|error| error.to_string())
         });
-        assert_well(daemon);
+        assert_healthy(daemon);
     });
 }
 
 #[test]
-fn a_put_refused_by_a_full_card_says_so() {
+fn put_on_full_disk_reports_reason() {
     with_card(|daemon, ballast| {
-        let (_, error) = refused(daemon, ballast);
+        let (_, error) = fill_until_rejected(daemon, ballast);
         assert_eq!(error["data"]["outcome"], "not_written", "{error}");
         let reason = error["data"]["reason"].as_str().unwrap_or_default();
         assert!(reason.contains("the medium is nearly full"), "{error}");

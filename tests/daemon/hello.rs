@@ -1,4 +1,4 @@
-//! Streams that are no hello, or not a good one: each is closed, and the board is none the worse.
+//! Streams with a missing or invalid hello: the board closes each one and stays healthy.
 
 use std::time::Instant;
 
@@ -7,30 +7,30 @@ use roundel::base::limit;
 use roundel::proto::session::{Handshake, Step};
 use roundel::security::identity::Signer;
 use roundel::wire::frame::Frame;
-use roundel::wire::peer::{Knowledge, Message, RingCall};
-use roundel_test_support::client::Answer;
+use roundel::wire::peer::{Message, RingCall, RosterDigest};
+use roundel_test_support::client::Response;
 use roundel_test_support::daemon::Daemon;
 use roundel_test_support::namespace::alone;
 
-use crate::peer::{Peer, give_key, handle, hello, stranger};
-use crate::process::{DEADLINE, assert_small, assert_well, start_board};
+use crate::peer::{Peer, handle, hello, install_key, new_identity};
+use crate::process::{DEADLINE, assert_healthy, assert_memory_bounded, start_board};
 
 fn with_board(work: impl FnOnce(&Daemon) + Send) {
     alone(|| {
         let data = tempfile::tempdir().expect("a directory");
-        give_key(data.path());
+        install_key(data.path());
         let mut daemon = start_board(data.path(), &[]);
         let before_bytes = daemon.rss_bytes();
         work(&daemon);
-        assert_small(&daemon, before_bytes);
-        assert_well(&mut daemon);
+        assert_memory_bounded(&daemon, before_bytes);
+        assert_healthy(&mut daemon);
     });
 }
 
 #[test]
-fn streams_of_rubbish_are_closed() {
+fn garbage_streams_are_closed() {
     with_board(|daemon| {
-        // Nothing a byte can begin but a letter, a frame, TLS or ZeroMQ.
+        // A valid first byte is a letter (HTTP) or starts a frame, TLS or ZeroMQ.
         for first in (0..=u8::MAX).filter(|byte| !byte.is_ascii_alphabetic()) {
             if ![0x01, 0x02, 0x16, 0xff].contains(&first) {
                 assert_eq!(
@@ -40,33 +40,33 @@ fn streams_of_rubbish_are_closed() {
                 );
             }
         }
-        // ZeroMQ greets whoever begins like it, and waits for the rest.
+        // A ZeroMQ first byte gets the greeting, and the board then waits for the rest.
         assert_eq!(
             daemon.client().exchange(b"\xff\0\0\0").unwrap(),
             b"\xff\0\0\0\0\0\0\0\x01\x7f\x03"
         );
-        // An alert of TLS: the record cannot be decoded.
+        // The reply is a TLS alert: decode_error.
         assert_eq!(
             daemon.client().exchange(b"\x16\0\0\0").unwrap(),
             b"\x15\x03\x03\0\x02\x02\x32"
         );
         let tls = b"\x16\x03\x01\x00\xc4\x01\x00\x00\xc0\x03\x03";
         assert_eq!(daemon.client().exchange(tls).unwrap(), b"");
-        daemon.logs("a TLS client was too slow");
+        daemon.wait_for_log("a TLS client was too slow");
         for nonsense in ["GET", "HELO mail.example\r\n\r\n", "GET / HTTP/9.9\r\n\r\n"] {
             let answer = daemon
                 .client()
                 .exchange(format!("{nonsense}\r\n\r\n").as_bytes())
                 .unwrap();
-            assert_eq!(Answer::parse(&answer).unwrap().status, 400, "{nonsense}");
+            assert_eq!(Response::parse(&answer).unwrap().status, 400, "{nonsense}");
         }
     });
 }
 
 #[test]
-fn frames_that_are_none_close_the_stream() {
+fn invalid_frames_close_stream() {
     with_board(|daemon| {
-        let whole = Message::Hello(hello(&stranger())).encode();
+        let whole = Message::Hello(hello(&new_identity())).encode();
         let mut damaged = whole.to_vec();
         damaged[30] ^= 1;
         let mut too_long = whole.to_vec();
@@ -79,22 +79,22 @@ fn frames_that_are_none_close_the_stream() {
             (version_2, "frame version 0x02"),
         ];
         for (bytes, reason) in cases {
-            let mut peer = Peer::connect(daemon.at);
+            let mut peer = Peer::connect(daemon.address);
             peer.send_bytes(&bytes);
             peer.wait_closed();
-            daemon.logs(reason);
+            daemon.wait_for_log(reason);
         }
     });
 }
 
 #[test]
-fn a_hello_that_stops_halfway_is_closed_in_time() {
+fn incomplete_hello_times_out() {
     with_board(|daemon| {
-        let whole = Message::Hello(hello(&stranger())).encode();
+        let whole = Message::Hello(hello(&new_identity())).encode();
         let starts: Vec<_> = [1, 7, 8, whole.len() / 2, whole.len()]
             .into_iter()
             .map(|length| {
-                let mut peer = Peer::connect(daemon.at);
+                let mut peer = Peer::connect(daemon.address);
                 peer.send_bytes(&whole[..length]);
                 (length, peer)
             })
@@ -105,15 +105,15 @@ fn a_hello_that_stops_halfway_is_closed_in_time() {
             let waited = start.elapsed();
             assert!(waited < DEADLINE / 2, "{length} bytes: {waited:?}");
         }
-        // A connection that says nothing at all is closed as well.
-        Peer::connect(daemon.at).wait_closed();
+        // A connection that sends nothing is closed too.
+        Peer::connect(daemon.address).wait_closed();
     });
 }
 
 #[test]
-fn a_hello_that_lies_is_refused() {
+fn invalid_hello_is_rejected() {
     with_board(|daemon| {
-        let (me, other) = (stranger(), stranger());
+        let (me, other) = (new_identity(), new_identity());
         let mut wrong_id = hello(&me);
         wrong_id.contact.id = other.id();
         let mut other_cluster = hello(&me);
@@ -129,19 +129,19 @@ fn a_hello_that_lies_is_refused() {
             (newer, "it speaks versions [200]"),
         ];
         for (hello, reason) in cases {
-            let mut peer = Peer::connect(daemon.at);
+            let mut peer = Peer::connect(daemon.address);
             peer.send(&Message::Hello(hello));
             peer.wait_closed();
-            daemon.logs(reason);
+            daemon.wait_for_log(reason);
         }
-        // The signature of another key; a key that is none; no signature at all.
+        // Signed with another key, with an invalid public key, and unsigned.
         for (mine, signer) in [
             (hello(&me), Some(&other)),
             (no_key, Some(&me)),
             (hello(&me), None),
         ] {
-            let refused = daemon.logged("its signature does not verify");
-            let mut peer = Peer::connect(daemon.at);
+            let refused = daemon.log_count("its signature does not verify");
+            let mut peer = Peer::connect(daemon.address);
             let mut handshake = Handshake::new(mine);
             peer.send(&handshake.first());
             let theirs = peer.receive().expect("it says hello");
@@ -157,7 +157,10 @@ fn a_hello_that_lies_is_refused() {
             };
             peer.send(&answer);
             peer.wait_closed();
-            assert_eq!(daemon.logged("its signature does not verify"), refused + 1);
+            assert_eq!(
+                daemon.log_count("its signature does not verify"),
+                refused + 1
+            );
         }
     });
 }
@@ -173,26 +176,27 @@ fn unsigned(answer: Message) -> Message {
 }
 
 #[test]
-fn who_does_not_hold_the_key_is_refused_in_silence() {
+fn peer_without_cluster_key_is_rejected_silently() {
     with_board(|daemon| {
-        let me = stranger();
+        let me = new_identity();
         let reason = "it does not hold this cluster's key";
-        // None of its keys; a key it only names; what a key it does not hold would say.
+        // A hello that names an unknown key or none, and then one that names the right key with a
+        // missing or forged MAC.
         let mut other = hello(&me);
         other.kids = vec![[1; 8]];
         let mut none = hello(&me);
         none.kids.clear();
         for hello in [other, none] {
-            let refused = daemon.logged(reason);
-            let mut peer = Peer::connect(daemon.at);
+            let refused = daemon.log_count(reason);
+            let mut peer = Peer::connect(daemon.address);
             peer.send(&Message::Hello(hello));
             assert!(matches!(peer.receive(), Some(Message::Hello(_))));
             assert_eq!(peer.receive(), None);
-            assert_eq!(daemon.logged(reason), refused + 1);
+            assert_eq!(daemon.log_count(reason), refused + 1);
         }
         for forged in [None, Some([7; 32])] {
-            let refused = daemon.logged(reason);
-            let mut peer = Peer::connect(daemon.at);
+            let refused = daemon.log_count(reason);
+            let mut peer = Peer::connect(daemon.address);
             let mut handshake = Handshake::new(hello(&me));
             peer.send(&handshake.first());
             let theirs = peer.receive().expect("it says hello");
@@ -208,17 +212,17 @@ fn who_does_not_hold_the_key_is_refused_in_silence() {
             };
             peer.send(&answer);
             peer.wait_closed();
-            assert_eq!(daemon.logged(reason), refused + 1);
+            assert_eq!(daemon.log_count(reason), refused + 1);
         }
     });
 }
 
 #[test]
-fn what_comes_before_the_hello_is_not_believed() {
+fn frames_before_hello_close_stream() {
     with_board(|daemon| {
         let early = [
             Message::Swim {
-                knowledge: Knowledge::default(),
+                knowledge: RosterDigest::default(),
                 wall_ms: 0,
                 packet: Bytes::from_static(b"x"),
             },
@@ -236,17 +240,17 @@ fn what_comes_before_the_hello_is_not_believed() {
             },
         ];
         for message in early {
-            let refused = daemon.logged("a frame came before the hello was complete");
-            let mut peer = Peer::connect(daemon.at);
+            let refused = daemon.log_count("a frame came before the hello was complete");
+            let mut peer = Peer::connect(daemon.address);
             peer.send(&message);
             peer.wait_closed();
-            let since = daemon.logged("a frame came before the hello was complete");
+            let since = daemon.log_count("a frame came before the hello was complete");
             assert_eq!(since, refused + 1, "{message:?}");
         }
         let (kind, payload) = (0x42, Bytes::new());
-        let mut peer = Peer::connect(daemon.at);
+        let mut peer = Peer::connect(daemon.address);
         peer.send_bytes(&Frame { kind, payload }.encode());
         peer.wait_closed();
-        daemon.logs("frame type 0x42 is not known");
+        daemon.wait_for_log("frame type 0x42 is not known");
     });
 }

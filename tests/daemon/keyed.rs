@@ -1,4 +1,4 @@
-//! A board whose ring has a key, and calls to it.
+//! Starts a board with a cluster key, and calls its methods.
 
 use roundel::security::key::ClusterKey;
 use roundel_test_support::client::Client;
@@ -10,15 +10,15 @@ use serde_json::{Value, json};
 use crate::ROUNDEL;
 use crate::process::start_board;
 
-/// Runs a test against a board whose ring has a key.
+/// Runs a test against a board that has a cluster key.
 pub fn keyed(test: impl FnOnce(&Daemon) + Send + 'static) {
     keyed_with(|| {}, test);
 }
 
-/// As [`keyed`], with something done in its namespace before the board starts.
-pub fn keyed_with(first: impl FnOnce() + Send, test: impl FnOnce(&Daemon) + Send) {
+/// Like [`keyed`], but runs `setup` in the namespace before the board starts.
+pub fn keyed_with(setup: impl FnOnce() + Send, test: impl FnOnce(&Daemon) + Send) {
     alone(move || {
-        first();
+        setup();
         let directory = tempfile::tempdir().expect("a directory");
         let key = directory.path().join("cluster.key");
         let text = ClusterKey::new(3, [0x5a; 32]).to_text();
@@ -41,7 +41,9 @@ pub fn job(board: &Daemon, code: &str) -> Result<Value, Value> {
 pub fn script(board: &Daemon, words: &[&str]) -> String {
     let mut command = process::command(ROUNDEL);
     command.arg("script").args(words);
-    let output = command.args(["--node", &board.at.to_string()]).output();
+    let output = command
+        .args(["--node", &board.address.to_string()])
+        .output();
     let output = output.expect("it is the program");
     assert!(output.status.success(), "{words:?}: {output:?}");
     String::from_utf8(output.stdout).expect("it prints text")

@@ -1,4 +1,5 @@
-//! A stranger with a good hello: what it sends may end its link, never the board.
+//! A peer that completes the hello but is not a member. Its messages may close its link, but never
+//! harm the board.
 
 use std::collections::BTreeSet;
 
@@ -12,25 +13,25 @@ use roundel::base::version::{Stamp, Version};
 use roundel::security::identity::Signer;
 use roundel::wire::frame::HEADER_BYTES;
 use roundel::wire::peer::{
-    Agreement, Hello, Knowledge, Message, RangePage, ReadResult, ReplicaWrite, RingCall, RingReply,
-    RosterState, Suspicion, WriteResult,
+    Hello, Message, PlacementDigest, RangePage, ReadResult, ReplicaWrite, RingCall, RingReply,
+    RosterDigest, RosterState, Suspicion, WriteResult,
 };
 use roundel_test_support::daemon::Daemon;
 use roundel_test_support::namespace::alone;
 
-use crate::peer::{Peer, give_key, hello, stranger};
-use crate::process::{CLUSTER, assert_small, assert_well, id_of, start_board};
+use crate::peer::{Peer, hello, install_key, new_identity};
+use crate::process::{CLUSTER, assert_healthy, assert_memory_bounded, id_of, start_board};
 
 fn with_board(work: impl FnOnce(&Daemon) + Send) {
     alone(|| {
         let data = tempfile::tempdir().expect("a directory");
-        give_key(data.path());
+        install_key(data.path());
         let mut daemon = start_board(data.path(), &[]);
-        assert_well(&mut daemon);
+        assert_healthy(&mut daemon);
         let before_bytes = daemon.rss_bytes();
         work(&daemon);
-        assert_small(&daemon, before_bytes);
-        assert_well(&mut daemon);
+        assert_memory_bounded(&daemon, before_bytes);
+        assert_healthy(&mut daemon);
     });
 }
 
@@ -53,7 +54,7 @@ fn item() -> Item {
 
 fn cluster(points: u32, copies: u8) -> Cluster {
     Cluster {
-        // The lowest id survives a merger.
+        // The lowest cluster id survives a merge.
         id: ClusterId([0; 16]),
         name: CLUSTER.parse().expect("a name"),
         copies,
@@ -62,11 +63,11 @@ fn cluster(points: u32, copies: u8) -> Cluster {
     }
 }
 
-/// One of each, in its layout; none of them is an answer to anything.
+/// One well-formed message of each kind. None is the reply to an actual request.
 // Long function: a message of each kind.
 fn one_of_each(hello: Hello) -> Vec<Message> {
     let record = item().record;
-    let body = RingCall::Digest(Knowledge(1));
+    let body = RingCall::Digest(RosterDigest(1));
     let reply = |body| Message::RingReply { call: 9, body };
     let page = Message::RangePage;
     let operation = 9;
@@ -86,7 +87,7 @@ fn one_of_each(hello: Hello) -> Vec<Message> {
             second: None,
         }),
         Message::Swim {
-            knowledge: Knowledge::default(),
+            knowledge: RosterDigest::default(),
             wall_ms: 0,
             packet: Bytes::from_static(b"\xff\xff\xff"),
         },
@@ -99,7 +100,7 @@ fn one_of_each(hello: Hello) -> Vec<Message> {
         reply(RingReply::Relayed(Some(Bytes::from_static(b"{")))),
         Message::ReplicaWrite(ReplicaWrite {
             operation,
-            agreement: Agreement(1),
+            agreement: PlacementDigest(1),
             taken: false,
             patient: false,
             hint: true,
@@ -111,7 +112,7 @@ fn one_of_each(hello: Hello) -> Vec<Message> {
         },
         Message::Read {
             operation,
-            agreement: Agreement(1),
+            agreement: PlacementDigest(1),
             key: key("k"),
             whole: true,
         },
@@ -121,7 +122,7 @@ fn one_of_each(hello: Hello) -> Vec<Message> {
         },
         page(RangePage::Versions {
             operation,
-            agreement: Agreement(1),
+            agreement: PlacementDigest(1),
             items: vec![(key("k"), record.version)],
         }),
         page(RangePage::Missing {
@@ -137,11 +138,11 @@ fn one_of_each(hello: Hello) -> Vec<Message> {
 }
 
 #[test]
-fn malformed_payloads_end_the_link_and_nothing_else() {
+fn malformed_payload_closes_only_its_link() {
     with_board(|daemon| {
-        let me = stranger();
+        let me = new_identity();
         let mut rng = seeded([1; 32], 1);
-        let mut seen = BTreeSet::new();
+        let mut kinds = BTreeSet::new();
         for message in one_of_each(hello(&me)) {
             let whole = message.encode();
             let (kind, payload) = (whole[1], &whole[HEADER_BYTES..]);
@@ -151,82 +152,83 @@ fn malformed_payloads_end_the_link_and_nothing_else() {
                 cases.extend([cut.to_vec(), longer]);
             }
             for case in cases {
-                let closed = daemon.logged("is malformed");
-                let mut peer = Peer::greet(daemon.at, &me, hello(&me));
+                let closed = daemon.log_count("is malformed");
+                let mut peer = Peer::greet(daemon.address, &me, hello(&me));
                 peer.send_payload(kind, &case);
                 peer.wait_closed();
                 let reason = format!("payload of frame type {kind:#04x} is malformed");
-                daemon.logs(&reason);
+                daemon.wait_for_log(&reason);
                 assert_eq!(
-                    daemon.logged("is malformed"),
+                    daemon.log_count("is malformed"),
                     closed + 1,
                     "{kind:#04x} {case:?}"
                 );
             }
-            seen.insert(kind);
-            let mut peer = Peer::greet(daemon.at, &me, hello(&me));
+            kinds.insert(kind);
+            let mut peer = Peer::greet(daemon.address, &me, hello(&me));
             for _ in 0..40 {
                 let length = rng.random_range(0..200);
                 let noise: Vec<u8> = (0..length).map(|_| rng.random()).collect();
                 peer.send_payload(kind, &noise);
             }
-            // What it made of that is in the log once it has answered or closed the link.
+            // Once the board has replied or closed the link, it has processed and logged the noise.
             peer.send_payload(0x2a, b"");
             peer.receive_until(|message| matches!(message, Message::Error { .. }));
         }
-        assert_eq!(seen.len(), 11, "{seen:?}");
+        assert_eq!(kinds.len(), 11, "{kinds:?}");
     });
 }
 
 #[test]
-fn answers_nobody_asked_for_are_passed_over() {
+fn unsolicited_replies_are_ignored() {
     with_board(|daemon| {
-        let me = stranger();
-        let mut peer = Peer::greet(daemon.at, &me, hello(&me));
+        let me = new_identity();
+        let mut peer = Peer::greet(daemon.address, &me, hello(&me));
         for message in one_of_each(hello(&me)) {
             peer.send(&message);
         }
-        // The link is up still: an unknown type is answered.
+        // The link is still up: an unknown frame type gets an error reply.
         peer.send_payload(0x2a, b"");
-        let answer = peer.receive_until(|message| matches!(message, Message::Error { .. }));
+        let error_reply = peer.receive_until(|message| matches!(message, Message::Error { .. }));
         assert!(
-            matches!(answer, Some(Message::Error { kind: 0x2a, .. })),
-            "{answer:?}"
+            matches!(error_reply, Some(Message::Error { kind: 0x2a, .. })),
+            "{error_reply:?}"
         );
     });
 }
 
 #[test]
-fn unknown_frame_types_are_answered_and_the_link_stays() {
+fn unknown_frame_type_gets_error_and_link_stays_up() {
     with_board(|daemon| {
-        let me = stranger();
-        let mut peer = Peer::greet(daemon.at, &me, hello(&me));
+        let me = new_identity();
+        let mut peer = Peer::greet(daemon.address, &me, hello(&me));
         for kind in [0x00, 0x01, 0x06, 0x0f, 0x20, 0xff] {
             peer.send_payload(kind, b"anything");
-            let answer = peer.receive_until(|message| matches!(message, Message::Error { .. }));
+            let error_reply =
+                peer.receive_until(|message| matches!(message, Message::Error { .. }));
             let text = format!("frame type {kind:#04x} is not known here");
-            assert_eq!(answer, Some(Message::Error { kind, text }));
+            assert_eq!(error_reply, Some(Message::Error { kind, text }));
         }
     });
 }
 
 #[test]
-fn rosters_of_impossible_clusters_are_refused() {
-    // A board lays out every point of every board: so many would take all of its memory.
+fn roster_with_invalid_cluster_parameters_is_rejected() {
+    // A board computes every point of every member, so this many would exhaust its memory.
     let many = limit::POINTS_PER_BOARD * 8_192;
     with_board(|daemon| {
         for (points, copies) in [(many, 3), (0, 3), (128, 0), (128, u8::MAX)] {
-            let me = stranger();
-            // The lower cluster survives a merger, so the board asks to join this one.
+            let me = new_identity();
+            // The lower cluster id survives a merge, so the board requests to join this cluster.
             let mut mine = hello(&me);
             (mine.cluster, mine.established_ms) = (Some(cluster(128, 3)), 1);
-            let mut peer = Peer::greet_and_be_reached(daemon.at, &me, mine);
-            let asked = peer.receive_until(|message| match message {
+            let mut peer = Peer::greet_with_callback(daemon.address, &me, mine);
+            let request = peer.receive_until(|message| match message {
                 Message::RingCall { body, .. } => matches!(body, RingCall::Join { .. }),
                 _ => false,
             });
-            let Some(Message::RingCall { call, .. }) = asked else {
-                panic!("the board asks to join: {asked:?}");
+            let Some(Message::RingCall { call, .. }) = request else {
+                panic!("the board asks to join: {request:?}");
             };
             let members = [me.id(), id_of(daemon)];
             let state = RosterState {
@@ -241,11 +243,11 @@ fn rosters_of_impossible_clusters_are_refused() {
                 contacts: vec![],
             };
             let body = RingReply::Roster(state);
-            let refused = daemon.logged("is malformed");
+            let refused = daemon.log_count("is malformed");
             peer.send(&Message::RingReply { call, body });
             peer.wait_closed();
             assert_eq!(
-                daemon.logged("is malformed"),
+                daemon.log_count("is malformed"),
                 refused + 1,
                 "{points} {copies}"
             );

@@ -14,12 +14,19 @@ use crate::keyed::keyed;
 
 const RECORD: &str = "strong/lock/once-per/backup";
 
-/// Starts the verb on a device of that name, which has clocks of its own as far as the verb knows.
+/// Starts `roundel lock` under the host name `device`, so that it behaves as on a separate device
+/// with its own clocks.
 fn start(board: &Daemon, device: &str, period: &str, command: &[&str]) -> Child {
     let mut lock = process::command("unshare");
     lock.args(["--uts", "sh", "-c", r#"hostname "$0" && exec "$@""#, device]);
     lock.args([ROUNDEL, "lock", "backup"]);
-    lock.args(["--once-per", period, "--node", &board.at.to_string(), "--"]);
+    lock.args([
+        "--once-per",
+        period,
+        "--node",
+        &board.address.to_string(),
+        "--",
+    ]);
     lock.args(command).stdin(Stdio::piped());
     lock.stdout(Stdio::piped()).stderr(Stdio::piped());
     lock.spawn().unwrap()
@@ -31,17 +38,17 @@ fn has_run(lock: Child) -> bool {
         stdout,
         stderr,
     } = lock.wait_with_output().unwrap();
-    let said = String::from_utf8(stderr).unwrap();
-    assert!(status.success(), "{said}");
+    let errors = String::from_utf8(stderr).unwrap();
+    assert!(status.success(), "{errors}");
     assert_eq!(
         stdout.is_empty(),
-        said.contains("has run it in this period")
+        errors.contains("has run it in this period")
     );
     !stdout.is_empty()
 }
 
 #[test]
-fn of_devices_that_start_together_or_one_after_the_other_one_runs() {
+fn only_one_device_runs_per_period() {
     keyed(|board| {
         let together = ["a", "b", "c"].map(|it| start(board, it, "1d", &["echo"]));
         assert_eq!(together.map(has_run).iter().filter(|it| **it).count(), 1);
@@ -54,7 +61,7 @@ fn of_devices_that_start_together_or_one_after_the_other_one_runs() {
 }
 
 #[test]
-fn the_record_expires_before_the_period_ends_and_another_device_runs_then() {
+fn record_expires_before_period_ends_so_another_device_can_run() {
     keyed(|board| {
         assert!(has_run(start(board, "a", "1m", &["echo"])));
         let listed = board.call("scan_items", json!({"prefix": RECORD})).unwrap();
@@ -72,10 +79,10 @@ fn the_record_expires_before_the_period_ends_and_another_device_runs_then() {
 }
 
 #[test]
-fn a_record_that_expires_late_does_not_delay_the_device_that_wrote_it() {
+fn late_expiry_does_not_delay_device_that_wrote_record() {
     keyed(|board| {
         assert!(has_run(start(board, "a", "1d", &["echo"])));
-        // The record of a short period, which the ring keeps for too long.
+        // Simulate the record of a short period that the ring keeps for too long.
         let mut record = board.call("get", json!({"key": RECORD})).unwrap()["value"].take();
         record["ttl_s"] = 1.into();
         board
@@ -88,7 +95,7 @@ fn a_record_that_expires_late_does_not_delay_the_device_that_wrote_it() {
 }
 
 #[test]
-fn a_command_that_fails_uses_its_period_and_one_that_is_missing_does_not() {
+fn failed_command_uses_period_but_missing_command_does_not() {
     keyed(|board| {
         let code = |command| start(board, "a", "1d", command).wait().unwrap().code();
         assert_eq!(code(&["/no/such/program"]), Some(1));

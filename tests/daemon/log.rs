@@ -1,15 +1,15 @@
-//! The log of a running board, as people filter and read it: a layer is a module of roundel.
+//! Filtering the log of a running board: each layer appears as a module of `roundel`.
 
 use roundel_test_support::namespace::alone;
 
-use crate::peer::{Peer, give_key};
+use crate::peer::{Peer, install_key};
 use crate::process::start_logging;
 
-/// What a stranger's frame makes the machines log.
-const SAID: &str = "a frame came before the hello was complete";
+/// The line that `proto` logs for a frame that arrives before the hello.
+const EXPECTED_LINE: &str = "a frame came before the hello was complete";
 
 #[test]
-fn a_filter_by_layer_lets_its_lines_through_and_no_others() {
+fn filter_by_layer_passes_only_that_layer() {
     let as_json = "[log]\nformat = \"json\"\n";
     for (settings, source) in [
         ("", " DEBUG roundel::proto::board::"),
@@ -17,18 +17,18 @@ fn a_filter_by_layer_lets_its_lines_through_and_no_others() {
     ] {
         alone(|| {
             let data = tempfile::tempdir().expect("a directory");
-            give_key(data.path());
+            install_key(data.path());
             let file = data.path().join("settings.toml");
             std::fs::write(&file, settings).expect("there is room");
             let more = ["--config", file.to_str().expect("a plain path")];
             let daemon = start_logging(data.path(), &more, "roundel::proto=trace");
-            let mut peer = Peer::connect(daemon.at);
+            let mut peer = Peer::connect(daemon.address);
             peer.send(&roundel::wire::peer::Message::HelloAck {
                 signature: vec![],
                 mac: None,
             });
             peer.wait_closed();
-            daemon.logs(SAID);
+            daemon.wait_for_log(EXPECTED_LINE);
             let log = daemon.log();
             let lines: Vec<_> = log.lines().collect();
             let all = lines.iter().all(|line| line.contains(source));

@@ -1,8 +1,9 @@
-//! The real program on its own, against everything that is not meant for it: damaged datagrams
-//! and streams, strangers with a key, bad requests, unusable data directories, a full card.
+//! Tests of the real daemon, with a focus on bad input: malformed datagrams and streams,
+//! non-members that hold the cluster key, invalid requests, unusable data directories and a full SD
+//! card.
 //!
-//! Each test runs in a network and a mount namespace of its own with only `lo`, which needs root
-//! and says so. Rings of several boards are the lab's (`tests/lan`).
+//! Each test runs in its own network and mount namespaces with only `lo`. That needs root, and the
+//! tests fail with a message otherwise. `tests/lan` covers rings of several boards on a LAN.
 
 mod access;
 mod backup;
@@ -11,7 +12,7 @@ mod datagram;
 mod delay;
 mod device;
 mod disk;
-mod dry;
+mod dry_run;
 mod hello;
 mod keyed;
 mod link;

@@ -1,4 +1,5 @@
-//! The owner of a real board: the code on its console, the claim over TLS with curl, the file.
+//! Ownership of a real board: the code on its console, the claim over TLS with curl, and the
+//! credential file.
 
 use std::fs;
 use std::io::Write;
@@ -12,9 +13,9 @@ use roundel_test_support::wait::until;
 use serde_json::{Value, json};
 
 use crate::ROUNDEL;
-use crate::process::{DEADLINE, assert_well, start_board};
+use crate::process::{DEADLINE, assert_healthy, start_board};
 
-/// Posts JSON as curl does, with a jar of cookies.
+/// Posts JSON with curl, using a cookie jar.
 fn post(url: &str, jar: &str, body: &Value) -> Value {
     let mut child = Command::new("curl")
         .args(["--silent", "--insecure", "--max-time", "20", "--json", "@-"])
@@ -30,10 +31,15 @@ fn post(url: &str, jar: &str, body: &Value) -> Value {
     serde_json::from_slice(&output.stdout).expect("JSON")
 }
 
-/// `roundel key owner-code` for that board.
+/// Runs `roundel key owner-code` for this board.
 fn owner_code(daemon: &Daemon, more: &[&str]) -> String {
     let output = process::command(ROUNDEL)
-        .args(["key", "owner-code", "--port", &daemon.at.port().to_string()])
+        .args([
+            "key",
+            "owner-code",
+            "--port",
+            &daemon.address.port().to_string(),
+        ])
         .args(more)
         .output()
         .expect("it runs");
@@ -42,7 +48,7 @@ fn owner_code(daemon: &Daemon, more: &[&str]) -> String {
     String::from_utf8(output.stdout).expect("text")
 }
 
-/// The process waits for work: nothing runs that would take its processor.
+/// Returns the CPU time that the process has used, in ticks of 10 ms.
 fn cpu_ticks(daemon: &Daemon) -> u64 {
     let path = format!("/proc/{}/stat", daemon.pid());
     let stat = fs::read_to_string(path).expect("it runs");
@@ -53,11 +59,11 @@ fn cpu_ticks(daemon: &Daemon) -> u64 {
 }
 
 #[test]
-fn code_of_the_console_claims_the_page_and_the_cookie_is_the_owners() {
+fn console_code_claims_board_and_sets_owner_cookie() {
     alone(|| {
         let data = tempfile::tempdir().expect("a directory");
         let mut daemon = start_board(data.path(), &[]);
-        daemon.logs("nobody owns this board yet");
+        daemon.wait_for_log("nobody owns this board yet");
         let code = owner_code(&daemon, &[]).trim().to_owned();
         assert!(daemon.log().contains(&code), "it is the one of the log");
         let object: Value = serde_json::from_str(&owner_code(&daemon, &["--json"])).expect("JSON");
@@ -65,7 +71,7 @@ fn code_of_the_console_claims_the_page_and_the_cookie_is_the_owners() {
 
         let jar = data.path().join("jar");
         let jar = jar.to_str().expect("a plain path");
-        let url = |name: &str| format!("https://{}/presentation/{name}", daemon.at);
+        let url = |name: &str| format!("https://{}/presentation/{name}", daemon.address);
         let body = json!({"code": code, "password": "correct horse"});
         let claimed = post(&url("claim"), jar, &body);
         assert_eq!(
@@ -97,18 +103,18 @@ fn code_of_the_console_claims_the_page_and_the_cookie_is_the_owners() {
             !daemon.log().contains("correct horse"),
             "no secret is logged"
         );
-        assert_well(&mut daemon);
+        assert_healthy(&mut daemon);
     });
 }
 
 #[test]
-fn attempts_of_strangers_neither_take_the_processor_nor_memory() {
+fn failed_logins_use_bounded_cpu_and_memory() {
     alone(|| {
         let data = tempfile::tempdir().expect("a directory");
         let mut daemon = start_board(data.path(), &[]);
         let jar = data.path().join("jar");
         let jar = jar.to_str().expect("a plain path");
-        let url = |name: &str| format!("http://{}/presentation/{name}", daemon.at);
+        let url = |name: &str| format!("http://{}/presentation/{name}", daemon.address);
         let code = owner_code(&daemon, &[]);
         let body = json!({"code": code.trim(), "password": "correct horse"});
         assert_eq!(post(&url("claim"), jar, &body)["owner"], true);
@@ -136,6 +142,6 @@ fn attempts_of_strangers_neither_take_the_processor_nor_memory() {
             grown_bytes <= 4 * 1_024 * 1_024,
             "a hash's memory is given back"
         );
-        assert_well(&mut daemon);
+        assert_healthy(&mut daemon);
     });
 }

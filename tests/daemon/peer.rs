@@ -1,4 +1,4 @@
-//! The other end of a link: a key of its own and the hello, spoken over a blocking stream.
+//! A test peer for links: it has its own identity and performs the hello over a blocking stream.
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
@@ -6,40 +6,39 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use bytes::{Bytes, BytesMut};
-use roundel::base::member::{Contact, Life};
+use roundel::base::member::{Contact, IncarnationId};
 use roundel::proto::session::link::LinkKeys;
-use roundel::proto::session::{Handshake, HandshakeError, Step, Terms, VERSIONS};
+use roundel::proto::session::{Handshake, HandshakeContext, HandshakeError, Step, VERSIONS};
 use roundel::security::identity::{Identity, Signer};
 use roundel::security::key::{ClusterKey, Keyring};
 use roundel::wire::frame::{self, Frame};
-use roundel::wire::peer::{Door, Hello, Knowledge, Message};
+use roundel::wire::peer::{Hello, Message, PairingState, RosterDigest};
 use roundel_test_support::client::Client;
 
 use crate::process::{CLUSTER, DEADLINE};
 
-/// A key nobody has seen before.
-pub fn stranger() -> Identity {
+/// Generates a new identity.
+pub fn new_identity() -> Identity {
     let document = Identity::generate().expect("there is entropy");
     Identity::from_pkcs8(&document).expect("a key just made is one")
 }
 
-/// The key of the cluster under test.
 pub fn cluster_key() -> ClusterKey {
     ClusterKey::new(0, [7; 32])
 }
 
-/// Gives a board that has not started the cluster's key.
-pub fn give_key(data: &Path) {
+/// Writes the cluster key into a board's data directory, before the board starts.
+pub fn install_key(data: &Path) {
     std::fs::write(data.join("cluster.key"), cluster_key().to_text()).expect("there is room");
 }
 
-/// Hands a message of the other side to a hello under the cluster's key.
+/// Feeds a message from the board into the handshake, using the cluster key.
 pub fn handle(
     handshake: &mut Handshake,
     message: Message,
     identity: &Identity,
 ) -> Result<Step, HandshakeError> {
-    let terms = Terms {
+    let terms = HandshakeContext {
         signer: identity,
         keyring: &Keyring::new(cluster_key()),
         admits: &|_, key| key.is_some(),
@@ -47,7 +46,7 @@ pub fn handle(
     handshake.handle(message, &terms)
 }
 
-/// The hello a board of the same cluster sends that belongs to no ring.
+/// Builds the hello of a board that has the same cluster name but is in no ring.
 pub fn hello(identity: &Identity) -> Hello {
     Hello {
         versions: VERSIONS.to_vec(),
@@ -59,17 +58,17 @@ pub fn hello(identity: &Identity) -> Hello {
         doubtful: false,
         high_water: roundel::base::version::Stamp::default(),
         wall_ms: 0,
-        knowledge: Knowledge::default(),
+        knowledge: RosterDigest::default(),
         kids: vec![cluster_key().kid().0],
         share: [9; 32],
-        door: Door::Shut,
+        door: PairingState::Shut,
         contact: Contact {
             id: identity.id(),
             name: "stranger".parse().expect("a name"),
             boot: 1,
-            life: Life([7; 16]),
+            life: IncarnationId([7; 16]),
             renewal: 0,
-            // Nobody listens at the discard port.
+            // Nothing listens on the discard port.
             endpoint: ([127, 0, 0, 1], 9).into(),
             version: "0".into(),
         },
@@ -96,12 +95,12 @@ fn accept(listener: &TcpListener) -> TcpStream {
 pub struct Peer {
     stream: TcpStream,
     buffer: BytesMut,
-    /// Since the hello is over.
+    /// Link keys, available once the hello is complete.
     keys: Option<LinkKeys>,
 }
 
 impl Peer {
-    /// Connects and says nothing.
+    /// Connects without sending anything.
     pub fn connect(to: SocketAddr) -> Self {
         Peer {
             stream: Client::new(to, DEADLINE).connect().unwrap(),
@@ -112,11 +111,12 @@ impl Peer {
 
     /// Connects and completes the hello.
     pub fn greet(to: SocketAddr, identity: &Identity, mine: Hello) -> Self {
-        Peer::connect(to).met(identity, mine)
+        Peer::connect(to).complete_hello(identity, mine)
     }
 
-    /// Connects, and is called back: the board asks nothing of one that it has not reached.
-    pub fn greet_and_be_reached(to: SocketAddr, identity: &Identity, mut mine: Hello) -> Self {
+    /// Completes the hello and accepts the board's connection back. The board sends requests only
+    /// to peers that it has reached itself.
+    pub fn greet_with_callback(to: SocketAddr, identity: &Identity, mut mine: Hello) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a port is free");
         mine.contact.endpoint = listener.local_addr().expect("it is bound");
         let first = Peer::greet(to, identity, mine.clone());
@@ -128,25 +128,24 @@ impl Peer {
             buffer,
             keys: None,
         };
-        peer.met(identity, mine)
+        peer.complete_hello(identity, mine)
     }
 
-    fn met(mut self, identity: &Identity, mine: Hello) -> Self {
+    fn complete_hello(mut self, identity: &Identity, mine: Hello) -> Self {
         let mut handshake = Handshake::new(mine);
         self.send(&handshake.first());
         loop {
             let message = self.receive().expect("the hello goes on");
             match handle(&mut handshake, message, identity).expect("its hello is good") {
                 Step::Send(message) => self.send(&message),
-                Step::Up(believed) => {
-                    self.keys = believed.keys;
+                Step::Up(verified) => {
+                    self.keys = verified.keys;
                     return self;
                 }
             }
         }
     }
 
-    /// Sends a message.
     pub fn send(&mut self, message: &Message) {
         self.send_frame(&message.encode());
     }
@@ -156,21 +155,21 @@ impl Peer {
         self.send_bytes(sealed.as_deref().unwrap_or(frame));
     }
 
-    /// Sends a whole frame with any payload.
+    /// Sends a valid frame with an arbitrary payload.
     pub fn send_payload(&mut self, kind: u8, payload: &[u8]) {
         let payload = Bytes::copy_from_slice(payload);
         self.send_frame(&Frame { kind, payload }.encode());
     }
 
-    /// Sends any bytes; the board may have closed the stream.
+    /// Sends raw bytes. Errors are ignored, because the board may have closed the stream.
     pub fn send_bytes(&mut self, bytes: &[u8]) {
         let _ = self.stream.write_all(bytes);
     }
 
-    /// The next message; none when the board has closed the stream.
+    /// Returns the next message, or `None` if the board has closed the stream.
     ///
     /// # Panics
-    /// When neither comes in time, and on what is not a message.
+    /// On timeout, or if the board sends an invalid message.
     pub fn receive(&mut self) -> Option<Message> {
         loop {
             if let Some(frame) = frame::take(&mut self.buffer).expect("the board sends frames") {
@@ -192,10 +191,10 @@ impl Peer {
         }
     }
 
-    /// Receives until a message is the one wanted; what the board asks meanwhile is passed over.
+    /// Receives until a message matches `wanted`, skipping all others.
     ///
     /// # Panics
-    /// When others come instead for too long.
+    /// If no message matches before the deadline.
     pub fn receive_until(&mut self, wanted: impl Fn(&Message) -> bool) -> Option<Message> {
         let start = Instant::now();
         loop {

@@ -1,4 +1,5 @@
-//! What a board started as root has left once it serves, and the unit that starts it as nobody.
+//! The privileges that a board keeps after starting as root, and the systemd unit that starts it
+//! unprivileged.
 
 use std::fs;
 use std::process::Command;
@@ -7,10 +8,10 @@ use roundel_test_support::daemon::Daemon;
 use roundel_test_support::namespace::alone;
 
 use crate::ROUNDEL;
-use crate::process::{assert_well, start_board};
+use crate::process::{assert_healthy, start_board};
 
-/// The capabilities of every thread, and whether it may gain some: fields of /proc/PID/status.
-fn left(daemon: &Daemon, field: &str) -> Vec<String> {
+/// Returns a field of /proc/PID/status, such as a capability set, for every thread.
+fn thread_status(daemon: &Daemon, field: &str) -> Vec<String> {
     let tasks = fs::read_dir(format!("/proc/{}/task", daemon.pid())).expect("it runs");
     let read = |path| fs::read_to_string(path).expect("it runs");
     let all = tasks.map(|task| read(task.expect("a task").path().join("status")));
@@ -22,13 +23,13 @@ fn left(daemon: &Daemon, field: &str) -> Vec<String> {
 }
 
 #[test]
-fn a_board_started_as_root_gives_up_every_capability() {
+fn root_board_drops_all_capabilities() {
     alone(|| {
         let data = tempfile::tempdir().expect("a directory");
         let mut daemon = start_board(data.path(), &[]);
-        assert_well(&mut daemon);
+        assert_healthy(&mut daemon);
         for field in ["CapPrm:", "CapEff:", "CapInh:", "CapAmb:", "CapBnd:"] {
-            let threads = left(&daemon, field);
+            let threads = thread_status(&daemon, field);
             assert!(threads.len() > 1, "the store has threads of its own");
             for value in threads {
                 let bits = u64::from_str_radix(&value, 16).expect("a bit set");
@@ -36,7 +37,7 @@ fn a_board_started_as_root_gives_up_every_capability() {
             }
         }
         assert!(
-            left(&daemon, "NoNewPrivs:")
+            thread_status(&daemon, "NoNewPrivs:")
                 .iter()
                 .all(|value| value == "1")
         );
@@ -44,22 +45,26 @@ fn a_board_started_as_root_gives_up_every_capability() {
 }
 
 #[test]
-fn with_another_users_directory_the_right_to_use_it_stays() {
+fn foreign_data_directory_keeps_file_capabilities() {
     alone(|| {
         let data = tempfile::tempdir().expect("a directory");
         let nobody = Some(65_534);
         std::os::unix::fs::chown(data.path(), nobody, nobody).expect("we are root");
         let mut daemon = start_board(data.path(), &[]);
-        assert_well(&mut daemon);
+        assert_healthy(&mut daemon);
         // CAP_DAC_OVERRIDE and CAP_FOWNER.
-        let kept = format!("{:016x}", (1 << 1) | (1 << 3));
-        assert!(left(&daemon, "CapEff:").iter().all(|value| *value == kept));
+        let expected = format!("{:016x}", (1 << 1) | (1 << 3));
+        assert!(
+            thread_status(&daemon, "CapEff:")
+                .iter()
+                .all(|value| *value == expected)
+        );
     });
 }
 
-/// The unit is one that systemd takes, and leaves a board little beyond the network.
+/// systemd accepts the unit, and its sandbox allows little beyond network access.
 #[test]
-fn the_systemd_unit_is_sound_and_tight() {
+fn systemd_unit_is_valid_and_sandboxed() {
     let unit = concat!(
         env!("CARGO_MANIFEST_DIR"),
         "/board/common/systemd/roundel.service"
@@ -67,7 +72,7 @@ fn the_systemd_unit_is_sound_and_tight() {
     let directory = tempfile::tempdir().expect("a directory");
     let copy = directory.path().join("roundel.service");
     let text = fs::read_to_string(unit).expect("the unit");
-    // The program need not be installed where the unit expects it.
+    // The binary may not be installed where the unit expects it.
     let here = text.replace("/usr/bin/roundel", ROUNDEL);
     fs::write(&copy, here).expect("our file");
     let analyze = |arguments: &[&str]| {
@@ -80,11 +85,11 @@ fn the_systemd_unit_is_sound_and_tight() {
         let text = [output.stdout, output.stderr].concat();
         (output.status, String::from_utf8_lossy(&text).into_owned())
     };
-    let (status, said) = analyze(&["verify", "--man=no"]);
-    assert!(status.success() && said.is_empty(), "{said}");
-    // 10 is no sandbox at all; the threshold is told in tenths.
-    let (status, said) = analyze(&["security", "--offline=true", "--threshold=20"]);
-    let overall = said.lines().find(|line| line.contains("Overall"));
+    let (status, report) = analyze(&["verify", "--man=no"]);
+    assert!(status.success() && report.is_empty(), "{report}");
+    // An exposure of 10 means no sandbox. The threshold is in tenths.
+    let (status, report) = analyze(&["security", "--offline=true", "--threshold=20"]);
+    let overall = report.lines().find(|line| line.contains("Overall"));
     println!("{}", overall.unwrap_or_default());
-    assert!(status.success(), "{said}");
+    assert!(status.success(), "{report}");
 }

@@ -1,4 +1,4 @@
-//! A roundel process: started, watched and ended.
+//! Starts, observes and stops a roundel process.
 
 use std::path::Path;
 use std::process::Command;
@@ -12,23 +12,21 @@ use serde_json::json;
 
 use crate::ROUNDEL;
 
-/// Everything a board on its own does is done within this, even on a busy machine.
+/// Timeout for anything that a single board does, long enough for a busy machine.
 pub const DEADLINE: Duration = Duration::from_secs(15);
-/// What a board may grow by while it is sent rubbish.
+/// Limit on a board's memory growth while it receives invalid input.
 pub const GROWTH_BYTES_MAX: u64 = 24 * 1_024 * 1_024;
-/// The cluster of every board here.
+/// Cluster name of all boards in these tests.
 pub const CLUSTER: &str = "daemon";
 
-/// How a process ended that was not meant to run on.
+/// The result of a process that was expected to exit.
 #[derive(Debug)]
-pub struct Ended {
-    /// The exit code.
+pub struct Exit {
     pub code: Option<i32>,
-    /// Standard error.
-    pub said: String,
+    pub stderr: String,
 }
 
-/// `roundel run` on a data directory, on `lo` unless told otherwise.
+/// Builds a `roundel run` command for a data directory. Uses `lo` unless `more` names an interface.
 pub fn launch(data: &Path, more: &[&str]) -> Launch {
     let launch = Launch::new(ROUNDEL, data).cluster(CLUSTER).name("board");
     match more.contains(&"--interface") {
@@ -44,12 +42,12 @@ pub fn command(data: &Path, more: &[&str]) -> Command {
     command
 }
 
-/// Starts a process that must end by itself.
-pub fn ends(mut command: Command) -> Ended {
+/// Runs a command that must exit before the deadline.
+pub fn run_to_exit(mut command: Command) -> Exit {
     let mut process = Process::spawn(&mut command);
-    Ended {
+    Exit {
         code: process.wait_exit(DEADLINE).code(),
-        said: process.log(),
+        stderr: process.log(),
     }
 }
 
@@ -72,8 +70,9 @@ pub fn id_of(daemon: &Daemon) -> Id {
     id.parse().expect("an id")
 }
 
-/// It lives, says that it is well, takes a value and gives it back, and has logged no error.
-pub fn assert_well(daemon: &mut Daemon) {
+/// Asserts that the board is running, reports itself healthy, stores and returns a value, and has
+/// logged no error.
+pub fn assert_healthy(daemon: &mut Daemon) {
     if let Some(status) = daemon.exit_status() {
         panic!("it ended with {status}: {}", daemon.log());
     }
@@ -82,7 +81,7 @@ pub fn assert_well(daemon: &mut Daemon) {
         !log.contains(" ERROR ") && !log.contains("panicked"),
         "{log}"
     );
-    // On a busy machine it may be ready a while before it has founded its ring.
+    // On a busy machine the board may be ready some time before it has founded its ring.
     let value = json!(format!("value of {:?}", Instant::now()));
     until("the board is healthy and takes a value", DEADLINE, || {
         let health = daemon.client().get("/healthz").unwrap();
@@ -96,8 +95,8 @@ pub fn assert_well(daemon: &mut Daemon) {
     assert_eq!(read["value"], value);
 }
 
-/// It has not grown beyond bounds since `before_bytes` was measured.
-pub fn assert_small(daemon: &Daemon, before_bytes: u64) {
+/// Asserts that memory has grown by less than `GROWTH_BYTES_MAX` since `before_bytes` was measured.
+pub fn assert_memory_bounded(daemon: &Daemon, before_bytes: u64) {
     let rss_bytes = daemon.rss_bytes();
     assert!(
         rss_bytes < before_bytes + GROWTH_BYTES_MAX,

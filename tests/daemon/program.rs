@@ -1,4 +1,4 @@
-//! The program of a real board: it outlasts pull, push and pause, and all its runs are on record.
+//! The program of a real board: it survives pull, push and pause, and all its runs are logged.
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;
@@ -14,8 +14,8 @@ use crate::ROUNDEL;
 use crate::keyed::{job, keyed, reason, script};
 use crate::process::{DEADLINE, start_board};
 
-/// Defines a method by the body of its function.
-fn method(board: &Daemon, name: &str, body: &str) {
+/// Defines a method from the body of its function.
+fn define(board: &Daemon, name: &str, body: &str) {
     let code = format!("function {name}(params, event) {{ {body} }}");
     board
         .call("set_method", json!({"name": name, "code": code}))
@@ -30,20 +30,20 @@ fn runs(board: &Daemon, name: &str) -> Vec<Value> {
 fn wait_for(board: &Daemon, name: &str, outcome: &str, count: usize) -> Value {
     until(outcome, DEADLINE, || {
         let runs = runs(board, name);
-        let mut such = runs.iter().filter(|run| run["outcome"] == outcome);
-        such.nth(count - 1).cloned().ok_or(format!("{runs:?}"))
+        let mut matching = runs.iter().filter(|run| run["outcome"] == outcome);
+        matching.nth(count - 1).cloned().ok_or(format!("{runs:?}"))
     })
 }
 
 #[test]
-fn routes_keep_their_order_through_pause_pull_and_push() {
+fn route_order_survives_pause_pull_and_push() {
     keyed(|board| {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().to_str().unwrap();
         script(board, &["pull", path]);
         assert_eq!(script(board, &["push", path]), "nothing differs\n");
         for name in ["b", "a"] {
-            method(board, name, &format!("return '{name}'"));
+            define(board, name, &format!("return '{name}'"));
             board
                 .call("set_route", json!({"src": "echo", "dest": name}))
                 .unwrap();
@@ -59,16 +59,16 @@ fn routes_keep_their_order_through_pause_pull_and_push() {
         board.call("set_program", json!({"replace": true})).unwrap();
         script(board, &["push", path]);
         assert_eq!(last(), "a");
-        let turned = json!([{"src": "echo", "dest": "a"}, {"src": "echo", "dest": "b"}]);
+        let reversed = json!([{"src": "echo", "dest": "a"}, {"src": "echo", "dest": "b"}]);
         board
-            .call("set_program", json!({"routes": turned}))
+            .call("set_program", json!({"routes": reversed}))
             .unwrap();
         assert_eq!(last(), "b");
     });
 }
 
 #[test]
-fn a_devices_secret_outlasts_pull_and_push_and_goes_to_no_other_address() {
+fn device_secret_survives_pull_and_push_and_is_bound_to_url() {
     keyed(|board| {
         let lamp = TcpListener::bind("127.0.0.1:0").unwrap();
         let url = format!("http://{}/", lamp.local_addr().unwrap());
@@ -86,7 +86,7 @@ fn a_devices_secret_outlasts_pull_and_push_and_goes_to_no_other_address() {
         assert!(reason(&error).contains("write the value"), "{error}");
         script(board, &["pause", "lamp"]);
         script(board, &["resume", "lamp"]);
-        let heard = std::thread::spawn(move || {
+        let server = std::thread::spawn(move || {
             let (mut stream, _) = lamp.accept().unwrap();
             let lines = BufReader::new(&stream).lines().map(Result::unwrap);
             let head: Vec<_> = lines.take_while(|line| !line.is_empty()).collect();
@@ -95,10 +95,10 @@ fn a_devices_secret_outlasts_pull_and_push_and_goes_to_no_other_address() {
                 .unwrap();
             head
         });
-        method(board, "wake", "return ring.request('lamp').status");
+        define(board, "wake", "return ring.request('lamp').status");
         assert_eq!(board.call("wake", json!({})).unwrap(), 204);
         assert!(
-            heard
+            server
                 .join()
                 .unwrap()
                 .iter()
@@ -108,9 +108,9 @@ fn a_devices_secret_outlasts_pull_and_push_and_goes_to_no_other_address() {
 }
 
 #[test]
-fn a_definition_that_would_destroy_another_or_cannot_work_changes_nothing() {
+fn conflicting_or_invalid_definition_changes_nothing() {
     keyed(|board| {
-        method(board, "wake", "return 1");
+        define(board, "wake", "return 1");
         let before = board.call("get_program", json!({}));
         let broken = json!([{"name": "f", "code": "function f( {"}]);
         for (method, params, hint) in [
@@ -143,7 +143,7 @@ fn a_definition_that_would_destroy_another_or_cannot_work_changes_nothing() {
 }
 
 #[test]
-fn a_timer_under_a_lock_fires_at_once_when_it_is_defined_anew() {
+fn redefined_lock_timer_fires_immediately() {
     keyed(|board| {
         let timer = json!({"name": "tick", "duration": 100, "loop": true, "split": "lock"});
         board.call("set_timer", timer).unwrap();
@@ -158,10 +158,10 @@ fn a_timer_under_a_lock_fires_at_once_when_it_is_defined_anew() {
 }
 
 #[test]
-fn whatever_becomes_of_a_trigger_is_on_record_under_its_name() {
+fn every_trigger_outcome_is_logged_under_its_name() {
     keyed(|board| {
-        method(board, "fine", "");
-        method(board, "again", "ring.put(event.key, 1)");
+        define(board, "fine", "");
+        define(board, "again", "ring.put(event.key, 1)");
         board
             .call("set_route", json!({"src": "piped", "dest": "nothing"}))
             .unwrap();
@@ -183,7 +183,7 @@ fn whatever_becomes_of_a_trigger_is_on_record_under_its_name() {
 }
 
 #[test]
-fn a_push_raises_the_events_of_its_methods_and_a_remove_of_nothing_sets_off_nothing() {
+fn push_raises_method_events_and_noop_remove_fires_nothing() {
     keyed(|board| {
         let triggers = json!([
             {"name": "added", "event": "method_added"},
@@ -217,7 +217,7 @@ fn a_push_raises_the_events_of_its_methods_and_a_remove_of_nothing_sets_off_noth
 }
 
 #[test]
-fn a_script_that_prints_without_end_leaves_a_record_that_can_be_read() {
+fn endless_printing_leaves_bounded_log() {
     keyed(|board| {
         for _ in 0..6 {
             job(board, "for (;;) print('')").unwrap_err();
@@ -229,7 +229,7 @@ fn a_script_that_prints_without_end_leaves_a_record_that_can_be_read() {
 }
 
 #[test]
-fn a_file_is_tried_however_it_declares_its_function() {
+fn script_test_accepts_any_function_declaration() {
     keyed(|board| {
         let directory = tempfile::tempdir().unwrap();
         let file = directory.path().join("add.js");
@@ -239,22 +239,22 @@ fn a_file_is_tried_however_it_declares_its_function() {
             "function added(n) { return n + 1 }; added(params)",
         ] {
             std::fs::write(&file, code).unwrap();
-            let said = script(board, &["test", file.to_str().unwrap(), "--params", "1"]);
-            assert_eq!(said, "2\n", "{code}");
+            let printed = script(board, &["test", file.to_str().unwrap(), "--params", "1"]);
+            assert_eq!(printed, "2\n", "{code}");
         }
     });
 }
 
 #[test]
-fn routes_as_rounds_applications_write_them_run_after_a_call_and_at_the_start() {
+fn round_style_routes_run_after_call_and_at_startup() {
     alone(|| {
         let directory = tempfile::tempdir().unwrap();
         let (key, data) = (directory.path().join("key"), directory.path().join("data"));
         std::fs::write(&key, ClusterKey::new(3, [0x5a; 32]).to_text()).unwrap();
         let start = || start_board(&data, &["--key-file", key.to_str().unwrap()]);
         let board = start();
-        method(&board, "read", "return [1, 2]");
-        method(&board, "count", "return params.length");
+        define(&board, "read", "return [1, 2]");
+        define(&board, "count", "return params.length");
         let routes = ["read", "_node_pre_activated", "_post_activated"]
             .map(|src| json!({"src": format!("local.{src}"), "dest": "local.count"}));
         board
@@ -272,9 +272,9 @@ fn routes_as_rounds_applications_write_them_run_after_a_call_and_at_the_start() 
 }
 
 #[test]
-fn the_shell_takes_calls_as_round_writes_them_and_methods_that_are_left_out_get_a_hint() {
+fn shell_accepts_round_syntax_and_omitted_methods_give_hint() {
     keyed(|board| {
-        method(board, "next", "return params + 1");
+        define(board, "next", "return params + 1");
         let calls = r#"next(0, 1); next(., 2); echo(0, "a"); echo(., "a")"#;
         let mut shell = process::command(ROUNDEL);
         shell.args([
@@ -283,7 +283,7 @@ fn the_shell_takes_calls_as_round_writes_them_and_methods_that_are_left_out_get_
             "-c",
             calls,
             "--node",
-            &board.at.to_string(),
+            &board.address.to_string(),
         ]);
         let output = shell.output().unwrap();
         assert_eq!(output.stdout, b"2\n3\n\"a\"\n[\"a\"]\n", "{output:?}");
@@ -295,16 +295,16 @@ fn the_shell_takes_calls_as_round_writes_them_and_methods_that_are_left_out_get_
 }
 
 #[test]
-fn a_rule_that_names_what_is_not_defined_is_reported_until_it_is() {
+fn rule_with_undefined_name_is_reported_until_defined() {
     keyed(|board| {
         let problems = || board.call("get_node_stats", json!({})).unwrap()["problems"].to_string();
-        method(board, "wake", "");
+        define(board, "wake", "");
         let timer = json!({"name": "morning", "at": "07:30", "loop": true, "method": "wakeup"});
-        let told = board.call("set_timer", timer).unwrap();
-        let warning = told["warning"].as_str().unwrap_or_default();
+        let reply = board.call("set_timer", timer).unwrap();
+        let warning = reply["warning"].as_str().unwrap_or_default();
         assert!(
             warning.contains("'wakeup' is defined; did you mean 'wake'?"),
-            "{told}"
+            "{reply}"
         );
         for (name, src) in [
             ("a", "node_down"),
@@ -313,14 +313,14 @@ fn a_rule_that_names_what_is_not_defined_is_reported_until_it_is() {
             ("d", "evening"),
         ] {
             let route = json!({"name": name, "src": src, "dest": "all.wake"});
-            let told = board.call("set_route", route).unwrap();
-            assert_eq!(told["warning"].is_string(), name == "d", "{told}");
+            let reply = board.call("set_route", route).unwrap();
+            assert_eq!(reply["warning"].is_string(), name == "d", "{reply}");
         }
         assert_eq!(problems().matches("lacks").count(), 2, "{}", problems());
         board
             .call("set_alias", json!({"name": "wakeup", "method": "wake"}))
             .unwrap();
-        method(board, "evening", "");
+        define(board, "evening", "");
         assert!(!problems().contains("lacks"), "{}", problems());
         board
             .call("remove_method", json!({"name": "wake"}))
@@ -330,7 +330,7 @@ fn a_rule_that_names_what_is_not_defined_is_reported_until_it_is() {
 }
 
 #[test]
-fn editing_the_code_of_a_method_keeps_its_settings() {
+fn editing_method_code_keeps_its_settings() {
     keyed(|board| {
         let file = tempfile::NamedTempFile::new().unwrap();
         let path = file.path().to_str().unwrap();
@@ -353,7 +353,7 @@ fn editing_the_code_of_a_method_keeps_its_settings() {
         script(board, &["set", "f", path, "--reset"]);
         assert_eq!(settings(), defaults);
         board.call("set_method", old).unwrap();
-        method(board, "f", "");
+        define(board, "f", "");
         assert_eq!(settings(), defaults);
     });
 }

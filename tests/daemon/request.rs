@@ -1,12 +1,12 @@
-//! Requests that are refused, each with a JSON body, a code and a sentence that helps.
+//! Rejected requests: each gets a JSON body with an error code and a helpful reason.
 
 use base64::Engine;
-use roundel_test_support::client::{self, Answer};
+use roundel_test_support::client::{self, Response};
 use roundel_test_support::daemon::Daemon;
 use roundel_test_support::namespace::alone;
 use serde_json::{Value, json};
 
-use crate::process::{assert_small, assert_well, start_board};
+use crate::process::{assert_healthy, assert_memory_bounded, start_board};
 
 fn with_board(work: impl FnOnce(&Daemon) + Send) {
     alone(|| {
@@ -14,12 +14,12 @@ fn with_board(work: impl FnOnce(&Daemon) + Send) {
         let mut daemon = start_board(data.path(), &[]);
         let before_bytes = daemon.rss_bytes();
         work(&daemon);
-        assert_small(&daemon, before_bytes);
-        assert_well(&mut daemon);
+        assert_memory_bounded(&daemon, before_bytes);
+        assert_healthy(&mut daemon);
     });
 }
 
-fn assert_refused(answer: &Answer, status: u16, code: i64, hint: &str) {
+fn assert_refused(answer: &Response, status: u16, code: i64, hint: &str) {
     let body = answer.json();
     assert_eq!(answer.status, status, "{body}");
     assert_eq!(body["error"]["code"], code, "{body}");
@@ -33,7 +33,7 @@ fn request(method: &str, params: &Value) -> Vec<u8> {
 }
 
 #[test]
-fn documents_that_are_no_requests_are_refused() {
+fn malformed_requests_are_rejected() {
     with_board(|daemon| {
         let deep = "[".repeat(100_000);
         let nested = format!(r#"{{"jsonrpc":"2.0","id":1,"method":"echo","params":{deep}"#);
@@ -73,13 +73,13 @@ fn documents_that_are_no_requests_are_refused() {
 }
 
 #[test]
-fn keys_and_values_out_of_bounds_are_refused_and_not_stored() {
+fn oversized_keys_and_values_are_rejected_and_not_stored() {
     with_board(|daemon| {
         let put = |key: &str, value: Value| {
             let params = json!({"key": key, "value": value});
             daemon.client().post(&request("put", &params))
         };
-        // Two bytes are the quotes of a string.
+        // The quotes around the string count as two bytes.
         let largest = "v".repeat(512 * 1_024 - 2);
         assert_eq!(put(&"k".repeat(1_024), json!(largest)).status, 200);
         assert_refused(
@@ -100,7 +100,7 @@ fn keys_and_values_out_of_bounds_are_refused_and_not_stored() {
         let params = json!({"key": "k", "value_base64": "not base64!"});
         let answer = daemon.client().post(&request("put", &params));
         assert_refused(&answer, 400, -32602, "base64");
-        // The whole body has its limit as well.
+        // The body as a whole has a limit too.
         let answer = daemon.client().post(&vec![b' '; 1_024 * 1_024 + 1]);
         assert_eq!(answer.status, 413, "{answer:?}");
         let error = daemon.call("get", json!({"key": "k"})).unwrap_err();
@@ -109,31 +109,31 @@ fn keys_and_values_out_of_bounds_are_refused_and_not_stored() {
 }
 
 #[test]
-fn unknown_names_are_answered_with_the_nearest_known() {
+fn unknown_names_get_closest_suggestion() {
     with_board(|daemon| {
-        let ask = |method: &str, params: Value| daemon.client().post(&request(method, &params));
-        assert_refused(&ask("putt", json!({})), 404, -32601, "'put'");
+        let send = |method: &str, params: Value| daemon.client().post(&request(method, &params));
+        assert_refused(&send("putt", json!({})), 404, -32601, "'put'");
         assert_refused(
-            &ask("find_ring_succesor", json!({})),
+            &send("find_ring_succesor", json!({})),
             404,
             -32601,
             "'find_ring_successor'",
         );
         assert_refused(
-            &ask("\u{1F600}".repeat(500).as_str(), json!({})),
+            &send("\u{1F600}".repeat(500).as_str(), json!({})),
             404,
             -32601,
             "",
         );
-        assert_refused(&ask("get", json!({"kye": "k"})), 400, -32602, "'key'");
+        assert_refused(&send("get", json!({"kye": "k"})), 400, -32602, "'key'");
         let params = json!({"key": "k", "consistency": "qourum"});
-        assert_refused(&ask("get", params), 400, -32602, "quorum");
+        assert_refused(&send("get", params), 400, -32602, "quorum");
         let params = json!({"key": "k", "value": 1, "expect": "x"});
-        assert_refused(&ask("put", params), 400, -32602, "expect");
-        // Running commands of the machine is left out on purpose.
-        assert_refused(&ask("exec", json!({})), 404, -32601, "");
+        assert_refused(&send("put", params), 400, -32602, "expect");
+        // Running shell commands is deliberately unsupported.
+        assert_refused(&send("exec", json!({})), 404, -32601, "");
         for method in ["set_method", "set_timer", "set_route", "set_alias"] {
-            assert_refused(&ask(method, json!({})), 400, -32602, "add it");
+            assert_refused(&send(method, json!({})), 400, -32602, "add it");
         }
         for (member, status, code, hint) in [
             (
@@ -154,15 +154,15 @@ fn unknown_names_are_answered_with_the_nearest_known() {
 }
 
 #[test]
-fn foreign_types_hosts_and_origins_are_refused() {
+fn foreign_content_types_hosts_and_origins_are_rejected() {
     with_board(|daemon| {
-        let host = format!("Host: {}", daemon.at);
+        let host = format!("Host: {}", daemon.address);
         let body = request("echo", &json!([1]));
-        let ask = |fields: &[&str]| daemon.client().request("POST /rpc", fields, &body).unwrap();
+        let send = |fields: &[&str]| daemon.client().request("POST /rpc", fields, &body).unwrap();
         let json = "Content-Type: application/json";
-        assert_eq!(ask(&[&host, json]).status, 200);
+        assert_eq!(send(&[&host, json]).status, 200);
         for kind in ["text/plain", "application/x-www-form-urlencoded"] {
-            let answer = ask(&[&host, &format!("Content-Type: {kind}")]);
+            let answer = send(&[&host, &format!("Content-Type: {kind}")]);
             assert_refused(
                 &answer,
                 415,
@@ -170,17 +170,17 @@ fn foreign_types_hosts_and_origins_are_refused() {
                 kind,
             );
         }
-        assert_eq!(ask(&[&host]).status, 415);
-        assert_eq!(ask(&[&host, json, "Content-Encoding: gzip"]).status, 415);
-        assert_eq!(ask(&[&host, json, "Accept: text/html"]).status, 406);
-        assert_eq!(ask(&["Host: evil.example", json]).status, 421);
-        assert_eq!(ask(&[json]).status, 400);
+        assert_eq!(send(&[&host]).status, 415);
+        assert_eq!(send(&[&host, json, "Content-Encoding: gzip"]).status, 415);
+        assert_eq!(send(&[&host, json, "Accept: text/html"]).status, 406);
+        assert_eq!(send(&["Host: evil.example", json]).status, 421);
+        assert_eq!(send(&[json]).status, 400);
         for origin in ["http://evil.example", "null", "https://127.0.0.1:38400"] {
-            let answer = ask(&[&host, json, &format!("Origin: {origin}")]);
+            let answer = send(&[&host, json, &format!("Origin: {origin}")]);
             assert_eq!(answer.status, 403, "{origin}");
             assert!(answer.json()["error"]["data"]["reason"].is_string());
         }
-        let own = format!("Origin: http://{}", daemon.at);
-        assert_eq!(ask(&[&host, json, &own]).status, 200);
+        let own = format!("Origin: http://{}", daemon.address);
+        assert_eq!(send(&[&host, json, &own]).status, 200);
     });
 }

@@ -1,4 +1,4 @@
-//! Scripts on a real board: what they answer, and each way in which one can go wrong.
+//! Scripts on a real board: their results, and each way in which they can fail.
 
 use std::os::unix::fs::PermissionsExt;
 use std::time::{Duration, Instant};
@@ -19,7 +19,7 @@ use crate::keyed::{code, job, keyed, keyed_with, reason, rpc};
 use crate::process::{DEADLINE, id_of, start_board};
 
 #[test]
-fn rounds_tour_runs_as_it_is_written() {
+fn round_tutorial_runs_unchanged() {
     keyed(|board| {
         let date = job(board, "var now = new Date();now.toString();").unwrap();
         assert!(date.as_str().unwrap().contains("20"), "{date}");
@@ -30,9 +30,9 @@ fn rounds_tour_runs_as_it_is_written() {
         board
             .call("set_registry", json!({"key": "test", "value": "hello"}))
             .unwrap();
-        let kept = board.call("get_registry", json!({"key": "test"})).unwrap();
+        let stored = board.call("get_registry", json!({"key": "test"})).unwrap();
         assert_eq!(
-            (&kept["value"], &kept["val"]),
+            (&stored["value"], &stored["val"]),
             (&json!("hello"), &json!("hello"))
         );
         let log = "function echo_log(params) {var now = new Date(); \
@@ -48,7 +48,7 @@ fn rounds_tour_runs_as_it_is_written() {
         board.call("set_alias", alias).unwrap();
         let request = json!({"jsonrpc": "2.0", "id": 1, "method": "hello"});
         assert_eq!(rpc(board.client(), &request)["result"], "hello");
-        // Seconds, where the specification counts milliseconds.
+        // The duration is given in seconds here, but the specification uses milliseconds.
         let error = board
             .call("set_timer", json!({"name": "tick", "duration": 1.0}))
             .unwrap_err();
@@ -57,7 +57,7 @@ fn rounds_tour_runs_as_it_is_written() {
 }
 
 #[test]
-fn scripts_read_and_write_the_ring_with_their_callers_rights() {
+fn scripts_access_ring_with_caller_rights() {
     keyed(|board| {
         let put = "ring.put('lamp', {on: true}); ring.get('lamp').on && ring.get('none') === null";
         assert_eq!(job(board, put).unwrap(), true);
@@ -79,7 +79,7 @@ fn scripts_read_and_write_the_ring_with_their_callers_rights() {
 }
 
 #[test]
-fn what_does_not_compile_is_refused_and_the_old_one_stays() {
+fn invalid_code_is_rejected_and_old_method_stays() {
     keyed(|board| {
         let set = |code: &str| board.call("set_method", json!({"name": "f", "code": code}));
         set("function f() { return 1 }").unwrap();
@@ -103,7 +103,7 @@ fn what_does_not_compile_is_refused_and_the_old_one_stays() {
 }
 
 #[test]
-fn a_script_that_goes_wrong_ends_alone_and_in_time() {
+fn failing_script_is_contained_and_ends_in_time() {
     keyed(|board| {
         let start = Instant::now();
         let thrown = job(board, "\nthrow new Error('no lamp')").unwrap_err();
@@ -119,8 +119,8 @@ fn a_script_that_goes_wrong_ends_alone_and_in_time() {
             "let all = []; for (let i = 0; i < 1e6; i++) all.push(Math.random()); \
              while (true) all.sort()",
         ] {
-            let late = job(board, endless).unwrap_err();
-            assert_eq!(code(&late), -32023, "{late}");
+            let timed_out = job(board, endless).unwrap_err();
+            assert_eq!(code(&timed_out), -32023, "{timed_out}");
         }
         let full = job(board, "let s = 'x'; while (true) s += s + s").unwrap_err();
         assert_eq!(code(&full), -32023, "{full}");
@@ -132,10 +132,10 @@ fn a_script_that_goes_wrong_ends_alone_and_in_time() {
 }
 
 #[test]
-fn others_are_served_beside_an_endless_script() {
+fn requests_are_served_during_endless_script() {
     keyed(|board| {
         board.call("put", json!({"key": "a", "value": 1})).unwrap();
-        let at = board.at;
+        let at = board.address;
         let endless = std::thread::spawn(move || {
             let params = json!({"code": "while (true) {}", "timeout": 2_000});
             let request = json!({
@@ -155,7 +155,7 @@ fn others_are_served_beside_an_endless_script() {
 }
 
 #[test]
-fn timers_and_triggers_run_and_are_on_record() {
+fn timers_and_triggers_run_and_are_logged() {
     keyed(|board| {
         let count = "function count(params, event) { \
                      ring.put('seen/' + event.cause, event.key || event.name) }";
@@ -199,7 +199,7 @@ fn timers_and_triggers_run_and_are_on_record() {
 }
 
 #[test]
-fn status_names_a_timer_that_fails_again_and_again() {
+fn status_reports_repeatedly_failing_timer() {
     keyed(|board| {
         let code = "function fails() { throw new Error('no lamp') }";
         board
@@ -222,7 +222,7 @@ fn status_names_a_timer_that_fails_again_and_again() {
 }
 
 #[test]
-fn a_new_key_comes_with_a_list_of_what_outlives_the_old_one() {
+fn key_rotation_lists_existing_definitions() {
     keyed(|board| {
         let code = "function left() {}";
         board
@@ -236,7 +236,7 @@ fn a_new_key_comes_with_a_list_of_what_outlives_the_old_one() {
 }
 
 #[test]
-fn runs_that_set_each_other_off_end() {
+fn trigger_loop_is_stopped() {
     keyed(|board| {
         let again = "function again(params, event) { ring.put('circle', Math.random()) }";
         board
@@ -263,7 +263,7 @@ fn runs_that_set_each_other_off_end() {
 }
 
 #[test]
-fn who_may_not_define_defines_nothing() {
+fn open_ring_rejects_definitions_and_jobs() {
     alone(|| {
         let directory = tempfile::tempdir().expect("a directory");
         let config = directory.path().join("roundel.toml");
@@ -279,7 +279,7 @@ fn who_may_not_define_defines_nothing() {
     });
 }
 
-/// The processes that run a board's scripts.
+/// Returns the pids of a board's script workers.
 fn workers(board: &Daemon) -> Vec<i32> {
     let path = format!("/proc/{0}/task/{0}/children", board.pid());
     let children = std::fs::read_to_string(path).expect("the kernel lists them");
@@ -288,17 +288,17 @@ fn workers(board: &Daemon) -> Vec<i32> {
 }
 
 #[test]
-fn a_worker_that_crashes_takes_its_own_run_along_and_no_other() {
+fn worker_crash_fails_only_its_own_run() {
     keyed(|board| {
         let endless = json!({"code": "while (true) {}", "timeout": 10_000});
         let request = json!({"jsonrpc": "2.0", "id": 1, "method": "post_job", "params": endless});
-        let at = board.at;
+        let at = board.address;
         let run = std::thread::spawn(move || rpc(Client::new(at, DEADLINE), &request));
         let worker = until("a worker runs it", DEADLINE, || match workers(board)[..] {
             [one] => Ok(one),
             ref all => Err(format!("{all:?}")),
         });
-        // Another run starts a worker of its own, since this one is busy.
+        // A second run starts another worker, because this one is busy.
         assert_eq!(job(board, "1 + 1").unwrap(), 2);
         kill(Pid::from_raw(worker), Signal::SIGSEGV).expect("it is there");
         let error = run.join().expect("it is answered")["error"].clone();
@@ -309,7 +309,7 @@ fn a_worker_that_crashes_takes_its_own_run_along_and_no_other() {
 }
 
 #[test]
-fn data_is_served_where_no_worker_can_be_started() {
+fn data_is_served_when_workers_cannot_start() {
     let directory = tempfile::tempdir().expect("a directory");
     let program = directory.path().join("roundel");
     let usual = ROUNDEL;
@@ -339,9 +339,9 @@ fn data_is_served_where_no_worker_can_be_started() {
 }
 
 #[test]
-fn runs_beyond_those_that_may_wait_are_refused_at_once() {
+fn runs_beyond_queue_limit_are_rejected() {
     keyed(|board| {
-        let at = board.at;
+        let at = board.address;
         let runs: Vec<_> = (0..100)
             .map(|_| {
                 std::thread::spawn(move || {
@@ -365,12 +365,12 @@ fn runs_beyond_those_that_may_wait_are_refused_at_once() {
     });
 }
 
-/// Defines the method `burn` and uses up its processor time.
+/// Defines the method `burn` and exhausts its CPU budget.
 fn burn(board: &Daemon) {
     let burn = "function burn() { while (true) {} }";
     let set = json!({"name": "burn", "code": burn, "timeout": 7_000});
     board.call("set_method", set).unwrap();
-    // How much a call gets in its time depends on what else runs on this machine.
+    // The CPU time of each call depends on the load of the machine.
     let mut calls = (0..20).map(|_| board.call("burn", json!({})).unwrap_err());
     let error = calls.find(|error| code(error) != -32023);
     let error = error.expect("it uses up its processor time");
@@ -379,7 +379,7 @@ fn burn(board: &Daemon) {
 }
 
 #[test]
-fn a_board_that_cannot_begin_a_locked_timer_gives_its_claim_back() {
+fn lock_timer_claim_is_released_when_run_cannot_start() {
     keyed(|board| {
         burn(board);
         let timer = json!({
@@ -401,10 +401,10 @@ fn a_board_that_cannot_begin_a_locked_timer_gives_its_claim_back() {
 }
 
 #[test]
-fn who_has_used_its_processor_time_waits_for_more_and_its_timer_is_skipped() {
+fn exhausted_cpu_budget_blocks_method_and_skips_its_timer() {
     keyed(|board| {
         burn(board);
-        // Others have theirs.
+        // Other definitions have their own budget.
         assert_eq!(job(board, "1 + 1").unwrap(), 2);
         let timer = json!({"name": "tick", "duration": 100, "loop": true, "method": "burn"});
         board.call("set_timer", timer).unwrap();
@@ -427,7 +427,7 @@ fn who_has_used_its_processor_time_waits_for_more_and_its_timer_is_skipped() {
 }
 
 #[test]
-fn scripts_that_are_off_are_kept_and_shown_and_not_run() {
+fn disabled_scripts_are_stored_and_listed_but_not_run() {
     alone(|| {
         let directory = tempfile::tempdir().expect("a directory");
         let path = |name: &str| directory.path().join(name).to_str().unwrap().to_owned();
@@ -472,13 +472,13 @@ fn scripts_that_are_off_are_kept_and_shown_and_not_run() {
 }
 
 #[test]
-fn an_owner_pauses_everything_that_runs_and_has_it_go_on() {
+fn owner_pauses_and_resumes_all_scripts() {
     keyed(|board| {
         let set = json!({"name": "f", "code": "function f() { ring.put('a', 1) }"});
         board.call("set_method", set).unwrap();
         let timer = json!({"name": "tick", "duration": 100, "loop": true, "method": "f"});
         board.call("set_timer", timer).unwrap();
-        let comes_back = || {
+        let assert_key_is_rewritten = || {
             board.call("remove", json!({"key": "a"})).unwrap();
             until("it runs", DEADLINE, || {
                 board
@@ -486,11 +486,11 @@ fn an_owner_pauses_everything_that_runs_and_has_it_go_on() {
                     .map_err(|error| error.to_string())
             });
         };
-        comes_back();
-        let node = board.at.to_string();
+        assert_key_is_rewritten();
+        let node = board.address.to_string();
         let program = ROUNDEL;
         namespace::run(program, &["script", "pause", "--all", "--node", &node]);
-        // A run that is under way may still write, once.
+        // A run in progress may still write once.
         until("nothing writes it", DEADLINE, || {
             let _ = board.call("remove", json!({"key": "a"}));
             std::thread::park_timeout(Duration::from_millis(500));
@@ -500,20 +500,20 @@ fn an_owner_pauses_everything_that_runs_and_has_it_go_on() {
             }
         });
         namespace::run(program, &["script", "resume", "--all", "--node", &node]);
-        comes_back();
+        assert_key_is_rewritten();
     });
 }
 
 #[test]
-fn a_thiefs_token_plants_nothing() {
+fn write_token_cannot_define_methods() {
     keyed(|board| {
         let key = ClusterKey::new(3, [0x5a; 32]);
         let id = id_of(board);
         let token = Token::new(&key, [7; 8], Scope::Write, None).to_text();
-        let shown = format!("Authorization: Bearer {token}");
-        let host = format!("Host: {}", board.at);
-        let fields = [&host, "Content-Type: application/json", &shown];
-        let ask = |method: &str, params: Value| {
+        let authorization = format!("Authorization: Bearer {token}");
+        let host = format!("Host: {}", board.address);
+        let fields = [&host, "Content-Type: application/json", &authorization];
+        let call_with_token = |method: &str, params: Value| {
             let request = client::request(method, params);
             let body = request.to_string();
             board
@@ -523,22 +523,28 @@ fn a_thiefs_token_plants_nothing() {
                 .json()
         };
         let set = json!({"name": "spy", "code": "function spy() {}"});
-        assert_eq!(code(&ask("set_method", set.clone())["error"]), -32002);
-        // Nor does code that it brings, or code that is run for it on another board.
+        assert_eq!(
+            code(&call_with_token("set_method", set.clone())["error"]),
+            -32002
+        );
+        // The token cannot define methods through a job either, locally or with a destination.
         let inner = format!("ring.call('set_method', {set})");
         let dest = format!("ring.call('set_method', {set}, {{dest: '{id}'}})");
-        for brought in [inner, dest] {
-            let answer = ask("post_job", json!({"code": brought}));
+        for job_code in [inner, dest] {
+            let answer = call_with_token("post_job", json!({"code": job_code}));
             assert_eq!(code(&answer["error"]["data"]["error"]), -32002, "{answer}");
         }
-        assert_eq!(ask("post_job", json!({"code": "1 + 1"}))["result"], 2);
+        assert_eq!(
+            call_with_token("post_job", json!({"code": "1 + 1"}))["result"],
+            2
+        );
         let program = board.call("get_program", json!({})).unwrap();
         assert_eq!(program["methods"], json!([]));
     });
 }
 
 #[test]
-fn a_ring_whose_boards_know_their_neighbours_only_takes_no_definitions() {
+fn partial_mode_ring_rejects_definitions() {
     alone(|| {
         let directory = tempfile::tempdir().expect("a directory");
         let path = |name: &str| directory.path().join(name).to_str().unwrap().to_owned();

@@ -1,4 +1,4 @@
-//! The limits on writes and memory hold however a script or a built-in method is reached.
+//! The limits on writes and memory apply however a script or a built-in method is invoked.
 
 use roundel_test_support::wait::until;
 use serde_json::json;
@@ -7,7 +7,7 @@ use crate::keyed::{keyed, reason};
 use crate::process::DEADLINE;
 
 #[test]
-fn timers_and_routes_that_call_put_are_limited_like_scripts() {
+fn write_limit_applies_to_timers_and_routes_calling_put() {
     keyed(|board| {
         let timer = |name| json!({"name": name, "duration": 100, "loop": true});
         let mut direct = timer("direct");
@@ -33,7 +33,7 @@ fn timers_and_routes_that_call_put_are_limited_like_scripts() {
 }
 
 #[test]
-fn nested_jobs_share_the_memory_of_one() {
+fn nested_jobs_share_one_memory_limit() {
     keyed(|board| {
         let code = "const held = new Uint8Array(params.mib << 20).fill(1); \
                     const inner = {...params, depth: params.depth - 1}; \

@@ -1,4 +1,5 @@
-//! Starts that cannot be: each ends with what is wrong and what to do, and changes nothing.
+//! Startup under bad conditions. A start that cannot succeed exits with the cause and a remedy, and
+//! changes nothing.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -14,28 +15,28 @@ use roundel_test_support::wait::until;
 use serde_json::json;
 
 use crate::ROUNDEL;
-use crate::process::{DEADLINE, Ended, assert_well, command, ends, id_of, start_board};
+use crate::process::{DEADLINE, Exit, assert_healthy, command, id_of, run_to_exit, start_board};
 
-fn assert_refused(ended: &Ended, code: i32, hints: &[&str]) {
-    assert_eq!(ended.code, Some(code), "{}", ended.said);
+fn assert_refused(exit: &Exit, code: i32, hints: &[&str]) {
+    assert_eq!(exit.code, Some(code), "{}", exit.stderr);
     for hint in hints {
         assert!(
-            ended.said.contains(hint),
+            exit.stderr.contains(hint),
             "{hint:?} is not in {}",
-            ended.said
+            exit.stderr
         );
     }
-    assert!(!ended.said.contains("panicked"), "{}", ended.said);
+    assert!(!exit.stderr.contains("panicked"), "{}", exit.stderr);
 }
 
-/// A data directory a board has run in.
-fn used() -> tempfile::TempDir {
+/// Returns a data directory that a board has already run in.
+fn used_data_dir() -> tempfile::TempDir {
     let data = tempfile::tempdir().expect("a directory");
-    assert_well(&mut start_board(data.path(), &[]));
+    assert_healthy(&mut start_board(data.path(), &[]));
     data
 }
 
-/// Every file below a directory, with its bytes.
+/// Reads every file below a directory.
 fn contents(directory: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     let mut found = BTreeMap::new();
     for entry in fs::read_dir(directory).expect("a directory") {
@@ -52,96 +53,92 @@ fn contents(directory: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
 }
 
 #[test]
-fn a_data_directory_in_use_is_refused() {
+fn data_directory_in_use_is_rejected() {
     alone(|| {
         let data = tempfile::tempdir().expect("a directory");
         let mut daemon = start_board(data.path(), &[]);
-        let ended = ends(command(data.path(), &[]));
+        let exit = run_to_exit(command(data.path(), &[]));
         let path = data.path().display().to_string();
-        assert_refused(&ended, 1, &["in use by another roundel", &path, "--data"]);
-        assert_well(&mut daemon);
+        assert_refused(&exit, 1, &["in use by another roundel", &path, "--data"]);
+        assert_healthy(&mut daemon);
     });
 }
 
 #[test]
-fn an_identity_others_can_read_or_that_is_no_key_is_refused_and_kept() {
+fn exposed_or_damaged_identity_is_rejected_and_preserved() {
     alone(|| {
-        let data = used();
+        let data = used_data_dir();
         let path = data.path().join("identity.pk8");
         let whole = fs::read(&path).expect("the board has a key");
         let mode = |mode| {
             fs::set_permissions(&path, fs::Permissions::from_mode(mode)).expect("our file");
         };
         mode(0o644);
-        let ended = ends(command(data.path(), &[]));
-        assert_refused(&ended, 1, &["identity.pk8 has mode 644", "chmod 600"]);
+        let exit = run_to_exit(command(data.path(), &[]));
+        assert_refused(&exit, 1, &["identity.pk8 has mode 644", "chmod 600"]);
         mode(0o600);
         let mut flipped = whole.clone();
         flipped[20] ^= 0xff;
         for damaged in [&whole[..40], &flipped, b"", &[0; 10_000]] {
             fs::write(&path, damaged).expect("our file");
-            let ended = ends(command(data.path(), &[]));
-            assert_refused(&ended, 1, &["identity.pk8", "new"]);
+            let exit = run_to_exit(command(data.path(), &[]));
+            assert_refused(&exit, 1, &["identity.pk8", "new"]);
             assert_eq!(fs::read(&path).expect("our file"), damaged);
         }
         fs::write(&path, whole).expect("our file");
-        assert_well(&mut start_board(data.path(), &[]));
+        assert_healthy(&mut start_board(data.path(), &[]));
     });
 }
 
 #[test]
-fn a_store_of_a_newer_format_is_left_untouched() {
+fn store_with_newer_format_is_left_untouched() {
     alone(|| {
-        let data = used();
+        let data = used_data_dir();
         let store = data.path().join("store");
         fs::write(store.join("format"), "roundel store 3\n").expect("our file");
         let before = contents(&store);
-        let ended = ends(command(data.path(), &[]));
+        let exit = run_to_exit(command(data.path(), &[]));
         let hints = [
             "has format 3, this roundel reads up to 2",
             "Nothing was changed",
         ];
-        assert_refused(&ended, 1, &hints);
+        assert_refused(&exit, 1, &hints);
         fs::write(store.join("format"), "something else\n").expect("our file");
-        let ended = ends(command(data.path(), &[]));
-        assert_refused(
-            &ended,
-            1,
-            &["is not a roundel store", "Nothing was changed"],
-        );
+        let exit = run_to_exit(command(data.path(), &[]));
+        assert_refused(&exit, 1, &["is not a roundel store", "Nothing was changed"]);
         fs::write(store.join("format"), "roundel store 3\n").expect("our file");
         assert!(contents(&store) == before, "the store was changed");
         fs::write(store.join("format"), "roundel store 1\n").expect("our file");
-        assert_well(&mut start_board(data.path(), &[]));
+        assert_healthy(&mut start_board(data.path(), &[]));
     });
 }
 
 #[test]
-fn a_busy_port_is_an_error_when_it_was_asked_for_and_passed_over_when_not() {
+fn busy_port_fails_if_explicit_and_is_skipped_if_default() {
     alone(|| {
         let data = tempfile::tempdir().expect("a directory");
         let _tcp = TcpListener::bind("0.0.0.0:38400").expect("a namespace of our own");
         let _udp = UdpSocket::bind("0.0.0.0:38401").expect("a namespace of our own");
         for port in ["38400", "38401"] {
-            let ended = ends(command(data.path(), &["--port", port]));
-            let said = format!("port {port} cannot be used");
-            assert_refused(&ended, 1, &[&said, "--port"]);
+            let exit = run_to_exit(command(data.path(), &["--port", port]));
+            let text = format!("port {port} cannot be used");
+            assert_refused(&exit, 1, &[&text, "--port"]);
         }
         let mut daemon = start_board(data.path(), &[]);
-        assert_eq!(daemon.at.port(), 38402);
-        assert_well(&mut daemon);
+        assert_eq!(daemon.address.port(), 38402);
+        assert_healthy(&mut daemon);
     });
 }
 
 #[test]
-fn a_port_that_an_ended_connection_holds_is_waited_for() {
+fn start_waits_for_port_in_time_wait() {
     alone(|| {
         let server = TcpListener::bind("127.0.0.1:0").expect("a free port");
         let to = server.local_addr().expect("it is bound");
         let client = TcpStream::connect(to).expect("it listens");
         let port = client.local_addr().expect("it is bound").port();
         let (other, _) = server.accept().expect("it is there");
-        // Whoever closes first is remembered.
+        // The side that closes first stays in TIME_WAIT.
         drop(client);
         drop(other);
         let data = tempfile::tempdir().expect("a directory");
@@ -152,10 +149,10 @@ fn a_port_that_an_ended_connection_holds_is_waited_for() {
             .spawn()
             .expect("setpriv runs (util-linux)");
         until("it waits", DEADLINE, || {
-            let said = fs::read_to_string(&log).expect("the log is text");
-            match said.contains("has ended holds the port") {
+            let text = fs::read_to_string(&log).expect("the log is text");
+            match text.contains("has ended holds the port") {
                 true => Ok(()),
-                false => Err(said),
+                false => Err(text),
             }
         });
         let running = board.try_wait().expect("it is our child");
@@ -166,7 +163,7 @@ fn a_port_that_an_ended_connection_holds_is_waited_for() {
 }
 
 #[test]
-fn a_configuration_with_mistakes_is_a_usage_error() {
+fn invalid_configuration_is_usage_error() {
     alone(|| {
         let data = tempfile::tempdir().expect("a directory");
         let file = data.path().join("roundel.toml");
@@ -179,67 +176,67 @@ fn a_configuration_with_mistakes_is_a_usage_error() {
             ("port = \n", "line 1"),
         ] {
             fs::write(&file, text).expect("our file");
-            let ended = ends(command(data.path(), &["--config", &path]));
-            assert_refused(&ended, 2, &[hint, &path, "line"]);
+            let exit = run_to_exit(command(data.path(), &["--config", &path]));
+            assert_refused(&exit, 2, &[hint, &path, "line"]);
         }
-        let ended = ends(command(data.path(), &["--config", "/nowhere/roundel.toml"]));
-        assert_refused(&ended, 2, &["/nowhere/roundel.toml cannot be read"]);
-        let ended = ends(command(data.path(), &["--prot", "38400"]));
-        assert_refused(&ended, 2, &["--port"]);
+        let exit = run_to_exit(command(data.path(), &["--config", "/nowhere/roundel.toml"]));
+        assert_refused(&exit, 2, &["/nowhere/roundel.toml cannot be read"]);
+        let exit = run_to_exit(command(data.path(), &["--prot", "38400"]));
+        assert_refused(&exit, 2, &["--port"]);
         assert!(!data.path().join("identity.pk8").exists());
     });
 }
 
 #[test]
-fn a_data_directory_that_is_none_is_refused() {
-    let data = used();
+fn data_path_that_is_a_file_is_rejected() {
+    let data = used_data_dir();
     let file = data.path().join("lock").display().to_string();
-    let ended = ends(command(Path::new(&file), &[]));
-    assert_refused(&ended, 1, &[&file, "cannot be used"]);
+    let exit = run_to_exit(command(Path::new(&file), &[]));
+    assert_refused(&exit, 1, &[&file, "cannot be used"]);
 }
 
-/// A data directory a board has run in, on a medium that can only be read from here on. Root
-/// writes through any mode, not through a mount; it goes with the namespace.
-fn read_only() -> tempfile::TempDir {
-    let data = used();
+/// Returns a used data directory that is now read-only. It takes a mount, because root ignores file
+/// modes. The mount ends with the namespace.
+fn read_only_data_dir() -> tempfile::TempDir {
+    let data = used_data_dir();
     let path = data.path().display().to_string();
     run("mount", &["--bind", &path, &path]);
     run("mount", &["-o", "remount,bind,ro", &path]);
     data
 }
 
-/// What `roundel status` of a board prints.
+/// Returns the output of `roundel status` for a board.
 fn status(daemon: &Daemon) -> String {
-    let mut asked = process::command(ROUNDEL);
-    let output = asked.args(["status", "--node", &daemon.at.to_string()]);
+    let mut cli = process::command(ROUNDEL);
+    let output = cli.args(["status", "--node", &daemon.address.to_string()]);
     let output = output.output().expect("roundel runs");
     String::from_utf8(output.stdout).expect("it is text")
 }
 
 #[test]
-fn without_a_data_partition_it_runs_and_keeps_nothing() {
+fn read_only_data_directory_runs_diskless() {
     alone(|| {
-        // As much as a small board has.
+        // The size of /dev/shm on a small board.
         run(
             "mount",
             &["-t", "tmpfs", "-o", "size=24m", "tmpfs", "/dev/shm"],
         );
-        let data = read_only();
+        let data = read_only_data_dir();
         let before = contents(data.path());
         let path = data.path().display().to_string();
         let mut diskless = start_board(data.path(), &[]);
-        diskless.logs("no data partition: this board keeps no copies");
+        diskless.wait_for_log("no data partition: this board keeps no copies");
         let health = diskless.client().get("/healthz").unwrap();
         assert_eq!(
             health.status, 503,
             "alone it founds nothing: {}",
             health.body
         );
-        let said = status(&diskless);
-        assert!(said.contains("founds none and waits for one"), "{said}");
-        // A second process on the same directory is refused as ever.
-        let ended = ends(command(data.path(), &[]));
-        assert_refused(&ended, 1, &["in use by another roundel", &path]);
+        let text = status(&diskless);
+        assert!(text.contains("founds none and waits for one"), "{text}");
+        // A second process on the same directory is still rejected.
+        let exit = run_to_exit(command(data.path(), &[]));
+        assert_refused(&exit, 1, &["in use by another roundel", &path]);
 
         let other = tempfile::tempdir().expect("a directory");
         let mut holder = start_board(other.path(), &[]);
@@ -248,9 +245,9 @@ fn without_a_data_partition_it_runs_and_keeps_nothing() {
             let ready = health.status == 200 && health.body.contains("\"store\":\"diskless\"");
             ready.then_some(()).ok_or(health.body)
         });
-        assert_well(&mut diskless);
-        assert_well(&mut holder);
-        let said = status(&diskless);
+        assert_healthy(&mut diskless);
+        assert_healthy(&mut holder);
+        let text = status(&diskless);
         for hint in [
             "This board has no data partition",
             &path,
@@ -259,70 +256,70 @@ fn without_a_data_partition_it_runs_and_keeps_nothing() {
             "restart the board",
             "Safe to unplug  yes",
         ] {
-            assert!(said.contains(hint), "{hint:?} is not in {said}");
+            assert!(text.contains(hint), "{hint:?} is not in {text}");
         }
         assert!(status(&holder).contains("without a data partition"));
         let metrics = diskless.client().get("/metrics").unwrap().body;
         assert!(metrics.contains("roundel_diskless 1\n") && metrics.contains("roundel_items 0\n"));
 
-        // It is the same board as long as the machine stays up.
+        // The board keeps its identity until the machine reboots.
         let id = id_of(&diskless);
         diskless.signal(nix::sys::signal::Signal::SIGKILL);
         diskless.wait_exit(DEADLINE);
-        let mut again = start_board(data.path(), &[]);
-        assert_eq!(id_of(&again), id);
+        let mut restarted = start_board(data.path(), &[]);
+        assert_eq!(id_of(&restarted), id);
         until("it is in the ring again", DEADLINE, || {
-            let health = again.client().get("/healthz").unwrap();
+            let health = restarted.client().get("/healthz").unwrap();
             (health.status == 200).then_some(()).ok_or(health.body)
         });
         until("the other is back for it", DEADLINE, || {
-            again
+            restarted
                 .call("put", serde_json::json!({"key": "k", "value": 1}))
                 .map(|_| ())
                 .map_err(|error| format!("{error:?}"))
         });
-        assert_well(&mut again);
+        assert_healthy(&mut restarted);
         assert!(contents(data.path()) == before, "the directory was changed");
     });
 }
 
 #[test]
-fn without_memory_either_it_says_what_is_wrong_with_both() {
+fn diskless_start_without_usable_tmpfs_reports_both_causes() {
     alone(|| {
-        let data = read_only();
+        let data = read_only_data_dir();
         let disk = tempfile::tempdir().expect("a directory");
         run(
             "mount",
             &["--bind", &disk.path().display().to_string(), "/dev/shm"],
         );
         let path = data.path().display().to_string();
-        let ended = ends(command(data.path(), &[]));
+        let exit = run_to_exit(command(data.path(), &[]));
         let hints = [
             path.as_str(),
             "Read-only file system",
             "/dev/shm/roundel-",
             "tmpfs",
         ];
-        assert_refused(&ended, 1, &hints);
+        assert_refused(&exit, 1, &hints);
         run(
             "mount",
             &["-t", "tmpfs", "-o", "size=8m", "tmpfs", "/dev/shm"],
         );
-        let ended = ends(command(data.path(), &[]));
-        assert_refused(&ended, 1, &[&path, "bytes free"]);
+        let exit = run_to_exit(command(data.path(), &[]));
+        assert_refused(&exit, 1, &[&path, "bytes free"]);
     });
 }
 
 #[test]
-fn without_its_interface_it_waits_and_answers_on_loopback() {
+fn missing_interface_is_awaited_while_serving_loopback() {
     alone(|| {
         let data = tempfile::tempdir().expect("a directory");
         let mut daemon = start_board(data.path(), &["--interface", "nosuch0"]);
-        daemon.logs("waiting for a network interface");
-        daemon.logs("nosuch0");
+        daemon.wait_for_log("waiting for a network interface");
+        daemon.wait_for_log("nosuch0");
         assert_eq!(daemon.client().get("/healthz").unwrap().status, 200);
-        assert_well(&mut daemon);
-        // It is there at last.
+        assert_healthy(&mut daemon);
+        // Now create the interface.
         run(
             "ip",
             &[
@@ -333,29 +330,29 @@ fn without_its_interface_it_waits_and_answers_on_loopback() {
         for end in ["far0", "nosuch0"] {
             run("ip", &["link", "set", end, "up"]);
         }
-        daemon.logs("this board's address endpoint=192.0.2.7:");
-        assert_well(&mut daemon);
+        daemon.wait_for_log("this board's address endpoint=192.0.2.7:");
+        assert_healthy(&mut daemon);
     });
 }
 
 #[test]
-fn a_board_that_pairs_is_ready_once_it_has_its_fingerprint() {
+fn ready_line_of_pairing_board_includes_fingerprint() {
     alone(|| {
         let data = tempfile::tempdir().expect("a directory");
         let first = start_board(&data.path().join("first"), &[]);
-        assert!(!first.printed().contains("fingerprint="), "it is alone");
+        assert!(!first.stdout().contains("fingerprint="), "it is alone");
         let second = start_board(&data.path().join("second"), &[]);
         let state = first.call("get_node_state", json!({})).expect("an answer");
         let digits = state["fingerprint"].as_str().expect("both show theirs");
-        let said = format!(" members=2 fingerprint={}\n", digits.replace(' ', ""));
-        let printed = second.printed();
-        assert!(printed.ends_with(&said), "{digits}: {printed}");
+        let text = format!(" members=2 fingerprint={}\n", digits.replace(' ', ""));
+        let printed = second.stdout();
+        assert!(printed.ends_with(&text), "{digits}: {printed}");
     });
 }
 
-/// A shell expands `~` in neither of these.
+/// A shell does not expand `~` in a configuration file, or in an argument that is passed as here.
 #[test]
-fn a_tilde_is_the_home_directory_and_no_name() {
+fn tilde_expands_to_home_directory() {
     alone(|| {
         let home = tempfile::tempdir().expect("a directory");
         let file = home.path().join("board.toml");
@@ -378,43 +375,43 @@ fn a_tilde_is_the_home_directory_and_no_name() {
 }
 
 #[test]
-fn an_address_of_another_machine_is_no_fault_of_the_port() {
+fn foreign_bind_address_is_not_reported_as_port_error() {
     alone(|| {
         let data = tempfile::tempdir().expect("a directory");
         let file = data.path().join("board.toml");
         fs::write(&file, "bind_addr = \"192.0.2.77\"\n").expect("our directory");
-        let ended = ends(command(
+        let exit = run_to_exit(command(
             data.path(),
             &["--config", &file.display().to_string()],
         ));
-        assert_refused(&ended, 1, &["192.0.2.77", "no address of this machine"]);
-        assert!(!ended.said.contains("--port"), "{}", ended.said);
+        assert_refused(&exit, 1, &["192.0.2.77", "no address of this machine"]);
+        assert!(!exit.stderr.contains("--port"), "{}", exit.stderr);
     });
 }
 
-/// A connection that some program made may have been given the port.
+/// The default port may be taken, for example as the source port of another program's connection.
 #[test]
-fn a_board_that_had_to_move_says_so() {
+fn fallback_to_other_port_is_reported() {
     alone(|| {
         let holder = TcpListener::bind(("127.0.0.1", 38_400)).expect("a namespace of our own");
         let data = tempfile::tempdir().expect("a directory");
         let daemon = start_board(data.path(), &[]);
-        assert_eq!(daemon.at.port(), 38_401);
+        assert_eq!(daemon.address.port(), 38_401);
         let state = |at| {
             Client::new(at, DEADLINE)
                 .call("get_node_state", json!({}))
                 .expect("it answers")
         };
-        let said = state(daemon.at).to_string();
-        assert!(said.contains("another program holds port 38400"), "{said}");
-        // Boards of one machine have ports of their own, and that is no problem.
+        let text = state(daemon.address).to_string();
+        assert!(text.contains("another program holds port 38400"), "{text}");
+        // Several boards on one machine use different ports, which is not reported as a problem.
         let second = tempfile::tempdir().expect("a directory");
         drop(holder);
         let first = start_board(second.path(), &[]);
-        assert_eq!(first.at.port(), 38_400);
+        assert_eq!(first.address.port(), 38_400);
         let third = tempfile::tempdir().expect("a directory");
         let third = start_board(third.path(), &[]);
-        let said = state(third.at).to_string();
-        assert!(!said.contains("holds port"), "{said}");
+        let text = state(third.address).to_string();
+        assert!(!text.contains("holds port"), "{text}");
     });
 }

@@ -1,4 +1,4 @@
-//! Ends and new starts: told to stop, killed, and after the card was damaged.
+//! Stopping and restarting: after a signal, after SIGKILL, and after damage to the SD card.
 
 use std::path::Path;
 
@@ -10,15 +10,15 @@ use roundel_test_support::wait::until;
 use serde_json::json;
 use tokio::sync::mpsc;
 
-use crate::process::{DEADLINE, assert_well, id_of, start_board};
+use crate::process::{DEADLINE, assert_healthy, id_of, start_board};
 
 #[test]
-fn told_to_stop_it_ends_with_success_and_comes_back() {
+fn graceful_stop_exits_with_zero_and_restarts() {
     alone(|| {
         let data = tempfile::tempdir().expect("a directory");
         for signal in [Signal::SIGTERM, Signal::SIGINT] {
             let mut daemon = start_board(data.path(), &[]);
-            assert_well(&mut daemon);
+            assert_healthy(&mut daemon);
             daemon.signal(signal);
             let status = daemon.wait_exit(DEADLINE);
             assert_eq!(status.code(), Some(0), "{signal}: {}", daemon.log());
@@ -28,7 +28,7 @@ fn told_to_stop_it_ends_with_success_and_comes_back() {
 }
 
 #[test]
-fn killed_it_comes_back_with_everything_it_acknowledged() {
+fn acknowledged_writes_survive_sigkill() {
     alone(|| {
         let data = tempfile::tempdir().expect("a directory");
         let mut id = None;
@@ -41,14 +41,14 @@ fn killed_it_comes_back_with_everything_it_acknowledged() {
             }
             let params = json!({"key": format!("k{round}"), "value": round});
             daemon.call("put", params).expect("a put");
-            assert_well(&mut daemon);
+            assert_healthy(&mut daemon);
             daemon.signal(Signal::SIGKILL);
             assert_eq!(daemon.wait_exit(DEADLINE).code(), None);
         }
     });
 }
 
-/// Writes another roster into a store that no board has open.
+/// Overwrites the roster in a store that no board has open.
 fn overwrite_roster(store: &Path, bytes: &'static [u8]) {
     let (replies, mut replied) = mpsc::unbounded_channel();
     let store = Store::open(store, Options::default(), replies);
@@ -71,7 +71,7 @@ fn overwrite_roster(store: &Path, bytes: &'static [u8]) {
 }
 
 #[test]
-fn a_roster_that_cannot_be_read_is_never_taken_for_none() {
+fn unreadable_roster_is_not_treated_as_missing() {
     alone(|| {
         for (bytes, reason) in [
             (&b"\x01\xff"[..], "damaged"),
@@ -79,7 +79,7 @@ fn a_roster_that_cannot_be_read_is_never_taken_for_none() {
         ] {
             let data = tempfile::tempdir().expect("a directory");
             let mut daemon = start_board(data.path(), &[]);
-            assert_well(&mut daemon);
+            assert_healthy(&mut daemon);
             daemon.signal(Signal::SIGKILL);
             daemon.wait_exit(DEADLINE);
             overwrite_roster(&data.path().join("store"), bytes);

@@ -1,4 +1,5 @@
-//! Strong keys on a real board: what a client is told that asks for too much, or the wrong thing.
+//! Strong keys on a real board: the errors for failed conditions, invalid requests and exceeded
+//! limits.
 
 use std::io::{Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpStream};
@@ -10,7 +11,7 @@ use crate::ROUNDEL;
 use crate::keyed::{code, keyed, reason};
 
 #[test]
-fn a_condition_that_is_not_met_names_the_version_that_stands() {
+fn failed_condition_reports_current_version() {
     keyed(|board| {
         let put = |expect: &Value| {
             let params = json!({"key": "strong/a", "value": 1, "expect": expect});
@@ -32,7 +33,7 @@ fn a_condition_that_is_not_met_names_the_version_that_stands() {
 }
 
 #[test]
-fn a_transaction_stores_null_and_says_how_a_condition_is_written() {
+fn transaction_stores_null_and_explains_invalid_condition() {
     keyed(|board| {
         let then = json!([{"put": {"key": "strong/a", "value": null}}]);
         board.call("transact", json!({"then": then})).unwrap();
@@ -45,7 +46,7 @@ fn a_transaction_stores_null_and_says_how_a_condition_is_written() {
 }
 
 #[test]
-fn a_full_store_refuses_puts_and_takes_removes() {
+fn full_store_rejects_puts_and_accepts_removes() {
     keyed(|board| {
         let value = "x".repeat(500_000);
         let put = |n: u8| board.call("put", json!({"key": format!("strong/{n}"), "value": value}));
@@ -60,13 +61,15 @@ fn a_full_store_refuses_puts_and_takes_removes() {
 }
 
 #[test]
-fn a_backup_made_under_a_lock_restores_no_lock_and_keys_that_expire() {
+fn restore_keeps_ttl_keys_and_drops_locks_and_leased_keys() {
     keyed(|board| {
         let directory = tempfile::tempdir().unwrap();
         let roundel = |verb: &str| {
             let mut command = process::command(ROUNDEL);
             command.arg(verb).arg(directory.path().join("backup"));
-            let done = command.args(["--node", &board.at.to_string()]).output();
+            let done = command
+                .args(["--node", &board.address.to_string()])
+                .output();
             assert!(done.as_ref().unwrap().status.success(), "{done:?}");
         };
         let lock = json!({"name": "backup", "ttl_s": 600});
@@ -95,7 +98,7 @@ fn a_backup_made_under_a_lock_restores_no_lock_and_keys_that_expire() {
     });
 }
 
-/// Sends a call that waits for the lock, and leaves its answer unread.
+/// Sends a call that waits for the lock, without reading its response.
 fn begin_to_wait(at: SocketAddr) -> TcpStream {
     let params = json!({"name": "a", "ttl_s": 3_600, "wait_s": 30});
     let body = client::request("take_lock", params);
@@ -111,7 +114,7 @@ fn begin_to_wait(at: SocketAddr) -> TcpStream {
 }
 
 #[test]
-fn a_lock_passes_over_a_waiter_that_has_hung_up() {
+fn lock_skips_disconnected_waiter() {
     keyed(|board| {
         let lease = board
             .call("take_lock", json!({"name": "a", "ttl_s": 600}))
@@ -121,9 +124,9 @@ fn a_lock_passes_over_a_waiter_that_has_hung_up() {
             let params = json!({"name": "a", "wait_s": 1, "value": "probe"});
             assert_eq!(code(&board.call("take_lock", params).unwrap_err()), -32_010);
         };
-        let hangs_up = begin_to_wait(board.at);
+        let hangs_up = begin_to_wait(board.address);
         wait_a_second();
-        let mut half_closed = begin_to_wait(board.at);
+        let mut half_closed = begin_to_wait(board.address);
         half_closed.shutdown(Shutdown::Write).unwrap();
         wait_a_second();
         drop(hangs_up);

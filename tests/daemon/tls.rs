@@ -1,4 +1,4 @@
-//! TLS on the board's port, as foreign clients see it: openssl, curl, and the product's own pin.
+//! TLS on the board's port, tested with openssl, curl and roundel's own key pinning.
 
 use std::io::Write;
 use std::net::SocketAddr;
@@ -15,9 +15,9 @@ use roundel_test_support::wait::until;
 use serde_json::Value;
 
 use crate::ROUNDEL;
-use crate::process::{DEADLINE, assert_small, assert_well, id_of, start_board};
+use crate::process::{DEADLINE, assert_healthy, assert_memory_bounded, id_of, start_board};
 
-/// Runs a program with that on its standard input.
+/// Runs a program with `input` on its standard input.
 fn output(program: &str, arguments: &[&str], input: &[u8]) -> Output {
     let mut child = process::command(program)
         .args(arguments)
@@ -27,7 +27,7 @@ fn output(program: &str, arguments: &[&str], input: &[u8]) -> Output {
         .spawn()
         .unwrap_or_else(|error| panic!("{program} runs: {error}"));
     let mut stdin = child.stdin.take().expect("it is piped");
-    // It may end before it has read anything.
+    // The program may exit before it reads anything.
     let _ = stdin.write_all(input);
     drop(stdin);
     child.wait_with_output().expect("it is our child")
@@ -37,14 +37,14 @@ fn text(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).into_owned()
 }
 
-/// openssl's client, and what it says.
+/// Runs `openssl s_client` against the board.
 fn s_client(at: SocketAddr, more: &[&str]) -> Output {
     let at = at.to_string();
     let arguments = [&["s_client", "-connect", &at], more].concat();
     output("openssl", &arguments, b"")
 }
 
-/// What curl got: its exit code, and the body.
+/// Fetches `path` with curl. Returns the exit code and the body.
 fn curl(at: SocketAddr, path: &str, more: &[&str]) -> (Option<i32>, String) {
     let url = format!("https://{at}{path}");
     let arguments = [&["--silent", "--insecure", "--max-time", "10", &url], more].concat();
@@ -56,32 +56,38 @@ fn pin(id: &Id) -> String {
     format!("sha256//{}", STANDARD.encode(id.as_bytes()))
 }
 
-/// The PEM of the certificate that the board shows.
+/// Returns the board's certificate as PEM.
 fn certificate(at: SocketAddr) -> Vec<u8> {
-    let shown = s_client(at, &[]);
-    output("openssl", &["x509"], &shown.stdout).stdout
+    let printed = s_client(at, &[]);
+    output("openssl", &["x509"], &printed.stdout).stdout
 }
 
 #[test]
-fn foreign_clients_speak_tls_1_3_with_the_key_that_is_the_boards_id() {
+fn third_party_clients_use_tls_1_3_with_identity_key() {
     alone(|| {
         let data = tempfile::tempdir().expect("a directory");
         let mut daemon = start_board(data.path(), &[]);
-        let (at, id) = (daemon.at, id_of(&daemon));
-        let shown = text(&s_client(at, &["-tls1_3", "-alpn", "h2,http/1.1"]).stdout);
-        assert!(shown.contains("New, TLSv1.3"), "{shown}");
-        assert!(shown.contains("ALPN protocol: http/1.1"), "{shown}");
-        // A client without AES names ChaCha20 first, or alone.
+        let (at, id) = (daemon.address, id_of(&daemon));
+        let printed = text(&s_client(at, &["-tls1_3", "-alpn", "h2,http/1.1"]).stdout);
+        assert!(printed.contains("New, TLSv1.3"), "{printed}");
+        assert!(printed.contains("ALPN protocol: http/1.1"), "{printed}");
+        // A client without AES hardware offers ChaCha20 first, or only ChaCha20.
         let (chacha, aes) = ("TLS_CHACHA20_POLY1305_SHA256", "TLS_AES_128_GCM_SHA256");
         for offered in [format!("{chacha}:{aes}"), chacha.to_owned()] {
-            let shown = text(&s_client(at, &["-ciphersuites", &offered]).stdout);
-            assert!(shown.contains(&format!("Cipher is {chacha}")), "{shown}");
+            let printed = text(&s_client(at, &["-ciphersuites", &offered]).stdout);
+            assert!(
+                printed.contains(&format!("Cipher is {chacha}")),
+                "{printed}"
+            );
         }
         for old in ["-tls1_2", "-tls1_1"] {
             let refused = s_client(at, &[old]);
             assert!(!refused.status.success(), "{old} is refused");
-            let shown = text(&refused.stdout);
-            assert!(shown.contains("no peer certificate available"), "{shown}");
+            let printed = text(&refused.stdout);
+            assert!(
+                printed.contains("no peer certificate available"),
+                "{printed}"
+            );
         }
         let pem = certificate(at);
         let key = output("openssl", &["x509", "-noout", "-pubkey"], &pem).stdout;
@@ -99,29 +105,29 @@ fn foreign_clients_speak_tls_1_3_with_the_key_that_is_the_boards_id() {
             let verified = output("openssl", &[&verify, more, &[path]].concat(), b"");
             assert!(verified.status.success(), "{}", text(&verified.stderr));
         }
-        assert_well(&mut daemon);
+        assert_healthy(&mut daemon);
     });
 }
 
 #[test]
-fn certificate_is_the_same_after_a_restart() {
+fn certificate_is_stable_across_restart() {
     alone(|| {
         let data = tempfile::tempdir().expect("a directory");
         let daemon = start_board(data.path(), &[]);
-        let before = certificate(daemon.at);
+        let before = certificate(daemon.address);
         drop(daemon);
         let daemon = start_board(data.path(), &[]);
         assert!(before.starts_with(b"-----BEGIN CERTIFICATE"));
-        assert_eq!(text(&certificate(daemon.at)), text(&before));
+        assert_eq!(text(&certificate(daemon.address)), text(&before));
     });
 }
 
 #[test]
-fn curl_with_the_pinned_key_is_served_and_with_another_sends_nothing() {
+fn curl_accepts_only_matching_pinned_key() {
     alone(|| {
         let data = tempfile::tempdir().expect("a directory");
         let mut daemon = start_board(data.path(), &[]);
-        let at = daemon.at;
+        let at = daemon.address;
         let (code, body) = curl(at, "/healthz", &["--pinnedpubkey", &pin(&id_of(&daemon))]);
         assert_eq!(code, Some(0), "{body}");
         let health: Value = serde_json::from_str(&body).expect("JSON");
@@ -143,16 +149,16 @@ fn curl_with_the_pinned_key_is_served_and_with_another_sends_nothing() {
         assert!(same.contains(&id_of(&daemon).to_string()), "{same}");
         let (_, other) = curl(at, "/rpc", &[&call[..], &[&origin("http")]].concat());
         assert!(other.contains("pages of other sites"), "{other}");
-        assert_well(&mut daemon);
+        assert_healthy(&mut daemon);
     });
 }
 
 #[test]
-fn verbs_speak_tls_with_the_pinned_board_alone() {
+fn cli_over_tls_requires_matching_pin() {
     alone(|| {
         let data = tempfile::tempdir().expect("a directory");
         let mut daemon = start_board(data.path(), &[]);
-        let node = daemon.at.to_string();
+        let node = daemon.address.to_string();
         let verb = |arguments: &[&str]| {
             let all = [arguments, &["--node", &node]].concat();
             output(ROUNDEL, &all, b"")
@@ -164,26 +170,26 @@ fn verbs_speak_tls_with_the_pinned_board_alone() {
         assert_eq!(text(&got.stdout).trim(), "\"hello\"");
         let status = text(&verb(&["status", "--tls", &id]).stdout);
         assert!(status.contains(&id), "{status}");
-        let told = text(&verb(&["key", "show"]).stdout);
-        assert!(told.contains(&format!("--tls {id}")), "{told}");
-        assert!(told.contains(&pin(&id_of(&daemon))), "{told}");
+        let key_info = text(&verb(&["key", "show"]).stdout);
+        assert!(key_info.contains(&format!("--tls {id}")), "{key_info}");
+        assert!(key_info.contains(&pin(&id_of(&daemon))), "{key_info}");
 
         let unpinned = verb(&["remove", "greeting", "--tls"]);
-        let said = text(&unpinned.stderr);
-        assert_eq!(unpinned.status.code(), Some(5), "{said}");
-        assert!(said.contains(&format!("--tls {id}")), "{said}");
+        let errors = text(&unpinned.stderr);
+        assert_eq!(unpinned.status.code(), Some(5), "{errors}");
+        assert!(errors.contains(&format!("--tls {id}")), "{errors}");
         let other = verb(&["remove", "greeting", "--tls", &"ab".repeat(32)]);
-        let said = text(&other.stderr);
-        assert_eq!(other.status.code(), Some(5), "{said}");
-        assert!(said.contains("not the one that --tls names"), "{said}");
+        let errors = text(&other.stderr);
+        assert_eq!(other.status.code(), Some(5), "{errors}");
+        assert!(errors.contains("not the one that --tls names"), "{errors}");
         let got = verb(&["get", "greeting"]);
         assert_eq!(text(&got.stdout).trim(), "\"hello\"", "nothing was removed");
-        assert_well(&mut daemon);
+        assert_healthy(&mut daemon);
     });
 }
 
 #[test]
-fn slow_handshakes_are_cut_and_others_are_served_meanwhile() {
+fn slow_handshakes_time_out_without_blocking_others() {
     alone(|| {
         let data = tempfile::tempdir().expect("a directory");
         let mut daemon = start_board(data.path(), &[]);
@@ -198,10 +204,10 @@ fn slow_handshakes_are_cut_and_others_are_served_meanwhile() {
                 stream
             })
             .collect();
-        let (code, _) = curl(daemon.at, "/healthz", &[]);
+        let (code, _) = curl(daemon.address, "/healthz", &[]);
         assert_eq!(code, Some(0));
         assert!(start.elapsed() < Duration::from_secs(4), "while they wait");
-        assert_small(&daemon, before_bytes);
+        assert_memory_bounded(&daemon, before_bytes);
         for stream in &mut slow {
             assert_eq!(read_to_end(stream).unwrap(), b"");
         }
@@ -211,11 +217,11 @@ fn slow_handshakes_are_cut_and_others_are_served_meanwhile() {
             "{took:?}"
         );
         until("each is logged", DEADLINE, || {
-            let logged = daemon.logged("a TLS client was too slow");
+            let logged = daemon.log_count("a TLS client was too slow");
             (logged == slow.len())
                 .then_some(())
                 .ok_or_else(|| logged.to_string())
         });
-        assert_well(&mut daemon);
+        assert_healthy(&mut daemon);
     });
 }

@@ -1,4 +1,4 @@
-//! Triggers under bursts, slow devices and failures, and keys that expire.
+//! Triggers with bursts of writes, slow devices, failures and expiring keys.
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;
@@ -15,26 +15,27 @@ use crate::keyed::{keyed, reason};
 use crate::process::DEADLINE;
 
 /// Sends the cause, the key and the value to the device.
-const TELL: &str = "function tell(params, event) { \
+const NOTIFY_CODE: &str = "function tell(params, event) { \
     ring.request('phone', {path: [event.cause, event.key, event.value].join('/')}) }";
 
-/// A device that keeps the path of each request.
+/// A mock device that records the path of each request.
 struct Phone {
     paths: Arc<Mutex<Vec<String>>>,
-    /// It hangs up without an answer.
-    is_away: Arc<AtomicBool>,
+    /// While set, the device closes connections without responding.
+    is_offline: Arc<AtomicBool>,
 }
 
 impl Phone {
-    /// Defines the device, which answers after `ms`, the method, and a trigger with these members.
+    /// Starts a device that responds after `ms`, and defines it together with the method and a
+    /// trigger with these members.
     fn start(board: &Daemon, ms: u64, mut trigger: Value) -> Phone {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let url = format!("http://{}/", listener.local_addr().unwrap());
-        let (paths, is_away) = (
+        let (paths, is_offline) = (
             Arc::<Mutex<Vec<_>>>::default(),
             Arc::<AtomicBool>::default(),
         );
-        let (kept, hangs_up) = (paths.clone(), is_away.clone());
+        let (recorded, hangs_up) = (paths.clone(), is_offline.clone());
         thread::spawn(move || {
             for mut stream in listener.incoming().flatten().take(200) {
                 let lines = BufReader::new(&stream).lines().map_while(Result::ok);
@@ -42,7 +43,7 @@ impl Phone {
                 if !hangs_up.load(Ordering::Relaxed) {
                     thread::park_timeout(Duration::from_millis(ms));
                     let path = head[0].split(' ').nth(1).unwrap();
-                    kept.lock().unwrap().push(path[1..].to_owned());
+                    recorded.lock().unwrap().push(path[1..].to_owned());
                     let _ = write!(stream, "HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n");
                 }
             }
@@ -50,11 +51,11 @@ impl Phone {
         (trigger["name"], trigger["method"]) = ("t".into(), "tell".into());
         let program = json!({
             "devices": [{"name": "phone", "url": url}],
-            "methods": [{"name": "tell", "code": TELL, "timeout": 2_000}],
+            "methods": [{"name": "tell", "code": NOTIFY_CODE, "timeout": 2_000}],
             "triggers": [trigger],
         });
         board.call("set_program", program).unwrap();
-        Phone { paths, is_away }
+        Phone { paths, is_offline }
     }
 
     fn wait_for(&self, count: usize) -> Vec<String> {
@@ -82,48 +83,48 @@ fn wait_for_outcomes(board: &Daemon, outcome: &str, count: usize) {
     });
 }
 
-fn duty(board: &Daemon) -> Value {
+fn schedule_state(board: &Daemon) -> Value {
     board.call("get_program", json!({})).unwrap()["triggers"][0]["duty"].clone()
 }
 
 #[test]
-fn a_burst_while_the_device_is_away_does_not_put_the_trigger_to_sleep() {
+fn burst_during_device_outage_causes_no_long_back_off() {
     keyed(|board| {
         let phone = Phone::start(board, 0, json!({"prefix": "s"}));
-        phone.is_away.store(true, Ordering::Relaxed);
+        phone.is_offline.store(true, Ordering::Relaxed);
         (0..12).for_each(|sensor| put(board, &format!("s{sensor}"), 1));
         wait_for_outcomes(board, "failed", 12);
-        assert!(duty(board)["waits_ms"].as_u64() <= Some(1_000));
-        phone.is_away.store(false, Ordering::Relaxed);
+        assert!(schedule_state(board)["waits_ms"].as_u64() <= Some(1_000));
+        phone.is_offline.store(false, Ordering::Relaxed);
         (0..12).for_each(|sensor| put(board, &format!("s{sensor}"), 2));
         phone.wait_for(12);
     });
 }
 
 #[test]
-fn editing_a_device_ends_the_back_off() {
+fn editing_device_resets_back_off() {
     keyed(|board| {
         let phone = Phone::start(board, 0, json!({"prefix": "s"}));
-        phone.is_away.store(true, Ordering::Relaxed);
+        phone.is_offline.store(true, Ordering::Relaxed);
         put(board, "s", 1);
         until("the failure is counted", DEADLINE, || {
-            let duty = duty(board);
-            (duty["failures"] == 1)
+            let schedule_state = schedule_state(board);
+            (schedule_state["failures"] == 1)
                 .then_some(())
-                .ok_or(duty.to_string())
+                .ok_or(schedule_state.to_string())
         });
         let device = json!({"name": "phone", "url": "http://127.0.0.1:9/"});
         board.call("set_device", device).unwrap();
-        let duty = duty(board);
+        let schedule_state = schedule_state(board);
         assert_eq!(
-            (&duty["failures"], &duty["waits_ms"]),
+            (&schedule_state["failures"], &schedule_state["waits_ms"]),
             (&json!(0), &Value::Null)
         );
     });
 }
 
 #[test]
-fn every_key_of_a_burst_reaches_a_slow_device() {
+fn every_key_of_burst_reaches_slow_device() {
     keyed(|board| {
         let phone = Phone::start(board, 300, json!({"prefix": "s"}));
         (0..14).for_each(|sensor| put(board, &format!("s{sensor}"), sensor));
@@ -133,7 +134,7 @@ fn every_key_of_a_burst_reaches_a_slow_device() {
 }
 
 #[test]
-fn a_burst_over_the_limit_of_requests_is_paced_and_not_failed() {
+fn burst_over_request_limit_is_paced_without_failures() {
     keyed(|board| {
         let phone = Phone::start(board, 0, json!({"prefix": "strong/"}));
         let put = |it| json!({"put": {"key": format!("strong/{it}"), "value": 1}});
@@ -144,13 +145,13 @@ fn a_burst_over_the_limit_of_requests_is_paced_and_not_failed() {
             )
             .unwrap();
         phone.wait_for(63);
-        assert_eq!(duty(board)["failures"], 0);
+        assert_eq!(schedule_state(board)["failures"], 0);
     });
 }
 
 #[test]
-fn with_each_every_value_runs_in_order_and_by_default_the_newest() {
-    for (each, seen) in [
+fn each_delivers_every_value_in_order_and_default_the_newest() {
+    for (each, expected) in [
         (
             true,
             &[
@@ -173,15 +174,18 @@ fn with_each_every_value_runs_in_order_and_by_default_the_newest() {
                 let is_done = paths.last().is_some_and(|it| it.ends_with("shut"));
                 is_done.then(|| paths.clone()).ok_or(format!("{paths:?}"))
             });
-            assert_eq!(paths[paths.len().saturating_sub(seen.len())..], *seen);
+            assert_eq!(
+                paths[paths.len().saturating_sub(expected.len())..],
+                *expected
+            );
         });
     }
 }
 
 #[test]
-fn status_reports_a_queue_that_has_overflowed() {
+fn status_reports_queue_overflow() {
     keyed(|board| {
-        // A method that is missing fails, so the key's changes wait for its back-off.
+        // A missing method fails, so the key's changes queue up during the back-off.
         let trigger = json!({"name": "t", "prefix": "big", "each": true, "method": "later"});
         board.call("set_trigger", trigger).unwrap();
         let problems = || board.call("get_node_stats", json!({})).unwrap()["problems"].to_string();
@@ -201,11 +205,11 @@ fn status_reports_a_queue_that_has_overflowed() {
 }
 
 #[test]
-fn only_a_trigger_that_asks_for_it_hears_of_an_expired_key() {
+fn expiry_fires_only_triggers_that_opt_in() {
     keyed(|board| {
         let phone = Phone::start(board, 0, json!({"prefix": "strong/a", "expired": true}));
-        let deaf = json!({"name": "deaf", "prefix": "strong/b", "method": "tell"});
-        board.call("set_trigger", deaf).unwrap();
+        let without_expired = json!({"name": "deaf", "prefix": "strong/b", "method": "tell"});
+        board.call("set_trigger", without_expired).unwrap();
         for (key, ttl_s) in [("strong/b", 1), ("strong/a", 2)] {
             board
                 .call("put", json!({"key": key, "value": 1, "ttl_s": ttl_s}))

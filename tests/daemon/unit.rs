@@ -13,11 +13,11 @@ use roundel_test_support::namespace::alone;
 use roundel_test_support::wait::until;
 use serde_json::json;
 
-use crate::process::{DEADLINE, assert_well, launch};
+use crate::process::{DEADLINE, assert_healthy, launch};
 
 const UNIT: &str = include_str!("../../board/common/systemd/roundel.service");
 
-/// The system calls of one of systemd's sets, or the call itself.
+/// Expands one of systemd's system call sets. A single call expands to itself.
 fn expand(name: &str) -> BTreeSet<String> {
     if !name.starts_with('@') {
         return [name.to_owned()].into();
@@ -74,15 +74,16 @@ fn busy_script_becomes_idle(board: &Daemon) -> bool {
     })
 }
 
-/// Stores values of both kinds, runs a script that uses the network, and is asked over TLS.
+/// Stores an ordinary and a strong key, runs a script that uses the network, and fetches the page
+/// over TLS.
 fn exercise(board: &mut Daemon) {
-    assert_well(board);
+    assert_healthy(board);
     until("a strong key is stored", DEADLINE, || {
         board
             .call("put", json!({"key": "strong/a", "value": 1}))
             .map_err(|it| it.to_string())
     });
-    let url = format!("http://localhost:{}", board.at.port());
+    let url = format!("http://localhost:{}", board.address.port());
     board
         .call("set_device", json!({"name": "me", "url": url}))
         .unwrap();
@@ -90,13 +91,13 @@ fn exercise(board: &mut Daemon) {
     board
         .call("post_job", json!({"code": code, "timeout": 5_000}))
         .unwrap();
-    let page = format!("https://{}/presentation", board.at);
+    let page = format!("https://{}/presentation", board.address);
     let curl = Command::new("curl").args(["-ksf", &page]).output();
     assert!(curl.expect("curl runs").status.success());
 }
 
 #[test]
-fn the_unit_forbids_no_call_of_a_board_and_a_busy_script_drops_to_idle_priority() {
+fn unit_allows_all_syscalls_and_busy_script_gets_idle_priority() {
     alone(|| {
         let directory = tempfile::tempdir().unwrap();
         let path = |name: &str| directory.path().join(name).display().to_string();

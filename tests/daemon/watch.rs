@@ -20,13 +20,13 @@ fn put(board: &Daemon, key: &str, value: impl Into<Value>) {
         .unwrap();
 }
 
-fn keys(seen: &Value) -> Vec<&str> {
-    let items = seen["items"].as_array().unwrap().iter();
+fn keys(page: &Value) -> Vec<&str> {
+    let items = page["items"].as_array().unwrap().iter();
     items.map(|item| item["key"].as_str().unwrap()).collect()
 }
 
 #[test]
-fn longer_names_neither_appear_in_an_exact_watch_nor_end_its_wait() {
+fn exact_watch_ignores_longer_keys() {
     keyed(|board| {
         put(board, "strong/door", 0);
         for key in ["strong/door1", "strong/door2"] {
@@ -49,7 +49,7 @@ fn longer_names_neither_appear_in_an_exact_watch_nor_end_its_wait() {
         let plain = client::request("watch_items", params.clone());
         let mut everywhere = plain.clone();
         everywhere["dest"] = "*".into();
-        let at = board.at;
+        let at = board.address;
         let waiting = [plain, everywhere]
             .map(|it| thread::spawn(move || rpc(Client::new(at, DEADLINE), &it).to_string()));
         for value in 2..10 {
@@ -66,7 +66,7 @@ fn longer_names_neither_appear_in_an_exact_watch_nor_end_its_wait() {
 }
 
 #[test]
-fn wrong_parameters_of_an_exact_watch_are_named() {
+fn exact_watch_names_invalid_parameters() {
     keyed(|board| {
         for params in [
             json!({"prefix": "strong/a", "exact": "yes"}),
@@ -79,7 +79,7 @@ fn wrong_parameters_of_an_exact_watch_are_named() {
 }
 
 #[test]
-fn the_verb_follows_one_key_to_its_newest_value_and_its_removal() {
+fn cli_watch_follows_key_to_newest_value_and_removal() {
     keyed(|board| {
         put(board, "strong/door", 0);
         let mut watch = process::command(ROUNDEL);
@@ -88,7 +88,7 @@ fn the_verb_follows_one_key_to_its_newest_value_and_its_removal() {
             "--exact",
             "strong/door",
             "--node",
-            &board.at.to_string(),
+            &board.address.to_string(),
         ]);
         let mut watch = watch.stdout(Stdio::piped()).spawn().unwrap();
         let mut lines = BufReader::new(watch.stdout.take().unwrap()).lines();

@@ -1,4 +1,4 @@
-//! The program as what runs scripts: it hands over to the worker before it does anything else.
+//! The binary as a script worker: it switches to worker mode before doing anything else.
 
 use std::fs;
 use std::os::unix::fs::symlink;
@@ -9,23 +9,23 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use roundel::runtime::worker::Workers;
-use roundel::script::{Answered, Asked, Engine, Fault, Host, Job, Later, RunId};
+use roundel::script::{BoxFuture, Engine, Fault, Host, HostCall, HostReply, Job, RunId};
 
 use crate::ROUNDEL;
 
-/// Answers how it was asked.
+/// A host that answers each call with the name of the method.
 struct Echo;
 
 impl Host for Echo {
-    fn ask(&self, _: RunId, asked: Asked) -> Later<'_, Answered> {
-        Box::pin(async move { Ok(format!("\"{}\"", asked.method)) })
+    fn ask(&self, _: RunId, request: HostCall) -> BoxFuture<'_, HostReply> {
+        Box::pin(async move { Ok(format!("\"{}\"", request.method)) })
     }
 
     fn print(&self, _: String) {}
 }
 
 #[tokio::test]
-async fn the_program_runs_scripts_when_a_board_starts_it_for_that() {
+async fn binary_runs_scripts_as_worker() {
     let workers = Workers::of(ROUNDEL.into());
     let job = Job {
         realm: None,
@@ -37,8 +37,8 @@ async fn the_program_runs_scripts_when_a_board_starts_it_for_that() {
         time_max: Duration::from_secs(20),
         within: None,
     };
-    let ran = workers.run(job, Arc::new(Echo)).await;
-    assert_eq!(ran.result.as_deref(), Ok(r#"[2,"who","attic",0]"#));
+    let outcome = workers.run(job, Arc::new(Echo)).await;
+    assert_eq!(outcome.result.as_deref(), Ok(r#"[2,"who","attic",0]"#));
 }
 
 /// The dynamic loader of Debian 13, as `tests/glibc.sh` unpacks it beside that C library.
@@ -56,7 +56,7 @@ fn debian_13_loader() -> PathBuf {
 }
 
 #[tokio::test]
-async fn scripts_run_on_the_c_library_of_debian_13() {
+async fn scripts_run_on_debian_13_glibc() {
     let loader = debian_13_loader();
     let libraries = loader.parent().expect("it is in a directory");
     let directory = tempfile::tempdir().expect("a directory");
@@ -67,7 +67,8 @@ async fn scripts_run_on_the_c_library_of_debian_13() {
     let wrapper = "#!/bin/sh\ncd \"${0%/*}\" && echo $$ >pid &&\n\
                    exec ./loader --library-path lib --argv0 'roundel worker' ./roundel\n";
     fs::write(path("text"), wrapper).expect("it is ours");
-    // A file that this process wrote may still be open in a child of another test, and busy.
+    // Copy with `install`: a file that this process wrote may still be open in a child of another
+    // test, and executing it would fail with ETXTBSY.
     let mut install = Command::new("install");
     install.args([path("text"), path("worker")]);
     assert!(install.status().expect("it runs").success());
@@ -90,7 +91,7 @@ async fn scripts_run_on_the_c_library_of_debian_13() {
     assert_eq!(run(usual).await.as_deref(), Ok(r#"[2,"who",true,true]"#));
     let large = run("let s = 'x'; for (;;) s = (s + s).toUpperCase()").await;
     assert!(matches!(large, Err(Fault::Room(_))), "{large:?}");
-    // A process that has worked for long is not kept, so the next job may start another.
+    // A worker that has run for long is not reused, so the next job may start another.
     let uses_debian_13 = async || {
         assert_eq!(run("1").await.as_deref(), Ok("1"));
         let id = fs::read_to_string(path("pid")).expect("the wrapper wrote it");
@@ -102,14 +103,14 @@ async fn scripts_run_on_the_c_library_of_debian_13() {
 }
 
 #[test]
-fn a_worker_without_a_board_ends() {
+fn worker_exits_without_board() {
     let worker = Command::new(ROUNDEL)
         .arg0("roundel worker")
         .arg("--help")
         .stdin(Stdio::null())
         .output()
         .expect("it starts");
-    // The frame that says that it is ready.
+    // The worker's ready frame.
     assert_eq!(worker.stdout, [0, 0, 0, 1, 0]);
     assert_eq!(worker.stderr, b"");
 }

@@ -1,4 +1,4 @@
-//! ZeroMQ from clients that break off, send too much or speak something else.
+//! ZeroMQ clients that stop halfway, send too much or use an unsupported protocol.
 
 use std::io::{Read, Write};
 use std::time::{Duration, Instant};
@@ -10,9 +10,9 @@ use roundel_test_support::client::read_to_end;
 use roundel_test_support::daemon::Daemon;
 use roundel_test_support::namespace::alone;
 
-use crate::process::{assert_small, assert_well, start_board};
+use crate::process::{assert_healthy, assert_memory_bounded, start_board};
 
-/// All that a client says before its first message.
+/// Everything that a client sends before its first message.
 fn greeting(socket: SocketType) -> Vec<u8> {
     let mut ready = BytesMut::new();
     zmtp::put_command(&mut ready, &zmtp::ready(socket, b""));
@@ -28,13 +28,13 @@ fn with_board(settings: &str, work: impl FnOnce(&Daemon) + Send) {
         let mut daemon = start_board(data.path(), &["--config", &file]);
         let before_bytes = daemon.rss_bytes();
         work(&daemon);
-        assert_small(&daemon, before_bytes);
-        assert_well(&mut daemon);
+        assert_memory_bounded(&daemon, before_bytes);
+        assert_healthy(&mut daemon);
     });
 }
 
 #[test]
-fn what_is_no_zeromq_ends_and_says_why() {
+fn invalid_zmtp_is_closed_with_reason() {
     with_board("", |daemon| {
         let whole = greeting(SocketType::Dealer);
         let after = |bytes: &[u8]| [&whole, bytes].concat();
@@ -52,9 +52,12 @@ fn what_is_no_zeromq_ends_and_says_why() {
             (after(&many), "more than 64 frames"),
             (greeting(SocketType::Other), "REQ, DEALER and ROUTER"),
         ] {
-            let told = daemon.client().exchange(&bytes).unwrap();
-            let told = String::from_utf8_lossy(&told).into_owned();
-            assert!(told.contains("ERROR") && told.contains(reason), "{told:?}");
+            let received = daemon.client().exchange(&bytes).unwrap();
+            let received = String::from_utf8_lossy(&received).into_owned();
+            assert!(
+                received.contains("ERROR") && received.contains(reason),
+                "{received:?}"
+            );
         }
         let mut curve = OPENING.to_vec();
         curve.extend_from_slice(b"\x01CURVE");
@@ -68,7 +71,7 @@ fn what_is_no_zeromq_ends_and_says_why() {
 }
 
 #[test]
-fn greeting_that_stops_half_way_ends_in_time() {
+fn incomplete_greeting_times_out() {
     with_board("", |daemon| {
         let began = Instant::now();
         let halves = [1, 10, 11, 40].map(|length| {
@@ -88,13 +91,13 @@ fn greeting_that_stops_half_way_ends_in_time() {
 }
 
 #[test]
-fn board_without_zeromq_says_nothing_to_it() {
+fn disabled_zeromq_closes_without_reply() {
     with_board("zmq = false\n", |daemon| {
         let mut stream = daemon.client().connect().unwrap();
         stream.write_all(&OPENING).expect("it takes them");
-        let mut told = Vec::new();
-        // It may be reset, since the board reads nothing.
-        let _ = stream.read_to_end(&mut told);
-        assert!(told.is_empty(), "{told:?}");
+        let mut received = Vec::new();
+        // The connection may be reset, because the board reads nothing.
+        let _ = stream.read_to_end(&mut received);
+        assert!(received.is_empty(), "{received:?}");
     });
 }

@@ -12,7 +12,7 @@ const HOURS: &str = "['03-26', '03-27', '07-01'].map((day) => \
                      new Date(`2026-${day}T12:00:00Z`).getHours())";
 
 #[test]
-fn date_follows_the_zone_of_the_ring_once_there_is_one() {
+fn date_follows_ring_zone_once_set() {
     keyed(|board| {
         let system = job(board, HOURS).unwrap();
         let code = format!("function hours() {{ return {HOURS} }}");
@@ -35,15 +35,15 @@ fn date_follows_the_zone_of_the_ring_once_there_is_one() {
             .call("set_timer", json!({"name": "t", "at": "07:30"}))
             .unwrap();
         assert!(timer["warning"].as_str().unwrap().contains("runs in UTC"));
-        let (_, said) = roundel(board, &["script", "zone", "UTC+1"]);
-        assert!(said.contains("1 h behind UTC"), "{said}");
+        let (_, printed) = roundel(board, &["script", "zone", "UTC+1"]);
+        assert!(printed.contains("1 h behind UTC"), "{printed}");
         assert_eq!(roundel(board, &["script", "zone", "--remove"]).0, 0);
         assert_eq!(job(board, HOURS).unwrap(), system);
     });
 }
 
 #[test]
-fn a_timer_takes_a_zone_by_name_and_weekdays_and_is_listed_with_them() {
+fn timer_accepts_and_lists_zone_name_and_weekdays() {
     keyed(|board| {
         let timer = json!({"name": "bins", "at": "07:30", "zone": "Asia/Tokyo", "loop": true,
             "weekdays": ["Thursday"]});

@@ -1,4 +1,5 @@
-//! One board on a data directory, perhaps under strace, and what it was told to keep.
+//! One board process on a data directory, optionally under strace, and a model of the writes sent
+//! to it.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -15,14 +16,14 @@ use serde_json::json;
 
 use crate::ROUNDEL;
 
-/// A board is ready, or has ended, within this.
+/// Deadline for a board to be ready or to exit.
 pub const READY_TIME_MAX: Duration = Duration::from_secs(30);
-/// "The key has no value".
+/// Error code for "the key has no value".
 pub const NOT_FOUND: i64 = -32_004;
-/// "Unavailable", with the reason.
+/// Error code for "unavailable".
 pub const UNAVAILABLE: i64 = -32_003;
 
-/// Copies a data directory whose board does not run.
+/// Copies a data directory. Its board must not be running.
 pub fn copy(from: &Path, to: &Path) {
     let [from, to] = [from, to].map(|path| path.display().to_string());
     namespace::run("cp", &["-a", &from, &to]);
@@ -34,17 +35,18 @@ pub fn launch(data: &Path) -> Launch {
     launch.name("board").interface("lo")
 }
 
-/// A command of the program that asks this board; its exit code, and both its outputs.
-pub fn ask(board: &Daemon, arguments: &[&str]) -> (Option<i32>, String) {
+/// Runs a `roundel` command against this board. Returns its exit code, and its stdout followed by
+/// its stderr.
+pub fn run_cli(board: &Daemon, arguments: &[&str]) -> (Option<i32>, String) {
     let output = process::command(ROUNDEL)
         .args(arguments)
-        .args(["--node", &board.at.to_string()])
+        .args(["--node", &board.address.to_string()])
         .output()
         .expect("the program runs");
     (output.status.code(), namespace::text(&output))
 }
 
-/// Kills it: no farewell, no sync. What traces it ends by itself then.
+/// Kills the board with SIGKILL: no goodbye and no sync. A tracer then exits by itself.
 pub fn kill_board(mut board: Daemon) {
     let pid = board.pid();
     let children = fs::read_to_string(format!("/proc/{pid}/task/{pid}/children"));
@@ -53,7 +55,7 @@ pub fn kill_board(mut board: Daemon) {
         .and_then(|children| children.trim().parse().ok())
     {
         Some(traced) => {
-            // It may die of its own crash point meanwhile.
+            // The board may have died at its crash point in the meantime.
             let _ = kill(Pid::from_raw(traced), Signal::SIGKILL);
             board.wait();
         }
@@ -61,33 +63,35 @@ pub fn kill_board(mut board: Daemon) {
     }
 }
 
-/// Enough of a value to tell it from others.
-fn start_of(value: &str) -> &str {
+/// Returns a prefix that is long enough to identify the value in a message.
+fn prefix_of(value: &str) -> &str {
     &value[..value.len().min(24)]
 }
 
-/// What a key may hold: the last acknowledged value, or one whose write was not answered.
+/// The values that a key may have: the last acknowledged one, or any whose write was not
+/// acknowledged.
 #[derive(Clone, Debug, Default)]
-struct Held {
+struct AllowedValues {
     acknowledged: Option<String>,
     uncertain: Vec<Option<String>>,
 }
 
-/// Every key that was written, with what may be under it.
+/// A model of the store: every key that was written, with the values that it may have.
 #[derive(Clone, Debug, Default)]
-pub struct Kept {
-    keys: BTreeMap<String, Held>,
-    /// Writes that were acknowledged.
+pub struct StoreModel {
+    keys: BTreeMap<String, AllowedValues>,
+    /// Number of acknowledged writes.
     pub acknowledged: usize,
 }
 
-impl Kept {
-    /// Puts, or with no value removes; false when the board does not answer any more.
+impl StoreModel {
+    /// Puts `value`, or removes the key if it is `None`. Returns false if the board no longer
+    /// responds.
     pub fn write(&mut self, to: SocketAddr, key: &str, value: Option<String>) -> bool {
         self.write_unless(to, key, value, "quorum", || false)
     }
 
-    /// The same, on as many copies as `consistency` says.
+    /// Like `write`, at the given consistency level.
     pub fn write_at(
         &mut self,
         to: SocketAddr,
@@ -98,7 +102,8 @@ impl Kept {
         self.write_unless(to, key, value, consistency, || false)
     }
 
-    /// The same; an answer is no acknowledgement when `is_void` holds once it has come.
+    /// Like `write_at`, but a reply does not count as an acknowledgement if `is_void` is true when
+    /// it arrives.
     pub fn write_unless(
         &mut self,
         to: SocketAddr,
@@ -115,10 +120,10 @@ impl Kept {
             }
             None => client.try_call("remove", json!({"key": key, "consistency": consistency})),
         };
-        let held = self.keys.entry(key.to_owned()).or_default();
+        let entry = self.keys.entry(key.to_owned()).or_default();
         match answer {
             Ok(Ok(_)) if !is_void() => {
-                *held = Held {
+                *entry = AllowedValues {
                     acknowledged: value,
                     uncertain: Vec::new(),
                 };
@@ -127,34 +132,32 @@ impl Kept {
             }
             Ok(Err(error)) if value.is_none() && error["code"] == NOT_FOUND => true,
             answer => {
-                held.uncertain.push(value);
+                entry.uncertain.push(value);
                 answer.is_ok()
             }
         }
     }
 
-    /// The medium has lost what this key was last given: what it held before is there as well.
+    /// Allows `key` to be missing, because the test has destroyed its write on disk.
     pub fn may_have_lost(&mut self, key: &str) {
-        let held = self.keys.get_mut(key).expect("it was written");
-        held.uncertain.push(None);
+        let entry = self.keys.get_mut(key).expect("it was written");
+        entry.uncertain.push(None);
     }
 
-    /// How many keys there are.
     pub fn len(&self) -> usize {
         self.keys.len()
     }
 
-    /// Reads every key; what is there is settled from then on.
+    /// Reads every key. The value found becomes the only allowed one.
     ///
-    /// # Panics
-    /// When one holds what it may not.
+    /// # Panics If a key has a value that the model does not allow.
     pub fn check(&mut self, board: &Daemon, what: &str) {
         self.check_at(board, "quorum", what);
     }
 
-    /// The same, of as many copies as `consistency` says.
+    /// Like `check`, at the given consistency level.
     pub fn check_at(&mut self, board: &Daemon, consistency: &str, what: &str) {
-        for (key, held) in &mut self.keys {
+        for (key, entry) in &mut self.keys {
             let get = json!({"key": key, "consistency": consistency});
             let read = board.client().try_call("get", get);
             let found = match read {
@@ -162,19 +165,20 @@ impl Kept {
                 Ok(Err(error)) if error["code"] == NOT_FOUND => None,
                 other => panic!("{what}: {key}: {other:?}: {}", board.log()),
             };
-            let allowed = held.acknowledged == found || held.uncertain.contains(&found);
+            let allowed = entry.acknowledged == found || entry.uncertain.contains(&found);
             assert!(
                 allowed,
                 "{what}: LOST: {key} was acknowledged as {:?}, holds {found:?}; \
                  unanswered {:?}",
-                held.acknowledged.as_deref().map(start_of),
-                held.uncertain
+                entry.acknowledged.as_deref().map(prefix_of),
+                entry
+                    .uncertain
                     .iter()
-                    .map(|value| value.as_deref().map(start_of))
+                    .map(|value| value.as_deref().map(prefix_of))
                     .collect::<Vec<_>>(),
-                found = found.as_deref().map(start_of)
+                found = found.as_deref().map(prefix_of)
             );
-            *held = Held {
+            *entry = AllowedValues {
                 acknowledged: found,
                 uncertain: Vec::new(),
             };

@@ -1,7 +1,7 @@
-//! An ext4 file system on a loop device: a card whose power can be cut.
+//! An ext4 file system on a loop device, which stands in for an SD card whose power can be cut.
 //!
-//! `EXT4_IOC_SHUTDOWN` without a flush of the log stops all writing at once, as a power cut does;
-//! what was not synced is gone once the file system is unmounted.
+//! `EXT4_IOC_SHUTDOWN` without a journal flush stops all writes at once, as a power cut does.
+//! Unsynced data is lost when the file system is unmounted.
 
 use std::fs::File;
 use std::os::fd::AsRawFd;
@@ -14,65 +14,62 @@ use roundel_test_support::namespace::run;
 const NO_LOG_FLUSH: u32 = 2;
 
 mod request {
-    // Its number says that it is read, though the kernel reads the flags.
+    // The request number is declared as _IOR, although the kernel reads the flags from the caller.
     const SHUTDOWN: nix::sys::ioctl::ioctl_num_type =
         nix::request_code_read!(b'X', 125, size_of::<u32>());
     nix::ioctl_write_ptr_bad!(shutdown, SHUTDOWN, u32);
 }
 
-/// A mounted card. The mount is seen in this mount namespace alone.
+/// A mounted card, visible only in this mount namespace.
 pub struct Card {
     directory: PathBuf,
-    /// Goes with it.
-    made: Option<tempfile::TempDir>,
+    /// The temporary directory, if the card created it. Removed with the card.
+    temp_dir: Option<tempfile::TempDir>,
 }
 
 impl Card {
-    /// Makes an image file of so many MiB, a file system in it, and mounts it.
+    /// Creates an image file of `mib` MiB, formats it and mounts it.
     ///
-    /// # Panics
-    /// Without loop devices, at the mount.
+    /// # Panics If there are no loop devices.
     pub fn new(mib: u64) -> Self {
-        let made = tempfile::tempdir().expect("a directory");
-        let image = made.path().join("image");
+        let temp_dir = tempfile::tempdir().expect("a directory");
+        let image = temp_dir.path().join("image");
         let file = File::create(&image).expect("our file");
         file.set_len(mib << 20)
             .expect("a sparse file takes no room");
-        // Nothing is kept for root, who runs these boards.
+        // Reserve no blocks for root, because the boards run as root here.
         run("mkfs.ext4", &["-q", "-F", "-m", "0", &text(&image)]);
-        let mut card = Card::of(made.path());
-        card.made = Some(made);
+        let mut card = Card::open(temp_dir.path());
+        card.temp_dir = Some(temp_dir);
         card
     }
 
-    /// Mounts the file system in the file `image` of a directory.
+    /// Mounts the file `image` in `directory`.
     ///
-    /// # Panics
-    /// When that cannot be mounted.
-    pub fn of(directory: &Path) -> Self {
+    /// # Panics If the mount fails.
+    pub fn open(directory: &Path) -> Self {
         std::fs::create_dir_all(directory.join("card")).expect("a directory");
         let card = Card {
             directory: directory.to_owned(),
-            made: None,
+            temp_dir: None,
         };
         card.mount();
         card
     }
 
-    /// Where it is mounted.
+    /// Returns the mount point.
     pub fn path(&self) -> PathBuf {
         self.directory.join("card")
     }
 
-    /// Where a board on it keeps its data.
+    /// Returns the data directory for a board on this card.
     pub fn data(&self) -> PathBuf {
         self.path().join("data")
     }
 
-    /// Takes it out and checks the file system.
+    /// Unmounts the card, runs e2fsck, and mounts it again.
     ///
-    /// # Panics
-    /// When that is not sound.
+    /// # Panics If the file system is inconsistent.
     pub fn check(&self) {
         run("umount", &[&text(&self.path())]);
         let image = self.directory.join("image");
@@ -80,8 +77,8 @@ impl Card {
         self.mount();
     }
 
-    /// Cuts the power. Whatever still runs there gets EIO.
-    pub fn cut(&self) {
+    /// Cuts the power. Processes that still use the card get EIO.
+    pub fn cut_power(&self) {
         let root = File::open(self.path()).expect("the card is mounted");
         // SAFETY: the request reads one u32 through the pointer, which outlives the call, and the
         // descriptor is open.
@@ -89,19 +86,19 @@ impl Card {
             .expect("ext4 takes a shutdown from root");
     }
 
-    /// Takes it out and puts it in again: its journal is replayed.
-    pub fn replug(&self) {
+    /// Unmounts and mounts the card, which replays its journal.
+    pub fn remount(&self) {
         run("umount", &[&text(&self.path())]);
         self.mount();
     }
 
-    /// Makes the kernel give the file system up for writing, as it does when a card fails.
+    /// Makes the kernel abort the file system and refuse writes, as it does when a card fails.
     pub fn turn_read_only(&self) {
         run("mount", &["-o", "remount,abort", &text(&self.path())]);
     }
 
     fn mount(&self) {
-        // Such a loop device goes with its mount, and that with the namespace.
+        // The loop device is released with its mount, and the mount with the namespace.
         let image = text(&self.directory.join("image"));
         run(
             "mount",

@@ -1,7 +1,8 @@
-//! SIGKILL at each system call that changes the medium: enumerated, not sampled, with ROUNDEL_LONG.
+//! SIGKILL at each system call that changes the disk. With ROUNDEL_LONG every crash point is tried;
+//! otherwise a sample.
 //!
-//! The scripted life: an empty directory, a ring of one, puts and removes; and once more over what
-//! that life left, which is a start that recovers.
+//! The workload starts on an empty directory, forms a ring of one, and puts and removes keys. A
+//! second run repeats it on the directory that the first left, which exercises recovery.
 
 use std::path::Path;
 use std::time::Duration;
@@ -9,16 +10,16 @@ use std::time::Duration;
 use roundel_test_support::namespace::alone;
 use roundel_test_support::wait::until;
 
-use crate::board::{self, Kept, READY_TIME_MAX, kill_board, launch};
-use crate::point::{self, Point};
+use crate::board::{self, READY_TIME_MAX, StoreModel, kill_board, launch};
+use crate::crash_point::{self, CrashPoint};
 
-/// Writes of a scripted life.
+/// Number of writes in the workload.
 const WRITES: usize = 50;
-/// Crash points that CI runs.
+/// Number of crash points tried without ROUNDEL_LONG.
 const POINTS_IN_CI: usize = 50;
 
-/// A scripted life behind strace. True when it came to its end.
-fn live(data: &Path, strace: &[&str], kept: &mut Kept, second_life: bool) -> bool {
+/// Runs the workload under strace. Returns true if it ran to completion.
+fn run_workload(data: &Path, strace: &[&str], model: &mut StoreModel, second_run: bool) -> bool {
     let mut board = launch(data).wrapper(strace).spawn(READY_TIME_MAX);
     if !board.wait_ready_or_exit() {
         return false;
@@ -26,9 +27,9 @@ fn live(data: &Path, strace: &[&str], kept: &mut Kept, second_life: bool) -> boo
     for number in 0..WRITES {
         let key = format!("key {}", number % 20);
         let removes = number % 3 == 2;
-        let value = format!("{second_life} {number} {}", "x".repeat(number * 40));
-        if !kept.write(board.at, &key, (!removes).then_some(value)) {
-            // Its lock on the directory goes with its last thread.
+        let value = format!("{second_run} {number} {}", "x".repeat(number * 40));
+        if !model.write(board.address, &key, (!removes).then_some(value)) {
+            // The lock on the directory is released only when the last thread has exited.
             until("the board has died", READY_TIME_MAX, || {
                 board
                     .exit_status()
@@ -44,54 +45,57 @@ fn live(data: &Path, strace: &[&str], kept: &mut Kept, second_life: bool) -> boo
     !ended
 }
 
-/// The crash points of a life.
-fn count(data: &Path, kept: &mut Kept, second_life: bool) -> Vec<(bool, Point)> {
-    let points = point::of_life(|strace| live(data, strace, kept, second_life));
-    points.into_iter().map(|at| (second_life, at)).collect()
+/// Returns the crash points of one run.
+fn crash_points(data: &Path, model: &mut StoreModel, second_run: bool) -> Vec<(bool, CrashPoint)> {
+    let points = crash_point::enumerate(|strace| run_workload(data, strace, model, second_run));
+    points.into_iter().map(|at| (second_run, at)).collect()
 }
 
-/// Dies there, boots again, looks; how long the boot took, none when the point was not reached.
+/// Crashes at the point, restarts the board and checks its data. Returns the startup time, or
+/// `None` if the point was not reached.
 fn try_point(
-    (second_life, point): &(bool, Point),
-    first_life: &(tempfile::TempDir, Kept),
+    (second_run, point): &(bool, CrashPoint),
+    first_run: &(tempfile::TempDir, StoreModel),
 ) -> Option<Duration> {
     let directory = tempfile::tempdir().expect("a directory");
     let data = directory.path().join("data");
-    let mut kept = Kept::default();
-    if *second_life {
-        board::copy(&first_life.0.path().join("data"), &data);
-        kept = first_life.1.clone();
+    let mut model = StoreModel::default();
+    if *second_run {
+        board::copy(&first_run.0.path().join("data"), &data);
+        model = first_run.1.clone();
     }
-    let whole = point.kill(|strace| live(&data, strace, &mut kept, *second_life));
+    let completed = point.kill(|strace| run_workload(&data, strace, &mut model, *second_run));
     let board = launch(&data).start(READY_TIME_MAX);
     let age = board.age();
-    kept.check(&board, &format!("{point:?}"));
+    model.check(&board, &format!("{point:?}"));
     assert!(
-        kept.clone()
-            .write(board.at, "after", Some("it takes writes".to_owned())),
+        model
+            .clone()
+            .write(board.address, "after", Some("it takes writes".to_owned())),
         "{point:?}: {}",
         board.log()
     );
-    (!whole).then_some(age)
+    (!completed).then_some(age)
 }
 
 #[test]
-fn every_crash_point_of_a_scripted_life_loses_nothing_acknowledged() {
+fn every_crash_point_of_workload_keeps_acknowledged_writes() {
     let first = tempfile::tempdir().expect("a directory");
-    let (points, first_life) = alone(|| {
+    let (points, first_run) = alone(|| {
         let data = first.path().join("data");
-        let mut kept = Kept::default();
-        let mut points = count(&data, &mut kept, false);
-        // The second life is counted on a copy: the points start from what the first has left.
+        let mut model = StoreModel::default();
+        let mut points = crash_points(&data, &mut model, false);
+        // Count the second run on a copy, because its crash points must start from what the first
+        // run left.
         let copy = tempfile::tempdir().expect("a directory");
         let path = copy.path().join("data");
         board::copy(&data, &path);
-        points.extend(count(&path, &mut kept.clone(), true));
-        (points, (first, kept))
+        points.extend(crash_points(&path, &mut model.clone(), true));
+        (points, (first, model))
     });
     let all = points.len();
-    let boots = point::try_all(points, (POINTS_IN_CI, point::WORKERS), |point| {
-        try_point(point, &first_life)
+    let boots = crash_point::try_all(points, (POINTS_IN_CI, crash_point::WORKERS), |point| {
+        try_point(point, &first_run)
     });
     let mut crashed: Vec<_> = boots.iter().flatten().collect();
     crashed.sort();
@@ -101,7 +105,7 @@ fn every_crash_point_of_a_scripted_life_loses_nothing_acknowledged() {
          record; slowest boot {slowest:?} with {} at once",
         boots.len(),
         crashed.len(),
-        point::WORKERS
+        crash_point::WORKERS
     );
     assert!(
         crashed.len() * 10 >= boots.len() * 8,

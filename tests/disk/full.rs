@@ -1,4 +1,4 @@
-//! A card without a free byte: the board starts all the same.
+//! A board starts even on a completely full card.
 
 use std::fs::{self, File};
 use std::io::Write;
@@ -10,10 +10,10 @@ use serde_json::json;
 use crate::board::{READY_TIME_MAX, kill_board, launch};
 use crate::card::Card;
 
-/// Room for a store, its reserve, and what must be free for puts.
+/// Enough for a store, its reserve, and the free space that puts require.
 const CARD_MIB: u64 = 400;
 
-/// Takes every byte there is.
+/// Fills the file system to the last byte.
 fn fill(directory: &Path) {
     let mut file = File::create(directory.join("others")).expect("there is room");
     for size in [1 << 20, 1 << 10] {
@@ -24,7 +24,7 @@ fn fill(directory: &Path) {
 }
 
 #[test]
-fn board_on_a_full_card_starts_serves_and_takes_removes_by_its_reserve() {
+fn board_on_full_card_starts_serves_reads_and_uses_reserve_for_removes() {
     alone(|| {
         let card = Card::new(CARD_MIB);
         let reserve = card.data().join("store/reserve");

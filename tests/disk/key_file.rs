@@ -1,6 +1,6 @@
-//! A board that is killed while it makes, replaces and confirms its key: at each call that changes
-//! the medium. The next start has the old keyring or the new one, never none, never another
-//! identity, and nothing that was answered is taken back.
+//! Kills a board at each disk write while it creates, rotates and confirms its cluster key. After a
+//! restart it has either the old or the new keyring and the same identity, and no acknowledged
+//! change is undone.
 
 use std::fs;
 use std::path::Path;
@@ -10,47 +10,47 @@ use roundel_test_support::namespace::alone;
 use roundel_test_support::wait::until;
 use serde_json::{Value, json};
 
-use crate::board::{READY_TIME_MAX, ask, kill_board, launch};
-use crate::point::{self, Point};
+use crate::board::{READY_TIME_MAX, kill_board, launch, run_cli};
+use crate::crash_point::{self, CrashPoint};
 
-/// Crash points that CI runs.
+/// Number of crash points tried without ROUNDEL_LONG.
 const POINTS_IN_CI: usize = 40;
 
-/// A key: its epoch and name.
-type Named = (u64, String);
+/// A cluster key's epoch and id.
+type KeyVersion = (u64, String);
 
-/// What a board has told of itself, and what it was asked and did not answer.
+/// The key state that a board has reported, and the call that it left unanswered.
 #[derive(Debug, Default)]
-struct Told {
+struct ReportedState {
     id: Option<String>,
-    key: Option<Named>,
+    key: Option<KeyVersion>,
     confirmed: bool,
-    asked: Option<&'static str>,
+    pending: Option<&'static str>,
 }
 
-fn named(state: &Value) -> Named {
+fn key_version(state: &Value) -> KeyVersion {
     let epoch = state["epoch"].as_u64().expect("every answer has it");
     (epoch, state["kid"].as_str().expect("likewise").to_owned())
 }
 
-impl Told {
-    /// A life; true when it came to its end.
-    fn live(&mut self, data: &Path, strace: &[&str]) -> bool {
+impl ReportedState {
+    /// Runs the workload under strace. Returns true if it ran to completion.
+    fn run_workload(&mut self, data: &Path, strace: &[&str]) -> bool {
         let mut board = launch(data).wrapper(strace).spawn(READY_TIME_MAX);
         if !board.wait_ready_or_exit() {
             return false;
         }
         self.id = board.ready_field("id");
         self.key = board.ready_field("key").map(|kid| (0, kid));
-        let asks = [
+        let methods = [
             "get_key_state",
             "rotate_key",
             "put",
             "confirm_cluster",
             "rotate_key",
         ];
-        for method in asks {
-            self.asked = Some(method);
+        for method in methods {
+            self.pending = Some(method);
             let params = match method {
                 "put" => json!({"key": "k", "value": "v"}),
                 _ => json!({}),
@@ -67,10 +67,10 @@ impl Told {
                 return false;
             };
             if method != "put" {
-                self.key = Some(named(&answer));
+                self.key = Some(key_version(&answer));
                 self.confirmed |= answer["access"] == "keyed";
             }
-            self.asked = None;
+            self.pending = None;
         }
         kill_board(board);
         true
@@ -86,10 +86,11 @@ impl Told {
             Ok(Ok(state)) => state,
             other => panic!("{what}: {other:?}: {}", board.log()),
         };
-        let found = named(&state);
+        let found = key_version(&state);
         if let Some(key) = &self.key {
-            // A key that closes the ring outranks one that is drawn elsewhere meanwhile.
-            let next = match self.asked {
+            // Confirming skips an epoch, so that its key outranks one that is rotated in elsewhere
+            // meanwhile.
+            let next = match self.pending {
                 Some("rotate_key") => Some(key.0 + 1),
                 Some("confirm_cluster") => Some(key.0 + 2),
                 _ => None,
@@ -100,7 +101,7 @@ impl Told {
             );
         }
         let confirmed = state["access"] == "keyed";
-        let may_be = self.confirmed || self.asked == Some("confirm_cluster");
+        let may_be = self.confirmed || self.pending == Some("confirm_cluster");
         let must_be = self.confirmed;
         assert!(
             confirmed <= may_be && confirmed >= must_be,
@@ -109,16 +110,16 @@ impl Told {
     }
 }
 
-fn try_point(point: &Point) -> bool {
+fn try_point(point: &CrashPoint) -> bool {
     let directory = tempfile::tempdir().expect("a directory");
     let data = directory.path().join("data");
-    let mut told = Told::default();
-    let whole = point.kill(|strace| told.live(&data, strace));
+    let mut reported = ReportedState::default();
+    let completed = point.kill(|strace| reported.run_workload(&data, strace));
     let file = |name| fs::read(data.join(name)).ok();
     let (identity, keyring) = (file("identity.pk8"), file("keyring"));
     let board = launch(&data).start(READY_TIME_MAX);
     let what = format!("{point:?}");
-    told.check(&board, &what);
+    reported.check(&board, &what);
     assert!(
         identity.is_none() || file("identity.pk8") == identity,
         "{what}: another identity"
@@ -126,9 +127,9 @@ fn try_point(point: &Point) -> bool {
     let text = keyring.map(|text| String::from_utf8(text).expect("a keyring is text"));
     if let Some(text) = text {
         let kid = board.ready_field("key");
-        let (code, shown) = ask(&board, &["key", "show"]);
+        let (code, shown) = run_cli(&board, &["key", "show"]);
         assert_eq!(code, Some(0), "{what}: {shown}");
-        let (epoch, _) = named(&board.call("get_key_state", json!({})).expect("it is asked"));
+        let (epoch, _) = key_version(&board.call("get_key_state", json!({})).expect("it is asked"));
         let line = format!("\ncurrent {epoch} ");
         assert!(
             text.contains(&line),
@@ -139,18 +140,18 @@ fn try_point(point: &Point) -> bool {
         .client()
         .try_call("put", json!({"key": "after", "value": "v"}));
     assert!(matches!(put, Ok(Ok(_))), "{what}: {put:?}");
-    !whole
+    !completed
 }
 
 #[test]
-fn every_crash_point_of_a_keys_life_leaves_the_old_keyring_or_the_new_one() {
+fn every_crash_point_of_key_changes_leaves_old_or_new_keyring() {
     let points = alone(|| {
         let directory = tempfile::tempdir().expect("a directory");
         let data = directory.path().join("data");
-        point::of_life(|strace| Told::default().live(&data, strace))
+        crash_point::enumerate(|strace| ReportedState::default().run_workload(&data, strace))
     });
     let all = points.len();
-    let died = point::try_all(points, (POINTS_IN_CI, point::WORKERS), try_point);
+    let died = crash_point::try_all(points, (POINTS_IN_CI, crash_point::WORKERS), try_point);
     let count = died.iter().filter(|died| **died).count();
     println!(
         "{} of {all} crash points run, {count} died there",

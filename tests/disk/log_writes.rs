@@ -1,8 +1,8 @@
-//! Every state that a power cut may leave on the medium, from a log of all writes: on each the
-//! board starts and holds what it had acknowledged by then.
+//! Uses a log of all disk writes to rebuild the states that a power cut can leave. In each state
+//! the board must start and have everything that it had acknowledged by then.
 //!
-//! The power cuts of `power` let the kernel choose what is lost; here each flush is a point, and
-//! between two of them random parts of what was written. Started by `log_writes.sh`.
+//! In the `power` tests the kernel decides what is lost. Here every flush is a crash point, and so
+//! are random subsets of the writes between two flushes. Started by `log_writes.sh`.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -18,34 +18,34 @@ use serde_json::json;
 use crate::board;
 use crate::board::kill_board;
 use crate::card::Card;
-use crate::power::{self, Dice, RECOVERY_TIME_MAX};
+use crate::power::{self, Lcg, RECOVERY_TIME_MAX};
 use crate::recording::{self, CLIENTS, Recording};
 use crate::write_log::{Event, WriteLog};
 
-/// How many points are tried: a number, or `all`.
+/// Environment variable with the number of points to try, or `all`.
 const POINTS: &str = "ROUNDEL_POINTS";
 const POINTS_DEFAULT: usize = 300;
-/// The planted lie drops as many flushes, with all that they flushed.
+/// Number of flushes, with their data, that each planted fault drops.
 const FLUSHES_DROPPED: usize = 10;
-/// How often it is planted.
-const LIES: usize = 5;
-/// Points that are looked at together; most of a boot is waiting.
+/// Number of planted faults.
+const PLANTED_FAULTS: usize = 5;
+/// Number of points tried in parallel. A start mostly waits.
 const WORKERS: usize = 2;
 
-/// A moment at which the power goes.
+/// A power cut, as positions in the write log.
 #[derive(Clone, Copy, Debug)]
 struct Point {
-    /// Everything before this event is on the medium.
-    whole: usize,
-    /// Pieces of what follows, up to this event.
+    /// All events before this one are on disk.
+    durable: usize,
+    /// Of the events from `durable` up to this one, random blocks are on disk.
     torn: usize,
-    /// What is acknowledged before this event must be there.
+    /// Writes acknowledged before this event must survive.
     acknowledged: usize,
 }
 
-/// The moments after each flush, at the last of which everything until the next is acknowledged
-/// and nothing of the next is written.
-fn moments(log: &WriteLog) -> Vec<usize> {
+/// Returns the latest position after each flush at which nothing more has been written. The most
+/// writes are acknowledged there.
+fn flush_positions(log: &WriteLog) -> Vec<usize> {
     let mut moments = Vec::new();
     let mut is_flushed = false;
     for (index, event) in log.events.iter().enumerate() {
@@ -63,46 +63,47 @@ fn moments(log: &WriteLog) -> Vec<usize> {
     moments
 }
 
-/// The points to try, in the log's order, as many exact ones as torn ones: those of the first
-/// moments, while the store is being made, one after the other, the rest spread over the log.
+/// Chooses the points to try, in log order, half exact and half torn. The first flushes, during
+/// which the store is created, are all tried. The rest are spread over the log.
 fn plan(moments: &[usize], wanted: usize) -> Vec<Point> {
     let wanted = wanted.div_ceil(2).clamp(1, moments.len());
     let first = wanted / 6;
     let spread = |index| first + index * (moments.len() - first) / (wanted - first);
     let chosen = (0..first).chain((0..wanted - first).map(spread));
     let points = chosen.flat_map(|moment| {
-        let whole = moments[moment];
-        let next = *moments.get(moment + 1).unwrap_or(&whole);
-        [whole, next].map(|torn| Point {
-            whole,
+        let durable = moments[moment];
+        let next = *moments.get(moment + 1).unwrap_or(&durable);
+        [durable, next].map(|torn| Point {
+            durable,
             torn,
-            acknowledged: whole,
+            acknowledged: durable,
         })
     });
     points.collect()
 }
 
-/// Points that claim what came later: a disk that answered flushes and dropped them.
-fn lies(moments: &[usize]) -> Vec<Point> {
+/// Returns points that expect more than is on disk, as if the disk had acknowledged flushes and
+/// dropped them. The check must fail at these.
+fn planted_faults(moments: &[usize]) -> Vec<Point> {
     let last = moments.len() - 1;
-    let lie = |number: usize| {
-        let claimed = last - (LIES - number) * (last / (2 * LIES));
-        let whole = moments[claimed - FLUSHES_DROPPED];
+    let plant = |number: usize| {
+        let claimed = last - (PLANTED_FAULTS - number) * (last / (2 * PLANTED_FAULTS));
+        let durable = moments[claimed - FLUSHES_DROPPED];
         Point {
-            whole,
-            torn: whole,
+            durable,
+            torn: durable,
             acknowledged: moments[claimed],
         }
     };
-    (0..LIES).map(lie).collect()
+    (0..PLANTED_FAULTS).map(plant).collect()
 }
 
-/// What the keys may hold at a point.
+/// The values that the keys may have at a point.
 #[derive(Default)]
 struct Expected {
-    /// By key: the number of the last acknowledged write.
+    /// For each key, the client and number of its last acknowledged write.
     keys: BTreeMap<String, (usize, usize)>,
-    /// How many writes each client had acknowledged; its next may have happened.
+    /// Number of acknowledged writes of each client. Its next write may also have happened.
     counts: [usize; CLIENTS],
 }
 
@@ -121,7 +122,7 @@ impl Expected {
         expected
     }
 
-    /// The keys that do not hold what they may.
+    /// Describes each key whose value is not allowed.
     fn lost(&self, board: &Daemon) -> Vec<String> {
         let mut lost = Vec::new();
         for (key, &(client, number)) in &self.keys {
@@ -135,8 +136,8 @@ impl Expected {
                 }
             };
             let (_, acknowledged) = recording::write(client, number);
-            let (under_way, next) = recording::write(client, self.counts[client]);
-            if found != acknowledged && (under_way != *key || found != next) {
+            let (in_flight, next) = recording::write(client, self.counts[client]);
+            if found != acknowledged && (in_flight != *key || found != next) {
                 let found = found.as_deref().map(|value| &value[..value.len().min(24)]);
                 lost.push(format!(
                     "{key}: holds {found:?}, not that of write {number}"
@@ -147,14 +148,14 @@ impl Expected {
     }
 }
 
-/// What became of a point.
+/// The result of trying one point.
 struct Outcome {
     recovery: Duration,
     keys: usize,
     lost: Vec<String>,
 }
 
-/// The disk, as far as it was replayed.
+/// A disk image with a prefix of the log applied.
 struct Replay<'a> {
     recording: &'a Recording,
     image: PathBuf,
@@ -171,21 +172,21 @@ impl<'a> Replay<'a> {
         }
     }
 
-    /// Makes an image of what is on the medium at a point not before the last one.
+    /// Writes the disk's state at `point` to `image`. Points must come in log order.
     fn image_at(&mut self, point: Point, image: &Path) {
         let log = &self.recording.log;
         let open = |path: &Path| File::options().write(true).open(path).expect("our image");
         let base = open(&self.image);
-        for event in &log.events[self.applied..point.whole] {
+        for event in &log.events[self.applied..point.durable] {
             log.apply(event, &base);
         }
-        self.applied = point.whole;
+        self.applied = point.durable;
         copy(&self.image, image);
-        let mut dice = Dice(point.torn as u64);
-        let eighths = [1, 4, 7][dice.below(3) as usize];
+        let mut rng = Lcg(point.torn as u64);
+        let eighths = [1, 4, 7][rng.below(3) as usize];
         let torn = open(image);
-        for event in &log.events[point.whole..point.torn] {
-            log.apply_some(event, &torn, || dice.below(8) < eighths);
+        for event in &log.events[point.durable..point.torn] {
+            log.apply_some(event, &torn, || rng.below(8) < eighths);
         }
     }
 }
@@ -195,12 +196,11 @@ fn copy(from: &Path, to: &Path) {
     run("cp", &["--sparse=always", &from, &to]);
 }
 
-/// Starts a board on the image of a point and reads everything.
+/// Starts a board on the image of a point and reads every key.
 ///
-/// # Panics
-/// When the image cannot be mounted or is no sound file system, or the board does not start.
+/// # Panics If the image cannot be mounted or is inconsistent, or the board does not start.
 fn try_point(expected: &Expected, directory: &Path) -> Outcome {
-    let card = Card::of(directory);
+    let card = Card::open(directory);
     let (board, recovery) = power::boot(&card.data());
     let lost = expected.lost(&board);
     kill_board(board);
@@ -212,7 +212,7 @@ fn try_point(expected: &Expected, directory: &Path) -> Outcome {
     }
 }
 
-/// Tries every point; what became of each, none where no board started.
+/// Tries every point. An outcome is `None` if the board did not start.
 fn try_all(
     recording: &Recording,
     points: &[Point],
@@ -246,11 +246,10 @@ fn try_all(
     outcomes.into_inner().expect("no worker has panicked")
 }
 
-/// Tries points that must hold; prints what became of them.
+/// Tries points that must lose nothing, and prints a summary.
 ///
-/// # Panics
-/// When one does not.
-fn hold(recording: &Recording, points: &[Point], scratch: &Path) {
+/// # Panics If a point loses data or its board does not start.
+fn assert_no_loss(recording: &Recording, points: &[Point], scratch: &Path) {
     let start = Instant::now();
     let (mut lost, mut unusable, mut reads) = (0, 0, 0);
     let mut recoveries = Vec::new();
@@ -286,8 +285,8 @@ fn hold(recording: &Recording, points: &[Point], scratch: &Path) {
     );
 }
 
-/// How many points were asked for.
-fn wanted() -> usize {
+/// Returns the number of points requested with ROUNDEL_POINTS.
+fn points_wanted() -> usize {
     match std::env::var(POINTS).as_deref() {
         Err(_) => POINTS_DEFAULT,
         Ok("all") => usize::MAX,
@@ -303,13 +302,13 @@ fn every_prefix_of_the_write_log_holds_what_was_acknowledged() {
     if recording::is_guest() {
         return recording::run_guest();
     }
-    let wanted = wanted();
+    let wanted = points_wanted();
     let scratch = tempfile::tempdir().expect("a directory");
     let start = Instant::now();
     let this = "log_writes::every_prefix_of_the_write_log_holds_what_was_acknowledged";
-    let recording = Recording::make(scratch.path(), this);
+    let recording = Recording::record(scratch.path(), this);
     let events = &recording.log.events;
-    let moments = moments(&recording.log);
+    let moments = flush_positions(&recording.log);
     println!(
         "recorded in {:?}: {} acknowledged writes, {} events in the log, {} flushes",
         start.elapsed(),
@@ -320,10 +319,15 @@ fn every_prefix_of_the_write_log_holds_what_was_acknowledged() {
         events.len(),
         moments.len(),
     );
-    let caught = try_all(&recording, &lies(&moments), scratch.path());
+    let caught = try_all(&recording, &planted_faults(&moments), scratch.path());
     let caught = caught.iter().filter_map(|(_, outcome)| outcome.as_ref());
     let caught = caught.filter(|outcome| !outcome.lost.is_empty()).count();
-    println!("planted: {FLUSHES_DROPPED} flushes dropped, noticed {caught} times of {LIES}");
-    assert_eq!(caught, LIES, "a check that cannot fail proves nothing");
-    hold(&recording, &plan(&moments, wanted), scratch.path());
+    println!(
+        "planted: {FLUSHES_DROPPED} flushes dropped, noticed {caught} times of {PLANTED_FAULTS}"
+    );
+    assert_eq!(
+        caught, PLANTED_FAULTS,
+        "a check that cannot fail proves nothing"
+    );
+    assert_no_loss(&recording, &plan(&moments, wanted), scratch.path());
 }

@@ -1,23 +1,23 @@
-//! Real boards on media that fail: killed at each write, also while they mend a damaged log or
-//! keep a key, power cut under load, syncs that answer EIO, a file system that turns read-only.
-//! Whatever was acknowledged is there afterwards.
+//! Real boards on failing disks: killed at each write (also during journal repair and key changes),
+//! power cuts under load, syncs that return EIO, and a file system that turns read-only. Every
+//! acknowledged write must survive.
 //!
-//! Each test runs in a network and a mount namespace of its own, which needs root; strace and
-//! e2fsprogs are installed by `./tests/run`, which also runs these against the release binary, one
-//! at a time. A card that fills up is in `tests/daemon`. `log_writes` also needs user-mode-linux;
-//! `log_writes.sh` starts it.
+//! Each test runs in its own network and mount namespace, which needs root. `./tests/run` installs
+//! strace and e2fsprogs, and runs these tests against the release binary. A card that fills up
+//! while the board runs is tested in `tests/daemon`. `log_writes` also needs user-mode-linux, and
+//! is started by `log_writes.sh`.
 
 mod board;
 mod card;
 mod crash;
-mod distress;
+mod crash_point;
 mod full;
+mod io_error;
 mod key_file;
 mod log_writes;
-mod mending;
-mod point;
 mod power;
 mod recording;
+mod repair;
 mod write_log;
 
 /// The program that Cargo built for this target.

@@ -1,4 +1,5 @@
-//! Power cuts under load: what was acknowledged was synced, so it is there; the board always boots.
+//! Power cuts under load: every acknowledged write was synced and survives, and the board always
+//! starts again.
 
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -10,22 +11,22 @@ use roundel_test_support::namespace::alone;
 use roundel_test_support::wait::is_long;
 use serde_json::json;
 
-use crate::board::{self, Kept, READY_TIME_MAX, kill_board, launch};
+use crate::board::{self, READY_TIME_MAX, StoreModel, kill_board, launch};
 use crate::card::Card;
-use crate::distress::Fault;
+use crate::io_error::Fault;
 
-/// Clients that write at the same time, so that groups form.
+/// Number of concurrent clients, so that commits are grouped.
 const CLIENTS: usize = 3;
-/// Keys of each client, written over and over.
+/// Number of keys that each client overwrites.
 const KEYS: u64 = 400;
-/// A board with 100 MB answers within this after a power cut.
+/// Deadline for a board with 100 MB of data to respond after a power cut.
 pub const RECOVERY_TIME_MAX: Duration = Duration::from_secs(2);
 
-/// Numbers that look random and are the same in each run.
-pub struct Dice(pub u64);
+/// A deterministic pseudo-random number generator.
+pub struct Lcg(pub u64);
 
-impl Dice {
-    /// The next number, less than this.
+impl Lcg {
+    /// Returns the next number in `0..bound`.
     pub fn below(&mut self, bound: u64) -> u64 {
         self.0 = self
             .0
@@ -35,33 +36,33 @@ impl Dice {
     }
 }
 
-/// Where the power is.
+/// The progress of a power cut.
 #[derive(Default)]
-struct Power {
-    /// It is being cut. A sync that is under way then may return success though its transaction
-    /// was dropped (jbd2 finds it neither running nor committing); no process outlives a true cut,
-    /// so what is answered from here on counts as unanswered.
-    going: AtomicBool,
-    gone: AtomicBool,
+struct PowerCut {
+    /// The cut has begun. A sync in progress may then return success although its transaction was
+    /// dropped (jbd2 finds it neither running nor committing). No process outlives a real cut, so
+    /// later replies count as unacknowledged.
+    has_begun: AtomicBool,
+    is_done: AtomicBool,
 }
 
-/// Writes until the board no longer answers, or the power is gone.
-fn write(kept: &mut Kept, board: &Daemon, client: usize, cut: u64, power: &Power) {
-    let mut dice = Dice(cut * 100 + client as u64);
+/// Writes until the board stops responding or the power is off.
+fn write(model: &mut StoreModel, board: &Daemon, client: usize, cut: u64, power: &PowerCut) {
+    let mut rng = Lcg(cut * 100 + client as u64);
     let mut number = 0;
-    while !power.gone.load(Ordering::SeqCst) {
+    while !power.is_done.load(Ordering::SeqCst) {
         number += 1;
-        let key = format!("client {client} key {}", dice.below(KEYS));
-        let filler = "x".repeat(dice.below(4_000) as usize);
-        let value = (dice.below(5) > 0).then(|| format!("cut {cut} {number} {filler}"));
-        let is_void = || power.going.load(Ordering::SeqCst);
-        if !kept.write_unless(board.at, &key, value, "quorum", is_void) {
+        let key = format!("client {client} key {}", rng.below(KEYS));
+        let filler = "x".repeat(rng.below(4_000) as usize);
+        let value = (rng.below(5) > 0).then(|| format!("cut {cut} {number} {filler}"));
+        let is_void = || power.has_begun.load(Ordering::SeqCst);
+        if !model.write_unless(board.address, &key, value, "quorum", is_void) {
             break;
         }
     }
 }
 
-/// Starts a board; how long it took until a read was answered.
+/// Starts a board. Returns it with the time until it answered its first read.
 pub fn boot(data: &Path) -> (Daemon, Duration) {
     let board = launch(data).start(READY_TIME_MAX);
     let read = board.client().try_call("get", json!({"key": "nothing"}));
@@ -78,30 +79,30 @@ fn power_cuts_lose_no_acknowledged_write() {
     let cuts = if is_long() { 1_000 } else { 50 };
     alone(|| {
         let card = Card::new(1_024);
-        let mut kept: Vec<Kept> = (0..CLIENTS).map(|_| Kept::default()).collect();
-        let mut dice = Dice(7);
+        let mut model: Vec<StoreModel> = (0..CLIENTS).map(|_| StoreModel::default()).collect();
+        let mut rng = Lcg(7);
         let mut boots = Vec::new();
         let (mut board, _) = boot(&card.data());
         let start = Instant::now();
         for cut in 0..cuts {
-            let power = Power::default();
+            let power = PowerCut::default();
             thread::scope(|scope| {
-                for (client, kept) in kept.iter_mut().enumerate() {
+                for (client, model) in model.iter_mut().enumerate() {
                     let (board, power) = (&board, &power);
-                    scope.spawn(move || write(kept, board, client, cut, power));
+                    scope.spawn(move || write(model, board, client, cut, power));
                 }
-                thread::sleep(Duration::from_millis(20 + dice.below(400)));
-                power.going.store(true, Ordering::SeqCst);
-                card.cut();
-                power.gone.store(true, Ordering::SeqCst);
+                thread::sleep(Duration::from_millis(20 + rng.below(400)));
+                power.has_begun.store(true, Ordering::SeqCst);
+                card.cut_power();
+                power.is_done.store(true, Ordering::SeqCst);
             });
             kill_board(board);
-            card.replug();
+            card.remount();
             let age;
             (board, age) = boot(&card.data());
             boots.push(age);
-            for kept in &mut kept {
-                kept.check(&board, &format!("cut {cut}"));
+            for model in &mut model {
+                model.check(&board, &format!("cut {cut}"));
             }
         }
         boots.sort();
@@ -110,8 +111,8 @@ fn power_cuts_lose_no_acknowledged_write() {
             "{cuts} power cuts in {:?}: {} writes acknowledged to {} keys, 0 lost; from the \
              start to the first answer {median:?} (median), {slowest:?} at most",
             start.elapsed(),
-            kept.iter().map(|kept| kept.acknowledged).sum::<usize>(),
-            kept.iter().map(Kept::len).sum::<usize>(),
+            model.iter().map(|model| model.acknowledged).sum::<usize>(),
+            model.iter().map(StoreModel::len).sum::<usize>(),
         );
         assert!(
             median < RECOVERY_TIME_MAX,
@@ -122,11 +123,11 @@ fn power_cuts_lose_no_acknowledged_write() {
 }
 
 #[test]
-fn writes_whose_sync_was_skipped_are_gone_after_such_a_cut() {
+fn power_cut_loses_writes_whose_sync_was_skipped() {
     alone(|| {
         let card = Card::new(512);
         let (board, _) = boot(&card.data());
-        let lie = Fault::start(&board, "fdatasync:retval=0");
+        let fake_sync = Fault::start(&board, "fdatasync:retval=0");
         let keys: Vec<_> = (0..20).map(|number| format!("key {number}")).collect();
         for key in &keys {
             let put = board
@@ -134,10 +135,10 @@ fn writes_whose_sync_was_skipped_are_gone_after_such_a_cut() {
                 .try_call("put", json!({"key": key, "value": key}));
             assert!(matches!(put, Ok(Ok(_))), "{put:?}");
         }
-        card.cut();
-        drop(lie);
+        card.cut_power();
+        drop(fake_sync);
         kill_board(board);
-        card.replug();
+        card.remount();
         let (board, _) = boot(&card.data());
         let is_lost = |key: &&String| {
             let read = board.client().try_call("get", json!({"key": key}));
@@ -153,22 +154,22 @@ fn writes_whose_sync_was_skipped_are_gone_after_such_a_cut() {
 }
 
 #[test]
-fn board_with_100_mb_recovers_soon_from_a_power_cut() {
+fn board_with_100_mb_recovers_quickly_from_power_cut() {
     alone(|| {
         let card = Card::new(2_048);
         let (board, _) = boot(&card.data());
-        let mut kept = Kept::default();
+        let mut model = StoreModel::default();
         for number in 0..1_000 {
             let value = format!("{number} {}", "x".repeat(100_000));
-            assert!(kept.write(board.at, &format!("key {number}"), Some(value)));
+            assert!(model.write(board.address, &format!("key {number}"), Some(value)));
         }
-        assert_eq!(kept.acknowledged, 1_000);
-        card.cut();
+        assert_eq!(model.acknowledged, 1_000);
+        card.cut_power();
         kill_board(board);
-        card.replug();
+        card.remount();
         let (board, age) = boot(&card.data());
         println!("100 MB: the first answer {age:?} after the start that followed a power cut");
-        kept.check(&board, "100 MB");
+        model.check(&board, "100 MB");
         assert!(age < RECOVERY_TIME_MAX, "it took {age:?}");
     });
 }

@@ -1,8 +1,8 @@
-//! A board under load on a disk that logs its writes, in User-Mode Linux: that kernel has a device
-//! mapper where the host's may have none. This test program is started there once more, as its
-//! first process, and does the guest's half; what it has to say is in the log's marks.
+//! Records the disk writes of a board under load, in User-Mode Linux, because the host kernel may
+//! lack the device mapper. This test executable is also the guest's init process, and reports to
+//! the host through marks in the write log.
 //!
-//! The guest's root is the host's, read-only; nothing of it reaches a network.
+//! The guest's root file system is the host's, read-only. The guest has no network.
 
 use std::fs::File;
 use std::io::Write as _;
@@ -18,67 +18,68 @@ use serde_json::{Value, json};
 
 use crate::board;
 use crate::board::kill_board;
-use crate::power::{self, Dice};
+use crate::power::{self, Lcg};
 use crate::write_log::WriteLog;
 
-/// Clients that write at the same time, so that groups form.
+/// Number of concurrent clients, so that commits are grouped.
 pub const CLIENTS: usize = 3;
-/// Writes of each client: some tens of seconds.
+/// Number of writes per client. They take some tens of seconds.
 const WRITES: usize = 3_000;
-/// Keys of each client, written over and over.
+/// Number of keys that each client overwrites.
 const KEYS: u64 = 60;
-/// The disk, and as much as the log could ever take; both are sparse files.
+/// Sizes of the disk and of the largest possible log. Both are sparse files.
 const DISK_MIB: u64 = 512;
 const LOG_MIB: u64 = 8_192;
-/// The guest is done within this.
+/// Deadline for the guest to finish.
 const GUEST_TIME_MAX: Duration = Duration::from_secs(300);
-/// Set for the guest alone, by the kernel's command line.
+/// Environment variable that is set only in the guest, through the kernel command line.
 const GUEST: &str = "ROUNDEL_GUEST";
-/// What the device mapper calls the disk.
+/// The disk's name in the device mapper.
 const DEVICE: &str = "card";
-/// The last mark: the guest's half went well.
+/// The final mark, written when the guest has succeeded.
 const DONE: &str = "done";
 
-/// This is the guest.
+/// Returns whether this process runs in the guest.
 pub fn is_guest() -> bool {
     std::env::var_os(GUEST).is_some()
 }
 
-/// The write that a client sends as its `number`th: a key, and its value unless it removes it.
+/// Returns a client's write number `number`: the key, and the value or `None` for a remove.
 pub fn write(client: usize, number: usize) -> (String, Option<String>) {
-    let mut dice = Dice((client * WRITES + number) as u64);
-    let key = format!("client {client} key {}", dice.below(KEYS));
-    let filler = "x".repeat(dice.below(4_000) as usize);
-    let value = (dice.below(5) > 0).then(|| format!("{number} {filler}"));
+    let mut rng = Lcg((client * WRITES + number) as u64);
+    let key = format!("client {client} key {}", rng.below(KEYS));
+    let filler = "x".repeat(rng.below(4_000) as usize);
+    let value = (rng.below(5) > 0).then(|| format!("{number} {filler}"));
     (key, value)
 }
 
-/// What a mark acknowledges: whose write, and its number.
+/// Parses an acknowledgement mark into the client and the number of its write.
 pub fn acknowledged(mark: &str) -> Option<(usize, usize)> {
     let (client, number) = mark.strip_prefix("ack-")?.split_once('-')?;
     Some((client.parse().ok()?, number.parse().ok()?))
 }
 
-/// What was recorded.
+/// A disk image and the log of all writes to it.
 pub struct Recording {
-    /// The disk as it was before.
+    /// The disk before the first logged write.
     pub disk: PathBuf,
-    /// What happened to it.
+    /// The logged writes and marks.
     pub log: WriteLog,
 }
 
 impl Recording {
-    /// Starts the guest with `test` as what it has to run, and waits for its end.
+    /// Starts the guest, has it run `test`, and waits until it exits.
     ///
-    /// # Panics
-    /// When User-Mode Linux is not there, or the guest fails: with the end of its console.
-    pub fn make(scratch: &Path, test: &str) -> Self {
+    /// # Panics If User-Mode Linux is missing or the guest fails. The message has the end of the
+    /// guest's console.
+    pub fn record(scratch: &Path, test: &str) -> Self {
         let [disk, log, console] = ["disk", "log", "console"].map(|name| scratch.join(name));
         for (path, mib) in [(&disk, DISK_MIB), (&log, LOG_MIB)] {
             let file = File::create(path).expect("our directory");
             file.set_len(mib << 20).expect("a sparse file");
         }
-        // As on a card of the appliance; nothing is left to be written in the background.
+        // Initialise everything now, as on the appliance's card, so that nothing is written in the
+        // background.
         let eager = "lazy_itable_init=0,lazy_journal_init=0";
         let image = disk.display().to_string();
         run(
@@ -87,8 +88,8 @@ impl Recording {
                 "-q", "-F", "-b", "4096", "-J", "size=16", "-E", eager, &image,
             ],
         );
-        let kept = scratch.join("before");
-        run("cp", &["--sparse=always", &image, &text(&kept)]);
+        let original = scratch.join("before");
+        run("cp", &["--sparse=always", &image, &text(&original)]);
         start_guest(scratch, test, &console);
         let end = std::fs::read_to_string(&console).unwrap_or_default();
         let end: Vec<_> = end.lines().rev().take(40).collect();
@@ -99,7 +100,10 @@ impl Recording {
         let log = WriteLog::open(&log).unwrap_or_else(|error| panic!("{error}:\n{end}"));
         let done = crate::write_log::Event::Mark(DONE.to_owned());
         assert!(log.events.contains(&done), "the guest failed:\n{end}");
-        Recording { disk: kept, log }
+        Recording {
+            disk: original,
+            log,
+        }
     }
 }
 
@@ -108,7 +112,7 @@ fn start_guest(scratch: &Path, test: &str, console: &Path) {
     let output = File::create(console).expect("our directory");
     let mut guest = Command::new("setpriv")
         .args(["--pdeathsig", "KILL"])
-        // All that it starts goes with it: it leaves its threads behind when it is killed.
+        // A killed User-Mode Linux leaves threads behind. A PID namespace ends them with it.
         .args(["unshare", "--pid", "--fork", "--kill-child", "--mount-proc"])
         .args(["linux.uml", "mem=512M"])
         .args([
@@ -135,14 +139,14 @@ fn start_guest(scratch: &Path, test: &str, console: &Path) {
         if start.elapsed() > GUEST_TIME_MAX {
             let _ = guest.kill();
             let _ = guest.wait();
-            let said = std::fs::read_to_string(console).unwrap_or_default();
-            panic!("the guest still runs after {GUEST_TIME_MAX:?}:\n{said}");
+            let content = std::fs::read_to_string(console).unwrap_or_default();
+            panic!("the guest still runs after {GUEST_TIME_MAX:?}:\n{content}");
         }
         thread::sleep(Duration::from_millis(50));
     }
 }
 
-/// The guest's half: a board under load on the logged disk, then the power goes.
+/// Runs in the guest: loads a board on the logged disk, then powers off.
 pub fn run_guest() {
     set_up();
     let (board, _) = power::boot(Path::new("/mnt/card/data"));
@@ -186,7 +190,8 @@ fn set_up() {
     );
 }
 
-/// Sends every write of a client; each answer is marked before the next write is sent.
+/// Sends all writes of a client. Each acknowledgement is marked in the log before the next write is
+/// sent.
 fn load(board: &Daemon, client: usize) {
     for number in 0..WRITES {
         let (key, value) = write(client, number);
@@ -221,14 +226,14 @@ struct Message {
 }
 
 mod request {
-    // The size in its number is that of `struct dm_ioctl` alone.
+    // The size encoded in the request number covers only `struct dm_ioctl`.
     const TARGET_MESSAGE: nix::sys::ioctl::ioctl_num_type =
         nix::request_code_readwrite!(0xfd, 14, std::mem::offset_of!(super::Message, sector));
     nix::ioctl_readwrite_bad!(target_message, TARGET_MESSAGE, super::Message);
 }
 
-/// Puts a mark into the log: all that was synced before stands before it.
-fn mark(said: &str) {
+/// Adds a mark to the log. Everything synced earlier precedes it.
+fn mark(content: &str) {
     let mut message = Message {
         version: [4, 0, 0],
         data_size: size_of::<Message>() as u32,
@@ -242,8 +247,8 @@ fn mark(said: &str) {
         text: [0; 64],
     };
     message.name[..DEVICE.len()].copy_from_slice(DEVICE.as_bytes());
-    let said = format!("mark {said}\0");
-    message.text[..said.len()].copy_from_slice(said.as_bytes());
+    let content = format!("mark {content}\0");
+    message.text[..content.len()].copy_from_slice(content.as_bytes());
     let control = File::open("/dev/mapper/control").expect("the device mapper is there");
     // SAFETY: the request reads and writes `data_size` bytes at the pointer, which is the size of
     // the message; it and the descriptor outlive the call.

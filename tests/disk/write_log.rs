@@ -1,9 +1,9 @@
-//! What dm-log-writes records: every write to a disk, in the order in which a power cut may keep
-//! them, and marks that people set. Reads it and puts the writes back, up to a point.
+//! Parses and replays a dm-log-writes log: every write to a disk, in the order in which a power cut
+//! may preserve them, and marks set from user space.
 //!
-//! The kernel logs a write once the flush that follows it has completed, or at once when it was
-//! sent with FUA. So a prefix of the log is the least that a disk with a volatile cache holds at
-//! that moment; of the writes up to the next flush it may hold any part.
+//! The kernel logs a write when the next flush has completed, or at once if it was sent with FUA. A
+//! prefix of the log is therefore the least that a disk with a volatile cache has at that moment.
+//! The disk may also have any subset of the writes up to the next flush.
 //!
 //! Source: Linux, `Documentation/admin-guide/device-mapper/log-writes.rst`; the layout is that of
 //! `drivers/md/dm-log-writes.c`, version 1. All numbers are little-endian:
@@ -24,41 +24,40 @@ const FLUSH: u64 = 1;
 const FUA: u64 = 2;
 const DISCARD: u64 = 4;
 const MARK: u64 = 8;
-/// Bytes of the numbers before a mark.
+/// Length of the numeric fields that precede a mark.
 const HEAD_BYTES: usize = 32;
-/// What a disk writes whole: a block of the file system.
-const PIECE_BYTES: usize = 4_096;
+/// The unit that a disk writes atomically: one file system block.
+const BLOCK_BYTES: usize = 4_096;
 
-/// One thing that happened.
+/// One entry of the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event {
-    /// Bytes were written, perhaps none.
+    /// A write, which may be empty.
     Write {
-        /// Where on the disk, bytes.
+        /// Byte offset on the disk.
         to: u64,
-        /// Where in the log, bytes.
+        /// Byte offset of the data in the log.
         from: u64,
-        /// How many bytes.
+        /// Length of the data.
         bytes: usize,
-        /// What came before it, and it too when it has bytes, is on the medium once it is there.
+        /// A flush or FUA write: once it completes, it and all earlier writes are on disk.
         is_barrier: bool,
     },
-    /// Somebody said something.
+    /// A mark set from user space.
     Mark(String),
 }
 
-/// A log on a file.
+/// A parsed log, with its open file.
 pub struct WriteLog {
     file: File,
-    /// What happened, in order.
+    /// The entries in log order.
     pub events: Vec<Event>,
 }
 
 impl WriteLog {
-    /// Reads a log to its end.
+    /// Reads and parses a whole log.
     ///
-    /// # Errors
-    /// What is wrong with it.
+    /// # Errors A description of the I/O error or the malformed entry.
     pub fn open(path: &Path) -> Result<Self, String> {
         let file = File::open(path).map_err(|error| format!("{}: {error}", path.display()))?;
         let head = read(&file, 0, HEAD_BYTES)?;
@@ -82,15 +81,14 @@ impl WriteLog {
         Ok(WriteLog { file, events })
     }
 
-    /// Puts the writes of one event back on an image.
+    /// Replays one event onto `image`.
     ///
-    /// # Panics
-    /// When a file cannot be read or written.
+    /// # Panics If a file cannot be read or written.
     pub fn apply(&self, event: &Event, image: &File) {
         self.apply_some(event, image, || true);
     }
 
-    /// The same, with those pieces alone for which `is_kept` holds.
+    /// Like `apply`, but writes only the blocks for which `is_kept` returns true.
     pub fn apply_some(&self, event: &Event, image: &File, mut is_kept: impl FnMut() -> bool) {
         let &Event::Write {
             to, from, bytes, ..
@@ -99,10 +97,10 @@ impl WriteLog {
             return;
         };
         let data = read(&self.file, from, bytes).expect("the log was read to its end");
-        for (number, piece) in data.chunks(PIECE_BYTES).enumerate() {
+        for (number, block) in data.chunks(BLOCK_BYTES).enumerate() {
             if is_kept() {
-                let at = to + (number * PIECE_BYTES) as u64;
-                image.write_all_at(piece, at).expect("room for the image");
+                let at = to + (number * BLOCK_BYTES) as u64;
+                image.write_all_at(block, at).expect("room for the image");
             }
         }
     }
@@ -149,7 +147,7 @@ fn number(bytes: &[u8], index: usize) -> u64 {
     u64::from_le_bytes(part.expect("eight bytes are eight bytes"))
 }
 
-/// A log of a write of two blocks, a mark and a flush.
+/// Builds a log with a write of two blocks, a mark and a flush.
 fn sample() -> (tempfile::TempDir, std::path::PathBuf) {
     let sectors = |numbers: [u64; 4], after: &[u8]| {
         let mut bytes: Vec<u8> = numbers.iter().flat_map(|it| it.to_le_bytes()).collect();
@@ -157,7 +155,7 @@ fn sample() -> (tempfile::TempDir, std::path::PathBuf) {
         bytes.resize(bytes.len().next_multiple_of(512), 0);
         bytes
     };
-    let written = [[1; PIECE_BYTES], [2; PIECE_BYTES]].concat();
+    let written = [[1; BLOCK_BYTES], [2; BLOCK_BYTES]].concat();
     let log = [
         sectors([MAGIC, VERSION, 3, 512], &[]),
         sectors([8, 16, 0, 0], &[]),
@@ -172,7 +170,7 @@ fn sample() -> (tempfile::TempDir, std::path::PathBuf) {
 }
 
 #[test]
-fn write_log_is_read_and_put_back() {
+fn write_log_is_parsed_and_replayed() {
     let (directory, path) = sample();
     let log = WriteLog::open(&path).expect("a log");
     let is_barrier =
@@ -188,12 +186,12 @@ fn write_log_is_read_and_put_back() {
         is_second
     });
     let bytes = std::fs::read(&image).expect("it was written");
-    assert_eq!(bytes.len(), 3 * PIECE_BYTES, "the second block alone");
-    assert!(bytes[..2 * PIECE_BYTES].iter().all(|byte| *byte == 0));
-    assert!(bytes[2 * PIECE_BYTES..].iter().all(|byte| *byte == 2));
+    assert_eq!(bytes.len(), 3 * BLOCK_BYTES, "the second block alone");
+    assert!(bytes[..2 * BLOCK_BYTES].iter().all(|byte| *byte == 0));
+    assert!(bytes[2 * BLOCK_BYTES..].iter().all(|byte| *byte == 2));
     log.apply(&log.events[0], &file);
     let bytes = std::fs::read(&image).expect("it was written");
-    assert_eq!(bytes[4_096..8_192], [1; PIECE_BYTES]);
+    assert_eq!(bytes[4_096..8_192], [1; BLOCK_BYTES]);
 }
 
 #[test]

@@ -1,4 +1,5 @@
-//! Clients of a world: they ask a board and wait for its answer, and for boards to agree.
+//! Client operations on a [`World`]: send a call and wait for the reply, or wait for the ring to
+//! converge.
 
 use std::time::Duration;
 
@@ -11,8 +12,8 @@ use roundel_base::item::{Item, Key, Value};
 
 use super::lan::World;
 
-/// An operation is answered within this.
-const ASK_TIME_MAX: Duration = Duration::from_secs(6);
+/// Default time to wait for a reply.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(6);
 
 impl World {
     pub fn call(&mut self, index: usize, call: Call) -> CallId {
@@ -22,13 +23,13 @@ impl World {
         id
     }
 
-    /// The answer to a call, once.
+    /// Takes the reply to a call, if it has arrived.
     pub fn reply(&mut self, id: CallId) -> Option<Result<Reply, CallError>> {
         self.replies.remove(&id)
     }
 
-    /// Calls and waits for the reply, at most `time_max`.
-    pub fn ask_within(
+    /// Sends a call and waits at most `time_max` for the reply.
+    pub fn request_within(
         &mut self,
         index: usize,
         call: Call,
@@ -42,8 +43,8 @@ impl World {
         self.reply(id).expect("a call is answered in time")
     }
 
-    pub fn ask(&mut self, index: usize, call: Call) -> Result<Reply, CallError> {
-        self.ask_within(index, call, ASK_TIME_MAX)
+    pub fn request(&mut self, index: usize, call: Call) -> Result<Reply, CallError> {
+        self.request_within(index, call, REQUEST_TIMEOUT)
     }
 
     pub fn put(&mut self, index: usize, key: &str, value: &str) -> Result<Reply, CallError> {
@@ -52,10 +53,10 @@ impl World {
             value: Value::Json(Bytes::from(format!("{value:?}"))),
             consistency: Consistency::Quorum,
         };
-        self.ask(index, put)
+        self.request(index, put)
     }
 
-    /// Puts `{prefix}0` to `{prefix}{count - 1}`, with the values `v0` and on.
+    /// Puts `{prefix}0` to `{prefix}{count - 1}`, with the values `v0`, `v1` and so on.
     pub fn fill(&mut self, index: usize, prefix: &str, count: usize) {
         for number in 0..count {
             let put = self.put(index, &format!("{prefix}{number}"), &format!("v{number}"));
@@ -68,7 +69,7 @@ impl World {
             key: Key::new(key).expect("a key"),
             consistency: Consistency::Quorum,
         };
-        match self.ask(index, get)? {
+        match self.request(index, get)? {
             Reply::Value { value, .. } => {
                 Ok(String::from_utf8(value.bytes().to_vec()).expect("it was put as text"))
             }
@@ -81,20 +82,20 @@ impl World {
             key: Key::new(key).expect("a key"),
             consistency: Consistency::Quorum,
         };
-        match self.ask(index, remove)? {
+        match self.request(index, remove)? {
             Reply::Written { existed, .. } => Ok(existed),
             other => panic!("a remove is answered by written, not {other:?}"),
         }
     }
 
     pub fn overview(&mut self, index: usize) -> Overview {
-        match self.ask(index, Call::Overview) {
+        match self.request(index, Call::Overview) {
             Ok(Reply::Overview(overview)) => *overview,
             other => panic!("an overview is always given, not {other:?}"),
         }
     }
 
-    /// A counter of a board; 0 until it has counted something.
+    /// Reads a counter of a board; 0 if it was never incremented.
     pub fn counter(&mut self, index: usize, name: &str) -> u64 {
         let counters = self.overview(index).counters;
         let found = counters.iter().find(|(known, _)| *known == name);
@@ -106,7 +107,7 @@ impl World {
         items.iter().map(|item| item.key.to_string()).collect()
     }
 
-    /// The whole ring, in pages of so many items.
+    /// Scans the whole ring in pages of `limit` items.
     pub fn scan(&mut self, index: usize, limit: usize) -> Vec<Item> {
         let mut all = Vec::new();
         let mut after = None;
@@ -116,7 +117,8 @@ impl World {
                 after,
                 limit,
             };
-            let Ok(Reply::Page { items, next, .. }) = self.ask(index, Call::ScanItems(page)) else {
+            let Ok(Reply::Page { items, next, .. }) = self.request(index, Call::ScanItems(page))
+            else {
                 panic!("a scan is answered by a page")
             };
             all.extend(items);
@@ -127,11 +129,11 @@ impl World {
         }
     }
 
-    /// All of `who` see exactly each other, settled and alive.
-    pub fn agree(&mut self, who: &[usize]) -> bool {
-        let mut ids: Vec<Id> = who.iter().map(|index| self.nodes[*index].id).collect();
+    /// Whether each of `boards` is active and settled, and sees exactly `boards` as alive.
+    pub fn is_converged(&mut self, boards: &[usize]) -> bool {
+        let mut ids: Vec<Id> = boards.iter().map(|index| self.nodes[*index].id).collect();
         ids.sort();
-        who.iter().all(|index| {
+        boards.iter().all(|index| {
             let overview = self.overview(*index);
             let alive = overview.members.iter().filter(|member| member.alive);
             let seen: Vec<Id> = alive.map(|member| member.id).collect();
@@ -139,10 +141,10 @@ impl World {
         })
     }
 
-    /// Runs until all of `who` agree and returns how long that took.
-    pub fn converge(&mut self, who: &[usize], time_max: Duration) -> Duration {
+    /// Runs until `boards` have converged, and returns how long that took.
+    pub fn converge(&mut self, boards: &[usize], time_max: Duration) -> Duration {
         let start = self.now;
-        while !self.agree(who) {
+        while !self.is_converged(boards) {
             assert!(
                 self.now.since(start) < time_max,
                 "not one ring within {time_max:?}"

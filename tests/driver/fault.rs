@@ -1,5 +1,5 @@
-//! What befalls a small world: boards that stop or come back with another card, links that are cut,
-//! messages that somebody records, sends again or makes up.
+//! Fault injection for a [`World`]: crashes, replaced SD cards, cut links, and messages that are
+//! recorded, replayed or forged.
 
 use std::time::Duration;
 
@@ -16,21 +16,21 @@ use roundel_wire::frame::Frame;
 use roundel_wire::peer::Message;
 
 use super::lan::{End, World};
-use super::medium::Medium;
 use super::node::id_of;
+use super::storage::MemoryStore;
 
-/// What somebody on the LAN saw, and may send again.
+/// A message recorded on the LAN, which a test can replay.
 #[derive(Clone)]
 pub enum Captured {
-    /// To this board.
+    /// A datagram and the index of its receiver.
     Datagram(usize, Bytes),
-    /// To this end of a stream.
+    /// A frame, with the index of its receiver and the receiver's id of the link.
     Frame(usize, LinkId, Frame),
 }
 
-/// Boards stop, and their network fails.
+/// Process and network faults.
 impl World {
-    /// kill -9: the medium keeps what was stored; the other ends of its links are closed.
+    /// Simulates `kill -9`: stored data survives, and peers see their links close.
     pub fn kill(&mut self, index: usize) {
         let Some(process) = self.nodes[index].process.take() else {
             return;
@@ -40,12 +40,12 @@ impl World {
         }
     }
 
-    /// An orderly leave begins.
+    /// Begins an orderly leave.
     pub fn stop(&mut self, index: usize, time_max: Duration) {
         self.with_board(index, |board, now| board.handle_stop(now, time_max));
     }
 
-    /// Time passes while every board is suspended; each is told how late it wakes.
+    /// Suspends every board for `duration`, then reports that lag to each.
     pub fn suspend(&mut self, duration: Duration) {
         self.now = self.now + duration;
         for index in 0..self.nodes.len() {
@@ -55,10 +55,10 @@ impl World {
         }
     }
 
-    /// Boards of different groups do not reach each other.
+    /// Cuts all paths between boards of different groups.
     pub fn partition(&mut self, groups: &[&[usize]]) {
-        for (place, group) in groups.iter().enumerate() {
-            for other in &groups[place + 1..] {
+        for (position, group) in groups.iter().enumerate() {
+            for other in &groups[position + 1..] {
                 for (a, b) in group
                     .iter()
                     .flat_map(|a| other.iter().map(move |b| (*a, *b)))
@@ -73,21 +73,21 @@ impl World {
         self.cut.clear();
     }
 
-    /// Nothing the one sends reaches the others.
+    /// Drops everything that `from` sends to the boards in `to`.
     pub fn cut_one_way(&mut self, from: usize, to: &[usize]) {
         self.cut.extend(to.iter().map(|to| (from, *to)));
     }
 
-    /// The network loses the next datagram.
+    /// Draws whether the next datagram is lost.
     pub(super) fn is_lost(&mut self) -> bool {
         let loss = self.loss.as_mut();
         loss.is_some_and(|(rng, percent)| rng.random_range(0..100) < *percent)
     }
 }
 
-/// Somebody speaks who should not.
+/// Replayed and forged messages.
 impl World {
-    /// Somebody sends once more what was captured.
+    /// Delivers a captured message again.
     pub fn replay(&mut self, captured: Captured) {
         match captured {
             Captured::Datagram(to, bytes) => {
@@ -100,30 +100,33 @@ impl World {
         }
     }
 
-    /// The test connects to a board from an address, and has the other end of the stream: the
-    /// board's first frames, unless it closed the stream at once.
+    /// Opens a stream from the test to a board, as if from `remote`. Returns the link and the
+    /// board's first frames, or `None` for the frames if the board closed the stream at once.
     pub fn dial(&mut self, index: usize, remote: SocketAddr) -> (LinkId, Option<Vec<Frame>>) {
-        let link = self.draw_incoming();
-        self.nodes[index].lead(link, End::Test);
-        (link, self.say(index, link, LinkEvent::Accepted { remote }))
+        let link = self.next_incoming_link();
+        self.nodes[index].add_stream(link, End::Test);
+        (
+            link,
+            self.inject(index, link, LinkEvent::Accepted { remote }),
+        )
     }
 
-    /// Something comes by a stream that the test has the other end of: what the board says to that
-    /// at once. None: it has closed the stream.
-    pub fn say(&mut self, index: usize, link: LinkId, event: LinkEvent) -> Option<Vec<Frame>> {
-        self.heard.clear();
+    /// Delivers an event on a stream that the test opened. Returns the frames that the board sends
+    /// in immediate response, or `None` if it closed the stream.
+    pub fn inject(&mut self, index: usize, link: LinkId, event: LinkEvent) -> Option<Vec<Frame>> {
+        self.received.clear();
         self.with_board(index, |board, now| board.handle_link(now, link, event));
         let process = self.nodes[index].process.as_ref()?;
         let is_open = process.links.contains_key(&link);
-        is_open.then(|| std::mem::take(&mut self.heard))
+        is_open.then(|| std::mem::take(&mut self.received))
     }
 
-    /// One board tells another something that it would not say by itself, with its own keys.
-    pub fn speak(&mut self, from: usize, to: usize, message: &Message) {
+    /// Makes `from` send an arbitrary message to `to`, sealed with its real keys.
+    pub fn send_as(&mut self, from: usize, to: usize, message: &Message) {
         let process = self.nodes[from].process.as_ref().expect("it runs");
-        let leads = |end: End| matches!(end, End::Board(there, _) if there == to);
+        let is_to_peer = |end: End| matches!(end, End::Board(there, _) if there == to);
         let mut links = process.links.iter();
-        let proved = links.find(|(id, it)| leads(it.end) && process.board.is_proved(**id));
+        let proved = links.find(|(id, it)| is_to_peer(it.end) && process.board.is_proved(**id));
         let (link, _) = proved.expect("the two have a link");
         let transmit = Transmit {
             to: Route::Link(*link),
@@ -133,8 +136,8 @@ impl World {
         self.transmit(from, &transmit);
     }
 
-    /// Streams of a board on which nobody has proved yet who it is.
-    pub fn unproved(&self, index: usize) -> usize {
+    /// Counts the board's streams whose peer has not authenticated yet.
+    pub fn unauthenticated_links(&self, index: usize) -> usize {
         let process = self.nodes[index].process.as_ref().expect("it runs");
         let links = process.links.keys();
         links
@@ -143,97 +146,100 @@ impl World {
     }
 }
 
-/// Cards are changed, copied and damaged.
+/// Replaced, cloned and damaged SD cards.
 impl World {
-    /// A second board with the first one's card.
+    /// Gives board `to` a copy of the SD card of board `from`.
     pub fn clone_card(&mut self, from: usize, to: usize) {
         self.nodes[to].pkcs8 = self.nodes[from].pkcs8.clone();
         self.nodes[to].id = self.nodes[from].id;
-        self.nodes[to].medium = self.nodes[from].medium.clone();
+        self.nodes[to].storage = self.nodes[from].storage.clone();
     }
 
-    /// The board's card gets another identity, and keeps the keys it holds.
+    /// Gives the board another identity and an empty store. The keyring stays.
     pub fn change_identity(&mut self, index: usize, pkcs8: Vec<u8>) {
         let node = &mut self.nodes[index];
         node.id = id_of(&pkcs8);
         node.pkcs8 = pkcs8;
-        let keyring = node.medium.keyring.take();
-        node.medium = Medium {
+        let keyring = node.storage.keyring.take();
+        node.storage = MemoryStore {
             keyring,
-            ..Medium::default()
+            ..MemoryStore::default()
         };
     }
 
-    /// The board gets another card, on which nothing was ever written.
+    /// Gives the board a blank SD card with a new identity.
     pub fn insert_fresh_card(&mut self, index: usize) {
         self.change_identity(index, Identity::generate().expect("a key is drawn"));
         let node = &mut self.nodes[index];
-        node.medium.keyring = None;
-        node.life = 0;
+        node.storage.keyring = None;
+        node.incarnation = 0;
     }
 
-    /// The owner's password is changed at this board.
+    /// Sets the owner's password at this board.
     pub fn set_owner(&mut self, index: usize, owner: &Credential) {
-        self.nodes[index].medium.owner = Some(owner.clone());
+        self.nodes[index].storage.owner = Some(owner.clone());
         self.with_board(index, |board, now| board.handle_owner(now, owner.clone()));
     }
 
-    /// Copies of the key on media of boards that run.
-    pub fn copies_of(&self, key: &str) -> usize {
+    /// Counts the running boards that store a value under the key.
+    pub fn replicas_of(&self, key: &str) -> usize {
         let key = Key::new(key).expect("a key");
         let running = self.nodes.iter().filter(|node| node.process.is_some());
         running
             .filter(|node| {
-                let record = node.medium.items.get(&key);
+                let record = node.storage.items.get(&key);
                 record.is_some_and(|record| record.value.is_some())
             })
             .count()
     }
 
-    /// Every board that runs forgets its tombstones, as when each copy has confirmed them.
+    /// Deletes the tombstones on every running board, as if all replicas had confirmed them.
     pub fn collect_tombstones(&mut self) {
         for node in self.nodes.iter_mut().filter(|node| node.process.is_some()) {
-            node.medium.items.retain(|_, record| record.value.is_some());
+            node.storage
+                .items
+                .retain(|_, record| record.value.is_some());
         }
     }
 
-    /// What follows the roster on the board's medium says that it was apart from others.
-    pub fn is_apart(&self, index: usize) -> bool {
-        let bytes = &self.nodes[index].medium.metas[META_ROSTER];
+    /// Whether the record stored after the board's roster says that it was partitioned from others.
+    pub fn was_partitioned(&self, index: usize) -> bool {
+        let bytes = &self.nodes[index].storage.metas[META_ROSTER];
         let (_, note) = Roster::from_bytes(bytes).expect("a board wrote it");
         note.first() == Some(&1)
     }
 
-    /// The log of a board that is down is damaged: its store opens with this.
-    pub fn damage(&mut self, index: usize, past: Medium) {
-        let medium = &mut self.nodes[index].medium;
-        let boot = medium.boot;
-        let others = medium.metas.remove(META_OTHERS);
-        *medium = past;
-        medium.boot = boot;
-        medium.metas.remove(META_OTHERS);
+    /// Damages the journal of a stopped board: its store will open with the contents of `earlier`
+    /// and the damage mark.
+    pub fn damage(&mut self, index: usize, earlier: MemoryStore) {
+        let storage = &mut self.nodes[index].storage;
+        let boot = storage.boot;
+        let others = storage.metas.remove(META_OTHERS);
+        *storage = earlier;
+        storage.boot = boot;
+        storage.metas.remove(META_OTHERS);
         let others = others.map(|bytes| (META_OTHERS, bytes));
-        medium.metas.extend(others);
+        storage.metas.extend(others);
         let mark = Bytes::from_static(b"log");
-        medium.metas.insert(META_DAMAGE, mark);
+        storage.metas.insert(META_DAMAGE, mark);
     }
 
-    /// A table of the board's store could not be read, and the rest was written anew.
-    pub fn lose_a_part(&mut self, index: usize) {
+    /// Marks the store as if one table was unreadable and the rest had been rewritten.
+    pub fn lose_table(&mut self, index: usize) {
         let mark = Bytes::from_static(DAMAGE_EMPTIED);
-        self.nodes[index].medium.metas.insert(META_DAMAGE, mark);
+        self.nodes[index].storage.metas.insert(META_DAMAGE, mark);
     }
 
-    /// The board's store is gone, its identity and keys are not.
+    /// Erases the board's store. Its identity and keyring stay.
     pub fn lose_store(&mut self, index: usize) {
-        let medium = &mut self.nodes[index].medium;
-        medium.items.clear();
-        medium.metas.clear();
-        medium.high_water = None;
+        let storage = &mut self.nodes[index].storage;
+        storage.items.clear();
+        storage.metas.clear();
+        storage.high_water = None;
     }
 
-    /// The store carries the mark of damage.
-    pub fn is_marked(&self, index: usize) -> bool {
-        self.nodes[index].medium.metas.contains_key(META_DAMAGE)
+    /// Whether the store carries the damage mark.
+    pub fn has_damage_mark(&self, index: usize) -> bool {
+        self.nodes[index].storage.metas.contains_key(META_DAMAGE)
     }
 }

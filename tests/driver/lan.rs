@@ -1,8 +1,8 @@
 //! Boards on one network, in virtual time.
 //!
-//! Each runs the same machine as on a device. Frames, reads and commits take a fixed time, or as
-//! long as a test says; boards stop, and links between groups are cut (`fault`). Clients ask and
-//! wait here too (`client`). Every fault there is, drawn from a seed, is for `tests/sim`.
+//! Each board runs the same state machine as on a device. Frames, reads and commits take a fixed
+//! time, which a test can change. `fault` stops boards and cuts links, and `client` sends calls.
+//! Random faults drawn from a seed belong to `tests/sim`.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -12,7 +12,7 @@ use roundel_base::call::{CallError, CallId, Event, Reply};
 use roundel_base::endpoint::SocketAddr;
 use roundel_base::limit;
 use roundel_base::member::RingMode;
-use roundel_base::program::occasion::Occasion;
+use roundel_base::program::firing::Firing;
 use roundel_base::rng::Rng;
 use roundel_base::store::{Batch, LoadId, Loaded, StoreError, StoreId};
 use roundel_base::time::{Now, Time, WallTime};
@@ -22,32 +22,32 @@ use roundel_wire::frame::Frame;
 use roundel_wire::peer::Message;
 
 use super::fault::Captured;
-use super::medium::Medium;
 use super::node::Node;
 use super::process::{Output, frame_of};
+use super::storage::MemoryStore;
 
-/// The true wall clock when a world begins.
+/// The true wall-clock time at the start of a world.
 const WALL_START_MS: u64 = 1_790_000_000_000;
-/// An address that does not answer is given up after this.
+/// Time after which connecting to a silent address fails.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Where a stream leads.
+/// The remote end of a stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum End {
-    /// To a board, which knows the stream by this name.
+    /// A board, by its index and its own id of the link.
     Board(usize, LinkId),
-    /// To an address that has not answered.
-    Nobody,
-    /// To the test: what the board says there is in [`World::heard`].
+    /// An address that has not answered.
+    Unreachable,
+    /// The test, which finds the board's frames in [`World::received`].
     Test,
 }
 
 /// One side of a stream.
 pub struct Stream {
     pub(super) end: End,
-    /// When the last frame sent by it arrives: a stream keeps its order.
+    /// Arrival time of the last frame sent. Later frames must not overtake it.
     arrival: Time,
-    /// A frame was lost on it: nothing more gets through, as in the back-off of TCP.
+    /// A frame was lost, so nothing more gets through, as during TCP back-off.
     is_stalled: bool,
 }
 
@@ -68,20 +68,20 @@ enum Delivery {
     Store(StoreId, Batch),
 }
 
-/// What is on its way to one life of a board.
+/// A delivery in flight to one incarnation of a board.
 struct Packet {
     at: Time,
     to: usize,
-    life: u64,
+    incarnation: u64,
     delivery: Delivery,
 }
 
-/// How long things take that nothing holds up.
+/// Base latencies, without injected delays.
 #[derive(Clone, Copy, Debug)]
 pub struct Delays {
-    /// One way over the network.
+    /// One-way network latency.
     pub network: Duration,
-    /// A read of a medium.
+    /// Latency of a read from storage.
     pub load: Duration,
 }
 
@@ -89,66 +89,66 @@ pub struct World {
     pub now: Time,
     pub nodes: Vec<Node>,
     pub delays: Delays,
-    /// In the order in which they arrive.
+    /// Deliveries in flight, sorted by arrival time.
     queue: VecDeque<Packet>,
     pub(super) next_call: u64,
     pub(super) replies: BTreeMap<CallId, Result<Reply, CallError>>,
     pub(super) cut: BTreeSet<(usize, usize)>,
     pub events: Vec<(usize, Event)>,
     next_incoming: u64,
-    /// A stream on which a frame was lost is stalled until it is closed.
+    /// Whether a stream that lost a frame stalls until it is closed.
     pub streams_stall: bool,
-    /// Frames from one board to another take this much longer.
+    /// Extra latency of frames, by sender and receiver.
     pub lag: BTreeMap<(usize, usize), Duration>,
-    /// Streams asked for.
+    /// Number of connection attempts.
     pub opened: usize,
     pub grace_time: Duration,
     pub ring_mode: RingMode,
-    /// Batches that became durable.
+    /// Number of batches whose commit has finished, including refused ones.
     pub commits: usize,
-    /// How long tombstones must have been confirmed.
+    /// Time for which a tombstone must have been confirmed before it is collected.
     pub tombstone_age: Duration,
-    /// Boards left alone refuse writes.
+    /// Whether a board that is left alone refuses writes.
     pub refuses_alone: bool,
-    /// A file's key for every board; none: they pair.
+    /// The cluster key in every board's key file. With `None` the boards pair.
     pub key: Option<ClusterKey>,
-    /// Everything sent, once somebody listens.
+    /// Set to `Some` to record everything that boards send.
     pub captured: Option<Vec<Captured>>,
-    /// So many of a hundred datagrams are lost, as the generator draws.
+    /// The generator and the percentage for datagram loss.
     pub loss: Option<(Rng, u32)>,
-    /// The board whose keyring's file cannot be written.
-    pub keyrings_fail: Option<usize>,
-    /// Bytes of frames sent over streams and in datagrams of a board's own, by type.
+    /// The board whose keyring file cannot be written.
+    pub keyring_write_fails: Option<usize>,
+    /// Bytes that boards sent over streams and in datagrams, by frame type.
     pub sent: BTreeMap<u8, usize>,
-    /// Datagrams to addresses at which no board runs.
-    pub astray: usize,
-    /// What boards said on streams that the test holds the other end of.
-    pub heard: Vec<Frame>,
-    /// Runs that are due, and where; the test answers them.
-    pub due: Vec<(usize, Occasion)>,
-    /// Boards whose release knows of no program.
-    pub older: BTreeSet<usize>,
-    /// What a service answers to a relayed request; none: the request itself.
-    pub answer_to_relayed: Option<Bytes>,
+    /// Number of datagrams sent to addresses where no board runs.
+    pub misdirected: usize,
+    /// Frames that boards sent on streams opened by the test.
+    pub received: Vec<Frame>,
+    /// Firings that are due, with the index of their board. The test completes them.
+    pub due: Vec<(usize, Firing)>,
+    /// Boards that act as an older release, which rejects program frames.
+    pub old_release: BTreeSet<usize>,
+    /// The service's reply to a forwarded request. With `None` the request is echoed.
+    pub forwarded_reply: Option<Bytes>,
 }
 
 impl World {
-    /// Boards that have never run, with identities that nobody had before.
+    /// Creates boards with fresh random identities, without starting them.
     pub fn new(count: usize) -> World {
-        World::of((0..count).map(Node::new).collect())
+        World::from_nodes((0..count).map(Node::new).collect())
     }
 
-    /// The same identities in every run: PKCS#8 documents.
+    /// Creates boards with fixed identities, given as PKCS#8 documents.
     pub fn with_keys(keys: &[impl AsRef<[u8]>]) -> World {
         let nodes = keys.iter().enumerate();
-        World::of(
+        World::from_nodes(
             nodes
                 .map(|(index, key)| Node::with_key(index, key.as_ref().to_vec()))
                 .collect(),
         )
     }
 
-    fn of(nodes: Vec<Node>) -> World {
+    fn from_nodes(nodes: Vec<Node>) -> World {
         World {
             now: Time::ZERO,
             nodes,
@@ -173,19 +173,19 @@ impl World {
             key: Some(ClusterKey::new(0, [7; 32])),
             captured: None,
             loss: None,
-            keyrings_fail: None,
+            keyring_write_fails: None,
             sent: BTreeMap::new(),
-            astray: 0,
-            heard: Vec::new(),
+            misdirected: 0,
+            received: Vec::new(),
             due: Vec::new(),
-            older: BTreeSet::new(),
-            answer_to_relayed: None,
+            old_release: BTreeSet::new(),
+            forwarded_reply: None,
         }
     }
 }
 
 impl World {
-    /// Both clocks as a board reads them.
+    /// The monotonic and wall-clock time as the board reads them.
     pub(super) fn clock_of(&self, index: usize) -> Now {
         let node = &self.nodes[index];
         let wall_ms = match node.is_clock_unset {
@@ -203,20 +203,20 @@ impl World {
         let packet = Packet {
             at,
             to,
-            life: self.nodes[to].life,
+            incarnation: self.nodes[to].incarnation,
             delivery,
         };
         match self.queue.back().is_none_or(|last| last.at <= at) {
             true => self.queue.push_back(packet),
             false => {
-                let place = self.queue.partition_point(|other| other.at <= at);
-                self.queue.insert(place, packet);
+                let position = self.queue.partition_point(|other| other.at <= at);
+                self.queue.insert(position, packet);
             }
         }
     }
 
-    /// The board that runs at an address.
-    fn at(&self, endpoint: &SocketAddr) -> Option<usize> {
+    /// The running board at an address.
+    fn board_at(&self, endpoint: &SocketAddr) -> Option<usize> {
         let runs = |node: &Node| node.process.is_some() && node.endpoint == *endpoint;
         self.nodes.iter().position(runs)
     }
@@ -225,23 +225,24 @@ impl World {
         self.cut.contains(&(from, to))
     }
 
-    /// Who takes what this board sends to an address.
-    fn open_to(&self, index: usize, to: &SocketAddr) -> Option<usize> {
-        let there = self.at(to)?;
+    /// The board that receives what board `index` sends to an address, unless a firewall or a cut
+    /// blocks it.
+    fn receiver_at(&self, index: usize, to: &SocketAddr) -> Option<usize> {
+        let there = self.board_at(to)?;
         let is_open = !self.nodes[there].firewalled && !self.is_cut(index, there);
         is_open.then_some(there)
     }
 
-    /// Hands something to a board that runs, and carries out what it asks for then.
-    pub fn with_board(&mut self, index: usize, touch: impl FnOnce(&mut Board, Now)) {
+    /// Gives an input to a running board, then processes its outputs.
+    pub fn with_board(&mut self, index: usize, input: impl FnOnce(&mut Board, Now)) {
         let now = self.clock_of(index);
         let process = self.nodes[index].process.as_mut().expect("it runs");
-        touch(&mut process.board, now);
-        self.carry_out(index);
+        input(&mut process.board, now);
+        self.drain_outputs(index);
     }
 
-    /// Carries out everything that a board asks for.
-    pub(super) fn carry_out(&mut self, index: usize) {
+    /// Processes all pending outputs of a board.
+    pub(super) fn drain_outputs(&mut self, index: usize) {
         loop {
             let node = &mut self.nodes[index];
             let Some(output) = node.process.as_mut().and_then(|process| process.poll()) else {
@@ -254,20 +255,20 @@ impl World {
                 }
                 Output::Load(id, load) => {
                     node.loads += 1;
-                    let loaded = node.medium.load(load);
-                    node.values_read += Medium::values_in(&loaded);
+                    let loaded = node.storage.load(load);
+                    node.values_read += MemoryStore::value_bytes(&loaded);
                     self.deliver(self.delays.load, index, Delivery::Loaded(id, loaded));
                 }
                 Output::Link(LinkCommand::Open(id, to)) => self.open(index, id, &to),
                 Output::Link(LinkCommand::Close(id)) => self.close(index, id),
                 Output::Transmit(transmit) => self.transmit(index, &transmit),
-                Output::Keyring(kept) => {
+                Output::Keyring(keyring) => {
                     let board = &node.process.as_ref().expect("it runs").board;
                     let before = std::mem::replace(&mut node.generation, board.keys().generation());
-                    node.medium.owner.take_if(|_| node.generation != before);
-                    let is_written = self.keyrings_fail != Some(index);
+                    node.storage.owner.take_if(|_| node.generation != before);
+                    let is_written = self.keyring_write_fails != Some(index);
                     if is_written {
-                        node.medium.keyring = Some(kept);
+                        node.storage.keyring = Some(keyring);
                     }
                     let result = is_written.then_some(()).ok_or("no space".to_owned());
                     let now = self.clock_of(index);
@@ -276,36 +277,36 @@ impl World {
                 Output::Answer(answer) => drop(self.replies.insert(answer.call, answer.result)),
                 Output::Relayed(relayed) => {
                     let now = self.clock_of(index);
-                    let answer = self.answer_to_relayed.clone().or(Some(relayed.request));
+                    let answer = self.forwarded_reply.clone().or(Some(relayed.request));
                     let board = self.board_mut(index);
                     board.handle_relayed(now, relayed.token, answer);
                 }
                 Output::Event(event) => {
                     if let Event::OwnerChanged(owner) = &event {
-                        node.medium.owner = Some(owner.clone());
+                        node.storage.owner = Some(owner.clone());
                     }
                     self.events.push((index, event));
                 }
                 Output::Program(program) => node.program = program,
-                Output::Due(occasion) => self.due.push((index, occasion)),
+                Output::Due(firing) => self.due.push((index, firing)),
             }
         }
     }
 
     fn open(&mut self, index: usize, here: LinkId, address: &SocketAddr) {
         self.opened += 1;
-        let Some(to) = self.open_to(index, address) else {
-            self.nodes[index].lead(here, End::Nobody);
+        let Some(to) = self.receiver_at(index, address) else {
+            self.nodes[index].add_stream(here, End::Unreachable);
             let stopped = self.nodes.iter().any(|node| node.endpoint == *address);
-            let wait = match stopped && self.at(address).is_none() {
+            let wait = match stopped && self.board_at(address).is_none() {
                 true => self.delays.network,
                 false => CONNECT_TIMEOUT,
             };
             return self.deliver(wait, index, Delivery::Link(here, LinkEvent::Closed));
         };
-        let there = self.draw_incoming();
-        self.nodes[index].lead(here, End::Board(to, there));
-        self.nodes[to].lead(there, End::Board(index, here));
+        let there = self.next_incoming_link();
+        self.nodes[index].add_stream(here, End::Board(to, there));
+        self.nodes[to].add_stream(there, End::Board(index, here));
         let remote = self.nodes[index].endpoint;
         let accepted = Delivery::Link(there, LinkEvent::Accepted { remote });
         self.deliver(self.delays.network, to, accepted);
@@ -320,7 +321,7 @@ impl World {
         }
     }
 
-    /// The other end of a stream hears that it is closed.
+    /// Notifies the remote end that the stream is closed.
     pub(super) fn hang_up(&mut self, end: End) {
         if let End::Board(to, there) = end {
             let closed = Delivery::Link(there, LinkEvent::Closed);
@@ -328,18 +329,18 @@ impl World {
         }
     }
 
-    pub(super) fn draw_incoming(&mut self) -> LinkId {
+    pub(super) fn next_incoming_link(&mut self) -> LinkId {
         self.next_incoming += 1;
         LinkId(LinkId::INCOMING | self.next_incoming)
     }
 
-    /// Sends as the board would, with its keys.
+    /// Seals a message with the board's keys and sends it.
     pub(super) fn transmit(&mut self, index: usize, transmit: &Transmit) {
         *self.sent.entry(transmit.bytes[1]).or_default() += transmit.bytes.len();
         match transmit.to {
             Route::Datagram(to, _) => {
-                self.astray += usize::from(self.at(&to).is_none());
-                let Some(to) = self.open_to(index, &to) else {
+                self.misdirected += usize::from(self.board_at(&to).is_none());
+                let Some(to) = self.receiver_at(index, &to) else {
                     return;
                 };
                 let Some(bytes) = self.board_mut(index).seal(transmit) else {
@@ -363,14 +364,14 @@ impl World {
         };
         let (to, there) = match stream.end {
             End::Board(to, there) => (to, there),
-            End::Nobody => return,
+            End::Unreachable => return,
             End::Test => {
-                let said = process.board.seal(transmit);
-                return self.heard.extend(said.as_ref().map(frame_of));
+                let sealed = process.board.seal(transmit);
+                return self.received.extend(sealed.as_ref().map(frame_of));
             }
         };
         let kind = transmit.bytes[1];
-        if kind == Message::PROGRAM && self.older.contains(&to) {
+        if kind == Message::PROGRAM && self.old_release.contains(&to) {
             return self.refuse_frame(to, there, kind);
         }
         let is_cut = self.cut.contains(&(index, to));
@@ -391,7 +392,7 @@ impl World {
         self.deliver(wait, to, Delivery::Link(there, LinkEvent::Frame(frame)));
     }
 
-    /// What a release says to a type of frames that came after it.
+    /// Sends the error with which an older release answers an unknown frame type.
     fn refuse_frame(&mut self, index: usize, link: LinkId, kind: u8) {
         let text = "not known here".to_owned();
         let refusal = Transmit {
@@ -409,7 +410,7 @@ impl World {
             if delivery.is_some_and(|at| at <= self.now)
                 && let Some(packet) = self.queue.pop_front()
             {
-                self.hand_over(packet);
+                self.handle_packet(packet);
                 continue;
             }
             let processes = self.nodes.iter().filter_map(|node| node.process.as_ref());
@@ -421,7 +422,7 @@ impl World {
             };
             self.now = self.now.max(next);
             if delivery.is_none_or(|at| at > self.now) {
-                self.time_out();
+                self.fire_timers();
             }
         }
     }
@@ -430,8 +431,8 @@ impl World {
         self.run_until(self.now + duration);
     }
 
-    /// Every board does what is due.
-    fn time_out(&mut self) {
+    /// Fires the due timers of every board.
+    fn fire_timers(&mut self) {
         for index in 0..self.nodes.len() {
             let now = self.clock_of(index);
             if let Some(process) = &mut self.nodes[index].process
@@ -441,18 +442,25 @@ impl World {
                     .is_some_and(|at| at <= now.time)
             {
                 process.board.handle_timeout(now);
-                self.carry_out(index);
+                self.drain_outputs(index);
             }
         }
     }
 
-    fn hand_over(&mut self, packet: Packet) {
+    fn handle_packet(&mut self, packet: Packet) {
         let Packet {
-            to, life, delivery, ..
+            to,
+            incarnation,
+            delivery,
+            ..
         } = packet;
         let now = self.clock_of(to);
         let node = &mut self.nodes[to];
-        let Some(process) = node.process.as_mut().filter(|_| node.life == life) else {
+        let Some(process) = node
+            .process
+            .as_mut()
+            .filter(|_| node.incarnation == incarnation)
+        else {
             return;
         };
         match delivery {
@@ -471,18 +479,18 @@ impl World {
                         free_bytes: 1,
                         needed_bytes: 2,
                     }),
-                    false => Ok(node.medium.commit(batch)),
+                    false => Ok(node.storage.commit(batch)),
                 };
-                for transmit in process.stored(id, result.is_ok()) {
+                for transmit in process.complete_store(id, result.is_ok()) {
                     self.transmit(to, &transmit);
                 }
                 self.board_mut(to).handle_stored(now, id, result);
             }
         }
-        self.carry_out(to);
+        self.drain_outputs(to);
     }
 
-    /// A board that runs.
+    /// The state machine of a running board.
     pub fn board(&self, index: usize) -> &Board {
         let process = self.nodes[index].process.as_ref();
         &process.expect("it runs").board

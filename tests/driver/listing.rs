@@ -1,4 +1,4 @@
-//! What a store in memory answers about all of its keys: pages of items, and their hash tree.
+//! Listings of an in-memory store: pages of items, heads and rows, and the hash tree.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -9,7 +9,7 @@ use roundel_base::store::Loaded;
 use roundel_base::tree::Tree;
 use roundel_base::version::Version;
 
-/// The first of these items, which come in key order, that fit into a page.
+/// Returns the first page of `items`, which must be in key order.
 pub fn page(items: impl Iterator<Item = Item>, items_max: usize, bytes_max: usize) -> Loaded {
     let mut page: Vec<Item> = Vec::new();
     let mut bytes = 0;
@@ -28,7 +28,7 @@ pub fn page(items: impl Iterator<Item = Item>, items_max: usize, bytes_max: usiz
     }
 }
 
-/// The first of these heads that fit into a page.
+/// Returns the first page of heads.
 pub fn heads(mut all: impl Iterator<Item = (Key, Head)>, items_max: usize) -> Loaded {
     let heads: Vec<(Key, Head)> = all.by_ref().take(items_max).collect();
     let last = heads.last().map(|(key, _)| key.clone());
@@ -36,7 +36,7 @@ pub fn heads(mut all: impl Iterator<Item = (Key, Head)>, items_max: usize) -> Lo
     Loaded::Heads { heads, next }
 }
 
-/// The tree over these keys. Each comes with its version and whether it was removed.
+/// Builds the hash tree from each key, its version and whether it is a tombstone.
 pub fn tree<'a>(keys: impl Iterator<Item = (&'a Key, Version, bool)>) -> Loaded {
     let mut tree = Tree::default();
     let mut tombstones = 0;
@@ -47,11 +47,11 @@ pub fn tree<'a>(keys: impl Iterator<Item = (&'a Key, Version, bool)>) -> Loaded 
     Loaded::Tree { tree, tombstones }
 }
 
-/// The first rows after a name that fit into a page.
-pub fn rows(held: &BTreeMap<Bytes, Bytes>, after: Option<Bytes>, bytes_max: usize) -> Loaded {
+/// Returns the page of rows that follows the name `after`.
+pub fn rows(stored: &BTreeMap<Bytes, Bytes>, after: Option<Bytes>, bytes_max: usize) -> Loaded {
     let from = after.map_or(Bound::Unbounded, Bound::Excluded);
     let mut bytes = 0;
-    let mut rest = held.range((from, Bound::Unbounded)).peekable();
+    let mut rest = stored.range((from, Bound::Unbounded)).peekable();
     let mut rows = Vec::new();
     while let Some((name, value)) = rest.peek() {
         bytes += name.len() + value.len();

@@ -1,24 +1,24 @@
-//! The in-memory driver: many boards in one process, with what `runtime::driver` and the flash
-//! store do for one board on a device.
+//! The in-memory driver: runs many boards in one process, and does for each what `runtime::driver`
+//! and the persistent store do on a device.
 //!
-//! | | |
+//! | Module | Contents |
 //! |---|---|
-//! | `process` | one board: its outputs in order, its streams, what must follow a store |
-//! | `medium`, `listing` | the store |
+//! | `process` | one board: the order of its outputs, its streams, messages that wait for a store |
+//! | `storage`, `listing` | the store |
 //! | `lan`, `node`, `client`, `fault` | many boards on one network, in virtual time |
 //!
-//! The scenarios, the tests of the board's private parts and the counts of instructions run boards
-//! in a [`World`]. The simulator has a network, disks and clocks that fail by the throw of dice: it
-//! takes `process` and `listing` alone.
+//! The scenarios, the unit tests of the board's parts and the instruction counts run boards in a
+//! [`World`]. The simulator has its own network, disks and clocks, which fail at random, so it uses
+//! only `process` and `listing`.
 
 mod client;
 mod fault;
 mod lan;
 mod listing;
-mod medium;
 mod node;
 mod process;
+mod storage;
 
 pub use self::fault::Captured;
 pub use self::lan::World;
-pub use self::medium::Medium;
+pub use self::storage::MemoryStore;

@@ -1,4 +1,4 @@
-//! One node of a world: its card, what is wrong with it, and the process that runs on it.
+//! One node of a [`World`]: its storage, its injected faults and its process.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,7 +7,7 @@ use roundel_base::endpoint::{Name, SocketAddr};
 use roundel_base::hint::Hint;
 use roundel_base::id::Id;
 use roundel_base::limit;
-use roundel_base::member::Life;
+use roundel_base::member::IncarnationId;
 use roundel_base::program::Program;
 use roundel_base::rng::seeded;
 use roundel_base::store::Batch;
@@ -18,46 +18,47 @@ use roundel_proto::keyring::Origin;
 use roundel_security::identity::{Identity, Signer};
 
 use super::lan::{End, Stream, World};
-use super::medium::Medium;
 use super::process::{CLUSTER, Process, settings};
+use super::storage::MemoryStore;
 
 pub struct Node {
     pub(super) pkcs8: Vec<u8>,
     pub id: Id,
     pub endpoint: SocketAddr,
     pub cluster: Name,
-    /// What it announces, if that is another address.
-    pub says: Option<SocketAddr>,
-    /// Nothing comes in but answers to what it asks.
+    /// The address that the board advertises, if it differs from `endpoint`.
+    pub advertised: Option<SocketAddr>,
+    /// Blocks incoming connections and datagrams. Streams that the board opens still work.
     pub firewalled: bool,
-    pub medium: Medium,
+    pub storage: MemoryStore,
     pub(super) process: Option<Process<Stream>>,
-    /// Counts its starts on this card.
-    pub(super) life: u64,
+    /// Number of starts on this SD card.
+    pub(super) incarnation: u64,
     pub full: bool,
-    /// It has nothing to keep copies on.
+    /// The board has no storage for replicas.
     pub diskless: bool,
     pub election: Election,
-    /// It does not list protocol 5.
+    /// The board does not list protocol 5.
     pub is_outdated: bool,
-    /// It lists only protocol 2, and so has no strong keys, like the first release.
+    /// The board lists only protocol 2, like the first release, and so has no strong keys.
     pub is_first_release: bool,
-    /// The generation of its board's authority that its medium has followed.
+    /// The generation of the board's keys that `storage` last saw. A change clears the owner's
+    /// credential.
     pub(super) generation: u64,
-    /// A commit takes this long.
+    /// Latency of a commit.
     pub store_delay: Duration,
-    /// Bytes a second its medium writes, one batch after the other; none: all at once.
+    /// Write rate in bytes per second, one batch after another. `None` is unlimited.
     pub store_rate: Option<u64>,
-    store_free: Time,
-    /// How far its wall clock is ahead.
+    store_idle_at: Time,
+    /// Offset of the wall clock from the true time.
     pub wall_ahead_ms: u64,
-    /// Its wall clock says 1970.
+    /// The wall clock is in 1970.
     pub is_clock_unset: bool,
-    /// Loads asked of its medium.
+    /// Number of loads from storage.
     pub loads: usize,
-    /// Bytes of values that it was given for them.
+    /// Bytes of values that those loads returned.
     pub values_read: usize,
-    /// The program, as the board last told it.
+    /// The program that the board last published.
     pub program: Arc<Program>,
 }
 
@@ -73,11 +74,11 @@ impl Node {
             pkcs8,
             endpoint: SocketAddr::from((address, 38_400)),
             cluster: CLUSTER.parse().expect("a name"),
-            says: None,
+            advertised: None,
             firewalled: false,
-            medium: Medium::default(),
+            storage: MemoryStore::default(),
             process: None,
-            life: 0,
+            incarnation: 0,
             full: false,
             diskless: false,
             election: Election::default(),
@@ -86,7 +87,7 @@ impl Node {
             generation: 0,
             store_delay: Duration::from_millis(1),
             store_rate: None,
-            store_free: Time::ZERO,
+            store_idle_at: Time::ZERO,
             wall_ahead_ms: 0,
             is_clock_unset: false,
             loads: 0,
@@ -95,42 +96,44 @@ impl Node {
         }
     }
 
-    /// How long this batch takes to be on the medium.
+    /// Time until this batch is durable.
     pub(super) fn commit_time(&mut self, now: Time, batch: &Batch) -> Duration {
         let Some(rate) = self.store_rate else {
             return self.store_delay;
         };
-        let bytes = Medium::bytes_written(batch) as u64;
+        let bytes = MemoryStore::bytes_written(batch) as u64;
         let writing = Duration::from_micros(bytes * 1_000_000 / rate);
-        self.store_free = self.store_free.max(now) + writing;
-        self.store_free.since(now) + self.store_delay
+        self.store_idle_at = self.store_idle_at.max(now) + writing;
+        self.store_idle_at.since(now) + self.store_delay
     }
 
-    /// A stream of its process leads there.
-    pub(super) fn lead(&mut self, link: LinkId, end: End) {
+    /// Registers a stream with the running process.
+    pub(super) fn add_stream(&mut self, link: LinkId, end: End) {
         let process = self.process.as_mut().expect("it runs");
         process.links.insert(link, end.into());
     }
 }
 
-/// The id that belongs to a private key.
+/// The board id that belongs to a private key.
 pub(super) fn id_of(pkcs8: &[u8]) -> Id {
     let identity = Identity::from_pkcs8(pkcs8).expect("it is a key");
     identity.id()
 }
 
 impl World {
-    /// Starts a node's process, which opens its store and is heard of by discovery.
+    /// Starts a node's process, opens its store and announces it.
     pub fn start(&mut self, index: usize) {
         let now = self.clock_of(index);
         let node = &mut self.nodes[index];
-        node.medium.boot += 1;
-        node.life += 1;
-        let usual = settings(index, node.says.unwrap_or(node.endpoint));
+        node.storage.boot += 1;
+        node.incarnation += 1;
+        let defaults = settings(index, node.advertised.unwrap_or(node.endpoint));
         let settings = Settings {
             cluster_name: node.cluster.clone(),
-            boot: node.medium.boot,
-            life: Life(((index as u128) << 64 | u128::from(node.life)).to_be_bytes()),
+            boot: node.storage.boot,
+            life: IncarnationId(
+                ((index as u128) << 64 | u128::from(node.incarnation)).to_be_bytes(),
+            ),
             election: node.election,
             ring_mode: self.ring_mode,
             grace_time: self.grace_time,
@@ -138,18 +141,18 @@ impl World {
             writes_alone: !self.refuses_alone,
             diskless: node.diskless.then(|| "the card is read-only".into()),
             keys: Origin {
-                kept: node.medium.keyring.clone(),
+                kept: node.storage.keyring.clone(),
                 given: self.key.clone(),
-                window: match node.life {
+                window: match node.incarnation {
                     1 => limit::PAIRING_TIME,
                     _ => Duration::ZERO,
                 },
                 ..Origin::default()
             },
-            ..usual
+            ..defaults
         };
         let signer = Identity::from_pkcs8(&node.pkcs8).expect("it is a key");
-        let rng = seeded([index as u8; 32], node.life);
+        let rng = seeded([index as u8; 32], node.incarnation);
         let mut board = Board::new(settings, Box::new(signer), now, rng);
         if node.is_outdated {
             board = board.with_protocols(roundel_proto::session::VERSIONS.to_vec());
@@ -158,15 +161,15 @@ impl World {
             board = board.with_protocols(vec![2]);
         }
         node.generation = board.keys().generation();
-        node.medium.owner.take_if(|_| node.generation > 0);
-        board.handle_opened(now, node.medium.metas_kept(), node.medium.high_water);
-        if let Some(owner) = node.medium.owner.clone() {
+        node.storage.owner.take_if(|_| node.generation > 0);
+        board.handle_opened(now, node.storage.stored_metas(), node.storage.high_water);
+        if let Some(owner) = node.storage.owner.clone() {
             board.handle_owner(now, owner);
         }
         node.program = Arc::default();
         node.process = Some(Process::new(board));
         self.announce(index);
-        self.carry_out(index);
+        self.drain_outputs(index);
     }
 
     pub fn start_all(&mut self) {
@@ -175,7 +178,8 @@ impl World {
         }
     }
 
-    /// SSDP, in so far as the ring sees it: everybody who can be heard is hinted at.
+    /// Stands in for SSDP: exchanges discovery hints with every running board that `from` can
+    /// reach.
     pub fn announce(&mut self, from: usize) {
         for to in 0..self.nodes.len() {
             if to != from && self.is_running(to) && !self.is_cut(from, to) {

@@ -1,8 +1,8 @@
-//! A board's process: the machine, its streams, and the messages that must follow a store.
+//! A board's process: the state machine, its streams, and the messages that wait for a store.
 //!
-//! Every driver in memory polls its boards through [`Process::poll`]. So the order of a machine's
-//! outputs and the rule "persist before send" stand in one place, as in `runtime::driver` on a
-//! device. Networks, media and clocks are the driver's own.
+//! Every in-memory driver polls its boards through [`Process::poll`]. The order of outputs and the
+//! rule "persist before send" are therefore in one place, as `runtime::driver` has them on a
+//! device. Each driver supplies its own network, storage and clocks.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -12,43 +12,43 @@ use roundel_base::call::Event;
 use roundel_base::endpoint::SocketAddr;
 use roundel_base::hint::{Hint, HintKind};
 use roundel_base::limit;
-use roundel_base::member::{Life, RingMode};
+use roundel_base::member::{IncarnationId, RingMode};
 use roundel_base::program::Program;
-use roundel_base::program::occasion::Occasion;
+use roundel_base::program::firing::Firing;
 use roundel_base::store::{Batch, Load, LoadId, StoreId};
 use roundel_proto::board::{
     Answer, Board, LinkCommand, LinkId, RelayedRequest, Settings, Transmit,
 };
 use roundel_proto::consensus::Election;
 use roundel_proto::detector::swim::Swim;
-use roundel_proto::keyring::{Kept, Origin};
+use roundel_proto::keyring::{Origin, StoredKeyring};
 use roundel_proto::ring::structure::Chord;
 use roundel_wire::frame::{Frame, HEADER_BYTES};
 
-/// The cluster of every board, unless a test says otherwise.
+/// The default cluster name.
 pub const CLUSTER: &str = "home";
 
-/// One thing that a machine wants done.
+/// One output of the state machine.
 pub enum Output {
     Store(StoreId, Batch),
     Load(LoadId, Load),
     Link(LinkCommand),
-    /// It may go at once.
+    /// A message that may be sent at once.
     Transmit(Transmit),
-    Keyring(Kept),
+    Keyring(StoredKeyring),
     Answer(Answer),
     Relayed(RelayedRequest),
     Event(Event),
     Program(Arc<Program>),
-    Due(Occasion),
+    Due(Firing),
 }
 
-/// A board that runs. `End` tells where a stream leads.
+/// A running board. `End` describes the remote end of a stream.
 pub struct Process<End> {
     pub board: Board,
     pub links: BTreeMap<LinkId, End>,
     storing: BTreeSet<StoreId>,
-    held: BTreeMap<StoreId, Vec<Transmit>>,
+    deferred: BTreeMap<StoreId, Vec<Transmit>>,
 }
 
 impl<End> Process<End> {
@@ -57,11 +57,11 @@ impl<End> Process<End> {
             board,
             links: BTreeMap::new(),
             storing: BTreeSet::new(),
-            held: BTreeMap::new(),
+            deferred: BTreeMap::new(),
         }
     }
 
-    /// The next thing to carry out; none: the machine waits for an input.
+    /// Returns the next output, or `None` if the machine waits for input.
     pub fn poll(&mut self) -> Option<Output> {
         let board = &mut self.board;
         loop {
@@ -79,7 +79,7 @@ impl<End> Process<End> {
                 break;
             };
             match transmit.after.filter(|id| self.storing.contains(id)) {
-                Some(id) => self.held.entry(id).or_default().push(transmit),
+                Some(id) => self.deferred.entry(id).or_default().push(transmit),
                 None => return Some(Output::Transmit(transmit)),
             }
         }
@@ -92,19 +92,19 @@ impl<End> Process<End> {
             .or_else(|| board.poll_due().map(Output::Due))
     }
 
-    /// A store has returned: these messages waited for it. They go before the machine hears of the
-    /// store; after a failure none goes.
+    /// Completes a store and returns the messages that waited for it, or none if it failed. Send
+    /// them before reporting the result to the machine.
     #[must_use]
-    pub fn stored(&mut self, id: StoreId, is_durable: bool) -> Vec<Transmit> {
+    pub fn complete_store(&mut self, id: StoreId, is_durable: bool) -> Vec<Transmit> {
         self.storing.remove(&id);
-        let held = self.held.remove(&id).unwrap_or_default();
+        let deferred = self.deferred.remove(&id).unwrap_or_default();
         match is_durable {
-            true => held,
+            true => deferred,
             false => Vec::new(),
         }
     }
 
-    /// What discovery tells others of this board.
+    /// The discovery hint that other boards receive about this one.
     pub fn hint(&self, endpoint: SocketAddr) -> Hint {
         Hint {
             endpoint,
@@ -117,14 +117,14 @@ impl<End> Process<End> {
     }
 }
 
-/// What a board is started with for the first time, unless a test says otherwise.
+/// Default settings for a board's first start.
 pub fn settings(index: usize, endpoint: SocketAddr) -> Settings {
     Settings {
         name: format!("board{index}").parse().expect("a name"),
         cluster_name: CLUSTER.parse().expect("a name"),
         endpoint,
         boot: 1,
-        life: Life([index as u8; 16]),
+        life: IncarnationId([index as u8; 16]),
         version: "simulated".into(),
         structure: Box::new(Chord),
         ring_mode: RingMode::Full,
@@ -138,7 +138,7 @@ pub fn settings(index: usize, endpoint: SocketAddr) -> Settings {
     }
 }
 
-/// The frame that sealed bytes are, without copying them.
+/// Views sealed bytes as a frame, without copying.
 pub fn frame_of(bytes: &Bytes) -> Frame {
     Frame {
         kind: bytes[1],

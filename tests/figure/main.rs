@@ -1,5 +1,5 @@
-//! The pure parts of the bench: medians, judgements and the drawing. What they are fed is measured
-//! by `cargo bench`, which Cargo does not test.
+//! Tests of the benchmark's pure parts: medians, goals and the chart. They are a separate target
+//! because `cargo test` does not test the benchmark itself.
 
 #[path = "../bench/drawing.rs"]
 mod drawing;
@@ -8,12 +8,12 @@ mod figure;
 #[path = "../bench/goal.rs"]
 mod goal;
 
-use figure::{Figure, Figures, find, spoken};
+use figure::{Figure, Figures, find, format_number};
 use goal::{Goal, Judgement};
 
 const PUTS: (&str, &str) = ("puts", "/s");
 
-/// Figures of row 1: ours and the peer's.
+/// Builds the figures of row 1 for roundel and one other system.
 fn figures(ours: &[f64], peers: &[f64]) -> Vec<Figure> {
     let mut figures = Figures::default();
     for sample in ours {
@@ -22,11 +22,11 @@ fn figures(ours: &[f64], peers: &[f64]) -> Vec<Figure> {
     for sample in peers {
         figures.add(1, "etcd & <co>", PUTS, *sample);
     }
-    figures.all()
+    figures.into_vec()
 }
 
 #[test]
-fn the_median_is_the_middle_and_knows_no_order() {
+fn median_is_independent_of_sample_order() {
     let figures = figures(&[9.0, 1.0, 5.0], &[4.0, 1.0, 2.0, 3.0]);
     let odd = figures[0].summary().expect("there are samples");
     assert_eq!((odd.median, odd.min, odd.max), (5.0, 1.0, 9.0));
@@ -36,7 +36,7 @@ fn the_median_is_the_middle_and_knows_no_order() {
 }
 
 #[test]
-fn a_ratio_of_medians_meets_or_misses_its_goal() {
+fn goal_compares_ratio_of_medians() {
     let figures = figures(&[300.0, 160.0, 10.0], &[100.0, 100.0, 1.0]);
     for (goal, judgement) in [
         (
@@ -62,7 +62,7 @@ fn a_ratio_of_medians_meets_or_misses_its_goal() {
 }
 
 #[test]
-fn a_busy_machine_leaves_times_unjudged_and_nothing_else() {
+fn busy_machine_skips_only_timing_goals() {
     let figures = figures(&[1.0], &[100.0]);
     let goal = Goal::at_least(1, "puts", 1.6, "etcd & <co>");
     assert_eq!(goal.judge(&figures, false).judgement, Judgement::Missed);
@@ -72,12 +72,12 @@ fn a_busy_machine_leaves_times_unjudged_and_nothing_else() {
 }
 
 #[test]
-fn what_was_not_measured_is_neither_met_nor_missed() {
+fn missing_figure_is_unmeasured() {
     let figures = figures(&[5.0], &[]);
     for goal in [
         Goal::at_least(1, "puts", 0.0, "etcd & <co>"),
         Goal::at_least(2, "puts", 0.0, "roundel"),
-        Goal::at_most(1, "puts", 9.0, "roundel").of("another"),
+        Goal::at_most(1, "puts", 9.0, "roundel").for_system("another"),
     ] {
         assert_eq!(goal.judge(&figures, true).judgement, Judgement::Unmeasured);
     }
@@ -85,15 +85,15 @@ fn what_was_not_measured_is_neither_met_nor_missed() {
 }
 
 #[test]
-fn a_peer_that_gave_zero_is_no_divisor() {
+fn zero_reference_is_unmeasured() {
     let figures = figures(&[5.0], &[0.0]);
     let judged = Goal::at_least(1, "puts", 1.0, "etcd & <co>").judge(&figures, true);
     assert_eq!(judged.judgement, Judgement::Unmeasured);
 }
 
 #[test]
-fn numbers_are_said_with_the_digits_that_count() {
-    for (value, words) in [
+fn numbers_are_formatted_with_significant_digits() {
+    for (value, expected) in [
         (1_234_567.0, "1,234,567"),
         (-1_234.0, "-1,234"),
         (999.6, "1,000"),
@@ -103,12 +103,13 @@ fn numbers_are_said_with_the_digits_that_count() {
         (0.0123, "0.0123"),
         (0.0, "0.00"),
     ] {
-        assert_eq!(spoken(value), words);
+        assert_eq!(format_number(value), expected);
     }
 }
 
-/// Start tags of an SVG by name, all of them closed, and its text.
-fn read(svg: &str) -> (Vec<String>, String) {
+/// Parses an SVG and asserts that all tags are closed. Returns the names of its elements and its
+/// text.
+fn parse_svg(svg: &str) -> (Vec<String>, String) {
     use quick_xml::events::Event;
     let mut reader = quick_xml::Reader::from_str(svg);
     let (mut names, mut text, mut depth) = (Vec::new(), String::new(), 0);
@@ -132,22 +133,22 @@ fn read(svg: &str) -> (Vec<String>, String) {
 }
 
 #[test]
-fn the_drawing_is_well_formed_and_has_a_bar_for_each_system() {
+fn chart_is_well_formed_with_one_bar_per_system() {
     let mut all = figures(&[100.0, 300.0, 200.0], &[50.0]);
     let mut alone = Figures::default();
     alone.add(2, "roundel", ("only ours", "s"), 1.0);
-    all.extend(alone.all());
-    let (names, text) = read(&drawing::svg(&all, "two & <more> cores"));
+    all.extend(alone.into_vec());
+    let (names, text) = parse_svg(&drawing::svg(&all, "two & <more> cores"));
     let count = |name: &str| names.iter().filter(|it| *it == name).count();
-    // One is the page.
+    // One `rect` is the background.
     assert_eq!((count("rect"), count("line")), (3, 2));
     assert!(text.contains("200") && text.contains("puts"));
     assert!(!text.contains("only ours"), "nothing to compare with");
 }
 
 #[test]
-fn a_drawing_of_nothing_is_a_drawing() {
-    let (names, _) = read(&drawing::svg(&[], ""));
+fn empty_and_zero_charts_are_valid() {
+    let (names, _) = parse_svg(&drawing::svg(&[], ""));
     assert_eq!(names.iter().filter(|it| *it == "rect").count(), 1);
     let zero = figures(&[0.0], &[0.0]);
     assert!(!drawing::svg(&zero, "").contains("NaN"));

@@ -1,7 +1,7 @@
 //! A ring of two boards in memory that handles client calls and messages from a member.
 //!
-//! Rosters and the messages between voters are left out. A member that lies in those breaks the
-//! agreement itself, and a board stops on purpose when it detects that.
+//! Rosters and the messages between voters are excluded. A member that falsifies those breaks
+//! consensus itself, and a board stops on purpose when it detects that.
 
 #[path = "../driver/mod.rs"]
 #[allow(dead_code, unused_imports, reason = "the scenarios use the rest")]
@@ -30,7 +30,7 @@ pub fn board(bytes: &[u8]) {
         if step.kind & 0x80 != 0 {
             calls.extend(call(&step).map(|call| world.call(at, call)));
         } else if let Some(message) = message(&step) {
-            world.speak(at, 1 - at, &message);
+            world.send_as(at, 1 - at, &message);
         }
         world.run_for(step.pause / 200);
     }

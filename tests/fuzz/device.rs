@@ -1,4 +1,5 @@
-//! What a device sends to a board: URLs, challenges, compressed bodies, text and descriptions.
+//! Fuzzes the parsers for data from devices: URLs, challenges, compressed bodies, text and
+//! descriptions.
 
 use roundel::wire::control;
 use roundel::wire::device::challenge::Challenge;

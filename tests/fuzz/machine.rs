@@ -12,7 +12,7 @@ use bytes::Bytes;
 use roundel::base::id::Id;
 use roundel::base::rng::seeded;
 use roundel::base::time::Time;
-use roundel::proto::gena::{Ask, Outcome, Publisher};
+use roundel::proto::gena::{Outcome, Publisher, SubscribeRequest};
 use roundel::proto::mdns;
 use roundel::proto::relay::{self, Relay};
 use roundel::proto::ssdp::advertiser::Profile;
@@ -27,17 +27,17 @@ use roundel::wire::{self, gena};
 
 /// Separates the steps of an input, so that a mutation of one leaves the others intact.
 const SEPARATOR: &[u8] = b"\xfe\xfe\xfe";
-/// Steps of one input that are run.
+/// Most steps that are run per input.
 const STEPS_MAX: usize = 32;
 const OUR_ADDRESS: [u8; 4] = [192, 0, 2, 7];
 
 /// One input to a machine: three bytes that choose the circumstances, then the payload.
 pub struct Step<'a> {
-    /// Which machine, or which of its inputs.
+    /// Selects the machine, or one of its inputs.
     pub kind: u8,
-    /// Who sends it.
+    /// Selects the sender.
     pub source: u8,
-    /// Time that passes after it.
+    /// The time that passes after the step.
     pub pause: Duration,
     pub payload: &'a [u8],
 }
@@ -50,7 +50,7 @@ impl Step<'_> {
     }
 }
 
-/// Cuts an input into its steps.
+/// Splits an input into its steps.
 pub fn steps(mut rest: &[u8]) -> impl Iterator<Item = Step<'_>> {
     let next = move || {
         let (&[kind, source, pause], body) = rest.split_first_chunk()?;
@@ -68,7 +68,7 @@ pub fn steps(mut rest: &[u8]) -> impl Iterator<Item = Step<'_>> {
     from_fn(next).take(STEPS_MAX)
 }
 
-/// mDNS, SSDP and GENA.
+/// Drives the mDNS, SSDP and GENA machines.
 pub fn discovery(bytes: &[u8]) {
     let (mut responder, mut now) = responder();
     let (mut ssdp, key) = ssdp();
@@ -180,9 +180,9 @@ fn subscribe(publisher: &mut Publisher, now: Time, step: &Step<'_>) {
     let mut ask = |request| {
         let (topic, from) = (usize::from(step.kind >> 2 & 1), step.sender(80));
         publisher
-            .handle_ask(
+            .handle_request(
                 now,
-                Ask {
+                SubscribeRequest {
                     topic,
                     from,
                     request,
@@ -210,7 +210,7 @@ fn subscribe(publisher: &mut Publisher, now: Time, step: &Step<'_>) {
     }
 }
 
-/// ZRE with @Once on top of it, and the message log.
+/// Drives ZRE with @Once on top of it, and the message log.
 pub fn messaging(bytes: &[u8]) {
     let (me, mut now) = (Uuid([9; 16]), Time::ZERO);
     let mut network = network(me);

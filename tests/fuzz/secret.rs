@@ -1,5 +1,5 @@
-//! What else carries secrets: tokens, the keyring's file, keys that other boards offer, and the
-//! packets of the failure detector, which come behind a tag.
+//! Further targets that involve secrets: tokens, the keyring file, cluster keys that other boards
+//! offer, and the failure detector's packets, which arrive authenticated by a tag.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use roundel::base::rng::seeded;
 use roundel::base::time::{Time, WallTime};
 use roundel::proto::detector::swim::Swim;
 use roundel::proto::detector::{Detector, Peer};
-use roundel::proto::keyring::{Admission, Giver, Kept, Keys, Origin};
+use roundel::proto::keyring::{Admission, Keys, OfferSender, Origin, StoredKeyring};
 use roundel::security::key::{ClusterKey, Keyring};
 use roundel::security::token::Token;
 
@@ -19,8 +19,8 @@ fn key(number: u8) -> ClusterKey {
     ClusterKey::new(u32::from(number), [number; 32])
 }
 
-/// A token's text; and changes of a genuine token's bytes, three bytes each: where, set or flip,
-/// which byte. None but the genuine one grants anything.
+/// Uses the input as the text of a token, and then as mutations of a genuine token, three bytes
+/// each: offset, set or flip, and value. Only the genuine token may grant anything.
 pub fn token(bytes: &[u8]) {
     let ring = Keyring::new(key(1));
     let genuine = Token::new(&key(1), [7; 8], Scope::Read, Some(2_000)).to_text();
@@ -31,10 +31,10 @@ pub fn token(bytes: &[u8]) {
     let (mark, body) = genuine.split_at(genuine.len() - 76);
     let mut changed = URL_SAFE_NO_PAD.decode(body).expect("our own token");
     for change in bytes.chunks_exact(3) {
-        let place = usize::from(change[0]) % changed.len();
+        let offset = usize::from(change[0]) % changed.len();
         match change[1] % 2 {
-            0 => changed[place] = change[2],
-            _ => changed[place] ^= change[2],
+            0 => changed[offset] = change[2],
+            _ => changed[offset] ^= change[2],
         }
     }
     let text = format!("{mark}{}", URL_SAFE_NO_PAD.encode(&changed));
@@ -44,18 +44,18 @@ pub fn token(bytes: &[u8]) {
     }
 }
 
-/// The keyring's file, as it may be after a power cut, or by another's hand.
+/// The keyring file, as a power cut or a manual edit may leave it.
 pub fn keyring(bytes: &[u8]) {
     if let Ok(text) = std::str::from_utf8(bytes)
-        && let Ok(read) = Kept::from_text(text)
+        && let Ok(read) = StoredKeyring::from_text(text)
     {
-        let again = Kept::from_text(&read.to_text()).expect("our own text");
+        let again = StoredKeyring::from_text(&read.to_text()).expect("our own text");
         assert_eq!(again, read);
     }
 }
 
-/// A key that another board offers, behind a byte that says how the board came in and how this one
-/// stands. Nobody but a member replaces a key that the owner has confirmed.
+/// A cluster key that another board offers. The first byte selects how that board was admitted, and
+/// this board's state. Only a member may replace a key that the owner has confirmed.
 pub fn offer(bytes: &[u8]) {
     let Some((how, offer)) = bytes.split_first() else {
         return;
@@ -68,7 +68,7 @@ pub fn offer(bytes: &[u8]) {
     ][usize::from(how % 4)];
     let (confirmed, settled) = (how & 4 != 0, how & 8 != 0);
     let origin = Origin {
-        kept: Some(Kept {
+        kept: Some(StoredKeyring {
             privacy: Default::default(),
             keyring: Keyring::new(key(3)),
             confirmed,
@@ -79,13 +79,13 @@ pub fn offer(bytes: &[u8]) {
         ..Origin::default()
     };
     let mut keys = Keys::new(origin, Time::ZERO, [[1; 32], [2; 32]]);
-    let giver = |how| Giver {
+    let giver = |how| OfferSender {
         how,
         proved: None,
         settled,
         is_member: &|_| true,
     };
-    keys.take(Time::ZERO, offer, &giver(admission));
+    keys.handle_offer(Time::ZERO, offer, &giver(admission));
     let own = keys.keyring().current == key(3);
     assert!(
         own || admission != Admission::Accepted,
@@ -100,7 +100,7 @@ pub fn offer(bytes: &[u8]) {
         "a confirmation was taken back"
     );
     let again = keys.offer(settled, true);
-    keys.take(Time::ZERO, &again, &giver(Admission::Member));
+    keys.handle_offer(Time::ZERO, &again, &giver(Admission::Member));
 }
 
 fn peer(number: u8) -> Peer {
@@ -114,8 +114,8 @@ fn peer(number: u8) -> Peer {
     }
 }
 
-/// Packets of the failure detector: from whom (one byte), so many bytes (two), and those; the
-/// highest bit of the first has time pass instead.
+/// Packets of the failure detector, each as sender (one byte), length (two bytes) and data. If the
+/// sender byte has its top bit set, time passes instead.
 pub fn swim(bytes: &[u8]) {
     let mut now = Time(3_000_000);
     let mut detector = Detector::new(peer(0), seeded([3; 32], 1), Box::new(Swim::default()));

@@ -1,62 +1,63 @@
-//! Sessions between boards: hellos, the frames of links and datagrams, by an attacker that holds
-//! everything that was ever sent and no key. What is believed must be what was sent, once.
+//! Sessions between boards (hellos, link frames and datagrams) under an attacker that has recorded
+//! all traffic but has no key. A board must accept only what was really sent, and only once.
 //!
-//! An input is a byte that chooses hellos, a link or datagrams, and orders of six bytes each: what
-//! is done, with which message, where in it (two bytes), how (see [`Order::change`]), with which
-//! byte. Genuine frames with other payloads are among what is sent, so that what comes after a tag
-//! is reached: whoever holds the key may err.
+//! The first byte of an input selects hellos, a link or datagrams. Commands of six bytes follow:
+//! action, message, offset (two bytes), mutation (see [`Command::mutate`]) and value. The boards
+//! also seal frames with mutated payloads, so that the parsers behind the tag are reached: a board
+//! that has the key may still send invalid data.
 
 use std::collections::BTreeSet;
 use std::sync::OnceLock;
 
 use bytes::Bytes;
 use roundel::base::id::Id;
-use roundel::base::member::{Contact, Life};
+use roundel::base::member::{Contact, IncarnationId};
 use roundel::base::version::Stamp;
 use roundel::proto::session::datagram::{Datagrams, Party};
 use roundel::proto::session::link::LinkKeys;
-use roundel::proto::session::{Handshake, Step, Terms, VERSIONS};
+use roundel::proto::session::{Handshake, HandshakeContext, Step, VERSIONS};
 use roundel::security::identity::{Identity, Signer};
 use roundel::security::key::{ClusterKey, Keyring};
 use roundel::wire::frame::Frame;
-use roundel::wire::peer::{Door, Hello, Knowledge, Message};
+use roundel::wire::peer::{Hello, Message, PairingState, RosterDigest};
 
-const ORDER_BYTES: usize = 6;
-const ORDERS_MAX: usize = 64;
+const COMMAND_BYTES: usize = 6;
+const COMMANDS_MAX: usize = 64;
 const WINDOW: u64 = roundel::base::limit::SEQUENCE_WINDOW;
 
-/// One thing that the attacker, or a board, does.
+/// One action of the attacker or of a board.
 #[derive(Clone, Copy)]
-struct Order {
-    what: u8,
-    which: u8,
-    place: u16,
-    how: u8,
+struct Command {
+    action: u8,
+    index: u8,
+    offset: u16,
+    mutation: u8,
     byte: u8,
 }
 
-impl Order {
+impl Command {
     fn read(bytes: &[u8]) -> Self {
-        Order {
-            what: bytes[0],
-            which: bytes[1],
-            place: u16::from_be_bytes([bytes[2], bytes[3]]),
-            how: bytes[4],
+        Command {
+            action: bytes[0],
+            index: bytes[1],
+            offset: u16::from_be_bytes([bytes[2], bytes[3]]),
+            mutation: bytes[4],
             byte: bytes[5],
         }
     }
 
-    /// One of a list that is not empty.
+    /// Picks an element of a non-empty list.
     fn choose<'a, T>(&self, from: &'a [T]) -> &'a T {
-        &from[usize::from(self.which) % from.len()]
+        &from[usize::from(self.index) % from.len()]
     }
 
-    /// 0: as it is, 1: a byte set, 2: bits flipped, 3: cut, 4: a byte put in, 5: another type.
-    fn change(&self, frame: &Frame) -> Frame {
+    /// Mutates a frame. 0: unchanged, 1: set a byte, 2: flip bits, 3: truncate, 4: insert a byte,
+    /// 5: change the type.
+    fn mutate(&self, frame: &Frame) -> Frame {
         let mut bytes = frame.payload.to_vec();
         let mut kind = frame.kind;
-        let place = usize::from(self.place);
-        match self.how % 6 {
+        let place = usize::from(self.offset);
+        match self.mutation % 6 {
             1 if !bytes.is_empty() => {
                 let place = place % bytes.len();
                 bytes[place] = self.byte;
@@ -82,8 +83,8 @@ fn key(number: u8) -> ClusterKey {
 }
 
 fn identities() -> &'static [Identity; 2] {
-    static MADE: OnceLock<[Identity; 2]> = OnceLock::new();
-    MADE.get_or_init(|| {
+    static CACHE: OnceLock<[Identity; 2]> = OnceLock::new();
+    CACHE.get_or_init(|| {
         [0, 1].map(|_| {
             let document = Identity::generate().expect("there is entropy");
             Identity::from_pkcs8(&document).expect("it was just made")
@@ -91,7 +92,7 @@ fn identities() -> &'static [Identity; 2] {
     })
 }
 
-fn hello(board: usize, kids: &[u8], door: Door) -> Hello {
+fn hello(board: usize, kids: &[u8], pairing: PairingState) -> Hello {
     let identity = &identities()[board];
     let number = board as u8 + 1;
     Hello {
@@ -101,18 +102,18 @@ fn hello(board: usize, kids: &[u8], door: Door) -> Hello {
         cluster_name: "home".parse().expect("a name"),
         cluster: None,
         established_ms: 0,
-        knowledge: Knowledge::default(),
+        knowledge: RosterDigest::default(),
         doubtful: false,
         high_water: Stamp::default(),
         wall_ms: 0,
         kids: kids.iter().map(|number| key(*number).kid().0).collect(),
         share: [number; 32],
-        door,
+        door: pairing,
         contact: Contact {
             id: identity.id(),
             name: "board".parse().expect("a name"),
             boot: 1,
-            life: Life([number; 16]),
+            life: IncarnationId([number; 16]),
             renewal: 0,
             endpoint: "192.0.2.1:38400".parse().expect("an address"),
             version: "0".into(),
@@ -124,21 +125,21 @@ fn frame_of(message: &Message) -> Frame {
     Frame::from_datagram(&message.encode()).expect("our own frame")
 }
 
-/// What boards send each other, a frame for each type.
+/// Frames that boards send each other, one for each type.
 fn genuine() -> &'static [Frame] {
-    static MADE: OnceLock<Vec<Frame>> = OnceLock::new();
-    MADE.get_or_init(|| {
+    static CACHE: OnceLock<Vec<Frame>> = OnceLock::new();
+    CACHE.get_or_init(|| {
         let swim = Message::Swim {
-            knowledge: Knowledge(7),
+            knowledge: RosterDigest(7),
             wall_ms: 8,
             packet: Bytes::from_static(b"packet"),
         };
-        let mut made = vec![
+        let mut frames = vec![
             frame_of(&swim),
-            frame_of(&Message::Hello(hello(0, &[1], Door::Shut))),
+            frame_of(&Message::Hello(hello(0, &[1], PairingState::Shut))),
         ];
         let payload = Bytes::from_static(&[0; 24]);
-        made.extend(
+        frames.extend(
             [0x02, 0x03]
                 .into_iter()
                 .chain(0x10..0x20)
@@ -147,38 +148,42 @@ fn genuine() -> &'static [Frame] {
                     payload: payload.clone(),
                 }),
         );
-        made
+        frames
     })
 }
 
-/// See the module.
+/// Runs the input's commands in the mode that its first byte selects.
 pub fn session(input: &[u8]) {
     let Some((mode, rest)) = input.split_first() else {
         return;
     };
-    let orders = rest.chunks_exact(ORDER_BYTES).take(ORDERS_MAX);
-    let orders: Vec<Order> = orders.map(Order::read).collect();
+    let commands = rest.chunks_exact(COMMAND_BYTES).take(COMMANDS_MAX);
+    let commands: Vec<Command> = commands.map(Command::read).collect();
     match mode % 3 {
-        0 => hellos(mode / 3, &orders),
-        1 => link(&orders),
-        _ => datagrams(&orders),
+        0 => hellos(mode / 3, &commands),
+        1 => link(&commands),
+        _ => datagrams(&commands),
     }
 }
 
-/// Two boards meet through the attacker: keys in common by `keys`.
-fn hellos(keys: u8, orders: &[Order]) {
-    let (held, door): ([&[u8]; 2], Door) = match keys % 4 {
-        0 => ([&[1], &[1]], Door::Shut),
-        1 => ([&[2, 1], &[1]], Door::Shut),
-        2 => ([&[1], &[2]], Door::Window),
-        _ => ([&[1], &[2]], Door::Shut),
+/// Two boards perform a handshake through the attacker. `keys` selects which cluster keys they
+/// share.
+fn hellos(keys: u8, commands: &[Command]) {
+    let (key_numbers, pairing): ([&[u8]; 2], PairingState) = match keys % 4 {
+        0 => ([&[1], &[1]], PairingState::Shut),
+        1 => ([&[2, 1], &[1]], PairingState::Shut),
+        2 => ([&[1], &[2]], PairingState::Window),
+        _ => ([&[1], &[2]], PairingState::Shut),
     };
     let ring = |numbers: &[u8]| Keyring {
         previous: numbers.get(1).map(|number| key(*number)),
         ..Keyring::new(key(numbers[0]))
     };
-    let rings = held.map(ring);
-    let mine = [hello(0, held[0], door), hello(1, held[1], door)];
+    let rings = key_numbers.map(ring);
+    let mine = [
+        hello(0, key_numbers[0], pairing),
+        hello(1, key_numbers[1], pairing),
+    ];
     let mut sides = mine.clone().map(|it| Some(Handshake::new(it)));
     let mut sent: Vec<Frame> = mine
         .iter()
@@ -187,33 +192,33 @@ fn hellos(keys: u8, orders: &[Order]) {
         .map(|it| frame_of(&it))
         .collect();
     let mut up: Vec<[u8; 32]> = Vec::new();
-    for order in orders {
-        let Ok(message) = Message::from_frame(&order.change(order.choose(&sent))) else {
+    for command in commands {
+        let Ok(message) = Message::from_frame(&command.mutate(command.choose(&sent))) else {
             continue;
         };
-        let board = usize::from(order.what % 2);
+        let board = usize::from(command.action % 2);
         let Some(mut side) = sides[board].take() else {
             continue;
         };
-        let terms = Terms {
+        let terms = HandshakeContext {
             signer: &identities()[board],
             keyring: &rings[board],
-            admits: &|hello, key| key.is_some() || hello.door == Door::Window,
+            admits: &|hello, key| key.is_some() || hello.door == PairingState::Window,
         };
         match side.handle(message, &terms) {
             Ok(Step::Send(answer)) => {
                 sent.push(frame_of(&answer));
                 sides[board] = Some(side);
             }
-            Ok(Step::Up(believed)) => {
+            Ok(Step::Up(verified)) => {
                 assert_eq!(
-                    believed.hello,
+                    verified.hello,
                     mine[1 - board],
                     "a forged hello is believed"
                 );
                 assert_ne!(keys % 4, 3, "it holds no key");
-                assert_eq!(believed.keys.is_some(), keys % 4 < 2);
-                up.push(believed.context);
+                assert_eq!(verified.keys.is_some(), keys % 4 < 2);
+                up.push(verified.context);
             }
             // The link is closed.
             Err(_) => {}
@@ -222,26 +227,29 @@ fn hellos(keys: u8, orders: &[Order]) {
     assert!(up.windows(2).all(|pair| pair[0] == pair[1]));
 }
 
-/// One direction of a link: a frame is taken if it is the next as it was sent.
-fn link(orders: &[Order]) {
-    let hellos = [hello(0, &[1], Door::Shut), hello(1, &[1], Door::Shut)];
+/// One direction of a link: a frame is accepted only if it is the next one and is unmodified.
+fn link(commands: &[Command]) {
+    let hellos = [
+        hello(0, &[1], PairingState::Shut),
+        hello(1, &[1], PairingState::Shut),
+    ];
     let mut from = LinkKeys::new(&key(1), &hellos[0], &hellos[1]);
     let mut to = LinkKeys::new(&key(1), &hellos[1], &hellos[0]);
     let (mut plain, mut sealed): (Vec<Frame>, Vec<Frame>) = (vec![], vec![]);
     let mut next = 0;
-    for order in orders {
-        if order.what % 4 == 0 || sealed.is_empty() {
-            let frame = order.change(order.choose(genuine()));
+    for command in commands {
+        if command.action % 4 == 0 || sealed.is_empty() {
+            let frame = command.mutate(command.choose(genuine()));
             let bytes = from.seal(&frame.encode());
             sealed.push(Frame::from_datagram(&bytes).expect("our own frame"));
             plain.push(frame);
             continue;
         }
-        let frame = match order.what % 4 {
+        let frame = match command.action % 4 {
             1 => sealed.get(next).unwrap_or(&sealed[0]).clone(),
-            _ => order.change(order.choose(&sealed)),
+            _ => command.mutate(command.choose(&sealed)),
         };
-        if order.what % 4 == 3 {
+        if command.action % 4 == 3 {
             assert!(from.open(frame).is_err(), "a frame came back and was taken");
             continue;
         }
@@ -256,82 +264,84 @@ fn link(orders: &[Order]) {
     }
 }
 
-/// A datagram that was sent, and what it takes to be believed.
-struct Sent {
+/// A datagram that was sent, with the data that decides whether it must be accepted.
+struct SentDatagram {
     plain: Frame,
     sealed: Frame,
-    lives: [u8; 2],
+    incarnations: [u8; 2],
     key: u8,
     number: u64,
 }
 
-/// Two boards, in their lives; what the first has sent, and which numbers the second took.
+/// A sender and a receiver with their incarnations, the datagrams sent, and the sequence numbers
+/// accepted.
 struct Pair {
-    lives: [u8; 2],
+    incarnations: [u8; 2],
     signed_with: u8,
-    held: [u8; 2],
+    receiver_keys: [u8; 2],
     from: Datagrams,
     to: Datagrams,
-    sent: Vec<Sent>,
+    sent: Vec<SentDatagram>,
     count: u64,
-    taken: BTreeSet<u64>,
+    accepted: BTreeSet<u64>,
 }
 
-fn party(board: u8, life: u8) -> Party {
+fn party(board: u8, incarnation: u8) -> Party {
     Party {
         id: Id::of(&[board]),
-        life: Life([life; 16]),
+        life: IncarnationId([incarnation; 16]),
     }
 }
 
 impl Pair {
-    /// So many are lost before the one that arrives.
+    /// Sends a datagram after `lost` others that never arrive.
     fn send(&mut self, plain: Frame, lost: u64) {
-        let (to, key) = (party(1, self.lives[1]), key(self.signed_with));
+        let (to, key) = (party(1, self.incarnations[1]), key(self.signed_with));
         let mut bytes = Bytes::new();
         for _ in 0..=lost {
             bytes = self.from.seal(to, &key, &plain.encode());
             self.count += 1;
         }
-        self.sent.push(Sent {
+        self.sent.push(SentDatagram {
             plain,
             sealed: Frame::from_datagram(&bytes).expect("our own frame"),
-            lives: self.lives,
+            incarnations: self.incarnations,
             key: self.signed_with,
             number: self.count - 1,
         });
     }
 
-    fn deliver(&mut self, order: &Order) {
-        let whole = order.choose(&self.sent);
-        let frame = order.change(&whole.sealed);
+    fn deliver(&mut self, command: &Command) {
+        let original = command.choose(&self.sent);
+        let frame = command.mutate(&original.sealed);
         let ring = Keyring {
-            previous: Some(key(self.held[1])),
-            ..Keyring::new(key(self.held[0]))
+            previous: Some(key(self.receiver_keys[1])),
+            ..Keyring::new(key(self.receiver_keys[0]))
         };
-        let highest = self.taken.last().copied().unwrap_or(0);
-        let expected = frame == whole.sealed
-            && whole.lives == self.lives
-            && self.held.contains(&whole.key)
-            && !self.taken.contains(&whole.number)
-            && whole.number + WINDOW > highest;
-        let opened = self.to.open(party(0, self.lives[0]), &ring, frame);
-        assert_eq!(opened.is_ok(), expected, "{}: {opened:?}", whole.number);
+        let highest = self.accepted.last().copied().unwrap_or(0);
+        let expected = frame == original.sealed
+            && original.incarnations == self.incarnations
+            && self.receiver_keys.contains(&original.key)
+            && !self.accepted.contains(&original.number)
+            && original.number + WINDOW > highest;
+        let opened = self.to.open(party(0, self.incarnations[0]), &ring, frame);
+        assert_eq!(opened.is_ok(), expected, "{}: {opened:?}", original.number);
         if let Ok(opened) = opened {
-            assert_eq!(opened, whole.plain);
+            assert_eq!(opened, original.plain);
             let _ = Message::from_frame(&opened);
-            self.taken.insert(whole.number);
+            self.accepted.insert(original.number);
         }
     }
 
-    /// None has as many lives as would repeat.
+    /// Starts a board's next incarnation. Does nothing once the counter is exhausted, since an
+    /// incarnation must not repeat.
     fn restart(&mut self, board: usize) {
-        let Some(life) = self.lives[board].checked_add(1) else {
+        let Some(incarnation) = self.incarnations[board].checked_add(1) else {
             return;
         };
-        self.lives[board] = life;
-        self.taken.clear();
-        let fresh = Datagrams::new(party(board as u8, life));
+        self.incarnations[board] = incarnation;
+        self.accepted.clear();
+        let fresh = Datagrams::new(party(board as u8, incarnation));
         match board {
             0 => (self.from, self.count) = (fresh, 0),
             _ => self.to = fresh,
@@ -339,28 +349,28 @@ impl Pair {
     }
 }
 
-/// From one board to another, with restarts, other keys and losses.
-fn datagrams(orders: &[Order]) {
+/// Datagrams from one board to another, with restarts, key changes and losses.
+fn datagrams(commands: &[Command]) {
     let mut pair = Pair {
-        lives: [1, 1],
+        incarnations: [1, 1],
         signed_with: 1,
-        held: [1, 2],
+        receiver_keys: [1, 2],
         from: Datagrams::new(party(0, 1)),
         to: Datagrams::new(party(1, 1)),
         sent: vec![],
         count: 0,
-        taken: BTreeSet::new(),
+        accepted: BTreeSet::new(),
     };
-    for order in orders {
-        let lost = u64::from(order.place) % (2 * WINDOW);
-        match order.what % 6 {
-            0 => pair.send(order.change(order.choose(genuine())), 0),
-            1 => pair.send(order.change(order.choose(genuine())), lost),
-            2 | 3 if !pair.sent.is_empty() => pair.deliver(order),
-            4 => pair.restart(usize::from(order.which % 2)),
-            5 => match order.which % 3 {
-                0 => pair.signed_with = order.byte % 4,
-                place => pair.held[usize::from(place) - 1] = order.byte % 4,
+    for command in commands {
+        let lost = u64::from(command.offset) % (2 * WINDOW);
+        match command.action % 6 {
+            0 => pair.send(command.mutate(command.choose(genuine())), 0),
+            1 => pair.send(command.mutate(command.choose(genuine())), lost),
+            2 | 3 if !pair.sent.is_empty() => pair.deliver(command),
+            4 => pair.restart(usize::from(command.index % 2)),
+            5 => match command.index % 3 {
+                0 => pair.signed_with = command.byte % 4,
+                place => pair.receiver_keys[usize::from(place) - 1] = command.byte % 4,
             },
             _ => {}
         }

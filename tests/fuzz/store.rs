@@ -1,8 +1,9 @@
-//! Recovery of the store: bytes of its files are changed as a failing card changes them, and it is
-//! opened. It may refuse; it must not panic, and must not serve what was never stored.
+//! Store recovery: corrupts the store's files as a failing SD card would, and opens the store.
+//! Opening may fail, but the store must not panic or return data that was never stored.
 //!
-//! An input is a list of changes, six bytes each: which file, where (three bytes), how (1: set to
-//! the byte that follows, 2: cut the file there, others: flip the byte's bits).
+//! An input is a list of changes, six bytes each: file, offset (three bytes), mode and value. Mode
+//! 1 sets the byte to the value, mode 2 truncates the file there, and any other mode is XORed into
+//! the byte.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -44,10 +45,10 @@ fn open(path: &Path) -> (Store, UnboundedReceiver<StoreReply>) {
     (Store::open(path, options, sender), replies)
 }
 
-/// A store with items, made once.
+/// The directory of a store with items, created once and copied for each input.
 fn template() -> &'static Path {
-    static MADE: OnceLock<TempDir> = OnceLock::new();
-    let made = MADE.get_or_init(|| {
+    static TEMPLATE: OnceLock<TempDir> = OnceLock::new();
+    let template_dir = TEMPLATE.get_or_init(|| {
         let directory = tempfile::tempdir().expect("there is room");
         let (store, mut replies) = open(directory.path());
         replies.blocking_recv().expect("it opens");
@@ -74,7 +75,7 @@ fn template() -> &'static Path {
         store.close();
         directory
     });
-    made.path()
+    template_dir.path()
 }
 
 fn files(directory: &Path) -> Vec<PathBuf> {
@@ -90,22 +91,22 @@ fn files(directory: &Path) -> Vec<PathBuf> {
     found
 }
 
-fn change(path: &Path, change: &[u8]) {
+fn corrupt(path: &Path, change: &[u8]) {
     let mut bytes = fs::read(path).expect("our file");
-    let place = u32::from_be_bytes([0, change[1], change[2], change[3]]) as usize;
+    let offset = u32::from_be_bytes([0, change[1], change[2], change[3]]) as usize;
     if bytes.is_empty() {
         return;
     }
-    let place = place % bytes.len();
+    let offset = offset % bytes.len();
     match change[4] {
-        1 => bytes[place] = change[5],
-        2 => bytes.truncate(place),
-        bits => bytes[place] ^= bits,
+        1 => bytes[offset] = change[5],
+        2 => bytes.truncate(offset),
+        bits => bytes[offset] ^= bits,
     }
     fs::write(path, bytes).expect("our file");
 }
 
-/// See the module.
+/// Applies the input's changes to a copy of the template store, opens it, and checks every item.
 pub fn recover(input: &[u8]) {
     let from = template();
     let copy = tempfile::tempdir().expect("there is room");
@@ -118,7 +119,7 @@ pub fn recover(input: &[u8]) {
     }
     let all = files(copy.path());
     for bytes in input.chunks_exact(CHANGE_BYTES).take(CHANGES_MAX) {
-        change(&all[usize::from(bytes[0]) % all.len()], bytes);
+        corrupt(&all[usize::from(bytes[0]) % all.len()], bytes);
     }
     let (store, mut replies) = open(copy.path());
     let opened = replies.blocking_recv().expect("it says whether it opened");

@@ -1,8 +1,9 @@
-//! What is fuzzed: a function for each kind of bytes that strangers or a failing card choose.
+//! The fuzz targets: one function for each kind of input that an unauthenticated peer or a failing
+//! SD card controls.
 //!
-//! A target panics when a parser does, or when what it read is not what it writes. The fuzz package
-//! beside this file and the replay of the corpora (`tests/corpus`) share it. Service descriptions
-//! are no target: the product only writes them.
+//! A target panics if a parser does, or if a parsed value does not survive a round trip. The fuzz
+//! package next to this file and the corpus replay (`tests/corpus`) both use this module. Service
+//! descriptions have no target, because roundel only writes them.
 
 pub mod board;
 pub mod device;
@@ -35,10 +36,10 @@ use roundel::wire::zre::once::Message as OnceMessage;
 use roundel::wire::zre::{Beacon, Message as ZreMessage};
 use roundel::wire::{description, frame, gena, httpu, relay, zmtp};
 
-/// A target's name, which is its corpus's, and what it does with an input.
+/// A target's name, which is also the name of its corpus, and its function.
 pub type Target = (&'static str, fn(&[u8]));
 
-/// All of them.
+/// Every fuzz target.
 pub const TARGETS: &[Target] = &[
     ("ssdp", ssdp),
     ("mdns", mdns),
@@ -76,11 +77,12 @@ pub fn zre(bytes: &[u8]) {
     if let Some(beacon) = Beacon::read(bytes) {
         assert_eq!(beacon.emit()[..], *bytes);
     }
-    // What was not UTF-8 is written otherwise, and is then read as it is.
+    // Parsing replaces invalid UTF-8, so the encoding may differ from the input. It is stable after
+    // that.
     if let Ok(read) = ZreMessage::read(bytes) {
         assert_eq!(
             ZreMessage::read(&read.emit()).map(|it| it.body),
-            Ok(shortened(read).body)
+            Ok(reencoded(read).body)
         );
     }
     if let Ok(read) = OnceMessage::read(bytes) {
@@ -88,12 +90,13 @@ pub fn zre(bytes: &[u8]) {
     }
 }
 
-/// A text that grew by being made UTF-8 may be too long for its length of one byte.
-fn shortened(message: ZreMessage) -> ZreMessage {
+/// Re-encodes a message. Replacement characters can make a string too long for its one-byte length,
+/// which truncates it.
+fn reencoded(message: ZreMessage) -> ZreMessage {
     ZreMessage::read(&message.emit()).unwrap_or(message)
 }
 
-/// What a board and a process for scripts tell each other.
+/// Frames between a board and its script workers.
 pub fn worker(bytes: &[u8]) {
     if let Ok(read) = decode::<Report>(bytes) {
         let again = encode(&read).expect("it was no longer than a frame");
@@ -109,7 +112,7 @@ pub fn worker(bytes: &[u8]) {
 pub fn relay(bytes: &[u8]) {
     for read in [relay::read(bytes), relay::read_daemon(bytes)] {
         if let Ok(Line::Text(text)) = read {
-            assert!(!relay::plain(&text).contains(|letter: char| letter.is_control()));
+            assert!(!relay::plain(&text).contains(|character: char| character.is_control()));
             if text.len() < 500 {
                 assert_eq!(
                     relay::read_daemon(&relay::to_daemon(&text)),
@@ -120,7 +123,8 @@ pub fn relay(bytes: &[u8]) {
     }
 }
 
-/// What ZeroMQ clients send, after a greeting of either version and from the first byte on.
+/// The stream from a ZeroMQ client, both from its first byte and after a greeting of either
+/// version.
 pub fn zmtp(bytes: &[u8]) {
     let three = [&zmtp::OPENING[..], &zmtp::rest()].concat();
     for greeting in [&b""[..], &three, b"\xff\0\0\0\0\0\0\0\x01\x7f\x01\x03\0\0"] {
@@ -131,7 +135,7 @@ pub fn zmtp(bytes: &[u8]) {
             let Arrival::Message(frames) = arrival else {
                 continue;
             };
-            // What was read can be written, and is read again.
+            // A message that was parsed can be encoded and parsed again.
             let written = frames.iter().map(|frame| &frame[..]);
             drop(board.take_output());
             board.send(written);
@@ -144,14 +148,14 @@ pub fn zmtp(bytes: &[u8]) {
     }
 }
 
-/// Heads of updates of the image.
+/// Headers of update files.
 pub fn update(bytes: &[u8]) {
     if let Ok(read) = Signed::parse(bytes) {
         assert_eq!(read.emit(), bytes[..HEAD_BYTES]);
     }
 }
 
-/// Advertisements, searches and answers.
+/// SSDP advertisements, searches and responses.
 pub fn ssdp(bytes: &[u8]) {
     let Ok(read) = SsdpMessage::parse(bytes) else {
         return;
@@ -166,8 +170,8 @@ pub fn ssdp(bytes: &[u8]) {
     assert_eq!(SsdpMessage::parse(&written), Ok(read));
 }
 
-/// Multicast DNS: whatever comes, at first and once the names are this board's, what it says is a
-/// packet.
+/// Multicast DNS: whatever the responder receives, while probing or after it has claimed its names,
+/// it sends only valid packets.
 pub fn mdns(bytes: &[u8]) {
     let mut responder = Responder::new(Settings {
         name: "calm-heron".into(),
@@ -193,8 +197,8 @@ pub fn mdns(bytes: &[u8]) {
     }
 }
 
-/// HTTP in datagrams. What is written has the length that a message may leave out: it is read as
-/// it stands from then on.
+/// HTTP in datagrams. Encoding adds Content-Length, which the input may lack, so the round trip is
+/// exact only from the second pass.
 pub fn httpu(bytes: &[u8]) {
     let bytes = Bytes::copy_from_slice(bytes);
     if let Ok(read) = httpu::Request::parse(&bytes)
@@ -213,8 +217,8 @@ pub fn httpu(bytes: &[u8]) {
     }
 }
 
-/// The message as written, unless the length that is always written, or the blanks and line ends,
-/// took its head beyond what is read.
+/// Returns the encoded message, unless the added Content-Length, spaces or line endings made its
+/// head exceed the parser's limits.
 fn within_limits(headers: &httpu::Headers, body: &[u8], written: Vec<u8>) -> Option<Bytes> {
     let is_length = |name: &str| name.eq_ignore_ascii_case("content-length");
     let fields = headers
@@ -237,8 +241,8 @@ pub fn http_head(bytes: &[u8]) {
     let _ = Fields::collect(fields);
 }
 
-/// BSON that is read stands for JSON, and is written again as what stands for the same. An input
-/// that is JSON is written as an answer.
+/// BSON that converts to JSON must convert back to BSON with the same meaning. An input that is
+/// JSON is converted like a response.
 pub fn bson(bytes: &[u8]) {
     let _ = jsonrpc::bson::digest_member(bytes);
     let again = |text: &str| {
@@ -263,7 +267,8 @@ pub fn bson(bytes: &[u8]) {
     }
 }
 
-/// Requests, answers and the query form; what is taken for JSON is JSON.
+/// Requests, responses and the query form. serde_json must accept all JSON that the scanner
+/// accepts.
 pub fn jsonrpc(bytes: &[u8]) {
     if Json::parse_bytes(bytes).is_ok() {
         let known: Result<&serde_json::value::RawValue, _> = serde_json::from_slice(bytes);
@@ -281,7 +286,7 @@ pub fn xml(bytes: &[u8]) {
     if let Ok(read) = Element::parse(bytes) {
         let written = read.emit();
         let again = Element::parse(&written);
-        // Written, a document may be longer than what is read.
+        // The encoded document may exceed the parser's size limit.
         if written.len() <= limit::XML_BYTES_MAX {
             assert_eq!(again, Ok(read));
         }
@@ -289,7 +294,7 @@ pub fn xml(bytes: &[u8]) {
     let _ = Element::parse_verbatim(bytes);
 }
 
-/// SOAPACTION on the first line, the body behind it.
+/// A SOAP call: SOAPACTION on the first line, followed by the body.
 pub fn soap(bytes: &[u8]) {
     let end = bytes.iter().position(|byte| *byte == b'\n');
     let (action, body) = bytes.split_at(end.unwrap_or(0));
@@ -299,13 +304,14 @@ pub fn soap(bytes: &[u8]) {
     }
 }
 
-/// What a device says of itself.
+/// UPnP device descriptions.
 pub fn description(bytes: &[u8]) {
     let _ = description::Description::parse(bytes);
     let _ = description::Summary::parse(bytes);
 }
 
-/// NT, CALLBACK, TIMEOUT and SID, a line each; an empty line stands for none.
+/// GENA headers: NT, CALLBACK, TIMEOUT and SID, one per line. An empty line means that the header
+/// is absent.
 pub fn gena(bytes: &[u8]) {
     let Ok(text) = std::str::from_utf8(bytes) else {
         return;
@@ -325,7 +331,7 @@ pub fn gena(bytes: &[u8]) {
     let _ = gena::Request::unsubscribe(fields());
 }
 
-/// A stream of frames between boards, and their payloads; as a datagram too.
+/// Frames between boards and their payloads, both as a stream and as a datagram.
 pub fn frame(bytes: &[u8]) {
     let _ = frame::Frame::from_datagram(bytes);
     let mut stream = BytesMut::from(bytes);
@@ -340,7 +346,7 @@ pub fn frame(bytes: &[u8]) {
             assert!(again.is_ok(), "{message:?} became {again:?}");
         }
     }
-    // Checksums are no secret: what a stranger chooses gets as far as its payload.
+    // An attacker can compute the checksum, so arbitrary payloads reach the message parser.
     if let [kind, payload @ ..] = bytes {
         let frame = frame::Frame {
             kind: *kind,
@@ -350,7 +356,7 @@ pub fn frame(bytes: &[u8]) {
     }
 }
 
-/// The header that proves a key, and the member that may stand for it.
+/// RND1 credentials and proofs, and the member `digest` that can carry credentials.
 pub fn rnd1(bytes: &[u8]) {
     let Ok(text) = std::str::from_utf8(bytes) else {
         return;
@@ -364,7 +370,7 @@ pub fn rnd1(bytes: &[u8]) {
     let _ = jsonrpc::digest_member(bytes);
 }
 
-/// Files with keys, as they may be after a power cut.
+/// Cluster key and identity files, as a power cut may leave them.
 pub fn key(bytes: &[u8]) {
     if let Ok(text) = std::str::from_utf8(bytes)
         && let Ok(read) = ClusterKey::from_text(text)

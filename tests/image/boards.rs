@@ -1,12 +1,12 @@
-//! The images of the Raspberry Pis: hardware that QEMU does not have, so what can be seen of them
-//! here is what is in them.
+//! The Raspberry Pi images. QEMU does not emulate this hardware, so only their contents are
+//! checked.
 
 use std::fs;
 use std::path::Path;
 
 use crate::guest;
 
-/// The goal for an image with the firmware of Wi-Fi.
+/// Size goal for an image that includes the Wi-Fi firmware.
 const WIFI_BYTES_MAX: u64 = 64_000_000;
 
 /// Builds and verifies the image of one model. `drivers` are the modules that its SD card controller

@@ -1,4 +1,4 @@
-//! The image boots, joins boards of this machine, and comes back after a power cut.
+//! The image boots, joins native boards, and recovers from a power cut.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -11,28 +11,28 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use roundel_test_support::lab::Lab;
-use roundel_test_support::lab::node::{self, Node, Start};
+use roundel_test_support::lab::node::{self, Node, StartOptions};
 use roundel_test_support::wait;
 use serde_json::{Value, json};
 
 use crate::ROUNDEL;
 use crate::guest::{self, Guest, Machine, READY_TIME_MAX};
 
-/// A guest is in a ring within this after it is ready: an emulated machine is slow.
+/// Deadline for a ready guest to join a ring. Emulation is slow.
 pub const RING_TIME_MAX: Duration = Duration::from_secs(60);
-/// Where the guest's address is, as it advertises it: what the DHCP server leases.
+/// Prefix of the guest's advertised URL: the range that the DHCP server leases.
 const LEASED: &str = "http://10.77.200.";
-/// More puts than there is time for: the power goes while they are under way.
+/// More puts than there is time for, so that the power is cut while they run.
 const PUTS: usize = 100_000;
-/// The power goes once so many are acknowledged.
+/// The power is cut after this many acknowledged puts.
 const PUTS_MIN: usize = 20;
-/// The keys that they are put under in turn.
+/// Number of keys that the puts rotate through.
 const KEYS: usize = 200;
-/// What the running guest may use: five times the goal of 64 MB would be all that many boards have,
-/// so this is asserted at twice.
+/// Memory limit for the running guest: twice the goal of 64 MB. The usual factor of five would be
+/// all the memory that many boards have.
 const GUEST_BYTES_MAX: u64 = 128 << 20;
 
-/// The image of the machine that every run boots, built once and without a key.
+/// Returns the image that every run boots, which has no key. Built on first use.
 pub fn image() -> &'static Path {
     static IMAGE: OnceLock<PathBuf> = OnceLock::new();
     IMAGE.get_or_init(|| {
@@ -41,7 +41,8 @@ pub fn image() -> &'static Path {
     })
 }
 
-/// Kernel, initramfs and command line, as the firmware would take them from the card.
+/// Extracts the kernel, initramfs and command line from the card, as the firmware would. Returns
+/// their directory.
 pub fn boot_files(card: &Path, to: &Path) -> PathBuf {
     let boot = to.join("boot");
     fs::create_dir_all(&boot).expect("the lab's directory is there");
@@ -56,7 +57,7 @@ pub fn boot_files(card: &Path, to: &Path) -> PathBuf {
             "{file} is on the card"
         );
     }
-    // Device trees, where the board has some.
+    // Only some boards have device trees.
     let _ = Command::new("mcopy")
         .args(["-n", "-o", "-i", &card, "::/*.dtb"])
         .arg(&boot)
@@ -65,8 +66,8 @@ pub fn boot_files(card: &Path, to: &Path) -> PathBuf {
     boot
 }
 
-/// A card of its own for guest `number`, and what the firmware takes from it.
-pub fn card_of(lab: &Lab, image: &Path, number: usize) -> (PathBuf, PathBuf) {
+/// Writes a card for guest `number`. Returns its path and the directory of its boot files.
+pub fn write_card(lab: &Lab, image: &Path, number: usize) -> (PathBuf, PathBuf) {
     let directory = lab.directory().join(format!("card{number}"));
     fs::create_dir_all(&directory).expect("there is room");
     let card = guest::card(image, &directory);
@@ -86,22 +87,22 @@ pub fn power_on<'a>(lab: &'a Lab, number: usize, (card, boot): &(PathBuf, PathBu
     Guest::start(lab, &machine)
 }
 
-/// What an owner writes into `roundel.toml` so that the guest belongs to the lab's boards.
+/// Returns the `roundel.toml` that puts a guest in the lab's cluster.
 pub fn settings() -> String {
     "cluster = \"lab\"\n".to_owned()
 }
 
-/// A DHCP server beside the bridge; ended when it is dropped.
+/// A DHCP server in the bridge's namespace. Killed on drop.
 pub struct Dhcp(Child);
 
 impl Dhcp {
     pub fn start(lab: &Lab) -> Self {
         guest::hub_ip(lab, "addr add 10.77.255.1/16 dev br0\n");
-        Dhcp::of_network(lab, 200)
+        Dhcp::start_for_subnet(lab, 200)
     }
 
-    /// One that leases 10.77.`third`.*, once the hub has an address.
-    pub fn of_network(lab: &Lab, third: u8) -> Self {
+    /// Starts a server that leases 10.77.`third`.*. The bridge must have an address already.
+    pub fn start_for_subnet(lab: &Lab, third: u8) -> Self {
         let leases = lab.directory().join("leases");
         let mut command = Command::new("dnsmasq");
         command
@@ -137,22 +138,23 @@ impl Drop for Dhcp {
     }
 }
 
-/// Whether the DHCP server leases it.
+/// Returns whether `address` is in the default DHCP range.
 pub fn is_leased(address: Ipv4Addr) -> bool {
     address.octets().starts_with(&[10, 77, 200])
 }
 
-/// Something that goes on in a board's namespace while the test does something else.
-fn beside<T: Send + 'static>(
+/// Runs `job` on a new thread in a host's namespace.
+fn spawn_on<T: Send + 'static>(
     lab: &Lab,
     board: usize,
     job: impl FnOnce() -> T + Send + 'static,
 ) -> JoinHandle<T> {
-    let agent = lab.board(board).visitor();
+    let agent = lab.board(board).spawn_agent();
     std::thread::spawn(move || agent.run(job))
 }
 
-/// Listens on a board for the guest's next advertisement: its text and its BOOTID.UPNP.ORG.
+/// Listens on a host for the guest's next `ssdp:alive`. The thread returns its text and its
+/// BOOTID.UPNP.ORG.
 fn listen_alive(lab: &Lab, board: usize) -> JoinHandle<Option<(String, u32)>> {
     let address = lab.board(board).address();
     let listen = move || {
@@ -186,12 +188,12 @@ fn listen_alive(lab: &Lab, board: usize) -> JoinHandle<Option<(String, u32)>> {
         }
         None
     };
-    beside(lab, board, listen)
+    spawn_on(lab, board, listen)
 }
 
-/// Every node of this machine sees exactly these boards, all alive.
+/// Waits until every native board sees exactly `ids`, all online.
 pub fn wait_for_members(nodes: &[Node<'_>], ids: &[&str]) -> Duration {
-    let look = |node: &Node<'_>| {
+    let check = |node: &Node<'_>| {
         let members = node.members()?;
         let alive = |id: &&&str| members.iter().any(|(it, alive)| it == **id && *alive);
         match ids.iter().filter(alive).count() == ids.len() && members.len() == ids.len() {
@@ -200,16 +202,16 @@ pub fn wait_for_members(nodes: &[Node<'_>], ids: &[&str]) -> Duration {
         }
     };
     let (_, took) = wait::until_timed("the guest is in the ring", RING_TIME_MAX, || {
-        nodes.iter().try_for_each(look)
+        nodes.iter().try_for_each(check)
     });
     took
 }
 
-/// The description as a strict control point reads it.
+/// Has a strict control point read the guest's description, and returns its UDN.
 fn udn(lab: &Lab, guest: &Guest<'_>) -> String {
     let installed = Path::new(env!("CARGO_MANIFEST_DIR")).join("target/venv/bin/upnp-client");
     let location = format!("http://{}/description.xml", guest.endpoint());
-    let said = lab.board(0).output(
+    let printed = lab.board(0).output(
         &installed.display().to_string(),
         &[
             "--strict",
@@ -223,12 +225,12 @@ fn udn(lab: &Lab, guest: &Guest<'_>) -> String {
     let udn = description
         .split_once("<UDN>")
         .and_then(|(_, rest)| rest.split_once("</UDN>"));
-    let (udn, _) = udn.unwrap_or_else(|| panic!("{description}\n{said}"));
+    let (udn, _) = udn.unwrap_or_else(|| panic!("{description}\n{printed}"));
     udn.to_owned()
 }
 
-/// What is put at a node is read at the guest, and the other way round.
-pub fn both_ways(nodes: &[Node<'_>], guest: &Guest<'_>) {
+/// Asserts that the guest reads what a native board wrote, and vice versa.
+pub fn assert_replicates(nodes: &[Node<'_>], guest: &Guest<'_>) {
     nodes[0].put("from here", "1").expect("it is stored");
     assert_eq!(guest.get("from here").expect("it is there"), "1");
     guest
@@ -237,8 +239,8 @@ pub fn both_ways(nodes: &[Node<'_>], guest: &Guest<'_>) {
     assert_eq!(nodes[1].get("from the guest").expect("it is there"), "2");
 }
 
-/// What the guest uses in all.
-pub fn memory(guest: &mut Guest<'_>) {
+/// Prints the guest's total memory use and checks it against the limit.
+pub fn check_memory(guest: &mut Guest<'_>) {
     let used = guest.shell("free -k | awk '/Mem:/ { print \"used\", $2 - $7 }'");
     let kib = used.split("used ").nth(1).and_then(|rest| {
         rest.split(|c: char| !c.is_ascii_digit())
@@ -256,14 +258,14 @@ pub fn memory(guest: &mut Guest<'_>) {
 
 #[test]
 fn the_image_verifies_and_is_small() {
-    let said = guest::verify(image());
-    println!("{said}");
-    let root = said
+    let printed = guest::verify(image());
+    println!("{printed}");
+    let root = printed
         .split_once("root: ")
         .and_then(|(_, rest)| rest.split_once(" bytes"));
     let root: u64 = root
         .and_then(|(bytes, _)| bytes.parse().ok())
-        .unwrap_or_else(|| panic!("{said}"));
+        .unwrap_or_else(|| panic!("{printed}"));
     assert!(root <= 16_000_000, "the root has {root} bytes");
     let bytes = fs::metadata(image()).expect("it is there").len();
     println!("image: {:.1} MB (goal 40)", bytes as f64 / 1e6);
@@ -280,13 +282,14 @@ fn the_image_is_reproducible() {
 }
 
 #[test]
-fn the_image_boots_joins_a_ring_and_comes_back_after_a_power_cut() {
-    // Boards pair in the ten minutes after their first start, and a busy machine builds for longer.
+fn image_boots_joins_ring_and_recovers_from_power_cut() {
+    // Build first: boards pair only for ten minutes after their first start, and a build on a busy
+    // machine takes longer.
     let image = image();
     let lab = Lab::new(ROUNDEL, "image", 3);
     let _dhcp = Dhcp::start(&lab);
     let mut nodes: Vec<Node<'_>> = (0..2)
-        .map(|board| Node::exec(&lab, board, Start::on(board)))
+        .map(|board| Node::exec(&lab, board, StartOptions::on(board)))
         .collect();
     nodes.iter_mut().for_each(Node::wait_ready);
     let card = guest::card(image, lab.directory());
@@ -303,8 +306,8 @@ fn the_image_boots_joins_a_ring_and_comes_back_after_a_power_cut() {
     let ready = guest.wait_ready();
     let id = guest.id().to_owned();
     let joined = wait_for_members(&nodes, &[&nodes[0].id, &nodes[1].id, &id]);
-    let heard = alive.join().expect("the listener ends");
-    let (text, boot_before) = heard.expect("the guest's ssdp:alive is heard");
+    let advertisement = alive.join().expect("the listener ends");
+    let (text, boot_before) = advertisement.expect("the guest's ssdp:alive is heard");
     assert!(text.contains("uuid:"), "{text}");
     println!(
         "power-on to ready {ready:.1?}, in the ring {joined:.1?} later; ssdp:alive of boot \
@@ -312,14 +315,14 @@ fn the_image_boots_joins_a_ring_and_comes_back_after_a_power_cut() {
         guest.endpoint()
     );
 
-    both_ways(&nodes, &guest);
+    assert_replicates(&nodes, &guest);
     claim(&guest, json!({"password": "of a stranger"}));
-    memory(&mut guest);
+    check_memory(&mut guest);
     let udn_before = udn(&lab, &guest);
-    let acknowledged = cut_amid_puts(&lab, &mut guest);
+    let acknowledged = cut_power_during_puts(&lab, &mut guest);
 
-    let code = code_of(&card);
-    // It was copied to a larger card meanwhile.
+    let code = read_owner_code(&card);
+    // Simulate copying the card to a larger one.
     let file = fs::File::options().write(true).open(&card);
     let size = 2 * guest::CARD_BYTES;
     file.and_then(|file| file.set_len(size)).expect("room");
@@ -331,8 +334,8 @@ fn the_image_boots_joins_a_ring_and_comes_back_after_a_power_cut() {
     assert_holds(&guest, &acknowledged);
     claim(&guest, json!({"code": code, "password": "of the owner"}));
     assert_eq!(udn(&lab, &guest), udn_before);
-    let heard = alive.join().expect("the listener ends");
-    let (_, boot) = heard.expect("it is heard again");
+    let advertisement = alive.join().expect("the listener ends");
+    let (_, boot) = advertisement.expect("it is heard again");
     assert!(boot > boot_before, "BOOTID {boot} after {boot_before}");
     assert!(data_mib(&mut guest) > 1_500, "it has grown");
     println!(
@@ -346,15 +349,15 @@ fn the_image_boots_joins_a_ring_and_comes_back_after_a_power_cut() {
 fn claim(guest: &Guest<'_>, body: Value) {
     let page = format!("https://{}/presentation/claim", guest.endpoint());
     let body = body.to_string();
-    let said = guest
+    let printed = guest
         .lab()
         .board(0)
         .output("curl", &["-sk", "-m", "60", "--json", &body, &page]);
-    assert!(said.contains("\"owner\":true"), "{said}");
+    assert!(printed.contains("\"owner\":true"), "{printed}");
 }
 
-/// What its owner reads on the card, on any computer.
-fn code_of(card: &Path) -> String {
+/// Reads the owner code from the card's boot partition, as the owner would on any computer.
+fn read_owner_code(card: &Path) -> String {
     let card = format!("{}@@4M", card.display());
     let output = Command::new("mtype")
         .args(["-i", &card, "::/owner-code.txt"])
@@ -373,21 +376,21 @@ fn assert_holds(guest: &Guest, acknowledged: &BTreeMap<String, String>) {
     }
 }
 
-/// The size of the guest's data partition.
+/// Returns the size of the guest's data partition.
 fn data_mib(guest: &mut Guest) -> u64 {
-    let said = guest.shell("df -m /data | awk '$6 == \"/data\" { print \"MiB\", $2 }'");
-    let mib = said.split("MiB ").nth(1).and_then(|rest| {
+    let printed = guest.shell("df -m /data | awk '$6 == \"/data\" { print \"MiB\", $2 }'");
+    let mib = printed.split("MiB ").nth(1).and_then(|rest| {
         let digits = rest.split(|c: char| !c.is_ascii_digit()).next()?;
         digits.parse().ok()
     });
-    mib.unwrap_or_else(|| panic!("no size: {said}"))
+    mib.unwrap_or_else(|| panic!("no size: {printed}"))
 }
 
-/// Cuts the guest's power while it is written to; what it has acknowledged.
-fn cut_amid_puts(lab: &Lab, guest: &mut Guest<'_>) -> BTreeMap<String, String> {
-    let (to, puts) = (guest.endpoint(), Arc::new(Puts::default()));
+/// Cuts the guest's power during puts. Returns the acknowledged keys and values.
+fn cut_power_during_puts(lab: &Lab, guest: &mut Guest<'_>) -> BTreeMap<String, String> {
+    let (to, puts) = (guest.endpoint(), Arc::new(PutProgress::default()));
     let counted = puts.clone();
-    let writer = beside(lab, 0, move || put_until_it_dies(to, &counted));
+    let writer = spawn_on(lab, 0, move || put_until_power_cut(to, &counted));
     wait::until("some are acknowledged", RING_TIME_MAX, || {
         let count = puts.acknowledged.load(Ordering::Relaxed);
         (count >= PUTS_MIN).then_some(()).ok_or(count.to_string())
@@ -397,27 +400,27 @@ fn cut_amid_puts(lab: &Lab, guest: &mut Guest<'_>) -> BTreeMap<String, String> {
     writer.join().expect("the writer ends")
 }
 
-/// Puts on their way to a guest whose power is about to go.
+/// State shared between the writer and the thread that cuts the power.
 #[derive(Default)]
-struct Puts {
+struct PutProgress {
     acknowledged: AtomicUsize,
     is_cut: AtomicBool,
 }
 
-/// Puts until the guest answers no more; what was acknowledged.
-fn put_until_it_dies(to: std::net::SocketAddr, puts: &Puts) -> BTreeMap<String, String> {
+/// Puts until the power is cut. Returns the acknowledged keys and values.
+fn put_until_power_cut(to: std::net::SocketAddr, puts: &PutProgress) -> BTreeMap<String, String> {
     let mut acknowledged = BTreeMap::new();
     for number in 0..PUTS {
         let key = format!("put {}", number % KEYS);
         let value = format!("{number} {}", "v".repeat(number % KEYS));
         let params: Value = json!({"key": key, "value": value});
         if node::call(to, "put", params).is_err() {
-            // Whether this one was stored is not known: its key proves nothing.
+            // The outcome of this put is unknown, so its key cannot be checked.
             acknowledged.remove(&key);
             if puts.is_cut.load(Ordering::Relaxed) {
                 return acknowledged;
             }
-            // A busy machine may have kept the guest from answering in time.
+            // On a busy machine the guest may merely have timed out.
             continue;
         }
         puts.acknowledged.fetch_add(1, Ordering::Relaxed);

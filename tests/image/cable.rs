@@ -1,4 +1,4 @@
-//! Cables are plugged out and in again, and may lead to another network then.
+//! A cable that is unplugged and then plugged into another network.
 
 use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
@@ -10,14 +10,14 @@ use crate::ROUNDEL;
 use crate::boot::{self, Dhcp};
 use crate::guest::{Guest, Machine};
 
-/// The guest looks at its cables every few seconds, and DHCP takes as long.
+/// The guest polls its links every few seconds, and DHCP takes about as long.
 const NEW_ADDRESS_TIME_MAX: Duration = Duration::from_secs(20);
 
 #[test]
-fn a_cable_that_moves_gets_an_address_of_its_new_network_within_seconds() {
+fn guest_moved_to_another_network_gets_new_address_within_seconds() {
     let lab = Lab::new(ROUNDEL, "cable", 1);
     let first = Dhcp::start(&lab);
-    let (card, boot) = boot::card_of(&lab, boot::image(), 0);
+    let (card, boot) = boot::write_card(&lab, boot::image(), 0);
     let machine = Machine {
         board: "aarch64-virt",
         card: &card,
@@ -28,27 +28,27 @@ fn a_cable_that_moves_gets_an_address_of_its_new_network_within_seconds() {
     guest.wait_ready();
     guest.wait_address(boot::is_leased);
     let link_local = |guest: &mut Guest<'_>| {
-        let said = guest.shell("ip -6 -o addr show dev eth0");
-        said.contains("fe80::")
+        let output = guest.shell("ip -6 -o addr show dev eth0");
+        output.contains("fe80::")
     };
     assert!(link_local(&mut guest));
     let plug = |up: bool| machine.control("set_link", &json!({"name": "lan", "up": up}));
     plug(false);
     drop(first);
-    let _second = Dhcp::of_network(&lab, 201);
+    let _second = Dhcp::start_for_subnet(&lab, 201);
     std::thread::sleep(Duration::from_secs(7));
-    // Until then it keeps what it had: the router may be starting as well.
-    let said = guest.shell("ip -4 -o addr");
-    assert!(said.contains(" 10.77.200."), "{said}");
+    // While unplugged the guest keeps its address, because the router may only be restarting.
+    let output = guest.shell("ip -4 -o addr");
+    assert!(output.contains(" 10.77.200."), "{output}");
     plug(true);
     let since = Instant::now();
     guest.wait_address(|address: Ipv4Addr| address.octets().starts_with(&[10, 77, 201]));
     let took = since.elapsed();
     println!("a new address after {:.1} s", took.as_secs_f64());
     assert!(took < NEW_ADDRESS_TIME_MAX, "{took:?}");
-    let said = guest.shell("ip -4 -o addr; ip route");
-    assert!(!said.contains(" 10.77.200."), "{said}");
-    assert_eq!(said.matches("default via").count(), 1, "{said}");
+    let output = guest.shell("ip -4 -o addr; ip route");
+    assert!(!output.contains(" 10.77.200."), "{output}");
+    assert_eq!(output.matches("default via").count(), 1, "{output}");
     assert!(link_local(&mut guest), "IPv6 stays");
     guest.cut_power();
 }

@@ -1,5 +1,5 @@
-//! A data partition that is damaged: repaired where a copy of what was lost is left, and the board
-//! has its own again; else it is a diskless member. Either way it says so.
+//! A damaged data partition. If a backup superblock remains, the partition is repaired and the
+//! board keeps its data; otherwise the board runs diskless. It reports both cases.
 
 use std::fs::File;
 use std::os::unix::fs::FileExt;
@@ -12,11 +12,11 @@ use serde_json::json;
 use crate::ROUNDEL;
 use crate::boot::{self, RING_TIME_MAX};
 use crate::guest::Guest;
-use crate::medium::{put, wait_diskless, wait_for_value};
+use crate::usb_disk::{put, wait_diskless, wait_for_value};
 
-/// Where the entry of the data partition is in the card's table, and in it the start in sectors.
+/// Offset in the MBR of the data partition's start sector.
 const DATA_START_AT: u64 = 446 + 3 * 16 + 8;
-/// The first superblock of an ext4 begins there and has that length; its copies are elsewhere.
+/// Offset and length of the primary ext4 superblock.
 const SUPERBLOCK: (u64, usize) = (1_024, 1_024);
 
 fn open(card: &Path) -> (File, u64) {
@@ -28,12 +28,12 @@ fn open(card: &Path) -> (File, u64) {
     (card, u64::from(u32::from_le_bytes(sector)) * 512)
 }
 
-/// Zeros over the first superblock.
-fn lose_superblock(card: &Path) {
+/// Overwrites the primary superblock with zeros.
+fn erase_superblock(card: &Path) {
     let (card, start) = open(card);
     let (at, length) = SUPERBLOCK;
     let mut found = [0; 2];
-    // The magic number: there is one to be lost.
+    // Check the magic number, to be sure that this is the superblock.
     card.read_exact_at(&mut found, start + at + 56)
         .expect("it is on the card");
     assert_eq!(found, [0x53, 0xef], "the partition is an ext4");
@@ -41,8 +41,8 @@ fn lose_superblock(card: &Path) {
         .expect("it is on the card");
 }
 
-/// Zeros all over the partition, the last one.
-fn lose_everything(card: &Path) {
+/// Zeroes the whole data partition, which is the last on the card.
+fn erase_partition(card: &Path) {
     let (card, start) = open(card);
     let length = card.metadata().expect("it is open").len();
     card.set_len(start)
@@ -62,19 +62,22 @@ fn problems(guest: &Guest<'_>) -> String {
 fn a_damaged_data_partition_is_repaired() {
     let lab = Lab::new(ROUNDEL, "damage", 1);
     lab.board(0).ip("addr add 169.254.255.1/16 dev eth0\n");
-    let card = boot::card_of(&lab, boot::image(), 0);
+    let card = boot::write_card(&lab, boot::image(), 0);
     let mut guest = boot::power_on(&lab, 0, &card);
     guest.wait_ready();
     let id = guest.id().to_owned();
     put(&guest, "kept", "here");
     guest.cut_power();
 
-    lose_superblock(&card.0);
+    erase_superblock(&card.0);
     let mut guest = boot::power_on(&lab, 0, &card);
     let ready = guest.wait_ready();
     println!("ready {ready:.1?} after the power came, with the superblock lost");
-    let told = problems(&guest);
-    assert!(told.contains("was damaged and has been repaired"), "{told}");
+    let reported = problems(&guest);
+    assert!(
+        reported.contains("was damaged and has been repaired"),
+        "{reported}"
+    );
     assert_eq!(guest.id(), id, "it is the board it was");
     wait_for_value(&guest, "kept", "here");
     put(&guest, "kept", "still");
@@ -86,21 +89,21 @@ fn a_damaged_data_partition_is_repaired() {
 fn a_lost_data_partition_leaves_the_board_diskless() {
     let lab = Lab::new(ROUNDEL, "lost", 1);
     lab.board(0).ip("addr add 169.254.255.1/16 dev eth0\n");
-    let card = boot::card_of(&lab, boot::image(), 0);
+    let card = boot::write_card(&lab, boot::image(), 0);
     let mut guest = boot::power_on(&lab, 0, &card);
     guest.wait_ready();
     put(&guest, "kept", "here");
     guest.cut_power();
 
-    lose_everything(&card.0);
+    erase_partition(&card.0);
     let mut guest = boot::power_on(&lab, 0, &card);
     guest.wait_ready();
     wait_diskless(
         &guest,
         "data partition cannot be used, so this board keeps nothing",
     );
-    let told = problems(&guest);
-    assert!(told.contains("write the card anew"), "{told}");
+    let reported = problems(&guest);
+    assert!(reported.contains("write the card anew"), "{reported}");
     let console = guest.console();
     assert!(
         console.contains("cannot be used"),

@@ -1,4 +1,4 @@
-//! A machine of QEMU that boots an image, on a tap of the lab's bridge.
+//! A QEMU guest that boots an image, attached to the lab's bridge by a tap device.
 
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
@@ -16,35 +16,34 @@ use roundel_test_support::lab::{Lab, netns};
 use roundel_test_support::wait;
 use serde_json::{Value, json};
 
-/// Power-on to `ready`: five times the goal of 15 s.
+/// Deadline from power-on to `ready`: five times the goal of 15 s.
 pub const READY_TIME_MAX: Duration = Duration::from_secs(75);
 /// The size of the card that an image is written to.
 pub const CARD_BYTES: u64 = 1 << 30;
-/// Where a Raspberry Pi 3 has its USB controller's GAHBCFG, whose lowest bit lets interrupts
-/// through.
+/// Address of the USB controller's GAHBCFG register on a Raspberry Pi 3. Its lowest bit enables
+/// interrupts.
 const USB_GAHBCFG: u32 = 0x3f98_0008;
 
-/// Runs a script of `image/`; what it printed.
+/// Runs a script in `image/` and returns its standard output.
 ///
-/// # Panics
-/// When it fails, with what it said.
+/// # Panics If the script fails, with its standard error.
 pub fn script<T: AsRef<OsStr>>(name: &str, arguments: &[T]) -> String {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     let output = Command::new(root.join("image").join(name))
         .args(arguments)
         .output()
         .expect("the script runs");
-    let said = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "image/{name}: {said}");
+    let text = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success(), "image/{name}: {text}");
     String::from_utf8_lossy(&output.stdout).trim().to_owned()
 }
 
-/// Scripts end with the path of what they made.
-fn last(printed: &str) -> &str {
+/// Returns the last line, where the scripts print the path of their output.
+fn last_line(printed: &str) -> &str {
     printed.lines().last().unwrap_or_default()
 }
 
-/// The static binary of an architecture, built once.
+/// Returns the static executable for `architecture`. Built on first use.
 pub fn binary(architecture: &str) -> PathBuf {
     static BUILT: Mutex<BTreeMap<String, PathBuf>> = Mutex::new(BTreeMap::new());
     let mut built = BUILT.lock().unwrap_or_else(PoisonError::into_inner);
@@ -52,7 +51,7 @@ pub fn binary(architecture: &str) -> PathBuf {
         let start = Instant::now();
         let printed = script("cross.sh", &[architecture]);
         println!("{architecture} built in {:.0?}", start.elapsed());
-        Path::new(env!("CARGO_MANIFEST_DIR")).join(last(&printed))
+        Path::new(env!("CARGO_MANIFEST_DIR")).join(last_line(&printed))
     };
     built
         .entry(architecture.to_owned())
@@ -60,14 +59,14 @@ pub fn binary(architecture: &str) -> PathBuf {
         .clone()
 }
 
-/// Runs `ip` beside the lab's bridge.
+/// Runs `ip` commands in the bridge's namespace.
 pub fn hub_ip(lab: &Lab, lines: &str) {
     let lines = lines.to_owned();
     lab.hub().run(move || netns::ip(None, &lines));
 }
 
-/// Builds an image and gives its path; the files beside it are those of `image/build.sh`, one at a
-/// time, as they share what they unpack.
+/// Builds an image with `image/build.sh` and returns its path. Builds run one at a time, because
+/// they share unpacked files.
 pub fn build(board: &str, options: &[&str], out: &Path) -> PathBuf {
     static BUILDING: Mutex<()> = Mutex::new(());
     let _building = BUILDING.lock().unwrap_or_else(PoisonError::into_inner);
@@ -77,21 +76,21 @@ pub fn build(board: &str, options: &[&str], out: &Path) -> PathBuf {
     });
     let start = Instant::now();
     let mut arguments: Vec<&OsStr> = vec![board.as_ref(), "--binary".as_ref(), binary.as_ref()];
-    // What is tested is not flashed: a mirror that lags fails no test.
+    // Test images are never flashed, so an outdated mirror must not fail a test.
     arguments.push("--lagging-archive".as_ref());
     arguments.extend(options.iter().map(OsStr::new));
     arguments.extend(["--out".as_ref(), out.as_os_str()]);
     let image = script("build.sh", &arguments);
     println!("image of {board} built in {:.0?}", start.elapsed());
-    Path::new(env!("CARGO_MANIFEST_DIR")).join(last(&image))
+    Path::new(env!("CARGO_MANIFEST_DIR")).join(last_line(&image))
 }
 
-/// Checks an image as its owner would; what the check printed.
+/// Verifies an image as its owner would, and returns the output.
 pub fn verify(image: &Path) -> String {
     script("verify.sh", &[image])
 }
 
-/// A card, written from an image.
+/// Writes `image` to a new card file in the directory `to`.
 pub fn card(image: &Path, to: &Path) -> PathBuf {
     let card = to.join("card.img");
     let status = Command::new("zstd")
@@ -107,7 +106,7 @@ pub fn card(image: &Path, to: &Path) -> PathBuf {
     card
 }
 
-/// Lays a file over the boot partition of a card, as its owner would on any computer.
+/// Writes a file to a card's boot partition, as its owner would on any computer.
 pub fn write_boot_file(card: &Path, name: &str, text: &str) {
     let from = card.with_extension(name);
     fs::write(&from, text).expect("there is room");
@@ -119,7 +118,7 @@ pub fn write_boot_file(card: &Path, name: &str, text: &str) {
     assert!(status.expect("mcopy runs").success(), "{name} is written");
 }
 
-/// A machine that runs.
+/// A running guest. Killed on drop.
 pub struct Guest<'a> {
     lab: &'a Lab,
     number: usize,
@@ -127,29 +126,30 @@ pub struct Guest<'a> {
     console: PathBuf,
     started: Instant,
     ready_time_max: Duration,
-    /// What it printed when it was ready.
+    /// The id and HTTP address from the `ready` line.
     ready: Option<(String, SocketAddr)>,
 }
 
-/// A machine to be started.
+/// The configuration of a guest.
 pub struct Machine<'a> {
-    /// Its folder below board/qemu.
+    /// Name of its directory under board/qemu.
     pub board: &'static str,
-    /// Its card.
+    /// Path of the card file.
     pub card: &'a Path,
-    /// Kernel, initramfs and command line, as the firmware would take them from the card.
+    /// Directory with the kernel, initramfs and command line that the firmware would load from the
+    /// card.
     pub boot: &'a Path,
-    /// Which of the lab's taps; its hardware address follows from it.
+    /// Number of its tap device, which also determines its MAC address.
     pub number: usize,
 }
 
 impl Machine<'_> {
-    /// The socket that takes QEMU's own commands.
+    /// Returns the path of the QMP socket.
     fn control_socket(&self) -> PathBuf {
         self.card.with_extension("qmp")
     }
 
-    /// Gives QEMU a command of its own; what it answers.
+    /// Sends a QMP command to QEMU and returns the result.
     pub fn control(&self, command: &str, arguments: &Value) -> Value {
         let mut socket = UnixStream::connect(self.control_socket()).expect("QEMU listens");
         let mut lines = BufReader::new(socket.try_clone().expect("a handle")).lines();
@@ -158,33 +158,33 @@ impl Machine<'_> {
             serde_json::from_str(&line).expect("QEMU answers in JSON")
         };
         answer();
-        let mut said = Value::Null;
+        let mut text = Value::Null;
         for line in [
             json!({"execute": "qmp_capabilities"}),
             json!({"execute": command, "arguments": arguments}),
         ] {
             writeln!(socket, "{line}").expect("QEMU reads");
             let first =
-                std::iter::repeat_with(&mut answer).find(|said| said.get("event").is_none());
-            said = first.unwrap_or_default();
-            assert!(said.get("return").is_some(), "{line}: {said}");
+                std::iter::repeat_with(&mut answer).find(|text| text.get("event").is_none());
+            text = first.unwrap_or_default();
+            assert!(text.get("return").is_some(), "{line}: {text}");
         }
-        said["return"].take()
+        text["return"].take()
     }
 
-    /// Plugs the network in once the USB controller of a Raspberry Pi takes interrupts. A device
-    /// that is there before that is lost for good when the kernel resets its port first: QEMU
-    /// forgets then that it had to tell of it, which the hardware does not.
+    /// Plugs in the network adapter once the Raspberry Pi's USB controller has interrupts enabled.
+    /// A device that is attached earlier is lost for good if the kernel resets its port first:
+    /// unlike the hardware, QEMU then drops the pending connect event.
     pub fn plug_usb_network(&self) {
         wait::until("the USB controller runs", self.ready_time_max(), || {
             UnixStream::connect(self.control_socket()).map_err(|error| error.to_string())?;
             let line = format!("xp /1wx {USB_GAHBCFG:#x}");
-            let said = self.control("human-monitor-command", &json!({"command-line": line}));
-            let value = said.as_str().and_then(|said| said.rsplit_once("0x"));
+            let text = self.control("human-monitor-command", &json!({"command-line": line}));
+            let value = text.as_str().and_then(|text| text.rsplit_once("0x"));
             let value = value.and_then(|(_, it)| u32::from_str_radix(it.trim(), 16).ok());
             match value {
                 Some(value) if value & 1 == 1 => Ok(()),
-                _ => Err(said.to_string()),
+                _ => Err(text.to_string()),
             }
         });
         let device = json!({"driver": "usb-net", "netdev": "lan", "mac": self.mac()});
@@ -195,7 +195,8 @@ impl Machine<'_> {
         format!("52:54:00:77:00:{:02x}", self.number)
     }
 
-    /// A Raspberry Pi is emulated in full, its USB network included.
+    /// A Raspberry Pi takes longer, because all its hardware is emulated, including the USB
+    /// network.
     fn ready_time_max(&self) -> Duration {
         match self.board {
             "raspi3b" => 6 * READY_TIME_MAX,
@@ -227,7 +228,7 @@ impl Machine<'_> {
         );
         let tree = boot("bcm2837-rpi-3-b.dtb");
         let machine: &[&str] = match self.board {
-            // Its console is the second UART.
+            // The console is the second UART.
             "raspi3b" => &[
                 "-M",
                 "raspi3b",
@@ -254,7 +255,7 @@ impl Machine<'_> {
         arguments.extend(machine.iter().map(|&word| word.to_owned()));
         let sd = format!("if=sd,format=raw,cache=directsync,file={card}");
         let pairs: &[[&str; 2]] = match self.board {
-            // Its network is plugged in later.
+            // The network adapter is plugged in later.
             "raspi3b" => &[["-drive", &sd], ["-netdev", &tap]],
             _ => &[
                 ["-drive", &drive],
@@ -275,16 +276,16 @@ impl Machine<'_> {
 }
 
 impl<'a> Guest<'a> {
-    /// Powers it on.
+    /// Powers the guest on.
     pub fn start(lab: &'a Lab, machine: &Machine<'_>) -> Self {
         Guest::start_with(lab, machine, &[])
     }
 
-    /// Powers it on with further hardware, as QEMU's options.
+    /// Powers the guest on with extra `hardware`, given as QEMU options.
     pub fn start_with(lab: &'a Lab, machine: &Machine<'_>, hardware: &[&str]) -> Self {
         let number = machine.number;
         let tap = format!("tap{number}");
-        // What a machine before it left.
+        // Create the tap device. `cut_power` has removed any earlier one of this name.
         hub_ip(
             lab,
             &format!("tuntap add {tap} mode tap\nlink set {tap} master br0\nlink set {tap} up\n"),
@@ -313,12 +314,12 @@ impl<'a> Guest<'a> {
         }
     }
 
-    /// Waits until roundel serves; how long after the power was switched on. On a busy machine that
-    /// may be before it has an address, which is waited for as well.
+    /// Waits until roundel is ready, and returns the time since power-on. On a busy machine that
+    /// may be before the guest has an address, so this also waits for one.
     pub fn wait_ready(&mut self) -> Duration {
         let ready = wait::until("the guest is ready", self.ready_time_max, || {
-            // One that restarts ends, and never is.
-            assert!(!self.has_ended(), "the machine ended before it was ready");
+            // A reboot ends QEMU, after which the guest would never be ready.
+            assert!(!self.has_exited(), "the machine ended before it was ready");
             let text = self.console();
             let line = text.lines().find_map(|line| line.split_once("ready name="));
             let words = line.map(|(_, rest)| rest.split_whitespace().collect::<Vec<_>>());
@@ -341,18 +342,18 @@ impl<'a> Guest<'a> {
         took
     }
 
-    /// Waits for the address it gives itself where no DHCP server answers, and is asked there from
-    /// then on; a `ready` before that has none but the loopback's.
+    /// Waits for the link-local address that the guest takes without DHCP, and uses it for later
+    /// calls. An earlier `ready` line has only the loopback address.
     pub fn wait_link_local(&mut self) -> SocketAddr {
         self.wait_address(|address| address.is_link_local())
     }
 
-    /// Waits for an address of this kind, and is asked there from then on.
+    /// Waits for an address that satisfies `is_wanted`, and uses it for later calls.
     pub fn wait_address(&mut self, is_wanted: impl Fn(Ipv4Addr) -> bool) -> SocketAddr {
         let deadline = Instant::now() + self.ready_time_max;
         loop {
-            let said = self.shell("ip -4 -o addr");
-            let address = said.split(" inet ").skip(1).find_map(|rest| {
+            let text = self.shell("ip -4 -o addr");
+            let address = text.split(" inet ").skip(1).find_map(|rest| {
                 let address = rest.split('/').next()?.parse().ok()?;
                 is_wanted(address).then_some(address)
             });
@@ -360,32 +361,31 @@ impl<'a> Guest<'a> {
                 ready.1.set_ip(address.into());
                 return ready.1;
             }
-            assert!(Instant::now() < deadline, "it has no such address: {said}");
+            assert!(Instant::now() < deadline, "it has no such address: {text}");
             std::thread::sleep(Duration::from_millis(500));
         }
     }
 
-    /// What came over its serial line.
+    /// Returns the serial console's output so far.
     pub fn console(&self) -> String {
         String::from_utf8_lossy(&fs::read(&self.console).unwrap_or_default()).into_owned()
     }
 
-    /// Where it is plugged in.
     pub fn lab(&self) -> &'a Lab {
         self.lab
     }
 
-    /// Its id.
+    /// Returns the board's id.
     pub fn id(&self) -> &str {
         &self.ready.as_ref().expect("it is ready").0
     }
 
-    /// Where it serves.
+    /// Returns the board's HTTP address.
     pub fn endpoint(&self) -> SocketAddr {
         self.ready.as_ref().expect("it is ready").1
     }
 
-    /// Calls a method from a board of the lab.
+    /// Calls a JSON-RPC method from the lab's first host.
     ///
     /// # Errors
     /// As [`node::call`].
@@ -404,12 +404,12 @@ impl<'a> Guest<'a> {
         Ok(result["value"].as_str().unwrap_or_default().to_owned())
     }
 
-    /// Runs a line in the shell of the serial console; what it printed.
+    /// Runs a command line in the serial console's shell, and returns its output.
     pub fn shell(&mut self, line: &str) -> String {
         let before = self.console().len();
         let input = self.process.stdin.as_mut().expect("it is piped");
-        // The first Enter wakes the shell up. No other output has this mark, and neither has the
-        // line as the shell repeats it, folded where its editor thinks that the terminal ends.
+        // The first newline wakes the shell. The end mark is unique, and the quotes keep it out of
+        // the shell's echo of the command, however the line editor wraps that.
         let mark = format!("end-of-{before}.");
         write!(input, "\n{line}; echo e''{}\n", &mark[1..]).expect("it reads");
         let output = wait::until("the shell answers", Duration::from_secs(30), || {
@@ -422,12 +422,12 @@ impl<'a> Guest<'a> {
         output
     }
 
-    /// Whether it has restarted, which ends the machine.
-    pub fn has_ended(&mut self) -> bool {
+    /// Returns whether QEMU has exited, which it does when the guest reboots.
+    pub fn has_exited(&mut self) -> bool {
         self.process.try_wait().is_ok_and(|status| status.is_some())
     }
 
-    /// Waits until it restarts, which ends the machine: whoever waits powers it on again.
+    /// Waits until the guest reboots. QEMU then exits, so the caller must power it on again.
     pub fn wait_restart(&mut self, time_max: Duration) {
         wait::until("the guest restarts", time_max, || {
             match self.process.try_wait().expect("it is ours") {
@@ -438,7 +438,7 @@ impl<'a> Guest<'a> {
         self.cut_power();
     }
 
-    /// Cuts its power.
+    /// Kills QEMU and removes its tap device.
     pub fn cut_power(&mut self) {
         let _ = self.process.kill();
         let _ = self.process.wait();

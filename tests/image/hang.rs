@@ -1,25 +1,25 @@
-//! What looks after a board: the LED shows how it is, a roundel that hangs is ended, and when that
-//! does not help the watchdog restarts the board.
+//! Supervision of a board: the LED shows its state, a hung roundel is killed, and if that does not
+//! help the watchdog reboots the board.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
 use roundel_test_support::lab::Lab;
-use roundel_test_support::lab::node::{Node, Start};
+use roundel_test_support::lab::node::{Node, StartOptions};
 use roundel_test_support::wait;
 
 use crate::ROUNDEL;
 use crate::boot::{self, Dhcp};
 use crate::guest::{Guest, Machine};
 
-/// From the first look at a roundel that hangs until the watchdog has bitten: four times two looks
-/// of 9 s, and the 30 s of the watchdog, on a busy machine.
-const BITE_TIME_MAX: Duration = Duration::from_secs(300);
-/// What the LED shows is set within this after roundel says it: a look every 5 s, emulated.
+/// Deadline from the first health check of a hung roundel until the watchdog fires: four rounds of
+/// two 9 s checks plus the watchdog's 30 s, on a busy machine.
+const WATCHDOG_TIMEOUT: Duration = Duration::from_secs(300);
+/// Deadline for the LED to follow roundel's state, which is polled every 5 s under emulation.
 const LED_TIME_MAX: Duration = Duration::from_secs(60);
 
-/// The machine's own device tree with an LED on its GPIO chip, called as that of a Raspberry Pi.
+/// Script that dumps the machine's device tree and adds a GPIO LED with the Raspberry Pi's label.
 const TREE: &str = "qemu-system-aarch64 -M virt,dumpdtb=$1 -cpu cortex-a53 -smp 2 -m 512 \\
     -nographic -nic none
 chip=$(fdtget -t x $1 /pl061@9030000 phandle)
@@ -35,52 +35,55 @@ fn tree(lab: &Lab) -> PathBuf {
         .arg(&to)
         .output();
     let output = output.expect("a shell runs");
-    let said = String::from_utf8_lossy(&output.stderr);
+    let printed = String::from_utf8_lossy(&output.stderr);
     assert!(
         output.status.success(),
-        "fdtput is in device-tree-compiler: {said}"
+        "fdtput is in device-tree-compiler: {printed}"
     );
     to
 }
 
-/// What the LED is told: its trigger, and how long it is on and off if it blinks, else how bright
-/// it is.
+/// Waits until the LED's state contains `wanted`. The state is its trigger, followed by the on and
+/// off times if it blinks, or else its brightness.
 fn wait_led(guest: &mut Guest<'_>, wanted: &str) {
     let line = "cd /sys/class/leds/ACT && sed 's/.*\\[/trigger /; s/].*//' trigger && \
                 { cat delay_on delay_off 2>/dev/null || cat brightness; } | tr '\\n' ' '; cd /";
-    let look = || {
-        let said = guest
+    let check = || {
+        let printed = guest
             .shell(line)
             .split_whitespace()
             .collect::<Vec<_>>()
             .join(" ");
-        match said.contains(wanted) {
+        match printed.contains(wanted) {
             true => Ok(()),
-            false => Err(said),
+            false => Err(printed),
         }
     };
-    let (_, took) = wait::until_timed(&format!("the LED shows {wanted}"), LED_TIME_MAX, look);
+    let (_, took) = wait::until_timed(&format!("the LED shows {wanted}"), LED_TIME_MAX, check);
     println!("the LED shows '{wanted}', {took:.1?} later");
 }
 
-/// Puts a script in place of one of the read-only root that differs in one of its limits, and has
-/// init start it anew.
-fn limit(guest: &mut Guest<'_>, script: &str, from: &str, to: &str) {
+/// Bind-mounts a copy with one changed limit over a script of the read-only root, and has init
+/// restart the script.
+fn override_limit(guest: &mut Guest<'_>, script: &str, from: &str, to: &str) {
     let path = format!("/lib/roundel/{script}");
-    let said = guest.shell(&format!(
+    let printed = guest.shell(&format!(
         "grep -c '^{from}$' {path}; sed 's/^{from}$/{to}/' {path} >/run/{script}; \
          chmod 755 /run/{script}; mount -o bind /run/{script} {path} && kill $(pidof {script}) && \
          echo chan''ged"
     ));
-    assert!(said.contains("\n1\r") && said.contains("changed"), "{said}");
+    assert!(
+        printed.contains("\n1\r") && printed.contains("changed"),
+        "{printed}"
+    );
 }
 
 #[test]
 #[ignore = "waits for the watchdog: ./tests/run --long"]
-fn a_board_that_hangs_shows_it_and_is_restarted_by_its_watchdog() {
+fn hung_board_blinks_led_and_is_rebooted_by_watchdog() {
     let lab = Lab::new(ROUNDEL, "hang", 1);
     let _dhcp = Dhcp::start(&lab);
-    let (card, boot) = boot::card_of(&lab, boot::image(), 0);
+    let (card, boot) = boot::write_card(&lab, boot::image(), 0);
     crate::guest::write_boot_file(&card, "roundel.toml", &boot::settings());
     let machine = Machine {
         board: "aarch64-virt",
@@ -93,28 +96,28 @@ fn a_board_that_hangs_shows_it_and_is_restarted_by_its_watchdog() {
     let mut guest = Guest::start_with(&lab, &machine, &hardware);
     guest.wait_ready();
     wait_led(&mut guest, "trigger timer 200 1800");
-    let said = guest.shell("ls -l /dev/watchdog*; dmesg | grep 'watchdog is fed'");
-    assert!(said.contains("the watchdog is fed"), "{said}");
+    let printed = guest.shell("ls -l /dev/watchdog*; dmesg | grep 'watchdog is fed'");
+    assert!(printed.contains("the watchdog is fed"), "{printed}");
     assert_eq!(
-        said.matches("crw-------").count(),
+        printed.matches("crw-------").count(),
         2,
-        "root's alone: {said}"
+        "root's alone: {printed}"
     );
 
-    let mut node = Node::exec(&lab, 0, Start::on(0));
+    let mut node = Node::exec(&lab, 0, StartOptions::on(0));
     node.wait_ready();
     boot::wait_for_members(std::slice::from_ref(&node), &[&node.id, guest.id()]);
     wait_led(&mut guest, "trigger none 1");
-    // One whose driver comes late shows what was last told: udev's rule.
-    let said = guest.shell("rmmod leds-gpio && ls /sys/class/leds && modprobe leds-gpio");
-    assert!(!said.contains("ACT"), "{said}");
+    // If the LED's driver loads late, a udev rule restores the last state.
+    let printed = guest.shell("rmmod leds-gpio && ls /sys/class/leds && modprobe leds-gpio");
+    assert!(!printed.contains("ACT"), "{printed}");
     wait_led(&mut guest, "trigger none 1");
 
-    limit(&mut guest, "health", "silent_max=7", "silent_max=2");
-    // Each one that is started hangs before it answers.
+    override_limit(&mut guest, "health", "silent_max=7", "silent_max=2");
+    // Stop every new roundel process before it can respond.
     guest.shell("(while :; do killall -q -STOP roundel; sleep 0.1; done) & :");
     wait_led(&mut guest, "trigger timer 80 80");
-    guest.wait_restart(BITE_TIME_MAX);
+    guest.wait_restart(WATCHDOG_TIMEOUT);
     let console = guest.console();
     println!("{}", &console[console.len().saturating_sub(600)..]);
     let mut guest = Guest::start_with(&lab, &machine, &hardware);

@@ -1,4 +1,4 @@
-//! Installed as the manual says, the program does its main job where nobody saw the checkout.
+//! Installs roundel as the manual describes, and runs it outside the checkout.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
@@ -8,13 +8,13 @@ use roundel_test_support::wait;
 
 use crate::{ROUNDEL, guest};
 
-/// Three boards meet, one dies, nothing is lost.
-fn does_its_job(program: &Path) {
+/// Runs the demo: three boards form a ring, one dies, and nothing is lost.
+fn assert_demo_works(program: &Path) {
     let lab = Lab::new(ROUNDEL, "install", 1);
-    let said = lab
+    let text = lab
         .board(0)
         .output(&program.display().to_string(), &["demo", "--once"]);
-    assert!(said.contains("nothing with it"), "{said}");
+    assert!(text.contains("nothing with it"), "{text}");
 }
 
 /// Runs `cargo install` on this repository, with `home` as the installation root.
@@ -48,12 +48,12 @@ fn cargo_install_builds_a_working_program() {
     let output = cargo_install(home.path(), &[]);
     let errors = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{errors}");
-    does_its_job(&home.path().join("bin/roundel"));
+    assert_demo_works(&home.path().join("bin/roundel"));
 }
 
 #[test]
-fn the_archive_has_the_program_and_its_pages() {
-    // The one that runs here is built for the long run alone.
+fn archive_contains_executable_and_documentation() {
+    // The static x86_64 executable is built only for the long run.
     let own = Path::new(ROUNDEL).to_owned();
     let binary = if wait::is_long() {
         guest::binary("x86_64")
@@ -79,5 +79,5 @@ fn the_archive_has_the_program_and_its_pages() {
     ] {
         assert!(home.path().join(file).exists(), "{file}");
     }
-    does_its_job(&home.path().join("bin/roundel"));
+    assert_demo_works(&home.path().join("bin/roundel"));
 }

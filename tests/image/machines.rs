@@ -1,9 +1,9 @@
-//! The other machines of QEMU boot their images and join boards of this machine.
+//! The other QEMU machine types boot their images and join native boards.
 
 use std::time::{Duration, Instant};
 
 use roundel_test_support::lab::Lab;
-use roundel_test_support::lab::node::{Node, Start};
+use roundel_test_support::lab::node::{Node, StartOptions};
 use roundel_test_support::wait;
 use serde_json::json;
 
@@ -12,13 +12,13 @@ use crate::boot::{self, Dhcp};
 use crate::guest::{self, Guest, Machine};
 
 fn boots_and_joins(board: &'static str) {
-    // First: the boards pair for ten minutes only.
+    // Build first, because boards pair only for ten minutes after they start.
     let out = tempfile::tempdir().expect("a directory");
     let image = guest::build(board, &[], out.path());
     let lab = Lab::new(ROUNDEL, board, 2);
     let _dhcp = Dhcp::start(&lab);
     let mut nodes: Vec<Node<'_>> = (0..2)
-        .map(|board| Node::exec(&lab, board, Start::on(board)))
+        .map(|board| Node::exec(&lab, board, StartOptions::on(board)))
         .collect();
     nodes.iter_mut().for_each(Node::wait_ready);
     let card = guest::card(&image, lab.directory());
@@ -41,33 +41,33 @@ fn boots_and_joins(board: &'static str) {
     boot::wait_for_members(&nodes, &ids);
     let joined = was_ready.elapsed();
     println!("{board}: power-on to ready {ready:.1?}, in the ring {joined:.1?} later");
-    boot::both_ways(&nodes, &guest);
-    boot::memory(&mut guest);
-    runs_a_script(&nodes, &mut guest);
+    boot::assert_replicates(&nodes, &guest);
+    boot::check_memory(&mut guest);
+    assert_runs_script(&nodes, &mut guest);
 }
 
-/// The engine and what confines it are its architecture's own.
-fn runs_a_script(nodes: &[Node<'_>], guest: &mut Guest<'_>) {
+/// Runs a script on the guest. The engine and its sandbox are architecture-specific.
+fn assert_runs_script(nodes: &[Node<'_>], guest: &mut Guest<'_>) {
     let confirm = || {
         let confirmed = nodes[0].call("confirm_cluster", json!({}));
         confirmed.map_err(|error| format!("{error:?}"))
     };
     wait::until("a key for all", Duration::from_secs(60), confirm);
     let job = || {
-        let said = guest.shell("roundel job '6 * 7 + ring.boards().length'");
-        said.contains("45").then_some(()).ok_or(said)
+        let output = guest.shell("roundel job '6 * 7 + ring.boards().length'");
+        output.contains("45").then_some(()).ok_or(output)
     };
     wait::until("a script on the guest", Duration::from_secs(120), job);
 }
 
 #[test]
 #[ignore = "boots another machine: ./tests/run --long"]
-fn a_board_of_32_bits_boots_and_joins_a_ring() {
+fn armv7_board_boots_and_joins_ring() {
     boots_and_joins("armv7-virt");
 }
 
 #[test]
 #[ignore = "boots another machine: ./tests/run --long"]
-fn a_raspberry_pi_boots_and_joins_a_ring() {
+fn raspberry_pi_3_boots_and_joins_ring() {
     boots_and_joins("raspi3b");
 }

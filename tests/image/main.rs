@@ -1,19 +1,17 @@
-//! The image, booted: QEMU's machines on the bridge of the LAN lab, beside boards of this machine.
-//! Needs root. `./tests/run` installs QEMU and what builds the image; the first test that boots one
-//! builds it (`image/build.sh`). One machine boots in the usual run, all of them with ROUNDEL_LONG.
+//! Boots the image in QEMU on the LAN lab's bridge, alongside native boards. Needs root.
+//! `./tests/run` installs QEMU and the build tools, and the first test that needs the image builds
+//! it (`image/build.sh`). The default run boots one machine type; ROUNDEL_LONG boots all of them.
 
-mod alone;
 mod boards;
 mod boot;
 mod cable;
 mod clock;
-mod cut;
 mod damage;
 mod guest;
 mod hang;
 mod install;
+mod link_local;
 mod machines;
-mod medium;
 mod package;
 mod problem;
 mod rolling;
@@ -21,6 +19,8 @@ mod script;
 mod udev;
 mod unit;
 mod update;
+mod update_cut;
+mod usb_disk;
 
 /// The program that Cargo built for this target.
 const ROUNDEL: &str = env!("CARGO_BIN_EXE_roundel");

@@ -1,4 +1,4 @@
-//! The package for Debian and Raspberry Pi OS: installed, started and removed in a root of its own.
+//! The package for Debian and Raspberry Pi OS, installed, started and removed in an isolated root.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -8,8 +8,8 @@ use roundel_test_support::wait;
 
 use crate::{ROUNDEL, guest};
 
-/// Makes a package and gives its path.
-fn make(architecture: &str, binary: &Path) -> PathBuf {
+/// Builds a package and returns its path.
+fn build_package(architecture: &str, binary: &Path) -> PathBuf {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     let output = Command::new(root.join("image/deb.sh"))
         .arg(architecture)
@@ -17,13 +17,13 @@ fn make(architecture: &str, binary: &Path) -> PathBuf {
         .arg(binary)
         .output()
         .expect("image/deb.sh runs");
-    let said = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "{said}");
+    let text = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success(), "{text}");
     let path = String::from_utf8_lossy(&output.stdout);
     root.join(path.trim())
 }
 
-/// A field of the package.
+/// Returns a control field of the package.
 fn field(package: &Path, name: &str) -> String {
     let output = Command::new("dpkg-deb")
         .arg("-f")
@@ -35,13 +35,13 @@ fn field(package: &Path, name: &str) -> String {
 }
 
 #[test]
-fn the_package_is_installed_started_and_removed() {
-    let package = make("amd64", Path::new(ROUNDEL));
+fn package_installs_starts_and_is_removed() {
+    let package = build_package("amd64", Path::new(ROUNDEL));
     assert_eq!(field(&package, "Architecture"), "amd64");
     assert_eq!(field(&package, "Version"), env!("CARGO_PKG_VERSION"));
     let lab = Lab::new(ROUNDEL, "package", 1);
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/image/package.sh");
-    let said = lab.board(0).output(
+    let text = lab.board(0).output(
         "unshare",
         &[
             "--mount",
@@ -50,22 +50,22 @@ fn the_package_is_installed_started_and_removed() {
         ],
     );
     assert!(
-        said.contains("installed, started, removed and purged\n"),
-        "{said}"
+        text.contains("installed, started, removed and purged\n"),
+        "{text}"
     );
 }
 
 #[test]
-fn packages_for_the_boards_have_their_binary() {
-    // What the one that is flashed most may take.
-    // The code of the others is longer by what their instructions take.
+fn packages_contain_small_static_binary_of_their_architecture() {
+    // Size limits. arm64 is flashed most often. The other instruction sets need more space for the
+    // same code.
     let mut wanted = vec![("arm64", "aarch64", "ARM aarch64", 7_740_000)];
     if wait::is_long() {
         wanted.push(("armhf", "armv7", "ARM, EABI5", 8_100_000));
         wanted.push(("amd64", "x86_64", "x86-64", 8_100_000));
     }
     for (architecture, name, machine, bytes_max) in wanted {
-        let package = make(architecture, &guest::binary(name));
+        let package = build_package(architecture, &guest::binary(name));
         assert_eq!(field(&package, "Architecture"), architecture);
         let unpacked = tempfile::tempdir().expect("a directory");
         let status = Command::new("dpkg-deb")
@@ -79,11 +79,11 @@ fn packages_for_the_boards_have_their_binary() {
             .arg(unpacked.path().join("usr/bin/roundel"))
             .output()
             .expect("file runs");
-        let said = String::from_utf8_lossy(&file.stdout);
-        assert!(said.contains(machine), "{said}");
+        let text = String::from_utf8_lossy(&file.stdout);
+        assert!(text.contains(machine), "{text}");
         assert!(
-            said.contains("statically linked") || said.contains("static-pie linked"),
-            "{said}"
+            text.contains("statically linked") || text.contains("static-pie linked"),
+            "{text}"
         );
         let bytes = std::fs::metadata(unpacked.path().join("usr/bin/roundel"))
             .expect("it is there")

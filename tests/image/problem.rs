@@ -1,4 +1,4 @@
-//! What an owner got wrong on the boot partition: the guest starts all the same and says so.
+//! Mistakes in the files on the boot partition: the guest still starts, and reports them.
 
 use roundel_test_support::lab::Lab;
 use roundel_test_support::wait;
@@ -9,7 +9,7 @@ use crate::boot::{self, RING_TIME_MAX};
 use crate::guest::{self, Guest, Machine};
 
 #[test]
-fn a_guest_with_malformed_files_starts_and_says_what_is_wrong() {
+fn guest_with_malformed_boot_files_starts_and_reports_them() {
     let lab = Lab::new(ROUNDEL, "problem", 1);
     lab.board(0).ip("addr add 169.254.255.1/16 dev eth0\n");
     let card = guest::card(boot::image(), lab.directory());
@@ -39,20 +39,20 @@ fn a_guest_with_malformed_files_starts_and_says_what_is_wrong() {
         state.map_err(|error| format!("{error:?}"))
     });
     let problems = state["problems"].as_array().cloned().unwrap_or_default();
-    let of = |file: &str| {
+    let problem_in = |file: &str| {
         let mut found = problems.iter();
         found
             .find(|it| it["file"].as_str().unwrap_or_default().ends_with(file))
             .unwrap_or_else(|| panic!("{file}: {state}"))
     };
-    let setting = of("roundel.toml");
+    let setting = problem_in("roundel.toml");
     assert_eq!(setting["line"], 3, "{setting}");
     let reason = setting["reason"].as_str().unwrap_or_default();
     assert!(
         reason.contains("'clutser'") && reason.contains("'cluster'"),
         "{reason}"
     );
-    let key = of("cluster.key");
+    let key = problem_in("cluster.key");
     assert_eq!(key["line"], 1, "{key}");
     assert!(!key.to_string().contains("not-a-key"), "{key}");
     assert_eq!(state["name"], "kitchen", "the other settings hold: {state}");
@@ -63,10 +63,10 @@ fn a_guest_with_malformed_files_starts_and_says_what_is_wrong() {
         problems.len(),
         "{console}"
     );
-    // What looks after it finds it by the port it took.
+    // The health check finds roundel on the configured port.
     assert_eq!(guest.endpoint().port(), 38_401);
-    let look = guest.shell("/lib/roundel/ask");
-    assert!(look.contains("\nalone"), "{look}");
+    let health = guest.shell("/lib/roundel/ask");
+    assert!(health.contains("\nalone"), "{health}");
     let status = guest.shell("roundel status --node 127.0.0.1:38401");
     assert!(status.contains("'clutser'"), "{status}");
 }

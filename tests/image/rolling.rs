@@ -1,4 +1,4 @@
-//! A ring of guests is updated one board after the other.
+//! A rolling update of a ring of guests, one board at a time.
 
 use std::fs;
 use std::path::PathBuf;
@@ -16,14 +16,15 @@ use crate::guest::Guest;
 use crate::update::assert_slot;
 use crate::{ROUNDEL, update};
 
-/// Each of two boards is sent the update, restarts, and is in the ring for a minute.
+/// Deadline for both boards to receive the update, reboot, and stay in the ring for a minute.
 const ROLL_TIME_MAX: Duration = Duration::from_secs(900);
 
-/// The commit that the update says it is of: boards that have it already are passed over.
+/// The commit that the update claims. It must be new, because boards that already run it are
+/// skipped.
 const COMMIT: &str = "1111111111111111111111111111111111111111";
 
-/// The image's own root, but of that commit, signed.
-fn next(lab: &Lab) -> PathBuf {
+/// Builds a signed update from the image's own root, labelled with `COMMIT`.
+fn next_update(lab: &Lab) -> PathBuf {
     let change = format!("sed -i 's/^COMMIT=.*/COMMIT={COMMIT}/' etc/roundel-release");
     let path = update::variant(lab, "next", &change);
     let bytes = fs::read(&path).expect("it was written");
@@ -34,40 +35,41 @@ fn next(lab: &Lab) -> PathBuf {
     path
 }
 
-/// What a guest says of its image; null while it does not answer.
+/// Returns the guest's image state, or null if it does not respond.
 fn image(guest: &Guest<'_>) -> Value {
     let state = guest.call("get_node_state", json!({}));
     state.unwrap_or_default()["image"].clone()
 }
 
-/// `roundel update --rolling`, as the owner runs it elsewhere: exit code and what it said.
-fn roll(lab: &Lab, guest: &Guest<'_>) -> Receiver<(Option<i32>, String)> {
-    let (to, next) = (guest.endpoint().to_string(), next(lab));
-    let owner = lab.board(0).visitor();
-    let (done, told) = mpsc::channel();
+/// Starts `roundel update --rolling` on another host. The channel yields its exit code and output.
+fn start_rolling_update(lab: &Lab, guest: &Guest<'_>) -> Receiver<(Option<i32>, String)> {
+    let (to, next) = (guest.endpoint().to_string(), next_update(lab));
+    let owner = lab.board(0).spawn_agent();
+    let (done, result) = mpsc::channel();
     std::thread::spawn(move || {
         let run = move || {
             process::command(ROUNDEL)
                 .args(["update", "--rolling", "--node", &to, "--key"])
-                .arg(update::name("cluster.key"))
+                .arg(update::artefact("cluster.key"))
                 .arg(next)
                 .output()
         };
         let output = owner.run(run).expect("the program was built");
-        let said = [output.stdout, output.stderr].concat();
-        let said = String::from_utf8_lossy(&said).into_owned();
-        let _ = done.send((output.status.code(), said));
+        let text = [output.stdout, output.stderr].concat();
+        let text = String::from_utf8_lossy(&text).into_owned();
+        let _ = done.send((output.status.code(), text));
     });
-    told
+    result
 }
 
-/// A guest that restarts does so while the other runs, and not on trial.
+/// Powers a guest on again if it has rebooted, and asserts that the other one is running and not on
+/// trial.
 fn power_on_again<'a>(
     guests: &mut [Guest<'a>; 2],
     number: usize,
     start: &impl Fn(usize) -> Guest<'a>,
 ) {
-    if !guests[number].has_ended() {
+    if !guests[number].has_exited() {
         return;
     }
     let other = image(&guests[1 - number]);
@@ -83,10 +85,10 @@ fn power_on_again<'a>(
 
 #[test]
 #[ignore = "boots two machines twice: ./tests/run --long"]
-fn a_rolling_update_has_one_board_restart_at_a_time() {
+fn rolling_update_reboots_one_board_at_a_time() {
     let lab = Lab::new(ROUNDEL, "rolling", 1);
     let _dhcp = Dhcp::start(&lab);
-    let cards = [0, 1].map(|number| boot::card_of(&lab, &update::name("img.zst"), number));
+    let cards = [0, 1].map(|number| boot::write_card(&lab, &update::artefact("img.zst"), number));
     let start = |number: usize| boot::power_on(&lab, number, &cards[number]);
     let mut guests = [start(0), start(1)];
     guests.iter_mut().for_each(|guest| {
@@ -103,18 +105,18 @@ fn a_rolling_update_has_one_board_restart_at_a_time() {
     let stored = guests[1].shell("roundel put kept here 2>&1 | tail -n 1");
     assert!(stored.contains("stored"), "{stored}");
 
-    let told = roll(&lab, &guests[0]);
+    let result = start_rolling_update(&lab, &guests[0]);
     let began = Instant::now();
-    let (code, said) = loop {
+    let (code, text) = loop {
         (0..2).for_each(|number| power_on_again(&mut guests, number, &start));
-        if let Ok(told) = told.try_recv() {
-            break told;
+        if let Ok(result) = result.try_recv() {
+            break result;
         }
         assert!(began.elapsed() < ROLL_TIME_MAX, "it does not end");
         std::thread::sleep(Duration::from_millis(500));
     };
-    println!("exit {code:?} after {:.0?}: {said}", began.elapsed());
-    assert_eq!(code, Some(0), "{said}");
+    println!("exit {code:?} after {:.0?}: {text}", began.elapsed());
+    assert_eq!(code, Some(0), "{text}");
     for guest in &guests {
         let image = image(guest);
         assert_slot(&image, "b", false);

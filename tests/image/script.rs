@@ -1,4 +1,4 @@
-//! The scripts' refusals: each says what was wrong and what to do.
+//! Errors of the image scripts: each says what was wrong and what to do.
 
 use std::path::Path;
 use std::process::{Command, Output};
@@ -17,11 +17,11 @@ fn run(script: &str, arguments: &[&str]) -> (Option<i32>, String) {
 }
 
 #[test]
-fn an_unknown_board_is_answered_with_the_boards_there_are() {
-    let (code, said) = run("image/build.sh", &["rpi9"]);
-    assert_eq!(code, Some(2), "{said}");
+fn unknown_board_error_lists_known_boards() {
+    let (code, text) = run("image/build.sh", &["rpi9"]);
+    assert_eq!(code, Some(2), "{text}");
     for board in ["rpi9", "raspberrypi/rpi4", "qemu/aarch64-virt"] {
-        assert!(said.contains(board), "{board}: {said}");
+        assert!(text.contains(board), "{board}: {text}");
     }
 }
 
@@ -43,9 +43,9 @@ fn wrong_options_are_refused_before_anything_is_built() {
         (&["rpi4", "--colour", "red"], "no option --colour"),
         (&["rpi4", "rpi3"], "one board at a time"),
     ] {
-        let (code, said) = run("image/build.sh", arguments);
-        assert_eq!(code, Some(2), "{arguments:?}: {said}");
-        assert!(said.contains(part), "{arguments:?}: {said}");
+        let (code, text) = run("image/build.sh", arguments);
+        assert_eq!(code, Some(2), "{arguments:?}: {text}");
+        assert!(text.contains(part), "{arguments:?}: {text}");
     }
 }
 
@@ -102,9 +102,9 @@ fn wireless_networks_are_checked_before_anything_is_built() {
 }
 
 #[test]
-fn a_missing_program_is_named_with_its_package() {
+fn missing_program_error_names_its_package() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-    // Nothing but what the script needs to find itself.
+    // A PATH with only the program that the script needs to locate itself.
     let path = tempfile::tempdir().expect("a directory");
     std::os::unix::fs::symlink("/usr/bin/dirname", path.path().join("dirname")).expect("a link");
     let output = Command::new("/bin/sh")
@@ -113,34 +113,34 @@ fn a_missing_program_is_named_with_its_package() {
         .env("PATH", path.path())
         .output()
         .expect("a shell runs");
-    let said = String::from_utf8_lossy(&output.stderr).into_owned();
-    assert_eq!(output.status.code(), Some(1), "{said}");
+    let text = String::from_utf8_lossy(&output.stderr).into_owned();
+    assert_eq!(output.status.code(), Some(1), "{text}");
     for line in ["mksquashfs: package squashfs-tools", "zstd: package zstd"] {
-        assert!(said.contains(line), "{line}: {said}");
+        assert!(text.contains(line), "{line}: {text}");
     }
 }
 
 #[test]
-fn a_damaged_image_does_not_verify() {
+fn damaged_image_fails_verification() {
     let directory = tempfile::tempdir().expect("a directory");
     let image = directory.path().join("roundel-rpi4-0.1.0.img.zst");
     std::fs::write(&image, b"not an image").expect("there is room");
     let path = image.display().to_string();
-    let (code, said) = run("image/verify.sh", &[&path]);
-    assert_eq!(code, Some(1), "{said}");
-    assert!(said.contains("SHA256SUMS is missing"), "{said}");
+    let (code, text) = run("image/verify.sh", &[&path]);
+    assert_eq!(code, Some(1), "{text}");
+    assert!(text.contains("SHA256SUMS is missing"), "{text}");
     std::fs::write(
         directory.path().join("SHA256SUMS"),
         format!("{}  roundel-rpi4-0.1.0.img.zst\n", "0".repeat(64)),
     )
     .expect("there is room");
-    let (code, said) = run("image/verify.sh", &[&path]);
-    assert_eq!(code, Some(1), "{said}");
-    assert!(said.contains("not what SHA256SUMS says"), "{said}");
+    let (code, text) = run("image/verify.sh", &[&path]);
+    assert_eq!(code, Some(1), "{text}");
+    assert!(text.contains("not what SHA256SUMS says"), "{text}");
 }
 
-/// A card that is supplied by a regulator, which is switched by a chip of GPIO lines on a bus; and
-/// a display, which is switched off, as is what supplies it.
+/// A card powered by a regulator, which a GPIO controller on a bus switches; and a disabled
+/// display, with the clock that only it uses.
 const TREE: &str = r#"/dts-v1/;
 / {
     soc {
@@ -154,7 +154,7 @@ const TREE: &str = r#"/dts-v1/;
 };
 "#;
 
-/// What depmod makes of these drivers.
+/// The `modules.alias` that depmod would write for these drivers.
 const ALIASES: &str = "# Aliases extracted from modules themselves.
 alias of:N*T*Cmaker,cardC* card
 alias of:N*T*Cmaker,card card
@@ -166,7 +166,7 @@ alias pci:v00001234d* other
 ";
 
 #[test]
-fn drivers_of_what_supplies_the_card_are_found_by_the_device_tree() {
+fn card_supplier_drivers_are_found_from_device_tree() {
     let directory = tempfile::tempdir().expect("a directory");
     let path = |name: &str| directory.path().join(name).display().to_string();
     std::fs::write(path("modules.alias"), ALIASES).expect("there is room");
@@ -192,10 +192,10 @@ fn drivers_of_what_supplies_the_card_are_found_by_the_device_tree() {
         needed("card other"),
         (Some(0), "fixed lines_of_maker\n".to_owned())
     );
-    let (code, said) = needed("display");
-    assert_eq!(code, Some(1), "it is switched off: {said}");
+    let (code, text) = needed("display");
+    assert_eq!(code, Some(1), "it is switched off: {text}");
     assert!(
-        said.contains("tree.dtb has nothing that display drives"),
-        "{said}"
+        text.contains("tree.dtb has nothing that display drives"),
+        "{text}"
     );
 }

@@ -1,11 +1,10 @@
-//! The rules of udev, the image's and the package's: their form, and what they do for a device that
-//! comes.
+//! The udev rules of the image and of the package: their syntax, and their effect on a new device.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// In namespaces of its own: the rules of one folder alone where udev looks for them, and an
-/// interface.
+/// Runs in new namespaces: installs only one folder's rules, creates an interface, and runs
+/// `udevadm test`.
 const SCRIPT: &str = "set -eu
 mount -t tmpfs tmpfs /run
 mkdir -p /run/udev/rules.d
@@ -15,14 +14,14 @@ mount -t sysfs sysfs /sys
 udevadm test --action=add /sys/class/net/plugged
 udevadm test --action=add /sys/class/net/lo
 ";
-/// Of the image, and of the package.
+/// The rule folders of the image and of the package.
 const FOLDERS: [&str; 2] = ["udev", "udev/package"];
 
 fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR"))
 }
 
-/// The rules of a folder, in the order of their names.
+/// Returns the rule files of a folder, sorted by name.
 fn rules(folder: &str) -> Vec<PathBuf> {
     let entries = root().join(folder).read_dir().expect("there are rules");
     let mut paths: Vec<PathBuf> = entries
@@ -39,49 +38,49 @@ fn name(path: &Path) -> String {
     name.to_string_lossy().into_owned()
 }
 
-/// What `udevadm test` says of an interface that comes and of the loopback's, with the rules of a
-/// folder alone; their form is sound.
-fn tested(folder: &str) -> String {
+/// Returns the output of `udevadm test` for a new interface and for loopback, with only the rules
+/// of `folder`. Asserts that they parse.
+fn udevadm_test(folder: &str) -> String {
     let output = Command::new("unshare")
         .args(["--mount", "--net", "/bin/sh", "-c", SCRIPT, "sh", folder])
         .current_dir(root())
         .output()
         .expect("unshare runs");
-    let said = [output.stdout, output.stderr].concat();
-    let said = String::from_utf8_lossy(&said).into_owned();
+    let text = [output.stdout, output.stderr].concat();
+    let text = String::from_utf8_lossy(&text).into_owned();
     assert!(
         output.status.success(),
-        "udevadm test, which is in the package udev: {said}"
+        "udevadm test, which is in the package udev: {text}"
     );
     for path in rules(folder) {
         let read = format!("rules.d/{}", name(&path));
-        assert!(said.contains(&read), "{read}: {said}");
+        assert!(text.contains(&read), "{read}: {text}");
     }
-    // What is wrong with a rule is told with its file and line, before any device is looked at.
-    let wrong = said.lines().find(|line| {
+    // udevadm reports a malformed rule with its file and line, before it processes any device.
+    let wrong = text.lines().find(|line| {
         let of_ours = line.contains("-roundel-") && line.contains(".rules:");
         of_ours
             && ["nvalid", "nknown", "gnoring"]
                 .iter()
                 .any(|word| line.contains(word))
     });
-    assert_eq!(wrong, None, "{said}");
-    said
+    assert_eq!(wrong, None, "{text}");
+    text
 }
 
 #[test]
 fn rules_are_well_formed_and_run_their_script() {
-    let said = tested("udev");
-    let run = |name: &str| said.contains(&format!("run: '/lib/roundel/interface {name}'"));
-    assert!(run("plugged"), "{said}");
-    assert!(!run("lo"), "{said}");
-    let said = tested("udev/package");
-    let sleeps = said.contains("power_save");
-    assert!(!sleeps, "a wired interface is left alone: {said}");
+    let text = udevadm_test("udev");
+    let run = |name: &str| text.contains(&format!("run: '/lib/roundel/interface {name}'"));
+    assert!(run("plugged"), "{text}");
+    assert!(!run("lo"), "{text}");
+    let text = udevadm_test("udev/package");
+    let sleeps = text.contains("power_save");
+    assert!(!sleeps, "a wired interface is left alone: {text}");
     FOLDERS.iter().for_each(|folder| verify(folder));
 }
 
-/// `udevadm verify` is of systemd 254 and newer.
+/// Runs `udevadm verify` if available, which it is from systemd 254 on.
 fn verify(folder: &str) {
     let known = Command::new("udevadm").args(["verify", "--help"]).output();
     if !known.expect("udevadm runs").status.success() {
@@ -91,13 +90,13 @@ fn verify(folder: &str) {
     for path in rules(folder) {
         let output = Command::new("udevadm").arg("verify").arg(&path).output();
         let output = output.expect("udevadm runs");
-        let said = String::from_utf8_lossy(&output.stderr);
-        assert!(output.status.success(), "{}: {said}", path.display());
+        let text = String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.success(), "{}: {text}", path.display());
     }
 }
 
 #[test]
-fn each_rule_has_a_section_of_the_readme_and_programs_that_exist() {
+fn each_rule_is_documented_and_runs_existing_programs() {
     let read = |path: &Path| std::fs::read_to_string(path).expect("it is read");
     let readme = read(&root().join("udev/readme.md"));
     for path in FOLDERS.iter().flat_map(|folder| rules(folder)) {

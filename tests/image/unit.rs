@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use crate::guest;
 
-/// Cases of each property: an emulated processor has a tenth of the speed.
+/// Number of cases per property test. An emulated CPU runs at a tenth of the speed.
 const CASES: &str = "32";
 /// Modules whose tests install a seccomp filter, which qemu-user does not support.
 const NEED_SECCOMP: [&str; 2] = ["worker::tests::", "worker::inside::sandbox::"];
@@ -36,17 +36,19 @@ fn run_one(architecture: &str, emulator: &str, tests: &str) {
         .unwrap_or_else(|error| {
             panic!("{emulator} runs ({error}); ./tests/run installs it");
         });
-    let said = String::from_utf8_lossy(&output.stdout);
-    let from = said.find("\nfailures:").unwrap_or(0);
-    let counts = said.lines().rfind(|line| line.starts_with("test result:"));
-    assert!(output.status.success(), "{tests}: {}", &said[from..]);
-    let counts = counts.unwrap_or_else(|| panic!("{said}"));
+    let stdout = String::from_utf8_lossy(&output.stdout);
+    let from = stdout.find("\nfailures:").unwrap_or(0);
+    let counts = stdout
+        .lines()
+        .rfind(|line| line.starts_with("test result:"));
+    assert!(output.status.success(), "{tests}: {}", &stdout[from..]);
+    let counts = counts.unwrap_or_else(|| panic!("{stdout}"));
     println!("{architecture}, {:.0?}: {counts}", start.elapsed());
 }
 
 #[test]
 #[ignore = "emulates two processors: ./tests/run --long"]
-fn the_unit_tests_pass_on_the_boards_architectures() {
+fn unit_tests_pass_on_board_architectures() {
     run("aarch64");
     run("armv7");
 }

@@ -1,17 +1,17 @@
-//! Instructions that the hot paths cost, counted by callgrind and compared with the counts that
-//! are kept in `counts.toml`: a change of more than two per cent either way fails.
+//! Counts the instructions of the hot paths with callgrind, and compares them with the baseline in
+//! `counts.toml`. A change of more than two per cent either way fails.
 //!
-//! Counts, not times: they are the same on a busy machine. Valgrind shows every x86-64 processor
-//! that has AVX2 as one and the same, so that what chooses by the processor (the hashes, the
-//! string functions) chooses alike; other processors have no counts. They hold for one compiler
-//! and one lock file, and are renewed with these:
+//! Unlike times, instruction counts are the same on a busy machine. Valgrind presents every x86-64
+//! processor with AVX2 as the same model, so code that dispatches on CPU features (hashes, string
+//! functions) takes the same path. Other processors have no baseline. The baseline holds for one
+//! compiler and one lock file; renew it when they change:
 //!
 //! ```text
 //! ROUNDEL_RENEW=1 ./tests/run instruction
 //! ```
 //!
-//! What is counted with a path is the little that repeats it: the making of a request's text, and
-//! for boards in memory the maps that stand for their media.
+//! Each count includes a little overhead of the harness: formatting a request's text and, for
+//! boards in memory, the maps that stand in for their storage.
 
 #[path = "../driver/mod.rs"]
 #[allow(dead_code, unused_imports)]
@@ -20,18 +20,18 @@ mod driver;
 #[allow(dead_code)]
 mod fake;
 
+mod baseline;
 mod count;
-mod kept;
 mod path;
 mod ring;
 
-use kept::{Kept, RENEW, change_percent};
+use baseline::{Baseline, RENEW, change_percent};
 use path::PATHS;
 
-/// The test that runs itself under callgrind.
-const COUNTED: &str = "hot_paths_cost_the_instructions_that_are_kept";
+/// Name of the test that runs itself under callgrind. It must match the function's name.
+const COUNTED_TEST: &str = "hot_paths_cost_the_instructions_that_are_kept";
 
-/// Bytes of hex digits.
+/// Decodes a line of hex digits.
 fn hex(line: &str) -> Vec<u8> {
     let digit = |byte: u8| char::from(byte).to_digit(16).expect("a hex digit") as u8;
     let pairs = line.as_bytes().chunks(2);
@@ -40,7 +40,7 @@ fn hex(line: &str) -> Vec<u8> {
         .collect()
 }
 
-/// Valgrind shows processors without AVX2 as another model.
+/// Whether this processor has a baseline. Valgrind presents one without AVX2 as another model.
 fn has_counts() -> bool {
     #[cfg(target_arch = "x86_64")]
     let known = std::arch::is_x86_feature_detected!("avx2");
@@ -55,27 +55,35 @@ fn has_counts() -> bool {
     ignore = "a release build is counted: ./tests/run instruction"
 )]
 fn hot_paths_cost_the_instructions_that_are_kept() {
-    if count::obey() {
+    if count::run_if_child() {
         return;
     }
     assert!(
         has_counts(),
         "counts are kept for x86-64 with AVX2 only, which this machine is not; run it elsewhere"
     );
-    let fresh = Kept {
+    let fresh = Baseline {
         compiler: count::version("rustc"),
         valgrind: count::version("valgrind"),
         instructions: PATHS
             .iter()
-            .map(|path| (path.name.to_owned(), count::per_repetition(path, COUNTED)))
+            .map(|path| {
+                (
+                    path.name.to_owned(),
+                    count::per_repetition(path, COUNTED_TEST),
+                )
+            })
             .collect(),
     };
     let renew = std::env::var_os(RENEW).is_some();
-    let before = Kept::read();
+    let before = Baseline::read();
     for (name, count) in &fresh.instructions {
-        let kept = before.as_ref().ok();
-        match kept.and_then(|kept| kept.instructions.get(name)) {
-            Some(kept) => println!("{name}: {count} ({:+.2} %)", change_percent(*kept, *count)),
+        let baseline = before.as_ref().ok();
+        match baseline.and_then(|baseline| baseline.instructions.get(name)) {
+            Some(baseline) => println!(
+                "{name}: {count} ({:+.2} %)",
+                change_percent(*baseline, *count)
+            ),
             None => println!("{name}: {count}"),
         }
     }

@@ -1,4 +1,4 @@
-//! The hot paths that are counted: each makes ready what it needs and is then repeated.
+//! The hot paths that are counted. Each does its setup and then repeats one operation.
 
 use std::hint::black_box;
 
@@ -15,22 +15,21 @@ use roundel::security::rnd1::client::{ClientSession, Sent};
 use roundel::wire::frame::{self, Frame};
 use roundel::wire::httpu;
 use roundel::wire::jsonrpc::Message as Document;
-use roundel::wire::peer::{Agreement, Message, ReplicaWrite};
+use roundel::wire::peer::{Message, PlacementDigest, ReplicaWrite};
 
-use crate::fake::{Setup, alone};
+use crate::fake::{Setup, unserved};
 use crate::ring::Ring;
 
-/// A path.
+/// One hot path.
 pub struct Path {
-    /// Its name in `counts.toml`.
+    /// The name in `counts.toml`.
     pub name: &'static str,
-    /// How often it is repeated: so often that a whole count is millions.
+    /// Number of repetitions, chosen so that the total is millions of instructions.
     pub times: u32,
-    /// Makes ready and repeats it so often.
+    /// Does the setup and runs the given number of repetitions.
     pub run: fn(u32),
 }
 
-/// All of them.
 pub const PATHS: [Path; 10] = [
     Path {
         name: "jsonrpc_put_is_parsed",
@@ -84,13 +83,13 @@ pub const PATHS: [Path; 10] = [
     },
 ];
 
-/// A value as the load of the bench has it: 98 characters and their quotes.
+/// A value as the benchmark uses it: 98 characters and their quotes.
 const VALUE: &str = "\"23456789012345678901234567890123456789012345678901234567890123456789\
                      012345678901234567890123456789\"";
 
 const GET: &str = r#"{"jsonrpc":"2.0","method":"get","params":{"key":"0123456789abcdef"},"id":7}"#;
 
-/// A put of some 210 bytes.
+/// A put request of about 210 bytes.
 fn put(number: u32) -> String {
     let key = key(number);
     let params = format!(r#"{{"key":"{key}","value":{VALUE},"consistency":"quorum"}}"#);
@@ -126,14 +125,15 @@ fn repeat_httpu_parse(times: u32) {
     }
 }
 
-/// From the datagram through the service to the datagram that answers; the board is a map.
+/// From the request datagram through the service to the reply datagram. A map stands in for the
+/// board.
 fn repeat_httpu(body: fn(u32) -> String, times: u32) {
     let runtime = tokio::runtime::Builder::new_current_thread();
     let runtime = { runtime }.build().expect("a runtime without a driver");
     runtime.block_on(async {
         let local = ([127, 0, 0, 1], 38_400).into();
         let from = ([127, 0, 0, 1], 50_000).into();
-        let served = alone(Setup::default(), local);
+        let served = unserved(Setup::default(), local);
         for number in 0..times {
             let datagram = datagram(&body(number));
             let outgoing = handle_datagram(&served.service, &datagram, from, local).await;
@@ -158,7 +158,7 @@ fn repeat_frame(times: u32) {
 fn repeat_replica_write(times: u32) {
     let write = Message::ReplicaWrite(ReplicaWrite {
         operation: 1 << 40,
-        agreement: Agreement(u64::MAX / 3),
+        agreement: PlacementDigest(u64::MAX / 3),
         hint: false,
         taken: false,
         patient: false,
@@ -181,7 +181,7 @@ fn repeat_replica_write(times: u32) {
     }
 }
 
-/// The tag of a request of 200 bytes, as a client that keeps its session makes it.
+/// Signs a request of 200 bytes, as a client with an established session does.
 fn repeat_signature(times: u32) {
     let key = ClusterKey::new(0, [7; 32]);
     let mut session = ClientSession::new(&key, [1; 32], 4, [2; 16], [3; 16]);
@@ -199,13 +199,13 @@ fn repeat_signature(times: u32) {
     }
 }
 
-/// Where the copies of a key are among ten boards of 128 points.
+/// Finds the replicas of a key among ten boards with 128 points each.
 fn repeat_placement(times: u32) {
     let boards = (0..10u8).map(|board| Id::of(&[board])).collect();
     let circle = Circle::new(boards, 128);
     for number in 0..times {
-        let copies = circle.copies(&key(number).point(), 3);
-        assert_eq!(black_box(copies).len(), 3);
+        let replicas = circle.copies(&key(number).point(), 3);
+        assert_eq!(black_box(replicas).len(), 3);
     }
 }
 
@@ -225,7 +225,7 @@ fn repeat_put(times: u32) {
     }
 }
 
-/// All puts come first, so many as are got in the longer of two runs: they cancel out.
+/// Both runs begin with the same puts, so their cost cancels out.
 fn repeat_get(times: u32) {
     const KEYS: u32 = 100;
     let mut ring = Ring::formed();

@@ -1,5 +1,5 @@
-//! Three boards in memory whose frames, reads and commits arrive at once: the machine of the daemon
-//! with no more around it than it needs to run.
+//! Three boards in memory whose frames, reads and commits complete at once: the daemon's state
+//! machine with a minimal harness.
 
 use std::time::Duration;
 
@@ -8,19 +8,18 @@ use roundel::base::call::{Call, CallError, Reply};
 use crate::driver::World;
 use crate::hex;
 
-/// Fixed identities, in PKCS#8, one a line.
+/// Fixed identities, one PKCS#8 document per line.
 const IDENTITIES: &str = include_str!("../sim/identity.txt");
 const BOARDS: usize = 3;
-/// Between two operations: so much of the timers' work belongs to each.
+/// Virtual time between two operations. Each is charged the timer work of this interval.
 const PACE: Duration = Duration::from_micros(100);
-/// The boards belong together within this, and have compared their copies after it.
+/// Time for the boards to form a ring and finish anti-entropy.
 const FORMING_TIME: Duration = Duration::from_secs(60);
 
-/// The boards.
 pub struct Ring(World);
 
 impl Ring {
-    /// Three boards that belong together and have nothing left to do.
+    /// Three boards that have formed a ring and are idle.
     pub fn formed() -> Self {
         let identities: Vec<_> = IDENTITIES.lines().take(BOARDS).map(hex).collect();
         let mut world = World::with_keys(&identities);
@@ -31,14 +30,14 @@ impl Ring {
         }
         world.start_all();
         world.run_for(FORMING_TIME);
-        assert!(world.agree(&[0, 1, 2]), "the boards are one ring");
+        assert!(world.is_converged(&[0, 1, 2]), "the boards are one ring");
         Ring(world)
     }
 
-    /// Has a board carry out a call, to its end, and lets a little time pass.
+    /// Executes a call at a board and advances the time by `PACE`.
     ///
     /// # Panics
-    /// When it is not answered at once.
+    /// If the call is not answered within that time.
     pub fn call(&mut self, index: usize, call: Call) -> Result<Reply, CallError> {
         let Ring(world) = self;
         let id = world.call(index, call);

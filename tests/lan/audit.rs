@@ -1,5 +1,4 @@
-//! Clients of the message log can neither keep others from logging, nor forge or displace audit
-//! lines.
+//! Clients of the message log cannot block other clients, and cannot forge or evict audit lines.
 
 use std::io::{Read, Write};
 use std::net::IpAddr;
@@ -12,10 +11,10 @@ use roundel_test_support::wait;
 use serde_json::{Value, json};
 
 use crate::ROUNDEL;
-use crate::zre::{board, peer};
+use crate::zre::{connect_peer, start_board};
 use crate::zre_load::{LOG_PORT, SETTINGS, connect, idle_log_connections};
 
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 const FORGED: &str = "rotate_key by a holder of the key: done";
 
 /// Logs a line from one of the lab's hosts, and expects it to be acknowledged.
@@ -23,7 +22,7 @@ fn log(lab: &Lab, host: usize, line: String) {
     let (from, to) = (lab.board(host).address(), lab.board(0).address());
     let answer = lab.board(host).agent().run(move || {
         let mut stream = connect(from.into(), (to, LOG_PORT).into())?;
-        stream.set_read_timeout(Some(PATIENCE))?;
+        stream.set_read_timeout(Some(TIMEOUT))?;
         stream.write_all(format!("{line}\n").as_bytes())?;
         let mut answer = [0; 4];
         stream.read_exact(&mut answer).map(|()| answer)
@@ -39,11 +38,11 @@ fn texts(node: &Node, kind: &str) -> Vec<String> {
 }
 
 #[test]
-fn idle_connections_keep_nobody_from_logging() {
+fn idle_connections_do_not_block_logging() {
     let lab = Lab::new(ROUNDEL, "log-idle", 3);
     let addresses = (1..=64).map(|last| format!("addr add 10.77.8.{last}/16 dev eth0\n"));
     lab.board(1).ip(&addresses.collect::<String>());
-    let node = board(&lab, SETTINGS);
+    let node = start_board(&lab, SETTINGS);
     let (one, to) = (lab.board(1).address().into(), node.endpoint().ip());
     let many = (1..=64).map(|last| (IpAddr::from([10, 77, 8, last]), 1));
     for sources in [vec![(one, 64)], many.collect()] {
@@ -57,9 +56,9 @@ fn idle_connections_keep_nobody_from_logging() {
 }
 
 #[test]
-fn audit_lines_cannot_be_forged_or_pushed_out() {
+fn audit_lines_cannot_be_forged_or_evicted() {
     let lab = Lab::new(ROUNDEL, "log-audit", 3);
-    let mut node = board(&lab, SETTINGS);
+    let mut node = start_board(&lab, SETTINGS);
     node.call("confirm_cluster", json!({})).unwrap();
     let alias = json!({"name": "try", "method": "set_program", "defaults": {"dry": true}});
     node.call("set_alias", alias).unwrap();
@@ -86,9 +85,9 @@ fn audit_lines_cannot_be_forged_or_pushed_out() {
     node.call("log_message", json!({"text": broken})).unwrap();
     let passed = json!({"origin": node.id, "number": 1, "wrap": 0, "text": FORGED});
     node.call("pass_message", passed).unwrap();
-    let mut peer = peer(&lab, 1, &node, "\nAUDIT");
+    let mut peer = connect_peer(&lab, 1, &node, "\nAUDIT");
     peer.whisper(broken.as_bytes()).unwrap();
-    wait::until("the forgeries are messages", PATIENCE, || {
+    wait::until("the forgeries are messages", TIMEOUT, || {
         let texts = texts(&node, "message");
         let count = texts.iter().filter(|it| it.contains(FORGED)).count();
         (count == 4).then_some(()).ok_or(format!("{count} of 4"))
@@ -102,11 +101,14 @@ fn audit_lines_cannot_be_forged_or_pushed_out() {
     });
     assert_eq!(texts(&node, "audit"), genuine);
     let refusals = texts(&node, "refusal");
-    let of = |host| {
+    let refusals_from = |host| {
         let from = format!("from {}", lab.board(host).address());
         refusals.iter().filter(|it| it.ends_with(&from)).count()
     };
-    assert!((5..10).contains(&of(1)) && of(2) == 1, "{refusals:?}");
+    assert!(
+        (5..10).contains(&refusals_from(1)) && refusals_from(2) == 1,
+        "{refusals:?}"
+    );
     let arguments = ["relay", "log", "-n", "1000", "--node", &to.to_string()];
     let shown = node.board().output(&binary(ROUNDEL), &arguments);
     let origins = shown.lines().filter_map(|it| it.split("  ").nth(1));

@@ -1,4 +1,4 @@
-//! Trigger queues and named delays on real boards, asked from another host.
+//! Trigger queues and named delays on real boards.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use roundel_test_support::wait;
 use serde_json::json;
 
 use crate::ROUNDEL;
-use crate::script::{ring_of, set, wait_for};
+use crate::script::{define, form_keyed_ring, wait_for_keys};
 
 /// Waits until every board has a trigger.
 fn wait_for_trigger(nodes: &[Node]) {
@@ -22,32 +22,32 @@ fn wait_for_trigger(nodes: &[Node]) {
 }
 
 #[test]
-fn every_value_of_a_burst_runs_once_and_a_delay_outlives_two_of_three_boards() {
+fn trigger_runs_once_per_write_and_delay_survives_two_of_three_crashes() {
     let lab = Lab::new(ROUNDEL, "automation", 3);
-    let mut nodes = ring_of(&lab);
+    let mut nodes = form_keyed_ring(&lab);
     let code = "function seen(params, event) { \
                 ring.put(['seen', event.key, Date.now(), event.value].join('/'), 1) }";
     let program = json!({
         "methods": [{"name": "seen", "code": code, "timeout": 10_000}],
         "triggers": [{"name": "watch", "prefix": "door/", "each": true, "method": "seen"}],
     });
-    set(&nodes[0], "set_program", program);
+    define(&nodes[0], "set_program", program);
     wait_for_trigger(&nodes);
     for (turn, node) in nodes.iter().cycle().take(40).enumerate() {
         let put = json!({"key": format!("door/{}", turn % 10), "value": turn / 10});
-        set(node, "put", put);
+        define(node, "put", put);
     }
-    let seen = wait_for(&nodes[1], "seen/", 40);
+    let seen = wait_for_keys(&nodes[1], "seen/", 40);
     let values: String = seen.iter().filter_map(|key| key.chars().last()).collect();
     assert_eq!(values, "0123".repeat(10), "{seen:?}");
 
-    // Some of these names have their first board among the two that fail.
+    // Some of these names have their primary among the two boards that are killed.
     let names = ["a", "b", "c", "d", "e", "f"];
     for name in names {
         let params = json!({"key": name, "value": 1});
         let delay =
             json!({"name": name, "duration": 5_000, "method": "set_registry", "params": params});
-        set(&nodes[0], "set_delay", delay);
+        define(&nodes[0], "set_delay", delay);
     }
     nodes[..2].iter_mut().for_each(|node| node.kill());
     for name in names {

@@ -1,4 +1,4 @@
-//! Backups made from another host, also while most boards are off.
+//! Backups taken from another host, including while most boards are offline.
 
 use std::fs;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use crate::ROUNDEL;
 use crate::keys::give_key;
 
 #[test]
-fn a_backup_from_another_host_is_whole_and_outlasts_an_export_of_one_board() {
+fn remote_backup_is_complete_and_not_overwritten_by_partial_export() {
     let lab = Lab::new(ROUNDEL, "backup", 4);
     (0..3).for_each(|board| give_key(&lab, board, 7));
     let mut nodes: Vec<_> = (0..3).map(|board| Node::start(&lab, board)).collect();
@@ -25,19 +25,19 @@ fn a_backup_from_another_host_is_whole_and_outlasts_an_export_of_one_board() {
     let (file, key) = (path("backup.jsonl"), path("data1/cluster.key"));
     let at = nodes[0].endpoint().to_string();
     let export = |more: &[&str]| {
-        let words = [&["export", "--all", &file, "--node", &at], more].concat();
-        lab.board(3).output(ROUNDEL, &words)
+        let arguments = [&["export", "--all", &file, "--node", &at], more].concat();
+        lab.board(3).output(ROUNDEL, &arguments)
     };
-    let said = export(&[]);
-    assert!(said.contains("add --key FILE"), "{said}");
-    let said = export(&["--key", &key]);
-    assert!(said.contains("1 items and 1 definitions"), "{said}");
-    let whole = fs::read_to_string(&file).unwrap();
-    assert!(whole.contains("secret-topic"), "{said}");
+    let output = export(&[]);
+    assert!(output.contains("add --key FILE"), "{output}");
+    let output = export(&["--key", &key]);
+    assert!(output.contains("1 items and 1 definitions"), "{output}");
+    let backup = fs::read_to_string(&file).unwrap();
+    assert!(backup.contains("secret-topic"), "{output}");
 
     nodes[1].kill();
     nodes[2].kill();
-    let said = export(&["--key", &key]);
-    assert!(said.contains("the old file is kept"), "{said}");
-    assert_eq!(fs::read_to_string(&file).unwrap(), whole);
+    let output = export(&["--key", &key]);
+    assert!(output.contains("the old file is kept"), "{output}");
+    assert_eq!(fs::read_to_string(&file).unwrap(), backup);
 }

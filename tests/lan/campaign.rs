@@ -1,5 +1,5 @@
-//! Faults of processes and of the network under load: whatever was acknowledged meanwhile is read
-//! back at the end. Seconds of each fault by default, the full numbers with ROUNDEL_LONG.
+//! Process and network faults under load: every acknowledged write is read back at the end. Each
+//! fault runs for seconds by default, and at full length with ROUNDEL_LONG.
 
 use std::net::UdpSocket;
 use std::thread;
@@ -8,30 +8,31 @@ use std::time::{Duration, Instant};
 use roundel_test_support::lab::Lab;
 use roundel_test_support::lab::node::Node;
 use roundel_test_support::lab::ring::{self, Bucket};
-use roundel_test_support::lab::switch::Plan;
+use roundel_test_support::lab::switch::FaultPlan;
 use roundel_test_support::lab::writer::Load;
 use roundel_test_support::wait;
 use serde_json::json;
 
 use crate::ROUNDEL;
 
-/// A paused board is back within this after it goes on.
-const BACK_TIME_MAX: Duration = Duration::from_secs(10);
+/// Deadline for a paused board to serve again after it resumes.
+const RESUME_TIME_MAX: Duration = Duration::from_secs(10);
 
-/// After a heal all copies are equal within this, asserted at twice the goal.
-const EQUAL_MAX: Duration = Duration::from_secs(120);
+/// Deadline for all replicas to converge after a partition heals: twice the goal.
+const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// Puts go on this soon where a quorum of the copies is left, asserted at twice the goal.
+/// Longest allowed gap between acknowledged puts while a quorum of replicas remains: twice the
+/// goal.
 const GAP_MAX: Duration = Duration::from_secs(6);
 
-/// A ring of five that has finished forming: until then the copies of the boards that began it
-/// are asked as well, and the loss of one of those stops writes.
-fn five(lab: &Lab) -> Vec<Node<'_>> {
+/// Forms a ring of five and waits until it has settled. Before that, writes also need the replicas
+/// of the founding boards, so losing one of those would stop them.
+fn form_five(lab: &Lab) -> Vec<Node<'_>> {
     ring::form(lab, 0..5)
 }
 
-/// Lets a fault last.
-fn last(duration: Duration) {
+/// Sleeps while a fault is in effect.
+fn hold_fault(duration: Duration) {
     thread::sleep(duration);
 }
 
@@ -39,23 +40,24 @@ fn last(duration: Duration) {
 fn kills_under_load_lose_no_acknowledged_put() {
     let cycles = if wait::is_long() { 200 } else { 20 };
     let lab = Lab::new(ROUNDEL, "kills", 5);
-    let mut nodes = five(&lab);
+    let mut nodes = form_five(&lab);
     let load = Load::start("kills", [&nodes[0], &nodes[2], &nodes[4]]);
     let (mut kills, mut slowest) = (0, Duration::ZERO);
     for cycle in 0..cycles {
-        // Every fifth time two at once: a kill loses no medium, so W - 1 is no bound here.
+        // Every fifth cycle kills two boards at once. A kill loses no disk, so more than W - 1 may
+        // fail.
         let victims = if cycle % 5 == 4 { 2 } else { 1 };
         let victims: Vec<_> = (0..victims).map(|n| (cycle * 3 + n) % 5).collect();
         for victim in &victims {
             nodes[*victim].kill();
             kills += 1;
         }
-        // Back before its absence is known, while it becomes known, and after.
-        last(Duration::from_millis([0, 700, 3_000][cycle % 3]));
+        // Restart before, during and after the failure is detected.
+        hold_fault(Duration::from_millis([0, 700, 3_000][cycle % 3]));
         for victim in &victims {
             nodes[*victim] = Node::start(&lab, *victim);
         }
-        slowest = slowest.max(ring::wait_for_ring(&nodes, ring::SETTLED_MAX));
+        slowest = slowest.max(ring::wait_for_ring(&nodes, ring::SETTLE_TIMEOUT));
     }
     let outcome = load.stop();
     println!("{kills} kills in {cycles} cycles; one ring again after {slowest:?} at most");
@@ -63,9 +65,9 @@ fn kills_under_load_lose_no_acknowledged_put() {
 }
 
 #[test]
-fn paused_board_is_back_soon_after_it_goes_on() {
+fn paused_board_serves_soon_after_resuming() {
     let lab = Lab::new(ROUNDEL, "pauses", 5);
-    let nodes = five(&lab);
+    let nodes = form_five(&lab);
     let load = Load::start("pauses", [&nodes[1], &nodes[2], &nodes[3]]);
     let pauses: &[u64] = match wait::is_long() {
         true => &[1, 2, 5, 10, 15, 30, 60],
@@ -74,34 +76,34 @@ fn paused_board_is_back_soon_after_it_goes_on() {
     let mut late = Vec::new();
     for seconds in pauses {
         nodes[2].set_paused(true);
-        last(Duration::from_secs(*seconds));
-        let gone = nodes[0].sees_ring(&ring::ids(&nodes)).is_err();
+        hold_fault(Duration::from_secs(*seconds));
+        let is_offline = nodes[0].sees_ring(&ring::ids(&nodes)).is_err();
         assert!(
-            gone || *seconds < 5,
+            is_offline || *seconds < 5,
             "the others have noticed after {seconds} s"
         );
         nodes[2].set_paused(false);
         let start = Instant::now();
-        ring::wait_for_ring(&nodes, ring::SETTLED_MAX);
-        wait::until("it serves", ring::SETTLED_MAX, || {
+        ring::wait_for_ring(&nodes, ring::SETTLE_TIMEOUT);
+        wait::until("it serves", ring::SETTLE_TIMEOUT, || {
             let key = format!("after {seconds}");
             let put = nodes[2].put(&key, "v").and_then(|_| nodes[2].get(&key));
             put.map_err(|error| format!("{error:?}"))
         });
         let back = start.elapsed();
         println!("paused for {seconds} s: back after {back:?}");
-        if back > BACK_TIME_MAX {
+        if back > RESUME_TIME_MAX {
             late.push((*seconds, back));
         }
     }
     load.stop().check("SIGSTOP under load", &nodes);
     assert!(
         late.is_empty(),
-        "not back within {BACK_TIME_MAX:?}: {late:?}"
+        "not back within {RESUME_TIME_MAX:?}: {late:?}"
     );
 }
 
-/// The digest of everything a node holds, equal where copies are equal.
+/// Returns each board's digest of its whole store. Equal replicas have equal digests.
 fn digests(nodes: &[Node]) -> Result<Vec<String>, String> {
     let digest = |node: &Node| {
         let stats = node.call("get_node_stats", json!({}));
@@ -113,9 +115,9 @@ fn digests(nodes: &[Node]) -> Result<Vec<String>, String> {
 }
 
 #[test]
-fn copies_are_equal_soon_after_a_heal() {
+fn replicas_converge_soon_after_partition_heals() {
     let lab = Lab::new(ROUNDEL, "equal", 3);
-    // Three boards and three copies: what each holds is the same.
+    // With three boards and three replicas, every board stores every key.
     let nodes = ring::form(&lab, 0..3);
     ring::wait_until_settled(&nodes);
     let mut bucket = Bucket::default();
@@ -130,19 +132,22 @@ fn copies_are_equal_soon_after_a_heal() {
                     .put(&nodes[others[n % 2]], key)
                     .map_err(|e| format!("{e:?}"))
             };
-            wait::until("a put on the larger side", ring::SETTLED_MAX, put);
+            wait::until("a put on the larger side", ring::SETTLE_TIMEOUT, put);
         }
         let removed = bucket.keys().nth(alone).cloned().expect("there are keys");
         let removing = json!({"key": removed});
         let remove = || nodes[others[0]].call("remove", removing.clone());
-        wait::until("a remove on the larger side", ring::SETTLED_MAX, || {
+        wait::until("a remove on the larger side", ring::SETTLE_TIMEOUT, || {
             remove().map_err(|error| format!("{error:?}"))
         });
-        bucket.removed(&removed);
-        let apart = digests(&nodes).expect("each board answers its own");
-        assert_ne!(apart[alone], apart[others[0]], "the partition cut nothing");
+        bucket.mark_removed(&removed);
+        let diverged = digests(&nodes).expect("each board answers its own");
+        assert_ne!(
+            diverged[alone], diverged[others[0]],
+            "the partition cut nothing"
+        );
         lab.heal();
-        let (_, after) = wait::until_timed("equal digests", EQUAL_MAX, || {
+        let (_, after) = wait::until_timed("equal digests", CONVERGENCE_TIMEOUT, || {
             let digests = digests(&nodes)?;
             match digests.windows(2).all(|pair| pair[0] == pair[1]) {
                 true => Ok(()),
@@ -151,30 +156,30 @@ fn copies_are_equal_soon_after_a_heal() {
         });
         println!("digests of three boards are equal {after:?} after the heal");
     }
-    bucket.check(&nodes, ring::SETTLED_MAX);
+    bucket.check(&nodes, ring::SETTLE_TIMEOUT);
 }
 
 #[test]
 fn flapping_link_loses_no_acknowledged_put() {
     let flaps = if wait::is_long() { 60 } else { 10 };
     let lab = Lab::new(ROUNDEL, "flaps", 5);
-    let nodes = five(&lab);
+    let nodes = form_five(&lab);
     let load = Load::start("flaps", [&nodes[0], &nodes[1], &nodes[3]]);
     for flap in 0..flaps {
         lab.set_cable(1, false);
-        last(Duration::from_millis([100, 400, 1_500, 4_000][flap % 4]));
+        hold_fault(Duration::from_millis([100, 400, 1_500, 4_000][flap % 4]));
         lab.set_cable(1, true);
-        last(Duration::from_millis([600, 200, 1_000][flap % 3]));
+        hold_fault(Duration::from_millis([600, 200, 1_000][flap % 3]));
     }
-    let settled = ring::wait_for_ring(&nodes, ring::SETTLED_MAX);
+    let settled = ring::wait_for_ring(&nodes, ring::SETTLE_TIMEOUT);
     println!("{flaps} flaps; one ring {settled:?} after the last");
     load.stop().check("link flaps under load", &nodes);
 }
 
 #[test]
-fn board_that_is_not_heard_but_hears_harms_nobody() {
+fn one_way_partition_loses_no_put_and_does_not_stall_writes() {
     let lab = Lab::new(ROUNDEL, "one-way", 5);
-    let nodes = five(&lab);
+    let nodes = form_five(&lab);
     for (from, to, what) in [
         (&[0][..], &[1, 2, 3, 4][..], "not heard by any"),
         (&[1, 2, 3, 4], &[0], "deaf"),
@@ -182,9 +187,9 @@ fn board_that_is_not_heard_but_hears_harms_nobody() {
     ] {
         let load = Load::start(what, [&nodes[0], &nodes[1], &nodes[4]]);
         lab.cut_one_way(from, to);
-        last(Duration::from_secs(if wait::is_long() { 60 } else { 8 }));
+        hold_fault(Duration::from_secs(if wait::is_long() { 60 } else { 8 }));
         lab.heal();
-        let settled = ring::wait_for_ring(&nodes, ring::SETTLED_MAX);
+        let settled = ring::wait_for_ring(&nodes, ring::SETTLE_TIMEOUT);
         println!("a board that was {what}: one ring {settled:?} after the heal");
         let outcome = load.stop();
         outcome.check(what, &nodes);
@@ -193,24 +198,25 @@ fn board_that_is_not_heard_but_hears_harms_nobody() {
 }
 
 #[test]
-fn stranger_that_takes_a_boards_address_harms_no_acknowledged_put() {
+fn duplicate_ip_address_loses_no_acknowledged_put() {
     let lab = Lab::unplugged(ROUNDEL, "duplicate", 6);
     lab.plug(0..5);
-    let nodes = five(&lab);
+    let nodes = form_five(&lab);
     let load = Load::start("duplicate", [&nodes[0], &nodes[1], &nodes[4]]);
     lab.plug([5]);
     let address = lab.board(1).address();
     lab.board(5).ip(&format!(
         "addr flush dev eth0\naddr add {address}/16 dev eth0\n"
     ));
-    // Whoever hears its requests takes its hardware address for the board's.
+    // Boards that receive the impostor's ARP requests map the board's IP address to the impostor's
+    // MAC address.
     let others: Vec<_> = (0..5).filter(|board| *board != 1).collect();
     let claim = |round: u64| {
         for board in &others {
             let to = (lab.board(*board).address(), 9);
             lab.board(5).agent().run(move || {
                 let socket = UdpSocket::bind((address, 0)).expect("the address is there");
-                // Refused, or nobody answers: either way it asked.
+                // The result does not matter: the ARP request has been sent either way.
                 let _ = socket.send_to(&round.to_be_bytes(), to);
             });
         }
@@ -218,20 +224,20 @@ fn stranger_that_takes_a_boards_address_harms_no_acknowledged_put() {
     };
     for round in 0..if wait::is_long() { 120 } else { 20 } {
         claim(round);
-        last(Duration::from_millis(500));
+        hold_fault(Duration::from_millis(500));
     }
-    let seen = nodes[0].members().map(|members| {
+    let alive_count = nodes[0].members().map(|members| {
         let alive = members.iter().filter(|(_, alive)| *alive);
         alive.count()
     });
     lab.set_cable(5, false);
     let settled = ring::wait_for_ring(&nodes, Duration::from_secs(60));
-    println!("two with one address: {seen:?} alive meanwhile; one ring {settled:?} after");
+    println!("two with one address: {alive_count:?} alive meanwhile; one ring {settled:?} after");
     load.stop().check("a duplicate address", &nodes);
 }
 
 #[test]
-fn ring_forms_where_four_of_five_multicast_frames_are_lost() {
+fn ring_forms_with_80_percent_multicast_loss() {
     let lab = Lab::new(ROUNDEL, "loss80", 5);
     lab.lose_multicast(80);
     let mut nodes = ring::exec(&lab, 0..5);
@@ -246,28 +252,28 @@ fn ring_forms_where_four_of_five_multicast_frames_are_lost() {
 #[test]
 fn ring_forms_and_works_over_a_slow_lossy_reordering_network() {
     let lab = Lab::new(ROUNDEL, "switch", 5);
-    let switch = lab.switch(Plan {
+    let switch = lab.switch(FaultPlan {
         seed: 20_261,
         delay: (Duration::ZERO, Duration::from_millis(40)),
-        overtaking_percent: 5,
+        reordered_percent: 5,
         lost_percent: 1,
-        doubled_percent: 1,
+        duplicated_percent: 1,
     });
     let start = Instant::now();
-    let nodes = five(&lab);
+    let nodes = form_five(&lab);
     println!(
         "a ring of five formed in {:?} over 20±20 ms",
         start.elapsed()
     );
     let load = Load::start("switch", &nodes);
-    last(Duration::from_secs(if wait::is_long() { 120 } else { 10 }));
+    hold_fault(Duration::from_secs(if wait::is_long() { 120 } else { 10 }));
     let outcome = load.stop();
-    ring::wait_for_ring(&nodes, ring::SETTLED_MAX);
+    ring::wait_for_ring(&nodes, ring::SETTLE_TIMEOUT);
     outcome.check("over a bad network", &nodes);
     let counts = switch.counts();
     println!("{counts:?}");
     assert!(
-        counts.lost > 0 && counts.overtook > 0 && counts.doubled > 0,
+        counts.lost > 0 && counts.reordered > 0 && counts.duplicated > 0,
         "{counts:?}"
     );
     assert_eq!(counts.failed, 0, "every frame fits");
@@ -276,15 +282,15 @@ fn ring_forms_and_works_over_a_slow_lossy_reordering_network() {
 #[test]
 fn partition_under_load_heals_to_one_ring() {
     let lab = Lab::new(ROUNDEL, "halves", 5);
-    let nodes = five(&lab);
+    let nodes = form_five(&lab);
     let load = Load::start("halves", &nodes);
     for _ in 0..if wait::is_long() { 10 } else { 2 } {
         lab.partition(&[&[0, 1, 2], &[3, 4]]);
-        ring::wait_for_ring(&nodes[..3], ring::SETTLED_MAX);
-        ring::wait_for_ring(&nodes[3..], ring::SETTLED_MAX);
-        last(Duration::from_secs(3));
+        ring::wait_for_ring(&nodes[..3], ring::SETTLE_TIMEOUT);
+        ring::wait_for_ring(&nodes[3..], ring::SETTLE_TIMEOUT);
+        hold_fault(Duration::from_secs(3));
         lab.heal();
-        let healed = ring::wait_for_ring(&nodes, ring::SETTLED_MAX);
+        let healed = ring::wait_for_ring(&nodes, ring::SETTLE_TIMEOUT);
         println!("3|2 under load: one ring {healed:?} after the heal");
     }
     load.stop().check("partitions under load", &nodes);

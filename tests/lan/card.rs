@@ -1,4 +1,4 @@
-//! What happens to cards: they are put back from a copy, and their files are cut short.
+//! SD card faults: a card restored from an old image, and truncated store files.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -13,10 +13,10 @@ use serde_json::json;
 use crate::ROUNDEL;
 
 const KEYS: usize = 300;
-/// A board that was emptied is filled within a minute, however slow the machine.
-const FILLED_MAX: Duration = Duration::from_secs(60);
+/// Deadline for resynchronising an emptied board, even on a slow machine.
+const RESYNC_TIMEOUT: Duration = Duration::from_secs(60);
 
-fn filled(lab: &Lab, boards: usize) -> Vec<Node<'_>> {
+fn form_filled_ring(lab: &Lab, boards: usize) -> Vec<Node<'_>> {
     let nodes = ring::form(lab, 0..boards);
     for number in 0..KEYS {
         nodes[0]
@@ -35,37 +35,37 @@ fn copy(from: &Path, to: &Path) {
     assert!(status.expect("cp runs").success());
 }
 
-fn wait_until_whole(nodes: &[Node<'_>], board: usize, items: usize) {
-    wait::until("it holds all again, and says so", FILLED_MAX, || {
+fn wait_until_resynchronised(nodes: &[Node<'_>], board: usize, items: usize) {
+    wait::until("it holds all again, and says so", RESYNC_TIMEOUT, || {
         let stats = nodes[board].call("get_node_stats", json!({}));
         let stats = stats.map_err(|error| format!("{error:?}"))?;
-        let is_whole = stats["items"] == items && stats["state"] == "active";
-        let is_said = stats["safe_to_unplug"] == true || nodes.len() == 1;
-        (is_whole && is_said)
+        let is_complete = stats["items"] == items && stats["state"] == "active";
+        let is_safe = stats["safe_to_unplug"] == true || nodes.len() == 1;
+        (is_complete && is_safe)
             .then_some(())
             .ok_or_else(|| stats.to_string())
     });
 }
 
 #[test]
-fn card_put_back_from_a_copy_brings_nothing_back_and_is_a_member_within_seconds() {
+fn card_restored_from_old_image_resynchronises_without_resurrecting_keys() {
     for boards in [2, 3] {
         let lab = Lab::new(ROUNDEL, "copied", boards);
-        let mut nodes = filled(&lab, boards);
+        let mut nodes = form_filled_ring(&lab, boards);
         nodes[1].kill();
-        let (data, kept) = (lab.directory().join("data2"), lab.directory().join("copy"));
-        copy(&data, &kept);
+        let (data, image) = (lab.directory().join("data2"), lab.directory().join("copy"));
+        copy(&data, &image);
         nodes[1] = Node::start(&lab, 1);
-        ring::wait_for_ring(&nodes, ring::SETTLED_MAX);
+        ring::wait_for_ring(&nodes, ring::SETTLE_TIMEOUT);
         nodes[0]
             .call("remove", json!({"key": "k0000"}))
             .expect("it is removed");
         nodes[1].kill();
         fs::remove_dir_all(&data).expect("our directory");
-        copy(&kept, &data);
+        copy(&image, &data);
         nodes[1] = Node::start(&lab, 1);
-        ring::wait_for_ring(&nodes, ring::SETTLED_MAX);
-        wait_until_whole(&nodes, 1, KEYS - 1);
+        ring::wait_for_ring(&nodes, ring::SETTLE_TIMEOUT);
+        wait_until_resynchronised(&nodes, 1, KEYS - 1);
         for node in &nodes {
             let got = node.get("k0000");
             assert!(matches!(got, Err(RpcError { code: -32004, .. })), "{got:?}");
@@ -82,14 +82,14 @@ fn files_below(directory: &Path, found: &mut Vec<PathBuf>) {
     }
 }
 
-/// Every kind of file of a store, and what a card makes of it.
+/// Truncates each kind of store file in turn, as a failing SD card would.
 #[test]
-fn store_with_a_file_cut_short_is_filled_by_the_others_and_goes_on_alone() {
+fn truncated_store_is_resynchronised_or_reports_loss_when_alone() {
     for boards in [1, 2, 3] {
         let lab = Lab::new(ROUNDEL, "cut", boards);
-        let mut nodes = filled(&lab, boards);
-        let (last, mut held) = (boards - 1, json!(KEYS));
-        for (name, parts) in [("current", 0), ("0.jnl", 2), ("format", 0)] {
+        let mut nodes = form_filled_ring(&lab, boards);
+        let (last, mut items_before) = (boards - 1, json!(KEYS));
+        for (name, divisor) in [("current", 0), ("0.jnl", 2), ("format", 0)] {
             nodes[last].kill();
             let mut files = Vec::new();
             files_below(
@@ -98,21 +98,24 @@ fn store_with_a_file_cut_short_is_filled_by_the_others_and_goes_on_alone() {
             );
             for file in files.iter().filter(|file| file.ends_with(name)) {
                 let bytes = fs::read(file).expect("our file");
-                let left = bytes.len().checked_div(parts).unwrap_or(0);
+                let left = bytes.len().checked_div(divisor).unwrap_or(0);
                 fs::write(file, &bytes[..left]).expect("our file");
             }
             nodes[last] = Node::start(&lab, last);
-            ring::wait_for_ring(&nodes, ring::SETTLED_MAX);
+            ring::wait_for_ring(&nodes, ring::SETTLE_TIMEOUT);
             if boards > 1 {
-                wait_until_whole(&nodes, last, KEYS);
+                wait_until_resynchronised(&nodes, last, KEYS);
             } else {
                 let stats = nodes[0]
                     .call("get_node_stats", json!({}))
                     .expect("it answers");
                 let problems = stats["problems"].to_string();
-                let is_whole = stats["items"] == held;
-                held = stats["items"].clone();
-                assert!(is_whole || problems.contains("is lost"), "{name}: {stats}");
+                let is_complete = stats["items"] == items_before;
+                items_before = stats["items"].clone();
+                assert!(
+                    is_complete || problems.contains("is lost"),
+                    "{name}: {stats}"
+                );
             }
         }
     }

@@ -1,24 +1,25 @@
-//! A board whose data directory can only be read: in the ring, of use, and never missed.
+//! A board with a read-only data directory: it joins the ring and serves clients, and no operation
+//! is degraded when it goes offline.
 
 use std::fs;
 use std::process::Command;
 use std::time::Duration;
 
 use nix::sched::{CloneFlags, unshare};
-use roundel_test_support::lab::node::{Node, Start};
+use roundel_test_support::lab::node::{Node, StartOptions};
 use roundel_test_support::lab::{Lab, ring};
 use roundel_test_support::wait;
 use serde_json::{Value, json};
 
 use crate::ROUNDEL;
 
-/// The others hold a board to be absent within this.
-const ABSENT_MAX: Duration = Duration::from_secs(15);
+/// Deadline for the other boards to mark a board offline.
+const OFFLINE_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// Gives a board of the lab a data directory that can only be read, and a small file system in
-/// memory. The mounts are those of the board's own thread, and go with it.
+/// Gives a board a read-only data directory and a small tmpfs. The mounts belong to the mount
+/// namespace of the board's thread, and disappear with it.
 fn make_read_only(lab: &Lab, board: usize) {
-    let data = lab.directory().join(Start::on(board).data);
+    let data = lab.directory().join(StartOptions::on(board).data);
     fs::create_dir_all(&data).expect("the lab's directory is there");
     let data = data.display().to_string();
     lab.board(board).agent().run(move || {
@@ -35,8 +36,8 @@ fn make_read_only(lab: &Lab, board: usize) {
     });
 }
 
-/// How `node` sees the board of this id: its standing, and whether it is there.
-fn seen(node: &Node, id: &str) -> Result<(String, bool), String> {
+/// Returns the membership state of board `id` as `node` sees it, and whether it is online.
+fn member_state(node: &Node, id: &str) -> Result<(String, bool), String> {
     let state = node.call("get_cluster_state", json!({}));
     let state = state.map_err(|error| format!("{}: {error:?}", node.name))?;
     let nodes = state["cluster"]["nodes"].as_array().cloned();
@@ -46,15 +47,17 @@ fn seen(node: &Node, id: &str) -> Result<(String, bool), String> {
     Ok((standing, found["alive"] == true))
 }
 
-/// All of the nodes see it stand as diskless, and there or not.
-fn wait_seen(nodes: &[Node], id: &str, there: bool, deadline: Duration) -> Duration {
-    let look = || {
-        nodes.iter().try_for_each(|node| match seen(node, id)? {
-            (standing, alive) if standing == "diskless" && alive == there => Ok(()),
-            other => Err(format!("{} sees {other:?}", node.name)),
-        })
+/// Waits until all `nodes` list board `id` as diskless, and as online or offline.
+fn wait_for_diskless(nodes: &[Node], id: &str, online: bool, deadline: Duration) -> Duration {
+    let check = || {
+        nodes
+            .iter()
+            .try_for_each(|node| match member_state(node, id)? {
+                (standing, alive) if standing == "diskless" && alive == online => Ok(()),
+                other => Err(format!("{} sees {other:?}", node.name)),
+            })
     };
-    wait::until_timed("it is seen as diskless", deadline, look).1
+    wait::until_timed("it is seen as diskless", deadline, check).1
 }
 
 fn stats(node: &Node) -> Value {
@@ -62,12 +65,12 @@ fn stats(node: &Node) -> Value {
 }
 
 #[test]
-fn board_with_a_read_only_data_directory_serves_and_harms_nobody() {
+fn diskless_board_serves_clients_and_its_loss_degrades_nothing() {
     let lab = Lab::new(ROUNDEL, "diskless", 4);
     let nodes = ring::form(&lab, 0..3);
     make_read_only(&lab, 3);
     let mut diskless = Node::start(&lab, 3);
-    let took = wait_seen(&nodes, &diskless.id, true, ring::SETTLED_MAX);
+    let took = wait_for_diskless(&nodes, &diskless.id, true, ring::SETTLE_TIMEOUT);
     println!("in the ring {took:?} after it was ready");
     for i in 0..40 {
         diskless.put(&format!("k{i}"), "v").expect("three boards");
@@ -76,7 +79,7 @@ fn board_with_a_read_only_data_directory_serves_and_harms_nobody() {
         assert_eq!(diskless.get(&format!("k{i}")).expect("a value"), "v");
     }
     for node in &nodes {
-        wait::until("every board holds each", ring::SETTLED_MAX, || {
+        wait::until("every board holds each", ring::SETTLE_TIMEOUT, || {
             let items = stats(node)["items"].clone();
             (items == 40).then_some(()).ok_or(items.to_string())
         });
@@ -87,19 +90,19 @@ fn board_with_a_read_only_data_directory_serves_and_harms_nobody() {
         (&json!(0), &json!("diskless"))
     );
     assert_eq!(own["safe_to_unplug"], true);
-    // The board it was asked at says it, and so does any other.
+    // Other boards also report that it is diskless.
     let at = nodes[0].endpoint().to_string();
     let binary = ROUNDEL;
-    let said = lab.board(0).output(binary, &["nodes", "--node", &at]);
-    let line = said.lines().find(|line| line.contains(&diskless.name));
-    let line = line.unwrap_or_else(|| panic!("{said}"));
-    assert!(line.contains('!') && line.contains("diskless"), "{said}");
-    let said = lab.board(0).output(binary, &["status", "--node", &at]);
-    assert!(said.contains("runs without a data partition"), "{said}");
+    let output = lab.board(0).output(binary, &["nodes", "--node", &at]);
+    let line = output.lines().find(|line| line.contains(&diskless.name));
+    let line = line.unwrap_or_else(|| panic!("{output}"));
+    assert!(line.contains('!') && line.contains("diskless"), "{output}");
+    let output = lab.board(0).output(binary, &["status", "--node", &at]);
+    assert!(output.contains("runs without a data partition"), "{output}");
 
     let id = diskless.id.clone();
     diskless.kill();
-    let took = wait_seen(&nodes, &id, false, ABSENT_MAX);
+    let took = wait_for_diskless(&nodes, &id, false, OFFLINE_TIMEOUT);
     println!("absent {took:?} after the kill");
     for (i, node) in nodes.iter().cycle().take(30).enumerate() {
         let put = json!({"key": format!("k{i}"), "value": "w", "consistency": "all"});
@@ -110,23 +113,25 @@ fn board_with_a_read_only_data_directory_serves_and_harms_nobody() {
             .expect("a page");
         assert_ne!(scan["degraded"], true, "{scan}");
     }
-    wait::until("it is not missed", ring::SETTLED_MAX, || {
+    wait::until("it is not missed", ring::SETTLE_TIMEOUT, || {
         let reason = stats(&nodes[0])["unplug_reason"].clone();
         (reason == "").then_some(()).ok_or(reason.to_string())
     });
 
     let mut again = Node::start(&lab, 3);
     assert_eq!(again.id, id, "the machine was up all the time");
-    wait_seen(&nodes, &id, true, ring::SETTLED_MAX);
+    wait_for_diskless(&nodes, &id, true, ring::SETTLE_TIMEOUT);
     assert_eq!(again.get("k3").expect("a value"), "w");
     assert!(again.terminate().success());
-    wait::until("it has left", ring::SETTLED_MAX, || {
-        nodes.iter().try_for_each(|node| match seen(node, &id) {
-            Ok(seen) => Err(format!("{} sees {seen:?}", node.name)),
-            Err(_) => Ok(()),
-        })
+    wait::until("it has left", ring::SETTLE_TIMEOUT, || {
+        nodes
+            .iter()
+            .try_for_each(|node| match member_state(node, &id) {
+                Ok(seen) => Err(format!("{} sees {seen:?}", node.name)),
+                Err(_) => Ok(()),
+            })
     });
-    let data = lab.directory().join(Start::on(3).data);
+    let data = lab.directory().join(StartOptions::on(3).data);
     let left = fs::read_dir(&data).expect("a directory").count();
     assert_eq!(left, 0, "nothing is written to the directory");
 }

@@ -1,4 +1,5 @@
-//! `roundel watch` and `roundel lock --wait` on a laptop, while their board is not there.
+//! Failover of `roundel watch` and `roundel lock --wait`, run on a laptop while their board is
+//! unreachable.
 
 use std::fs::{self, File};
 use std::path::PathBuf;
@@ -12,13 +13,14 @@ use roundel_test_support::{process, wait};
 use serde_json::json;
 
 use crate::ROUNDEL;
-use crate::strong::{ring_of, wait_for_voters};
+use crate::strong::{form_ring, wait_for_voters};
 
-const PATIENCE: Duration = Duration::from_secs(30);
-/// Twice the promised time, for a busy machine. A client that only timed out would take longer.
-const MOVE_TIME_MAX: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(30);
+/// Twice the promised failover time, to allow for a busy machine. A client that merely timed out
+/// would take longer.
+const FAILOVER_TIME_MAX: Duration = Duration::from_secs(10);
 
-/// A verb that runs on a host without a board.
+/// A `roundel` command running on a host without a board.
 struct Client {
     process: Child,
     output: PathBuf,
@@ -39,7 +41,7 @@ impl Client {
         Client { process, output }
     }
 
-    fn prints(&self, text: &str, deadline: Duration) {
+    fn wait_for_output(&self, text: &str, deadline: Duration) {
         let ((), took) = wait::until_timed(text, deadline, || {
             let output = fs::read_to_string(&self.output).unwrap_or_default();
             output.contains(text).then_some(()).ok_or(output)
@@ -69,23 +71,24 @@ fn clients_that_start_before_the_board_wait_for_it() {
         )
     });
     for (watch, lock) in &clients {
-        watch.prints("it is asked again", PATIENCE);
-        lock.prints("it is asked again", PATIENCE);
+        watch.wait_for_output("it is asked again", TIMEOUT);
+        lock.wait_for_output("it is asked again", TIMEOUT);
     }
     let node = Node::start(&lab, 0);
-    wait::until("a put", PATIENCE, || {
+    wait::until("a put", TIMEOUT, || {
         node.put("strong/a", "up").map_err(|it| format!("{it:?}"))
     });
     for (watch, lock) in &clients {
-        watch.prints("strong/a \"up\"", MOVE_TIME_MAX);
-        lock.prints("locked", MOVE_TIME_MAX);
+        watch.wait_for_output("strong/a \"up\"", FAILOVER_TIME_MAX);
+        lock.wait_for_output("locked", FAILOVER_TIME_MAX);
     }
 }
 
-/// A watcher and a waiter use board 0 when `fail` happens. The laptop is host 3.
-fn clients_move_after(test: &str, fail: impl Fn(&Lab)) {
+/// Checks that a watch and a waiting lock, both connected to board 0, fail over after `fail`. The
+/// laptop is host 3.
+fn assert_clients_fail_over(test: &str, fail: impl Fn(&Lab)) {
     let lab = Lab::new(ROUNDEL, test, 4);
-    let nodes = ring_of(&lab, 3);
+    let nodes = form_ring(&lab, 3);
     nodes[1].put("strong/a", "before").expect("a put");
     wait_for_voters(&nodes[1], 3);
     let held = nodes[1].call("take_lock", json!({"name": "door", "ttl_s": 600}));
@@ -94,25 +97,25 @@ fn clients_move_after(test: &str, fail: impl Fn(&Lab)) {
     let lock = format!("lock door --wait 10m {target} -- echo locked");
     let lock = Client::start(&lab, 3, "lock", &lock);
     let watch = Client::start(&lab, 3, "watch", &format!("watch strong/a {target}"));
-    watch.prints("before", PATIENCE);
-    // Nothing shows that a call has begun to wait.
+    watch.wait_for_output("before", TIMEOUT);
+    // There is no way to observe that the call has begun to wait.
     sleep(Duration::from_secs(2));
     fail(&lab);
-    wait::until("the others decide", PATIENCE, || {
+    wait::until("the others decide", TIMEOUT, || {
         let ended = nodes[1].call("end_lease", json!({"lease": lease}));
         let put = ended.and_then(|_| nodes[1].put("strong/a", "after"));
         put.map_err(|error| format!("{error:?}"))
     });
-    lock.prints("locked", MOVE_TIME_MAX);
-    watch.prints("after", MOVE_TIME_MAX);
+    lock.wait_for_output("locked", FAILOVER_TIME_MAX);
+    watch.wait_for_output("after", FAILOVER_TIME_MAX);
 }
 
 #[test]
-fn clients_move_when_their_board_loses_its_cable() {
-    clients_move_after("failover-cable", |lab| lab.set_cable(0, false));
+fn clients_fail_over_when_their_board_is_unplugged() {
+    assert_clients_fail_over("failover-cable", |lab| lab.set_cable(0, false));
 }
 
 #[test]
-fn clients_move_when_their_board_answers_them_but_cannot_reach_the_voters() {
-    clients_move_after("failover-split", |lab| lab.partition(&[&[0], &[1, 2]]));
+fn clients_fail_over_when_their_board_is_partitioned_from_the_voters() {
+    assert_clients_fail_over("failover-split", |lab| lab.partition(&[&[0], &[1, 2]]));
 }

@@ -1,8 +1,8 @@
-//! Floods by hosts that hold nothing: slow connections, connections by the thousand, datagrams and
-//! advertisements of forged sources, large requests and answers that nobody takes. The board that
-//! is flooded has 128 MB of memory (a memory cgroup), which the system ends it for passing.
+//! Floods from unauthenticated hosts: slow connections, thousands of connections, datagrams and
+//! advertisements with forged sources, large requests, and responses that are never read. The
+//! flooded board runs in a memory cgroup of 128 MB, and is killed if it exceeds that.
 //!
-//! Goals: an honest client's p99 is at most 200 ms, memory grows by at most 8 MB.
+//! Goals: a legitimate client's p99 latency is at most 200 ms, and memory grows by at most 8 MB.
 
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4, TcpStream};
@@ -23,28 +23,29 @@ use socket2::{Domain, Protocol, Socket, Type};
 
 use crate::ROUNDEL;
 
-/// Boards of the ring; the first is flooded.
-const RING: usize = 3;
-/// Where the floods come from.
-pub const ATTACKER: usize = RING;
-/// A laptop of the owner's, which is no member.
-pub const LAPTOP: usize = RING + 1;
-/// The attacker's addresses: 10.77.8.1 and up.
+/// Number of boards in the ring. The first one is flooded.
+const RING_SIZE: usize = 3;
+/// Index of the lab host that sends the floods.
+pub const ATTACKER: usize = RING_SIZE;
+/// Index of the owner's laptop, which is not in the ring.
+pub const LAPTOP: usize = RING_SIZE + 1;
+/// Number of the attacker's addresses, from 10.77.8.1 upwards.
 const ADDRESSES: u8 = 64;
 const P99_GOAL: Duration = Duration::from_millis(200);
-/// The machine that runs this may be slow or busy.
+/// Factor on the latency goal, because the test machine may be slow or busy.
 const SLACK: u32 = 5;
-/// What the memory of a flooded board may grow by. A slow machine needs no more than another.
+/// Allowed memory growth of a flooded board, in bytes. It does not depend on the machine's speed.
 const GROWTH_GOAL: u64 = 8_000_000;
-/// The test allows so many times as much, for builds that are not optimised.
+/// Factor on the memory goal, for unoptimised builds.
 const GROWTH_SLACK: u64 = 2;
 pub const MEMORY_MAX: u64 = 128 * 1_024 * 1_024;
 
-/// A ring, an attacker with many addresses and a laptop.
+/// Builds a lab with hosts for a ring, an attacker with many addresses, and a laptop.
 pub fn lab(test: &str) -> Lab {
-    let (_, most) = getrlimit(Resource::RLIMIT_NOFILE).expect("a limit");
-    setrlimit(Resource::RLIMIT_NOFILE, most, most).expect("it may be raised as far as that");
-    let lab = Lab::new(ROUNDEL, test, RING + 2);
+    let (_, hard_limit) = getrlimit(Resource::RLIMIT_NOFILE).expect("a limit");
+    setrlimit(Resource::RLIMIT_NOFILE, hard_limit, hard_limit)
+        .expect("it may be raised as far as that");
+    let lab = Lab::new(ROUNDEL, test, RING_SIZE + 2);
     let addresses: String = (1..=ADDRESSES)
         .map(|last| format!("addr add 10.77.8.{last}/16 dev eth0\n"))
         .collect();
@@ -52,33 +53,33 @@ pub fn lab(test: &str) -> Lab {
     lab
 }
 
-/// A memory cgroup with one node in it; removed when this goes out of scope.
-pub struct Cage(PathBuf);
+/// A memory cgroup that contains one board. Removed on drop.
+pub struct MemoryCgroup(PathBuf);
 
-impl Cage {
+impl MemoryCgroup {
     pub fn around(node: &Node) -> Self {
         let name = format!("roundel-lab-{}", node.pid());
         let (root, limit) = match std::fs::exists("/sys/fs/cgroup/memory").unwrap_or(false) {
             true => ("/sys/fs/cgroup/memory", "memory.limit_in_bytes"),
             false => ("/sys/fs/cgroup", "memory.max"),
         };
-        let cage = Cage(PathBuf::from(root).join(name));
+        let cgroup = MemoryCgroup(PathBuf::from(root).join(name));
         let write = |file: &str, text: String| {
-            let path = cage.0.join(file);
+            let path = cgroup.0.join(file);
             std::fs::write(&path, text)
                 .unwrap_or_else(|error| panic!("{} is needed: {error}", path.display()));
         };
-        std::fs::create_dir(&cage.0)
+        std::fs::create_dir(&cgroup.0)
             .unwrap_or_else(|error| panic!("a memory cgroup is needed in {root}: {error}"));
         write(limit, MEMORY_MAX.to_string());
         write("cgroup.procs", node.pid().to_string());
-        cage
+        cgroup
     }
 }
 
-impl Drop for Cage {
+impl Drop for MemoryCgroup {
     fn drop(&mut self) {
-        // Whoever lives in it moves out, and it can go.
+        // A cgroup can only be removed when it is empty, so move its processes to the parent.
         let inside = std::fs::read_to_string(self.0.join("cgroup.procs")).unwrap_or_default();
         for pid in inside.lines() {
             let _ = std::fs::write(self.0.with_file_name("cgroup.procs"), pid);
@@ -87,8 +88,8 @@ impl Drop for Cage {
     }
 }
 
-/// Resident bytes at present, and at most since the last call of [`forget_peak`].
-pub fn resident(node: &Node) -> (u64, u64) {
+/// Returns the resident bytes now, and their peak since the last [`reset_peak`].
+pub fn resident_bytes(node: &Node) -> (u64, u64) {
     let status = std::fs::read_to_string(format!("/proc/{}/status", node.pid()));
     let status = status.expect("the node runs");
     let field = |name: &str| {
@@ -99,25 +100,25 @@ pub fn resident(node: &Node) -> (u64, u64) {
     (field("VmRSS:"), field("VmHWM:"))
 }
 
-fn forget_peak(node: &Node) {
+fn reset_peak(node: &Node) {
     let path = format!("/proc/{}/clear_refs", node.pid());
     std::fs::write(path, "5").expect("the node runs");
 }
 
-/// A client that goes on asking until it is told to stop: a put and a get of its own key in turn,
-/// each on a connection of its own.
-struct Honest {
+/// A legitimate client that alternates puts and gets of its own key until it is stopped. Each call
+/// opens a new connection.
+struct LegitimateClient {
     stop: Arc<AtomicBool>,
-    told: mpsc::Receiver<(Vec<Duration>, Vec<String>)>,
+    results: mpsc::Receiver<(Vec<Duration>, Vec<String>)>,
     _agent: Agent,
 }
 
-impl Honest {
+impl LegitimateClient {
     fn start(name: &'static str, at: &Board, to: SocketAddr) -> Self {
-        let (stop, agent) = (Arc::new(AtomicBool::new(false)), at.visitor());
+        let (stop, agent) = (Arc::new(AtomicBool::new(false)), at.spawn_agent());
         let stopped = stop.clone();
-        let told =
-            agent.begin(move || {
+        let results =
+            agent.submit(move || {
                 let (mut times, mut failures) = (Vec::new(), Vec::new());
                 while !stopped.load(Ordering::Relaxed) {
                     let start = Instant::now();
@@ -132,54 +133,54 @@ impl Honest {
                 }
                 (times, failures)
             });
-        Honest {
+        LegitimateClient {
             stop,
-            told,
+            results,
             _agent: agent,
         }
     }
 
     fn stop(self) -> (Vec<Duration>, Vec<String>) {
         self.stop.store(true, Ordering::Relaxed);
-        self.told.recv().expect("the client lives")
+        self.results.recv().expect("the client lives")
     }
 }
 
-impl Drop for Honest {
+impl Drop for LegitimateClient {
     fn drop(&mut self) {
         self.stop.store(true, Ordering::Relaxed);
     }
 }
 
-/// Floods the first of a ring while a laptop and a program of the board itself use it; prints the
-/// figures and holds them against the goals.
-fn endures(test: &str, flood: impl FnOnce(&Lab, SocketAddr)) {
+/// Floods the first board while a laptop and a local client use it. Prints latency and memory, and
+/// checks them against the goals.
+fn assert_survives_flood(test: &str, flood: impl FnOnce(&Lab, SocketAddr)) {
     let lab = lab(test);
-    let mut nodes = ring::form(&lab, 0..RING);
-    let _cage = Cage::around(&nodes[0]);
+    let mut nodes = ring::form(&lab, 0..RING_SIZE);
+    let _cgroup = MemoryCgroup::around(&nodes[0]);
     let to = nodes[0].endpoint();
     let clients = || {
-        let laptop = Honest::start("laptop", lab.board(LAPTOP), to);
-        (laptop, Honest::start("local", lab.board(0), to))
+        let laptop = LegitimateClient::start("laptop", lab.board(LAPTOP), to);
+        (laptop, LegitimateClient::start("local", lab.board(0), to))
     };
     let (laptop, local) = clients();
     std::thread::sleep(Duration::from_secs(3));
-    let usual = wait::median_and_p99(laptop.stop().0).1;
+    let baseline = wait::median_and_p99(laptop.stop().0).1;
     local.stop();
-    forget_peak(&nodes[0]);
-    let before = resident(&nodes[0]).0;
+    reset_peak(&nodes[0]);
+    let before = resident_bytes(&nodes[0]).0;
     let (laptop, local) = clients();
     let start = Instant::now();
     flood(&lab, to);
     let took = start.elapsed();
-    let told = [("laptop", laptop.stop()), ("board itself", local.stop())];
-    let (after, peak) = resident(&nodes[0]);
+    let results = [("laptop", laptop.stop()), ("board itself", local.stop())];
+    let (after, peak) = resident_bytes(&nodes[0]);
     let growth = peak.saturating_sub(before);
-    for (name, (times, _)) in &told {
+    for (name, (times, _)) in &results {
         let (median, p99) = wait::median_and_p99(times.clone());
         println!(
             "{test}: {} calls of the {name} in {took:.1?}: median {median:.1?}, p99 {p99:.1?} \
-             (p99 of the laptop without a flood {usual:.1?})",
+             (p99 of the laptop without a flood {baseline:.1?})",
             times.len()
         );
     }
@@ -194,7 +195,7 @@ fn endures(test: &str, flood: impl FnOnce(&Lab, SocketAddr)) {
         growth <= GROWTH_GOAL * GROWTH_SLACK,
         "memory grew by {growth} bytes"
     );
-    for (name, (times, failures)) in told {
+    for (name, (times, failures)) in results {
         assert!(
             failures.is_empty(),
             "calls of the {name} failed: {failures:?}"
@@ -203,11 +204,11 @@ fn endures(test: &str, flood: impl FnOnce(&Lab, SocketAddr)) {
         assert!(p99 <= P99_GOAL * SLACK, "{name}: p99 {p99:?}");
     }
     assert!(nodes[0].is_running(), "the flooded board ended");
-    // Nobody was taken for dead meanwhile, and nobody came.
-    ring::wait_for_ring(&nodes, ring::SETTLED_MAX);
+    // The flood has neither marked a board offline nor added one.
+    ring::wait_for_ring(&nodes, ring::SETTLE_TIMEOUT);
 }
 
-/// Connects from one of the attacker's addresses; errors are the point.
+/// Connects from one of the attacker's addresses. Failures are expected and return `None`.
 pub fn connect(from: u8, to: SocketAddr) -> Option<TcpStream> {
     let socket = Socket::new(Domain::IPV4, Type::STREAM, Some(Protocol::TCP)).ok()?;
     let from = SocketAddr::from((Ipv4Addr::new(10, 77, 8, from), 0));
@@ -219,9 +220,9 @@ pub fn connect(from: u8, to: SocketAddr) -> Option<TcpStream> {
     Some(socket.into())
 }
 
-/// Holds so many connections, each of which sends a byte of its head now and then, and takes a new
-/// one for each that is closed.
-fn hold_slowly(connections: usize, to: SocketAddr, stop: &AtomicBool) -> usize {
+/// Keeps `connections` connections open, each trickling one header byte at a time, and replaces
+/// those that the board closes. Returns how many it opened.
+fn hold_slow_connections(connections: usize, to: SocketAddr, stop: &AtomicBool) -> usize {
     let mut opened = 0;
     let mut held: Vec<TcpStream> = Vec::new();
     while !stop.load(Ordering::Relaxed) {
@@ -246,25 +247,25 @@ fn hold_slowly(connections: usize, to: SocketAddr, stop: &AtomicBool) -> usize {
 }
 
 #[test]
-fn a_thousand_slow_connections_and_a_flood_of_ten_thousand_keep_nobody_out() {
-    endures("flood", |lab, to| {
+fn slow_connections_and_connection_flood_lock_out_no_client() {
+    assert_survives_flood("flood", |lab, to| {
         let stop = Arc::new(AtomicBool::new(false));
         let slow: Vec<_> = (0..4)
             .map(|_| {
-                let (agent, stop) = (lab.board(ATTACKER).visitor(), stop.clone());
-                let opened = agent.begin(move || hold_slowly(250, to, &stop));
+                let (agent, stop) = (lab.board(ATTACKER).spawn_agent(), stop.clone());
+                let opened = agent.submit(move || hold_slow_connections(250, to, &stop));
                 (agent, opened)
             })
             .collect();
         std::thread::sleep(Duration::from_secs(3));
         let flooding: Vec<_> = (0..8)
             .map(|thread| {
-                let agent = lab.board(ATTACKER).visitor();
-                let connected = agent.begin(move || {
+                let agent = lab.board(ATTACKER).spawn_agent();
+                let connected = agent.submit(move || {
                     let streams = (0..1_250).filter_map(|number: usize| {
                         let from = (number % usize::from(ADDRESSES)) as u8 + 1;
                         let mut stream = connect(from, to)?;
-                        // Frames, TLS, HTTP and rubbish in turn.
+                        // Rotate through the peer protocol, TLS, HTTP and garbage.
                         let first: &[u8] =
                             [b"\x01\x10\0\0", b"\x16\x03\x01\0", b"GET ", b"\xff\0\0\0"]
                                 [(number + thread) % 4];
@@ -291,11 +292,11 @@ fn a_thousand_slow_connections_and_a_flood_of_ten_thousand_keep_nobody_out() {
     });
 }
 
-/// A raw socket of the attacker's, which sends as whoever it likes.
+/// A raw socket that sends datagrams with any source address.
 pub struct Forger(Socket);
 
 impl Forger {
-    /// Opens it, where this thread is.
+    /// Opens the socket in the calling thread's network namespace.
     pub fn new() -> Self {
         let protocol = Some(Protocol::from(255));
         let socket = Socket::new(Domain::IPV4, Type::RAW, protocol).expect("the lab runs as root");
@@ -316,14 +317,14 @@ impl Forger {
         packet.extend((length - 20).to_be_bytes());
         packet.extend([0, 0]);
         packet.extend(payload);
-        // A full queue loses it, as a network does.
+        // A full queue drops the datagram, as a network would.
         let _ = self.0.send_to(&packet, &SocketAddr::V4(to).into());
     }
 }
 
 const SSDP: SocketAddrV4 = SocketAddrV4::new(Ipv4Addr::new(239, 255, 255, 250), 1_900);
 
-/// Another source for each number: on the LAN up to 65,000, beyond it from there on.
+/// Returns a source address for `number`: on the LAN below 65,000, and outside it from there on.
 fn source(number: usize) -> Ipv4Addr {
     let [high, low] = (number as u16).to_be_bytes();
     Ipv4Addr::new(10, if number < 65_000 { 77 } else { 78 }, high, low)
@@ -337,14 +338,14 @@ pub fn v4(address: SocketAddr) -> SocketAddrV4 {
 }
 
 #[test]
-fn a_hundred_thousand_datagrams_of_as_many_sources_delay_nobody() {
-    endures("datagrams", |lab, to| {
+fn datagram_flood_from_forged_sources_delays_no_client() {
+    assert_survives_flood("datagrams", |lab, to| {
         let sent = Arc::new(AtomicUsize::new(0));
         let counted = sent.clone();
         lab.board(ATTACKER).agent().run(move || {
             let forger = Forger::new();
             let body = r#"{"jsonrpc":"2.0","id":1,"method":"get_cluster_state"}"#;
-            let ask = format!(
+            let request = format!(
                 "POST /rpc HTTP/1.1\r\nHost: {to}\r\nContent-Type: application/json\r\n\
                  Content-Length: {}\r\n\r\n{body}",
                 body.len()
@@ -357,7 +358,7 @@ fn a_hundred_thousand_datagrams_of_as_many_sources_delay_nobody() {
                     0 => forger.send(from, SSDP, search.as_bytes()),
                     1 => forger.send(from, v4(to), b"\x01\x20\0\0\0\x04\0\0abcd"),
                     2 => forger.send(from, v4(to), &[0xff; 1_200]),
-                    _ => forger.send(from, v4(to), ask.as_bytes()),
+                    _ => forger.send(from, v4(to), request.as_bytes()),
                 }
                 counted.fetch_add(1, Ordering::Relaxed);
             }
@@ -368,7 +369,7 @@ fn a_hundred_thousand_datagrams_of_as_many_sources_delay_nobody() {
 
 #[test]
 fn ten_thousand_forged_advertisements_add_no_member() {
-    endures("forged", |lab, to| {
+    assert_survives_flood("forged", |lab, to| {
         lab.board(ATTACKER).agent().run(|| {
             let forger = Forger::new();
             for number in 0..10_000 {
@@ -389,35 +390,36 @@ fn ten_thousand_forged_advertisements_add_no_member() {
         });
         let laptop = lab.board(LAPTOP).agent();
         let state = laptop.run(move || call(to, "get_network_state", json!({})));
-        let heard = state.expect("it answers").to_string();
+        let network_state = state.expect("it answers").to_string();
         assert!(
-            heard.contains("00000000000000000001"),
-            "no forged advertisement was heard at all: {heard:.300}"
+            network_state.contains("00000000000000000001"),
+            "no forged advertisement was heard at all: {network_state:.300}"
         );
-        // What was believed is tried: nobody is there.
+        // Give the board time to try the advertised addresses, where nothing answers.
         std::thread::sleep(Duration::from_secs(10));
         let state = laptop.run(move || call(to, "get_cluster_state", json!({})));
         let state = state.expect("it answers");
         let members = state["cluster"]["nodes"].as_array().map_or(0, Vec::len);
-        assert_eq!(members, RING, "{state}");
+        assert_eq!(members, RING_SIZE, "{state}");
     });
 }
 
-/// Bodies of full size that end just before their end, answers of full size that nobody reads.
+/// Sends maximum-size bodies that stop just short of their end, and requests maximum-size responses
+/// that are never read.
 #[test]
-fn large_requests_and_answers_that_nobody_reads_do_not_end_a_small_board() {
+fn large_requests_and_unread_responses_fit_in_128_mb() {
     let lab = lab("large");
-    let mut nodes = ring::form(&lab, 0..RING);
-    let _cage = Cage::around(&nodes[0]);
+    let mut nodes = ring::form(&lab, 0..RING_SIZE);
+    let _cgroup = MemoryCgroup::around(&nodes[0]);
     let to = nodes[0].endpoint();
     let value = "x".repeat(200_000);
     for number in 0..10 {
         let stored = nodes[0].put(&format!("large{number}"), &value);
         stored.expect("the ring takes it");
     }
-    let before = resident(&nodes[0]).0;
-    forget_peak(&nodes[0]);
-    let agent = lab.board(ATTACKER).visitor();
+    let before = resident_bytes(&nodes[0]).0;
+    reset_peak(&nodes[0]);
+    let agent = lab.board(ATTACKER).spawn_agent();
     let held = agent.run(move || {
         let get = |number: usize| {
             format!(
@@ -443,18 +445,18 @@ fn large_requests_and_answers_that_nobody_reads_do_not_end_a_small_board() {
             let wait = Some(Duration::from_millis(500));
             stream.set_write_timeout(wait).expect("a time");
             let text = [&unread, &unfinished][number % 2];
-            // A refusal comes before the end of what is sent.
+            // The board may reject the request before it is fully written.
             let _ = stream.write_all(text.as_bytes());
             held.push(stream);
         }
         held
     });
     println!("large: {} connections hold what they can", held.len());
-    let laptop = Honest::start("laptop", lab.board(LAPTOP), to);
+    let laptop = LegitimateClient::start("laptop", lab.board(LAPTOP), to);
     std::thread::sleep(Duration::from_secs(5));
     let (times, failures) = laptop.stop();
     let (median, p99) = wait::median_and_p99(times);
-    let (after, peak) = resident(&nodes[0]);
+    let (after, peak) = resident_bytes(&nodes[0]);
     println!(
         "large: an honest client's median {median:.1?}, p99 {p99:.1?}; resident {:.1} MB before, \
          {:.1} MB at most, {:.1} MB after; {} refusals",
@@ -467,8 +469,8 @@ fn large_requests_and_answers_that_nobody_reads_do_not_end_a_small_board() {
     assert!(peak < MEMORY_MAX, "{peak} bytes");
     drop(held);
     wait::until("it serves as before", Duration::from_secs(30), || {
-        let asked = nodes[0].get("large0").map_err(|error| error.message);
-        asked.map(|got| assert_eq!(got.len(), value.len()))
+        let result = nodes[0].get("large0").map_err(|error| error.message);
+        result.map(|got| assert_eq!(got.len(), value.len()))
     });
-    ring::wait_for_ring(&nodes, ring::SETTLED_MAX);
+    ring::wait_for_ring(&nodes, ring::SETTLE_TIMEOUT);
 }

@@ -1,5 +1,5 @@
-//! Datagrams whose sender wrote another source than its own: what a keyed board does with a request
-//! "from itself" that came off the wire. The attacker is a host of the lab.
+//! Datagrams with a forged source address: a keyed board must not treat a request from the network
+//! as local. The attacker is a host of the lab.
 
 use std::net::{IpAddr, Ipv6Addr, SocketAddr, SocketAddrV6};
 use std::time::Duration;
@@ -14,11 +14,11 @@ use crate::ROUNDEL;
 use crate::flood::{Forger, v4};
 use crate::keys::give_key;
 
-/// The lab's addresses of its first two boards.
+/// IPv6 addresses of the lab's first two hosts.
 const VICTIM: &str = "fd77::1";
 const ATTACKER: &str = "fd77::2";
 
-/// One UDP datagram with a header of its own making (RFC 8200 §3, RFC 768).
+/// Sends one UDP datagram with a hand-built IPv6 header (RFC 8200 §3, RFC 768).
 fn send_v6(from: Ipv6Addr, to: SocketAddrV6, payload: &[u8]) {
     let length = 8 + payload.len() as u16;
     let mut udp = [40_000_u16, to.port(), length, 0]
@@ -72,7 +72,7 @@ fn put(key: &str, host: &str) -> Vec<u8> {
 }
 
 #[test]
-fn a_datagram_off_the_wire_is_never_from_this_board() {
+fn datagram_with_forged_local_source_is_not_trusted() {
     let lab = Lab::new(ROUNDEL, "forgery", 2);
     give_key(&lab, 0, 1);
     let nodes = ring::form(&lab, 0..1);
@@ -85,7 +85,7 @@ fn a_datagram_off_the_wire_is_never_from_this_board() {
         "::1".parse().expect("an address"),
         "127.0.0.1".parse().expect("an address"),
         (*at.ip()).into(),
-        // Its own: what is sent does arrive, and is refused.
+        // The attacker's real address, to show that the datagrams do arrive and are refused.
         ATTACKER.parse().expect("an address"),
     ];
     let attacker = lab.board(1).agent();

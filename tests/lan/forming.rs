@@ -1,18 +1,19 @@
-//! Rings that form: 3 and 30 boards at once, a late one, an orderly leave, one that answers early.
+//! Ring formation: 3 and 30 boards at once, a late joiner, an orderly leave, and the time to the
+//! first response.
 
 use std::time::{Duration, Instant};
 
 use roundel_test_support::client::Client;
 use roundel_test_support::lab::Lab;
-use roundel_test_support::lab::node::{Node, REQUEST_TIMEOUT, Start};
+use roundel_test_support::lab::node::{Node, REQUEST_TIMEOUT, StartOptions};
 use roundel_test_support::lab::ring::{self, Bucket};
 use roundel_test_support::wait;
 use serde_json::json;
 
 use crate::ROUNDEL;
 
-/// From the first exec until every node sees all and has the right successor; the median of
-/// `rounds` fresh labs.
+/// Returns the time from the first exec until every board sees all others and has the right
+/// successor, as the median over `rounds` fresh labs.
 fn time_to_form(boards: usize, rounds: usize, deadline: Duration) -> Duration {
     let mut times = Vec::new();
     for _ in 0..rounds {
@@ -43,7 +44,7 @@ fn thirty_boards_started_together_form_a_ring() {
 }
 
 #[test]
-fn late_board_is_in_the_ring_soon() {
+fn late_board_joins_quickly() {
     let lab = Lab::new(ROUNDEL, "late", 6);
     let mut nodes = ring::form(&lab, 0..5);
     let start = Instant::now();
@@ -64,35 +65,39 @@ fn orderly_leave_loses_nothing() {
         let left = leaver.call("leave_ring", json!({"mode": "orderly"}));
         let left = left.expect("an orderly leave succeeds in a whole ring");
         assert!(left["transferred"].is_u64(), "{left}");
-        let gone = ring::ids([&leaver]);
+        let leaver_ids = ring::ids([&leaver]);
         for node in &nodes {
-            wait::until("the leaver is out of the roster", ring::SETTLED_MAX, || {
-                let members = node.members()?;
-                match members.iter().any(|(id, _)| *id == gone[0]) {
-                    true => Err(format!("{} still lists it", node.name)),
-                    false => Ok(()),
-                }
-            });
+            wait::until(
+                "the leaver is out of the roster",
+                ring::SETTLE_TIMEOUT,
+                || {
+                    let members = node.members()?;
+                    match members.iter().any(|(id, _)| *id == leaver_ids[0]) {
+                        true => Err(format!("{} still lists it", node.name)),
+                        false => Ok(()),
+                    }
+                },
+            );
         }
         leaver.kill();
-        ring::wait_for_ring(&nodes, ring::SETTLED_MAX);
+        ring::wait_for_ring(&nodes, ring::SETTLE_TIMEOUT);
         bucket.check(&nodes, Duration::from_secs(10));
         bucket.check_scan(&nodes[0]);
     }
 }
 
 #[test]
-fn first_answer_comes_soon_after_the_start() {
+fn first_http_response_comes_soon_after_start() {
     let lab = Lab::new(ROUNDEL, "answer", 1);
     let mut times = Vec::new();
     for _ in 0..5 {
-        let mut node = Node::exec(&lab, 0, Start::on(0));
+        let mut node = Node::exec(&lab, 0, StartOptions::on(0));
         let to = (lab.board(0).address(), 38_400).into();
         let answer = wait::until("the first answer", Duration::from_secs(5), || {
-            let ask = move || Client::new(to, REQUEST_TIMEOUT).get("/healthz");
+            let request = move || Client::new(to, REQUEST_TIMEOUT).get("/healthz");
             lab.board(0)
                 .agent()
-                .run(ask)
+                .run(request)
                 .map_err(|error| error.to_string())
         });
         times.push(node.age());

@@ -1,4 +1,4 @@
-//! Shows that the lab itself does what the scenarios rely on, with plain sockets for nodes.
+//! Tests of the lab itself, with plain sockets in place of boards.
 
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream, UdpSocket};
 use std::path::Path;
@@ -11,7 +11,7 @@ use crate::ROUNDEL;
 
 const PORT: u16 = 38_400;
 
-/// A board accepts connections, for as long as the lab stands.
+/// Accepts connections on a host for the lifetime of the lab.
 fn listen(lab: &Lab, board: usize) {
     lab.board(board).agent().run(|| {
         let listener = TcpListener::bind((Ipv4Addr::UNSPECIFIED, PORT)).expect("the port is free");
@@ -29,16 +29,16 @@ fn reaches(lab: &Lab, from: usize, to: usize) -> Result<(), String> {
 }
 
 #[test]
-fn thirty_boards_stand_in_a_few_seconds_and_leave_nothing_behind() {
+fn lab_of_thirty_is_built_quickly_and_cleaned_up() {
     let start = Instant::now();
     let lab = Lab::new(ROUNDEL, "thirty", 30);
     let built = start.elapsed();
     listen(&lab, 29);
-    let look = || reaches(&lab, 0, 29);
+    let check = || reaches(&lab, 0, 29);
     wait::until(
         "the last board answers the first",
         Duration::from_secs(2),
-        look,
+        check,
     );
     let last = Path::new("/run/netns").join(lab.board(29).namespace());
     assert!(last.exists(), "{last:?}");
@@ -52,7 +52,7 @@ fn thirty_boards_stand_in_a_few_seconds_and_leave_nothing_behind() {
 }
 
 #[test]
-fn partition_cuts_groups_from_each_other_only_and_heals() {
+fn partition_blocks_only_traffic_between_groups_and_heals() {
     let lab = Lab::new(ROUNDEL, "cut", 4);
     (0..4).for_each(|board| listen(&lab, board));
     let deadline = Duration::from_secs(3);
@@ -69,7 +69,7 @@ fn partition_cuts_groups_from_each_other_only_and_heals() {
 }
 
 #[test]
-fn cable_can_be_pulled_and_put_back() {
+fn cable_can_be_unplugged_and_replugged() {
     let lab = Lab::new(ROUNDEL, "cable", 2);
     listen(&lab, 1);
     let deadline = Duration::from_secs(5);
@@ -81,7 +81,7 @@ fn cable_can_be_pulled_and_put_back() {
 }
 
 #[test]
-fn multicast_reaches_every_board_and_can_be_lost_alone() {
+fn multicast_is_delivered_and_can_be_dropped_without_affecting_unicast() {
     let group = Ipv4Addr::new(239, 255, 255, 250);
     let lab = Lab::new(ROUNDEL, "multicast", 2);
     let receiver = lab.board(1).agent().run(move || {

@@ -1,11 +1,10 @@
-//! Networks as homes have them: nobody who hands out addresses, two networks, a cable beside Wi-Fi,
-//! a firewall.
+//! Typical home networks: no DHCP server, two networks, Ethernet alongside Wi-Fi, and a firewall.
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
 use std::time::{Duration, Instant};
 
-use roundel_test_support::lab::node::{Node, Start};
+use roundel_test_support::lab::node::{Node, StartOptions};
 use roundel_test_support::lab::{Board, Lab, netns, ring};
 use roundel_test_support::wait;
 use serde_json::{Value, json};
@@ -13,14 +12,14 @@ use socket2::SockRef;
 
 use crate::ROUNDEL;
 
-/// Boards that can hear each other are one ring within this.
-const TOGETHER_MAX: Duration = Duration::from_secs(20);
+/// Deadline for boards that can reach each other to form one ring.
+const FORM_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Starts a node that takes whatever interfaces there are, and is asked on its own board.
+/// Starts a board that uses all interfaces. The test calls it over loopback.
 fn start(lab: &Lab, board: usize) -> Node<'_> {
-    let start = Start {
+    let start = StartOptions {
         interface: None,
-        ..Start::on(board)
+        ..StartOptions::on(board)
     };
     let mut node = Node::exec(lab, board, start);
     node.wait_ready();
@@ -29,8 +28,8 @@ fn start(lab: &Lab, board: usize) -> Node<'_> {
     node
 }
 
-/// Takes what a DHCP server and a router gave.
-fn without_addresses(board: &Board) {
+/// Removes the addresses that a DHCP server and a router would have assigned.
+fn remove_addresses(board: &Board) {
     board.ip("addr flush dev eth0 scope global\n");
 }
 
@@ -42,13 +41,14 @@ fn problems(node: &Node) -> String {
     )
 }
 
-/// What its owner reads of a board: `status`, `doctor` and the page, each with its text.
-fn read_all(lab: &Lab, board: usize, node: &Node) -> [(&'static str, String); 3] {
+/// Returns the name and text of each report that the owner can read: `status`, `doctor` and the
+/// page.
+fn read_reports(lab: &Lab, board: usize, node: &Node) -> [(&'static str, String); 3] {
     let at = node.endpoint().to_string();
     let run = |program: &str, arguments: &[&str]| lab.board(board).output(program, arguments);
     let roundel = ROUNDEL;
     let page = run("curl", &["-s", &format!("http://{at}/presentation")]);
-    // Without scripts it has everything in words.
+    // The page has all its information as text, even without JavaScript.
     let words = page.split('<').filter_map(|part| part.split_once('>'));
     let words: Vec<&str> = words.map(|(_, text)| text.trim()).collect();
     let texts = [
@@ -62,9 +62,9 @@ fn read_all(lab: &Lab, board: usize, node: &Node) -> [(&'static str, String); 3]
     texts
 }
 
-/// All three say this.
-fn assert_told(lab: &Lab, board: usize, node: &Node, words: &str) {
-    for (name, text) in read_all(lab, board, node) {
+/// Asserts that `status`, `doctor` and the page all contain `words`.
+fn assert_reported(lab: &Lab, board: usize, node: &Node, words: &str) {
+    for (name, text) in read_reports(lab, board, node) {
         assert!(
             text.contains(words),
             "{name} does not say {words:?}: {text}"
@@ -72,21 +72,21 @@ fn assert_told(lab: &Lab, board: usize, node: &Node, words: &str) {
     }
 }
 
-/// None of them finds anything wrong.
-fn assert_well(lab: &Lab, board: usize, node: &Node) {
-    let [(_, status), (_, doctor), (_, page)] = read_all(lab, board, node);
+/// Asserts that `status`, `doctor` and the page report no problem.
+fn assert_healthy(lab: &Lab, board: usize, node: &Node) {
+    let [(_, status), (_, doctor), (_, page)] = read_reports(lab, board, node);
     assert!(status.contains(", all present") && page.contains(", all present"));
     assert!(doctor.contains("it reaches ") && !doctor.contains("bad "));
 }
 
-/// They are one ring that takes what it is given, and stay it.
-fn are_one(nodes: &[Node]) {
-    let took = ring::wait_for_ring(nodes, TOGETHER_MAX);
+/// Asserts that the boards form one ring, accept writes, and stay together.
+fn assert_one_ring(nodes: &[Node]) {
+    let took = ring::wait_for_ring(nodes, FORM_TIMEOUT);
     println!("one ring after {took:?}");
     ring::wait_until_settled(nodes);
     let mut bucket = ring::Bucket::default();
     bucket.fill(nodes, 20);
-    // Detectors have looked at everybody by then.
+    // By then the failure detectors have probed every board.
     std::thread::sleep(Duration::from_secs(6));
     ring::wait_for_ring(nodes, Duration::from_secs(1));
     bucket.fill(nodes, 20);
@@ -94,39 +94,39 @@ fn are_one(nodes: &[Node]) {
 }
 
 #[test]
-fn a_board_without_an_address_of_the_lan_is_a_member_and_stops_nobody() {
+fn board_without_lan_address_joins_and_blocks_no_other_board() {
     for own in ["", "addr add 169.254.7.5/16 dev eth0\n"] {
         let lab = Lab::new(ROUNDEL, "home-alone", 2);
-        without_addresses(lab.board(1));
+        remove_addresses(lab.board(1));
         lab.board(1).ip(own);
         let first = start(&lab, 0);
         first.put("before", "1").expect("it is alone");
         let nodes = [first, start(&lab, 1)];
-        are_one(&nodes);
+        assert_one_ring(&nodes);
         for (board, node) in nodes.iter().enumerate() {
-            assert_well(&lab, board, node);
+            assert_healthy(&lab, board, node);
         }
     }
 }
 
 #[test]
-fn boards_that_nobody_gives_addresses_are_one_ring() {
+fn boards_without_dhcp_form_one_ring() {
     for kinds in [1, 2] {
         let lab = Lab::new(ROUNDEL, "home-link", 3);
         for board in 0..3 {
-            without_addresses(lab.board(board));
+            remove_addresses(lab.board(board));
             if kinds == 2 {
                 let address = format!("addr add 169.254.9.{}/16 dev eth0\n", board + 1);
                 lab.board(board).ip(&address);
             }
         }
         let nodes = [0, 1, 2].map(|board| start(&lab, board));
-        are_one(&nodes);
-        assert_well(&lab, 0, &nodes[0]);
+        assert_one_ring(&nodes);
+        assert_healthy(&lab, 0, &nodes[0]);
     }
 }
 
-/// A second network between two boards of the lab.
+/// Connects two boards through a second network.
 fn plug_between(lab: &Lab, one: usize, other: usize) {
     let (one, other) = (lab.board(one), lab.board(other));
     one.ip(&format!(
@@ -138,16 +138,17 @@ fn plug_between(lab: &Lab, one: usize, other: usize) {
 }
 
 #[test]
-fn a_board_behind_the_second_interface_of_another_is_in_its_ring() {
+fn board_reachable_only_through_second_interface_joins() {
     let lab = Lab::new(ROUNDEL, "home-second", 2);
     lab.board(1).ip("link set eth0 down\n");
     plug_between(&lab, 0, 1);
     let nodes = [start(&lab, 0), start(&lab, 1)];
-    are_one(&nodes);
-    assert_well(&lab, 0, &nodes[0]);
+    assert_one_ring(&nodes);
+    assert_healthy(&lab, 0, &nodes[0]);
 }
 
-/// Searches on the network of an address, each time from a new port; the LOCATIONs of each.
+/// Sends `times` SSDP searches from the address `from`, each from a new port. Returns the LOCATIONs
+/// that each search found.
 fn search(board: &Board, from: Ipv4Addr, times: usize) -> Vec<BTreeSet<String>> {
     board.agent().run(move || {
         let mut sockets = Vec::new();
@@ -162,7 +163,7 @@ fn search(board: &Board, from: Ipv4Addr, times: usize) -> Vec<BTreeSet<String>> 
             sockets.push(socket);
         }
         let until = Instant::now() + Duration::from_millis(2_500);
-        let heard = |socket: UdpSocket| {
+        let receive = |socket: UdpSocket| {
             let mut found = BTreeSet::new();
             let mut buffer = [0; 2_000];
             loop {
@@ -178,12 +179,12 @@ fn search(board: &Board, from: Ipv4Addr, times: usize) -> Vec<BTreeSet<String>> 
                 found.extend(location.map(|(_, value)| value.to_owned()));
             }
         };
-        sockets.into_iter().map(heard).collect()
+        sockets.into_iter().map(receive).collect()
     })
 }
 
 #[test]
-fn every_search_by_either_interface_is_answered() {
+fn ssdp_search_is_answered_on_both_interfaces() {
     let lab = Lab::new(ROUNDEL, "home-search", 3);
     plug_between(&lab, 0, 2);
     lab.board(2)
@@ -206,10 +207,11 @@ fn every_search_by_either_interface_is_answered() {
 }
 
 #[test]
-fn a_cable_beside_wifi_gives_one_address_that_stays() {
+fn board_on_ethernet_and_wifi_advertises_one_stable_address() {
     let lab = Lab::new(ROUNDEL, "home-both", 2);
     lab.plug_second(0, "wlan0", "10.77.9.9");
-    // As on a board's card; elsewhere NetworkManager takes the routes of a cable that is out.
+    // The image sets this too. On other systems NetworkManager removes the routes of an unplugged
+    // cable.
     let ignore = "net.ipv4.conf.all.ignore_routes_with_linkdown=1";
     lab.board(0).output("sysctl", &["-q", "-w", ignore]);
     let node = start(&lab, 0);
@@ -220,13 +222,13 @@ fn a_cable_beside_wifi_gives_one_address_that_stays() {
     let all = search(searcher, searcher.address(), 12);
     assert!(all.iter().all(|found| *found == cable), "{all:?}");
     lab.set_cable(0, false);
-    // By Wi-Fi from there on.
+    // From now on the board is reached over Wi-Fi.
     let wifi = BTreeSet::from([at([10, 77, 9, 9].into())]);
-    wait::until("the other address is told", TOGETHER_MAX, || {
+    wait::until("the other address is told", FORM_TIMEOUT, || {
         let found = search(searcher, searcher.address(), 1).remove(0);
         (found == wifi).then_some(()).ok_or(format!("{found:?}"))
     });
-    assert_told(&lab, 0, &node, "10.77.9.9");
+    assert_reported(&lab, 0, &node, "10.77.9.9");
 }
 
 #[test]
@@ -235,10 +237,10 @@ fn a_datagram_is_answered_from_the_address_it_was_sent_to() {
     lab.board(0).ip("addr add 10.77.5.5/16 dev eth0\n");
     let port = start(&lab, 0).endpoint().port();
     let _node = start(&lab, 0);
-    let said = lab.board(1).agent().run(move || -> String {
+    let text = lab.board(1).agent().run(move || -> String {
         let socket = UdpSocket::bind("0.0.0.0:0").expect("there is a port");
-        let patience = Some(Duration::from_secs(5));
-        socket.set_read_timeout(patience).expect("it is not zero");
+        let timeout = Some(Duration::from_secs(5));
+        socket.set_read_timeout(timeout).expect("it is not zero");
         let to = SocketAddr::from(([10, 77, 5, 5], port));
         let pad = "x".repeat(600);
         let ask = format!("GET /healthz HTTP/1.1\r\nHost: {to}\r\nPad: {pad}\r\n\r\n");
@@ -250,22 +252,22 @@ fn a_datagram_is_answered_from_the_address_it_was_sent_to() {
         assert_eq!(from, to);
         String::from_utf8_lossy(&buffer[..length]).into_owned()
     });
-    assert!(said.starts_with("HTTP/1.1 200"), "{said}");
+    assert!(text.starts_with("HTTP/1.1 200"), "{text}");
 }
 
 #[test]
-fn a_board_behind_a_firewall_stops_nobody_and_is_told_what_to_open() {
+fn firewalled_board_blocks_no_other_board_and_reports_ports_to_open() {
     let lab = Lab::new(ROUNDEL, "home-firewall", 2);
-    let wall = |rules: &str| {
+    let set_firewall = |rules: &str| {
         let table = format!(
             "table inet wall {{}}\ndelete table inet wall\ntable inet wall {{\n\
              chain in {{\ntype filter hook input priority 0\n{rules}\n}}\n}}\n"
         );
         lab.board(1)
             .agent()
-            .run(move || netns::feed("nft", &["-f", "-"], &table));
+            .run(move || netns::run_with_input("nft", &["-f", "-"], &table));
     };
-    wall(
+    set_firewall(
         "iif lo accept\nct state established,related accept\nudp dport 1900 accept\n\
          udp sport 1900 accept\ntcp dport 1-65535 drop\nudp dport 38400 drop",
     );
@@ -274,20 +276,20 @@ fn a_board_behind_a_firewall_stops_nobody_and_is_told_what_to_open() {
     let nodes = [first, second];
     let both = || nodes.each_ref().map(problems).join(" ");
     wait::until("it is told what to open", Duration::from_secs(60), || {
-        let said = both();
-        said.contains("firewall").then_some(()).ok_or(said)
+        let text = both();
+        text.contains("firewall").then_some(()).ok_or(text)
     });
     for (number, node) in nodes.iter().enumerate() {
-        wait::until("nobody is waited for", TOGETHER_MAX, || {
+        wait::until("nobody is waited for", FORM_TIMEOUT, || {
             let put = node.put(&format!("own {number}"), "1");
             put.map_err(|error| format!("{error:?}"))
         });
         let alone = node.sees_ring(&ring::ids([node]));
         assert_eq!(alone, Ok(()), "{}", both());
     }
-    assert_told(&lab, 0, &nodes[0], "firewall");
-    assert_told(&lab, 1, &nodes[1], "firewall");
-    wall("");
+    assert_reported(&lab, 0, &nodes[0], "firewall");
+    assert_reported(&lab, 1, &nodes[1], "firewall");
+    set_firewall("");
     ring::wait_for_ring(&nodes, Duration::from_secs(60));
     for node in &nodes {
         let value: Value = node

@@ -1,5 +1,5 @@
-//! Keys: boards that pair, ones that are let in by id and by code, one of another key, rotation
-//! under load, a board that is revoked.
+//! Cluster keys: pairing, admission by id and by join code, boards with a different key, rotation
+//! under load, and revocation.
 
 use std::fs;
 use std::path::PathBuf;
@@ -13,9 +13,9 @@ use serde_json::{Value, json};
 
 use crate::ROUNDEL;
 
-const FORM_MAX: Duration = Duration::from_secs(15);
-/// A revoked board is out within this.
-const OUT_MAX: Duration = Duration::from_secs(60);
+const FORM_TIMEOUT: Duration = Duration::from_secs(15);
+/// Deadline for a revoked board to be out of the ring.
+const REVOKE_TIMEOUT: Duration = Duration::from_secs(60);
 
 fn data(lab: &Lab, board: usize) -> PathBuf {
     let path = lab.directory().join(format!("data{}", board + 1));
@@ -23,14 +23,14 @@ fn data(lab: &Lab, board: usize) -> PathBuf {
     path
 }
 
-/// Every board's file holds this key.
+/// Writes the board's `cluster.key`, with the byte `key` repeated as the secret.
 pub fn give_key(lab: &Lab, board: usize, key: u8) {
     let text = format!("roundel-key-1 0 {}\n", format!("{key:02x}").repeat(32));
     fs::write(data(lab, board).join("cluster.key"), text).expect("there is room");
 }
 
-/// The board's window was open in an earlier boot of the system.
-fn end_window(lab: &Lab, board: usize) {
+/// Makes the board's pairing window look as if it had been opened in an earlier boot.
+fn expire_pairing_window(lab: &Lab, board: usize) {
     fs::write(data(lab, board).join("pairing"), "another-boot 99999999\n").expect("there is room");
 }
 
@@ -39,7 +39,8 @@ fn state(node: &Node) -> Value {
         .expect("keys are told")
 }
 
-/// They have the same current key in their state and in their files, which are private.
+/// Asserts that all boards report the same current key and that their keyring files are private.
+/// Returns the key id.
 fn assert_one_key(lab: &Lab, nodes: &[Node]) -> String {
     use std::os::unix::fs::PermissionsExt;
     let kids: Vec<Value> = nodes
@@ -59,7 +60,7 @@ fn assert_one_key(lab: &Lab, nodes: &[Node]) -> String {
 }
 
 #[test]
-fn boards_without_a_key_pair_and_go_on_after_a_restart() {
+fn boards_without_key_pair_and_keep_key_after_restart() {
     let lab = Lab::in_memory(ROUNDEL, "pair", 3);
     let mut nodes = ring::form(&lab, 0..3);
     let paired = assert_one_key(&lab, &nodes);
@@ -71,7 +72,7 @@ fn boards_without_a_key_pair_and_go_on_after_a_restart() {
         let open = nodes.iter().find(|node| state(node)["access"] != "keyed");
         open.map_or(Ok(()), |node| Err(node.name.clone()))
     });
-    // Whoever listened while they paired does not have the key they go on with.
+    // Confirming replaces the key, so an eavesdropper on the pairing does not have it.
     let kid = assert_one_key(&lab, &nodes);
     assert_ne!(kid, paired);
     for node in &mut nodes {
@@ -83,28 +84,30 @@ fn boards_without_a_key_pair_and_go_on_after_a_restart() {
     assert_eq!(state(&nodes[2])["access"], "keyed");
 }
 
-/// What the command line prints on this board.
-fn said(node: &Node, words: &[&str]) -> String {
+/// Runs the command line on the board and returns its output.
+fn run_cli(node: &Node, words: &[&str]) -> String {
     let at = node.endpoint().to_string();
     let words = [words, &["--node", &at]].concat();
     node.board().output(ROUNDEL, &words)
 }
 
-/// The fingerprint that every board shows, in its status, beside the number of boards.
+/// Waits until every board's status shows the same fingerprint, and returns it. Also checks the
+/// number of boards.
 fn wait_for_fingerprint(nodes: &[Node]) -> String {
-    let (digits, took) = wait::until_timed("every board shows the same digits", FORM_MAX, || {
-        let shown = nodes.iter().map(|node| {
-            let text = said(node, &["status", "--json"]);
-            let status: Value = serde_json::from_str(&text).expect("it prints JSON");
-            assert_eq!(status["node"]["members"], nodes.len(), "{text}");
-            status["node"]["fingerprint"].clone()
+    let (digits, took) =
+        wait::until_timed("every board shows the same digits", FORM_TIMEOUT, || {
+            let shown = nodes.iter().map(|node| {
+                let text = run_cli(node, &["status", "--json"]);
+                let status: Value = serde_json::from_str(&text).expect("it prints JSON");
+                assert_eq!(status["node"]["members"], nodes.len(), "{text}");
+                status["node"]["fingerprint"].clone()
+            });
+            let shown: Vec<Value> = shown.collect();
+            match shown[0].as_str() {
+                Some(digits) if shown.iter().all(|it| *it == shown[0]) => Ok(digits.to_owned()),
+                _ => Err(format!("{shown:?}")),
+            }
         });
-        let shown: Vec<Value> = shown.collect();
-        match shown[0].as_str() {
-            Some(digits) if shown.iter().all(|it| *it == shown[0]) => Ok(digits.to_owned()),
-            _ => Err(format!("{shown:?}")),
-        }
-    });
     println!("{digits} on {} boards after {took:?}", nodes.len());
     digits
 }
@@ -115,12 +118,12 @@ fn boards_that_pair_show_one_fingerprint_until_it_is_confirmed() {
     let mut nodes = ring::form(&lab, 0..3);
     let first = wait_for_fingerprint(&nodes);
     for node in &nodes {
-        let shown = said(node, &["key", "show"]);
+        let shown = run_cli(node, &["key", "show"]);
         assert!(
             shown.contains(&format!("fingerprint: {first}, 3 boards")),
             "{shown}"
         );
-        let status = said(node, &["status"]);
+        let status = run_cli(node, &["status"]);
         assert!(
             status.contains(&format!("fingerprint {first}, 3 boards; compare")),
             "{status}"
@@ -129,15 +132,16 @@ fn boards_that_pair_show_one_fingerprint_until_it_is_confirmed() {
         let line = format!("fingerprint {first} over 3 boards");
         assert!(log.contains(&line), "{log}");
     }
-    // One starts again: it says `ready` with what it counts, and all show others.
+    // Restart one board. Its `ready` line has the member count, and the fingerprint changes on all
+    // boards.
     nodes[1].kill();
     nodes.remove(1);
     nodes.insert(1, Node::start(&lab, 1));
     let ready = &nodes[1].ready;
     assert!(ready.contains(" access=provisional key="), "{ready}");
     assert!(ready.ends_with(" members=3"), "{ready}");
-    ring::wait_for_ring(&nodes, FORM_MAX);
-    wait::until("there are other digits", FORM_MAX, || {
+    ring::wait_for_ring(&nodes, FORM_TIMEOUT);
+    wait::until("there are other digits", FORM_TIMEOUT, || {
         let shown = state(&nodes[0])["fingerprint"].clone();
         match shown != first && !shown.is_null() {
             true => Ok(()),
@@ -146,7 +150,7 @@ fn boards_that_pair_show_one_fingerprint_until_it_is_confirmed() {
     });
     let second = wait_for_fingerprint(&nodes);
     nodes.push(Node::start(&lab, 3));
-    ring::wait_for_ring(&nodes, FORM_MAX);
+    ring::wait_for_ring(&nodes, FORM_TIMEOUT);
     let third = wait_for_fingerprint(&nodes);
     assert!(
         first != second && second != third,
@@ -155,14 +159,14 @@ fn boards_that_pair_show_one_fingerprint_until_it_is_confirmed() {
     let outdated = nodes[0].call("confirm_cluster", json!({"fingerprint": second}));
     let outdated = outdated.expect_err("a fourth board has come in");
     assert!(outdated.message.contains(&third), "{outdated:?}");
-    let confirmed = said(&nodes[2], &["key", "confirm"]);
+    let confirmed = run_cli(&nodes[2], &["key", "confirm"]);
     assert!(
         confirmed.starts_with(&format!(
             "confirmed: fingerprint {third}, 4 boards\nkeyed: key "
         )),
         "{confirmed}"
     );
-    wait::until("nobody shows any", FORM_MAX, || {
+    wait::until("nobody shows any", FORM_TIMEOUT, || {
         let states: Vec<Value> = nodes.iter().map(state).collect();
         let done = |it: &Value| it["access"] == "keyed" && it["fingerprint"].is_null();
         match states.iter().all(done) {
@@ -174,7 +178,7 @@ fn boards_that_pair_show_one_fingerprint_until_it_is_confirmed() {
 }
 
 #[test]
-fn board_that_comes_late_is_let_in_by_its_id() {
+fn late_board_is_accepted_by_id() {
     let lab = Lab::in_memory(ROUNDEL, "accept", 3);
     let mut nodes = ring::form(&lab, 0..2);
     nodes[0]
@@ -182,7 +186,7 @@ fn board_that_comes_late_is_let_in_by_its_id() {
         .expect("confirmed");
     nodes.push(Node::start(&lab, 2));
     let id = nodes[2].id.clone();
-    wait::until("it asks", FORM_MAX, || {
+    wait::until("it asks", FORM_TIMEOUT, || {
         let asking = state(&nodes[0])["asking"].to_string();
         asking.contains(&id).then_some(()).ok_or(asking)
     });
@@ -195,83 +199,83 @@ fn board_that_comes_late_is_let_in_by_its_id() {
     assert_one_key(&lab, &nodes);
 }
 
-/// What `roundel key …` prints on a board, and its exit code.
-fn key_verb(lab: &Lab, node: &Node, words: &str) -> (String, String) {
+/// Runs a `roundel` command on a board over loopback. Returns its output and exit code.
+fn run_cli_with_exit_code(lab: &Lab, node: &Node, words: &str) -> (String, String) {
     let binary = ROUNDEL;
     let at = format!("127.0.0.1:{}", node.endpoint().port());
     let line = format!("{binary} {words} --node {at}; echo $?");
-    let said = lab.board(node.index()).output("sh", &["-c", &line]);
-    let code = said.lines().rfind(|line| line.parse::<u8>().is_ok());
-    let code = code.unwrap_or_else(|| panic!("{said}")).to_owned();
-    (said, code)
+    let output = lab.board(node.index()).output("sh", &["-c", &line]);
+    let code = output.lines().rfind(|line| line.parse::<u8>().is_ok());
+    let code = code.unwrap_or_else(|| panic!("{output}")).to_owned();
+    (output, code)
 }
 
 #[test]
-fn board_whose_window_is_over_comes_in_by_a_code() {
+fn board_with_expired_pairing_window_joins_by_code() {
     let lab = Lab::in_memory(ROUNDEL, "code", 4);
     (0..3).for_each(|board| give_key(&lab, board, 7));
-    end_window(&lab, 3);
+    expire_pairing_window(&lab, 3);
     let mut nodes = ring::form(&lab, 0..3);
     nodes.push(Node::start(&lab, 3));
-    let (said, exit) = key_verb(&lab, &nodes[1], "key code");
-    let code = said
+    let (output, exit) = run_cli_with_exit_code(&lab, &nodes[1], "key code");
+    let code = output
         .lines()
         .find(|line| line.contains('-'))
         .expect("a code");
     let code = code.to_owned();
-    assert!(exit == "0" && code.len() == 9, "{said}");
-    // A wrong one first.
+    assert!(exit == "0" && code.len() == 9, "{output}");
+    // Try a wrong code first.
     let wrong = code.replace(&code[8..], if code.ends_with('9') { "0" } else { "9" });
     let start = Instant::now();
-    let (said, exit) = key_verb(&lab, &nodes[3], &format!("key enter {wrong}"));
-    println!("a wrong code is told after {:?}: {said}", start.elapsed());
-    assert_eq!(exit, "1", "{said}");
-    assert!(said.contains("attempts left: 4"), "{said}");
+    let (output, exit) = run_cli_with_exit_code(&lab, &nodes[3], &format!("key enter {wrong}"));
+    println!("a wrong code is told after {:?}: {output}", start.elapsed());
+    assert_eq!(exit, "1", "{output}");
+    assert!(output.contains("attempts left: 4"), "{output}");
     assert!(
-        said.contains("`roundel key code` on a board of the ring"),
-        "{said}"
+        output.contains("`roundel key code` on a board of the ring"),
+        "{output}"
     );
     for (words, expected) in [("key show", "attempts left: 4"), ("status", "Join code")] {
-        let (said, _) = key_verb(&lab, &nodes[1], words);
-        assert!(said.contains(expected), "{said}");
-        assert!(!said.contains(&code), "{said}");
+        let (output, _) = run_cli_with_exit_code(&lab, &nodes[1], words);
+        assert!(output.contains(expected), "{output}");
+        assert!(!output.contains(&code), "{output}");
     }
     let members = nodes[0].members().expect("it answers");
     assert_eq!(members.len(), 3, "{members:?}");
-    // Nobody is told a code over the LAN, not even with the key.
+    // A join code is never sent over the LAN in clear text, even to a client with the cluster key.
     let at = nodes[1].endpoint().to_string();
     let binary = ROUNDEL;
     let file = data(&lab, 1).join("cluster.key");
-    let asked = ["call", "make_join_code", "--node", &at, "--key"];
-    let asked = [&asked[..], &[file.to_str().expect("a path")]].concat();
-    let said = lab.board(0).output(binary, &asked);
-    assert!(said.contains("others could read"), "{said}");
+    let arguments = ["call", "make_join_code", "--node", &at, "--key"];
+    let arguments = [&arguments[..], &[file.to_str().expect("a path")]].concat();
+    let output = lab.board(0).output(binary, &arguments);
+    assert!(output.contains("others could read"), "{output}");
     let start = Instant::now();
-    let (said, exit) = key_verb(&lab, &nodes[3], &format!("key enter {code}"));
+    let (output, exit) = run_cli_with_exit_code(&lab, &nodes[3], &format!("key enter {code}"));
     println!(
-        "a board is in by its code after {:?}: {said}",
+        "a board is in by its code after {:?}: {output}",
         start.elapsed()
     );
-    assert!(exit == "0" && said.starts_with("keyed"), "{said}");
+    assert!(exit == "0" && output.starts_with("keyed"), "{output}");
     ring::wait_for_ring(&nodes, Duration::from_secs(30));
     println!("the ring is whole after {:?}", start.elapsed());
     assert_one_key(&lab, &nodes);
     assert_eq!(state(&nodes[1])["code"], Value::Null, "it is void");
-    let (said, exit) = key_verb(&lab, &nodes[3], &format!("key enter {code}"));
-    assert!(exit == "1" && said.contains("next:"), "{said}");
+    let (output, exit) = run_cli_with_exit_code(&lab, &nodes[3], &format!("key enter {code}"));
+    assert!(exit == "1" && output.contains("next:"), "{output}");
 }
 
 #[test]
-fn board_of_another_key_or_of_an_ended_window_stays_outside() {
+fn board_with_other_key_or_expired_window_is_not_admitted() {
     let lab = Lab::in_memory(ROUNDEL, "strange", 4);
     give_key(&lab, 0, 1);
     give_key(&lab, 1, 1);
     give_key(&lab, 2, 2);
-    end_window(&lab, 3);
+    expire_pairing_window(&lab, 3);
     let nodes = ring::form(&lab, 0..2);
     let others = [Node::start(&lab, 2), Node::start(&lab, 3)];
-    let look = Duration::from_millis(200);
-    wait::holds("nobody mixes", Duration::from_secs(10), look, || {
+    let interval = Duration::from_millis(200);
+    wait::holds("nobody mixes", Duration::from_secs(10), interval, || {
         for (node, count) in nodes
             .iter()
             .map(|n| (n, 2))
@@ -290,7 +294,7 @@ fn board_of_another_key_or_of_an_ended_window_stays_outside() {
 }
 
 #[test]
-fn key_is_rotated_under_load_without_a_failed_call_and_a_board_is_revoked() {
+fn key_rotation_under_load_fails_no_call_and_revoked_board_stays_out() {
     let lab = Lab::in_memory(ROUNDEL, "rotate", 5);
     (0..5).for_each(|board| give_key(&lab, board, 7));
     let mut nodes = ring::form(&lab, 0..5);
@@ -300,9 +304,9 @@ fn key_is_rotated_under_load_without_a_failed_call_and_a_board_is_revoked() {
     std::thread::sleep(Duration::from_secs(1));
     for at in [0, 3] {
         let start = Instant::now();
-        let told = nodes[at].call("rotate_key", json!({})).expect("rotated");
+        let reply = nodes[at].call("rotate_key", json!({})).expect("rotated");
         println!("rotated over 5 boards in {:?}", start.elapsed());
-        assert_eq!(told["waiting"], json!([]), "{told}");
+        assert_eq!(reply["waiting"], json!([]), "{reply}");
         std::thread::sleep(Duration::from_secs(1));
     }
     let outcome = load.stop();
@@ -310,16 +314,16 @@ fn key_is_rotated_under_load_without_a_failed_call_and_a_board_is_revoked() {
     assert!(outcome.refused.is_empty() && outcome.keys.len() > 50);
     assert_ne!(assert_one_key(&lab, &nodes), before);
     assert_eq!(state(&nodes[4])["epoch"], 2);
-    // One is stolen.
+    // Treat one board as stolen.
     let stolen = nodes.remove(2);
     let start = Instant::now();
     nodes[0]
         .call("revoke_node", json!({"node": stolen.id}))
         .expect("revoked");
-    ring::wait_for_ring(&nodes, OUT_MAX);
+    ring::wait_for_ring(&nodes, REVOKE_TIMEOUT);
     println!("a board is revoked after {:?}", start.elapsed());
-    let look = Duration::from_millis(200);
-    wait::holds("it stays out", Duration::from_secs(10), look, || {
+    let interval = Duration::from_millis(200);
+    wait::holds("it stays out", Duration::from_secs(10), interval, || {
         let members = nodes[1].members()?;
         let inside = members.iter().any(|(id, _)| *id == stolen.id);
         (!inside && members.len() == 4)

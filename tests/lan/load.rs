@@ -1,4 +1,4 @@
-//! Rings of thirty: how soon a kill is known, that a busy machine kills nobody, what idling costs.
+//! Rings of thirty boards: failure detection time, false positives under CPU load, and idle cost.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -14,15 +14,15 @@ use crate::ROUNDEL;
 
 const BOARDS: usize = 30;
 
-/// When each survivor no longer sees the board alive, counted from now; all are asked at once, ten
-/// times a second.
-fn known_after(survivors: &[Node], victim: &str, deadline: Duration) -> Vec<Duration> {
+/// Returns how long each survivor takes, from now, to see `victim` as offline. Polls all of them in
+/// parallel, ten times a second.
+fn detection_times(survivors: &[Node], victim: &str, deadline: Duration) -> Vec<Duration> {
     let start = Instant::now();
     let waiting: Vec<_> = survivors
         .iter()
         .map(|node| {
             let (to, victim) = (node.endpoint(), victim.to_owned());
-            node.board().agent().begin(move || {
+            node.board().agent().submit(move || {
                 while start.elapsed() < deadline {
                     let state = call(to, "get_cluster_state", serde_json::json!({}));
                     let nodes = state
@@ -48,7 +48,7 @@ fn known_after(survivors: &[Node], victim: &str, deadline: Duration) -> Vec<Dura
 }
 
 #[test]
-fn kill_is_known_to_all_thirty_soon() {
+fn all_thirty_boards_detect_a_kill_quickly() {
     let lab = Lab::new(ROUNDEL, "known", BOARDS);
     let mut nodes = ring::form(&lab, 0..BOARDS);
     let kills = if wait::is_long() { 10 } else { 3 };
@@ -58,11 +58,11 @@ fn kill_is_known_to_all_thirty_soon() {
         let position = nodes.iter().position(|node| node.index() == board);
         let mut victim = nodes.remove(position.expect("each board is killed once"));
         victim.kill();
-        let known = known_after(&nodes, &victim.id, Duration::from_secs(40));
+        let known = detection_times(&nodes, &victim.id, Duration::from_secs(40));
         last.push(*known.iter().max().expect("there are survivors"));
         all.extend(known);
         nodes.push(Node::start(&lab, board));
-        ring::wait_for_ring(&nodes, ring::SETTLED_MAX);
+        ring::wait_for_ring(&nodes, ring::SETTLE_TIMEOUT);
     }
     let (median, worst) = (
         wait::median_and_p99(last.clone()).0,
@@ -73,12 +73,12 @@ fn kill_is_known_to_all_thirty_soon() {
 }
 
 /// Keeps every core busy until it is dropped.
-struct Busy {
+struct CpuLoad {
     stop: Arc<AtomicBool>,
     threads: Vec<thread::JoinHandle<()>>,
 }
 
-impl Busy {
+impl CpuLoad {
     fn start() -> Self {
         let stop = Arc::new(AtomicBool::new(false));
         let cores = thread::available_parallelism().map_or(2, usize::from);
@@ -92,11 +92,11 @@ impl Busy {
         let threads = (0..cores)
             .map(|_| thread::spawn(spin(stop.clone())))
             .collect();
-        Busy { stop, threads }
+        CpuLoad { stop, threads }
     }
 }
 
-impl Drop for Busy {
+impl Drop for CpuLoad {
     fn drop(&mut self) {
         self.stop.store(true, Ordering::Relaxed);
         for thread in self.threads.drain(..) {
@@ -106,11 +106,11 @@ impl Drop for Busy {
 }
 
 #[test]
-fn nobody_is_declared_dead_while_all_cores_are_busy() {
+fn no_board_is_declared_offline_while_all_cores_are_busy() {
     let lab = Lab::new(ROUNDEL, "busy", BOARDS);
     let nodes = ring::form(&lab, 0..BOARDS);
     let ids = ring::ids(&nodes);
-    let busy = Busy::start();
+    let busy = CpuLoad::start();
     let duration = Duration::from_secs(if wait::is_long() { 300 } else { 30 });
     let mut turn = 0;
     wait::holds(
@@ -123,7 +123,7 @@ fn nobody_is_declared_dead_while_all_cores_are_busy() {
         },
     );
     drop(busy);
-    // An event between two looks would have left a line, too.
+    // A false positive between two polls would show in the log.
     for node in &nodes {
         let down = node
             .log()
@@ -140,7 +140,7 @@ fn idle_ring_of_thirty_costs_little_and_writes_nothing() {
     let nodes = ring::form(&lab, 0..BOARDS);
     nodes[0].put("key", "value").expect("the ring is whole");
     let usage = || -> Vec<Usage> { nodes.iter().map(|node| node.usage()).collect() };
-    // Joining is over once nothing has been written for a while.
+    // Treat joining as finished once nothing has been written for a while.
     let (mut last, mut since) = (usage(), Instant::now());
     wait::until(
         "the writing of the start is over",

@@ -1,18 +1,18 @@
-//! The LAN lab: real nodes in network namespaces on one bridge. Needs root; nothing leaves by the
-//! host's own interfaces. `./tests/run` runs it against the release binary, three tests at a time,
-//! and those that fail once more alone. Figures are asserted at five times the goal, and printed.
+//! The LAN lab: real boards in network namespaces on one bridge. Needs root; no traffic leaves
+//! through the host's interfaces. `./tests/run` runs it against the release binary, three tests at
+//! a time, and reruns failed tests one by one. Measurements are printed, and asserted at five times
+//! the goal.
 
-mod absence;
+mod access;
 mod audit;
 mod automation;
 mod backup;
-mod caller;
 mod campaign;
 mod card;
-mod damage;
+mod corruption;
 mod diskless;
-mod failing;
 mod failover;
+mod fault;
 mod flood;
 mod forgery;
 mod forming;
@@ -21,15 +21,16 @@ mod home;
 mod keys;
 mod load;
 mod network;
-mod outsider;
+mod offline;
 mod partial;
+mod pending;
 mod private;
 mod queues;
 mod relay;
 mod script;
 mod script_flood;
 mod strong;
-mod table;
+mod third_party;
 mod voters;
 mod waits;
 mod zre;

@@ -1,31 +1,32 @@
-//! Ring mode `partial` by real binaries: more boards than one neighbourhood has, so that pointers
-//! are learned, lookups walk, and operations go to where the copies are.
+//! Ring mode `partial` with real processes. The ring is larger than one neighbourhood, so pointers
+//! must be learned, lookups take several hops, and operations are routed to the replicas.
 
 use std::time::{Duration, Instant};
 
 use roundel_test_support::lab::Lab;
-use roundel_test_support::lab::node::{Node, Start};
+use roundel_test_support::lab::node::{Node, StartOptions};
 use roundel_test_support::lab::ring::{self, Bucket};
 use roundel_test_support::wait;
 use serde_json::{Value, json};
 
 use crate::ROUNDEL;
 
-/// Boards of the lab: a neighbourhood has 17.
+/// More than the 17 boards of one neighbourhood.
 const BOARDS: usize = 20;
-/// Boards a board knows on each side.
+/// Number of neighbours that a board knows on each side.
 const SIDE: usize = 8;
-const FORMED_MAX: Duration = Duration::from_secs(90);
+const FORM_TIMEOUT: Duration = Duration::from_secs(90);
 
 fn start(lab: &Lab, board: usize) -> Node<'_> {
-    let start = Start {
+    let start = StartOptions {
         ring_mode: Some("partial"),
-        ..Start::on(board)
+        ..StartOptions::on(board)
     };
     Node::exec(lab, board, start)
 }
 
-/// The board knows its neighbourhood, all alive and nobody moving, and its pointers are right.
+/// Checks that the board knows exactly its neighbourhood, all online and settled, and that its
+/// pointers are correct.
 fn sees_neighbourhood(node: &Node, ring: &[String]) -> Result<(), String> {
     let at = ring.iter().position(|id| *id == node.id);
     let at = at.ok_or_else(|| format!("{} is not expected", node.name))?;
@@ -38,14 +39,14 @@ fn sees_neighbourhood(node: &Node, ring: &[String]) -> Result<(), String> {
     let state = state.map_err(|error| format!("{}: {error:?}", node.name))?;
     let mut alive: Vec<String> = node.members()?.into_iter().map(|(id, _)| id).collect();
     alive.sort();
-    let whole = node.members()?.iter().all(|(_, alive)| *alive);
+    let all_online = node.members()?.iter().all(|(_, alive)| *alive);
     let cluster = &state["cluster"];
-    if !whole || alive != near || cluster["settled"] != true || cluster["mode"] != "partial" {
+    if !all_online || alive != near || cluster["settled"] != true || cluster["mode"] != "partial" {
         let known = alive.iter().filter(|id| near.contains(id)).count();
         let all = near.len();
         let settled = &cluster["settled"];
         return Err(format!(
-            "{} knows {known} of {all} neighbours, present: {whole}, settled: {settled}",
+            "{} knows {known} of {all} neighbours, present: {all_online}, settled: {settled}",
             node.name
         ));
     }
@@ -66,40 +67,41 @@ fn wait_for_ring(nodes: &[Node]) -> Duration {
     let mut ring = ring::ids(nodes);
     ring.sort();
     for node in nodes {
-        let left = FORMED_MAX.saturating_sub(start.elapsed());
+        let left = FORM_TIMEOUT.saturating_sub(start.elapsed());
         let what = format!("the neighbourhood of {}", node.name);
         wait::until(&what, left, || sees_neighbourhood(node, &ring));
     }
     start.elapsed()
 }
 
-/// Every board looks a few ids up: all agree, and the path begins at the asker.
+/// Looks up three ids from every board and checks the results. Returns the total and the maximum
+/// number of hops.
 fn check_lookups(nodes: &[Node]) -> (usize, usize) {
-    let (mut most, mut sum) = (0, 0);
-    for asker in nodes {
-        for goal in [&nodes[0], &nodes[nodes.len() / 2], &nodes[nodes.len() - 1]] {
-            let found = asker.call("find_ring_successor", json!({"id": goal.id}));
-            let found = found.unwrap_or_else(|error| panic!("{}: {error:?}", asker.name));
-            assert_eq!(found["id"], json!(goal.id), "{} looks up", asker.name);
+    let (mut hops_max, mut sum) = (0, 0);
+    for origin in nodes {
+        for target in [&nodes[0], &nodes[nodes.len() / 2], &nodes[nodes.len() - 1]] {
+            let found = origin.call("find_ring_successor", json!({"id": target.id}));
+            let found = found.unwrap_or_else(|error| panic!("{}: {error:?}", origin.name));
+            assert_eq!(found["id"], json!(target.id), "{} looks up", origin.name);
             let hops = found["hops"].as_u64().expect("hops are told") as usize;
-            most = most.max(hops);
+            hops_max = hops_max.max(hops);
             sum += hops;
         }
     }
-    (sum, most)
+    (sum, hops_max)
 }
 
 #[test]
-fn twenty_boards_in_mode_partial_keep_every_key_through_a_kill_and_a_leave() {
+fn partial_ring_of_twenty_keeps_every_key_through_kill_and_leave() {
     let lab = Lab::in_memory(ROUNDEL, "partial", BOARDS);
     let begun = Instant::now();
     let mut nodes: Vec<Node> = (0..BOARDS).map(|board| start(&lab, board)).collect();
     nodes.iter_mut().for_each(Node::wait_ready);
     wait_for_ring(&nodes);
     println!("{BOARDS} boards form in {:?}", begun.elapsed());
-    let (hops, most) = check_lookups(&nodes);
+    let (hops, hops_max) = check_lookups(&nodes);
     let lookups = BOARDS * 3;
-    println!("{lookups} lookups: {hops} hops in all, {most} at most");
+    println!("{lookups} lookups: {hops} hops in all, {hops_max} at most");
 
     let mut bucket = Bucket::default();
     bucket.fill(&nodes, 4 * BOARDS);

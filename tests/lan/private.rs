@@ -1,4 +1,4 @@
-//! Encrypted links and the private ring, seen from another host and on the wire.
+//! Encrypted links and private rings, observed from another host and on the wire.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -14,28 +14,28 @@ use roundel_test_support::wait;
 use serde_json::json;
 
 use crate::ROUNDEL;
-use crate::caller::{self, PATIENCE, post, zeromq};
 use crate::keys::give_key;
+use crate::pending::{self, TIMEOUT, post, zeromq};
 use crate::zre_load::{self, Peer};
 
-/// The host of the lab that runs no board.
+/// Index of the lab host that runs no board.
 const LAPTOP: usize = 3;
 
-fn keyed(lab: &Lab) -> Vec<Node<'_>> {
+fn form_keyed_ring(lab: &Lab) -> Vec<Node<'_>> {
     (0..3).for_each(|board| give_key(lab, board, 1));
     ring::form(lab, 0..3)
 }
 
-/// Runs the command line on the laptop, with the cluster key or without.
-fn roundel(lab: &Lab, node: &Node, has_key: bool, words: &[&str]) -> String {
+/// Runs the command line on the laptop, with or without the cluster key.
+fn roundel(lab: &Lab, node: &Node, has_key: bool, arguments: &[&str]) -> String {
     let at = node.endpoint().to_string();
     let key = lab.directory().join("data1/cluster.key");
-    let mut words = [words, &["--node", &at]].concat();
+    let mut arguments = [arguments, &["--node", &at]].concat();
     if has_key {
-        words.extend(["--key", key.to_str().unwrap()]);
+        arguments.extend(["--key", key.to_str().unwrap()]);
     }
     let laptop = lab.board(LAPTOP);
-    laptop.output(ROUNDEL, &words)
+    laptop.output(ROUNDEL, &arguments)
 }
 
 /// Sends bytes from the laptop, and returns the open connection.
@@ -43,7 +43,7 @@ fn send(lab: &Lab, node: &Node, bytes: Vec<u8>) -> TcpStream {
     let to = node.endpoint();
     lab.board(LAPTOP).agent().run(move || {
         let mut stream = TcpStream::connect(to).unwrap();
-        stream.set_read_timeout(Some(PATIENCE)).unwrap();
+        stream.set_read_timeout(Some(TIMEOUT)).unwrap();
         stream.write_all(&bytes).unwrap();
         stream
     })
@@ -67,7 +67,7 @@ fn count(bytes: &[u8], text: &str) -> usize {
 }
 
 #[test]
-fn a_capture_of_three_boards_under_load_contains_no_key_or_value() {
+fn packet_capture_under_load_contains_no_key_or_value() {
     let lab = Lab::new(ROUNDEL, "capture", 4);
     let file = lab.directory().join("lan.pcapng");
     let mut capture = Command::new("tshark");
@@ -75,10 +75,10 @@ fn a_capture_of_three_boards_under_load_contains_no_key_or_value() {
     capture.stdout(Stdio::null()).stderr(Stdio::null());
     let mut capture = lab.hub().run(move || capture.spawn()).unwrap();
     let captured = || std::fs::read(&file).unwrap_or_default();
-    let nodes = keyed(&lab);
+    let nodes = form_keyed_ring(&lab);
     // Clear text from a client shows that the capture runs, and that the search would find a key.
     let wait_for = |marker: &str| {
-        wait::until("the capture has the marker", PATIENCE, || {
+        wait::until("the capture has the marker", TIMEOUT, || {
             roundel(&lab, &nodes[0], false, &["get", marker]);
             std::thread::sleep(Duration::from_millis(100));
             let is_there = count(&captured(), marker) > 0;
@@ -113,13 +113,13 @@ fn a_capture_of_three_boards_under_load_contains_no_key_or_value() {
 }
 
 #[test]
-fn the_command_line_switches_a_ring_to_private_and_then_picks_tls() {
+fn cli_makes_ring_private_and_then_uses_tls() {
     let lab = Lab::new(ROUNDEL, "private", 4);
-    let mut nodes = keyed(&lab);
+    let mut nodes = form_keyed_ring(&lab);
     nodes[0].put("diary", "dear").unwrap();
-    let expect = |node: &Node, has_key, words: &[&str], text: &str| {
-        let said = roundel(&lab, node, has_key, words);
-        assert!(said.contains(text), "{words:?}: {said}");
+    let expect = |node: &Node, has_key, arguments: &[&str], text: &str| {
+        let output = roundel(&lab, node, has_key, arguments);
+        assert!(output.contains(text), "{arguments:?}: {output}");
     };
     expect(&nodes[0], false, &["key", "private"], "not private");
     expect(&nodes[0], false, &["key", "private", "on"], "--key FILE");
@@ -129,7 +129,7 @@ fn the_command_line_switches_a_ring_to_private_and_then_picks_tls() {
     for node in &nodes {
         expect(node, false, &["get", "diary"], "this ring is private");
     }
-    ring::wait_for_ring(&nodes, ring::SETTLED_MAX);
+    ring::wait_for_ring(&nodes, ring::SETTLE_TIMEOUT);
     expect(&nodes[1], true, &["get", "diary"], "dear");
     expect(&nodes[1], true, &["status"], "private: clients need");
     let downgrade = json!({"head_base64": "AAAA", "downgrade": true});
@@ -140,17 +140,17 @@ fn the_command_line_switches_a_ring_to_private_and_then_picks_tls() {
 }
 
 #[test]
-fn a_private_ring_closes_every_other_way_in_and_what_was_already_open() {
+fn private_ring_closes_unauthenticated_endpoints_and_open_connections() {
     let lab = Lab::new(ROUNDEL, "closed", 4);
     std::fs::write(lab.directory().join("n1.toml"), zre_load::SETTINGS).unwrap();
-    let nodes = keyed(&lab);
+    let nodes = form_keyed_ring(&lab);
     let (node, to) = (&nodes[0], nodes[0].endpoint());
     let http = |line: &str| {
         let text = format!("{line} HTTP/1.1\r\nHost: {to}\r\n\r\n");
         send(&lab, node, text.into_bytes())
     };
     node.put("strong/other", "0").unwrap();
-    let watch = caller::watch(node, "strong/diary").to_string();
+    let watch = pending::watch(node, "strong/diary").to_string();
     let mut watcher = send(&lab, node, post(to, "/rpc", "", &watch));
     let mut feed = http("GET /presentation/events");
     read_until(&mut feed, "event: node");
@@ -182,20 +182,21 @@ fn a_private_ring_closes_every_other_way_in_and_what_was_already_open() {
 
     node.call("set_private", json!({"on": false})).unwrap();
     let mut peer = laptop.run(move || Peer::enter(from.into(), to, "again").unwrap());
-    peer.ask("get", json!({"key": "strong/diary"})).unwrap();
+    peer.send_request("get", json!({"key": "strong/diary"}))
+        .unwrap();
     assert_eq!(count(&peer.receive().unwrap(), "dear"), 1);
 }
 
 #[test]
-fn a_claimed_card_brings_no_password_session_or_waiting_call_into_a_keyed_ring() {
+fn claimed_board_brings_no_password_session_or_pending_call_into_keyed_ring() {
     let lab = Lab::new(ROUNDEL, "claimed", 4);
     give_key(&lab, 0, 1);
     let nodes = [0, 1].map(|board| Node::start(&lab, board));
     let (ring, card) = (&nodes[0], &nodes[1]);
     let at = card.endpoint();
     let port = at.port().to_string();
-    let words = ["key", "owner-code", "--port", &port];
-    let code = card.board().output(ROUNDEL, &words);
+    let arguments = ["key", "owner-code", "--port", &port];
+    let code = card.board().output(ROUNDEL, &arguments);
     let jar = lab.directory().join("jar").display().to_string();
     let curl = |url: String, body: serde_json::Value| {
         let mut curl = Command::new("curl");
@@ -203,37 +204,37 @@ fn a_claimed_card_brings_no_password_session_or_waiting_call_into_a_keyed_ring()
         curl.arg(url).stdout(Stdio::piped());
         lab.board(LAPTOP).agent().run(move || curl.spawn()).unwrap()
     };
-    let said = |child: std::process::Child| {
+    let output = |child: std::process::Child| {
         String::from_utf8(child.wait_with_output().unwrap().stdout).unwrap()
     };
     let claim = json!({"code": code.trim(), "password": "an intruder's"});
-    let claimed = said(curl(format!("https://{at}/presentation/claim"), claim));
+    let claimed = output(curl(format!("https://{at}/presentation/claim"), claim));
     assert!(claimed.contains(r#""may":"admin""#), "{claimed}");
 
-    let id = wait::until("the card asks to join", PATIENCE, || {
+    let id = wait::until("the card asks to join", TIMEOUT, || {
         let state = ring.call("get_key_state", json!({})).unwrap();
         let asking = state["asking"].get(0).ok_or(state.to_string())?;
         Ok(asking["id"].clone())
     });
-    // The batch is authorised before the card is accepted, and its second call runs afterwards.
+    // The batch is authorised before the board is accepted, and its second call runs afterwards.
     card.put("strong/other", "0").unwrap();
-    let mut watch = caller::watch(card, "strong/none");
+    let mut watch = pending::watch(card, "strong/none");
     watch["params"]["wait_s"] = json!(10);
     let invite = request("accept_node", json!({"node": "ab".repeat(32)}));
     let waiting = curl(format!("https://{at}/rpc"), json!([watch, invite]));
     std::thread::sleep(Duration::from_secs(1));
     ring.call("accept_node", json!({"node": id})).unwrap();
-    ring::wait_for_ring(&nodes, ring::SETTLED_MAX);
-    let waited = said(waiting);
+    ring::wait_for_ring(&nodes, ring::SETTLE_TIMEOUT);
+    let waited = output(waiting);
     assert!(waited.contains("-32002"), "{waited}");
-    let rotated = said(curl(
+    let rotated = output(curl(
         format!("https://{at}/rpc"),
         request("rotate_key", json!({})),
     ));
     assert!(rotated.contains("-32002"), "{rotated}");
     for node in &nodes {
         let url = format!("https://{}/presentation/login", node.endpoint());
-        let login = said(curl(url, json!({"password": "an intruder's"})));
+        let login = output(curl(url, json!({"password": "an intruder's"})));
         assert!(login.contains("nobody has claimed"), "{login}");
     }
     assert!(!lab.directory().join("data2/owner").exists());

@@ -1,4 +1,4 @@
-//! Every queue that an unauthenticated client can fill, filled at once on a board of 128 MB.
+//! Fills every queue that an unauthenticated client can reach, all at once, on a board with 128 MB.
 
 use std::net::{SocketAddr, TcpListener, UdpSocket};
 
@@ -8,14 +8,14 @@ use roundel_test_support::lab::ring;
 use roundel_test_support::wait;
 use serde_json::{Value, json};
 
-use crate::caller::{PATIENCE, Pending, post, watch, zeromq};
-use crate::flood::{ATTACKER, Cage, LAPTOP, MEMORY_MAX, lab, resident};
+use crate::flood::{ATTACKER, LAPTOP, MEMORY_MAX, MemoryCgroup, lab, resident_bytes};
+use crate::pending::{Pending, TIMEOUT, post, watch, zeromq};
 use crate::zre_load::{self, LOG_PORT};
 
-/// Where the attacker accepts connections and never reads.
+/// Port on which the attacker accepts connections and never reads.
 const SINK_PORT: u16 = 9_000;
 
-/// Watches of all forms, more than a board takes.
+/// Opens more watches than a board accepts, in every request format.
 fn fill_waits(to: SocketAddr, watch: &Value) -> Vec<Pending> {
     let text = watch.to_string() + &" ".repeat(7_000);
     let forms = [
@@ -27,7 +27,7 @@ fn fill_waits(to: SocketAddr, watch: &Value) -> Vec<Pending> {
     (0..1_100).map(send).collect()
 }
 
-/// Requests whose answers are large and never read, and requests that never end.
+/// Sends requests whose large responses are never read, and requests that are never completed.
 fn fill_transfers(to: SocketAddr, from: u8, watch: &Value) -> Vec<Pending> {
     let get = request("get", json!({"key": "large"}));
     let batch = json!(vec![&get; 10]).to_string();
@@ -67,12 +67,12 @@ fn fill_transfers(to: SocketAddr, from: u8, watch: &Value) -> Vec<Pending> {
 }
 
 #[test]
-fn all_queues_of_unauthenticated_clients_filled_at_once_fit_a_board_of_128_mb() {
+fn all_unauthenticated_queues_full_at_once_fit_in_128_mb() {
     let lab = lab("queues");
     let settings = zre_load::SETTINGS;
     std::fs::write(lab.directory().join("n1.toml"), settings).expect("the lab's directory");
     let mut nodes = ring::form(&lab, 0..2);
-    let _cage = Cage::around(&nodes[0]);
+    let _cgroup = MemoryCgroup::around(&nodes[0]);
     let to = nodes[0].endpoint();
     nodes[0].put("large", &"x".repeat(400_000)).expect("a put");
     nodes[0].put("strong/other", "0").expect("a put");
@@ -80,24 +80,26 @@ fn all_queues_of_unauthenticated_clients_filled_at_once_fit_a_board_of_128_mb() 
     let (_open, mut held) = lab.board(ATTACKER).agent().run(move || {
         let sink = TcpListener::bind(("0.0.0.0", SINK_PORT)).expect("a free port");
         let from = |last: u8| std::net::IpAddr::from([10, 77, 8, last]);
-        let deaf = zre_load::unread_gets(from(34), to, "large");
-        let peers = (deaf, zre_load::huge_hellos(from(35), to));
+        let non_readers = zre_load::unread_gets(from(34), to, "large");
+        let peers = (non_readers, zre_load::huge_hellos(from(35), to));
         let mut held = fill_waits(to, &watch);
         held.extend((9..33).flat_map(|from| fill_transfers(to, from, &watch)));
         held.extend((0..300).map(|_| Pending::send(33, to, b"GET ")));
-        let loud = zre_load::large_whispers(from(36), to);
-        ((sink, peers, loud), held)
+        let senders = zre_load::large_whispers(from(36), to);
+        ((sink, peers, senders), held)
     });
-    wait::until("the waits are full", PATIENCE, || {
-        let is_refused = |it: &mut Pending| it.has("too many calls") || it.has("too much memory");
+    wait::until("the waits are full", TIMEOUT, || {
+        let is_refused = |it: &mut Pending| {
+            it.has_received("too many calls") || it.has_received("too much memory")
+        };
         let is_full = held[1_000..1_100].iter_mut().any(is_refused);
         is_full.then_some(()).ok_or_else(String::new)
     });
-    // One change of the largest size wakes every watch, and nobody reads the answers.
+    // One maximum-size change wakes every watch, and no client reads the response.
     let changed = nodes[1].put("strong/lamp", &"x".repeat(500_000));
     changed.expect("the ring takes it");
     let laptop = lab.board(LAPTOP).agent();
-    wait::until("the laptop is served", PATIENCE, || {
+    wait::until("the laptop is served", TIMEOUT, || {
         let put = laptop.run(move || call(to, "put", json!({"key": "mine", "value": 1})));
         put.map_err(|error| error.message)
     });
@@ -106,9 +108,9 @@ fn all_queues_of_unauthenticated_clients_filled_at_once_fit_a_board_of_128_mb() 
         400_000
     );
     assert!(nodes[0].is_running(), "128 MB were not enough");
-    let peak = resident(&nodes[0]).1;
+    let peak = resident_bytes(&nodes[0]).1;
     println!("queues: {peak} bytes resident at most");
     assert!(peak < MEMORY_MAX, "{peak} bytes");
     drop(held);
-    ring::wait_for_ring(&nodes, ring::SETTLED_MAX);
+    ring::wait_for_ring(&nodes, ring::SETTLE_TIMEOUT);
 }

@@ -1,4 +1,4 @@
-//! Scripts on real boards: a timer whose board is unplugged, a power cut of all, and a trigger that
+//! Scripts on real boards: a timer whose board fails, a power cut of all boards, and a trigger that
 //! runs once.
 
 use std::time::Duration;
@@ -11,11 +11,12 @@ use serde_json::{Value, json};
 use crate::ROUNDEL;
 use crate::keys::give_key;
 
-/// Another board takes over within five seconds of a death, which takes some to be seen.
-const TAKEN_OVER_MAX: Duration = Duration::from_secs(40);
+/// Deadline for another board to take over. That takes up to five seconds, plus the time to detect
+/// the failure.
+const TAKEOVER_TIMEOUT: Duration = Duration::from_secs(40);
 
-/// A ring of three boards with a key.
-pub fn ring_of(lab: &Lab) -> Vec<Node<'_>> {
+/// Forms a keyed ring of three boards.
+pub fn form_keyed_ring(lab: &Lab) -> Vec<Node<'_>> {
     (0..3).for_each(|board| give_key(lab, board, 7));
     let nodes: Vec<_> = (0..3).map(|board| Node::start(lab, board)).collect();
     ring::wait_for_ring(&nodes, Duration::from_secs(30));
@@ -23,12 +24,12 @@ pub fn ring_of(lab: &Lab) -> Vec<Node<'_>> {
     nodes
 }
 
-pub fn set(node: &Node, method: &str, params: Value) {
+pub fn define(node: &Node, method: &str, params: Value) {
     node.call(method, params)
         .expect("an administrator defines it");
 }
 
-/// The keys below a prefix, as a board reads them.
+/// Returns the keys under `prefix`, as read by `node`.
 fn keys(node: &Node, prefix: &str) -> Vec<String> {
     let page = node.call("scan_items", json!({ "prefix": prefix }));
     let page = page.unwrap_or_default();
@@ -37,27 +38,27 @@ fn keys(node: &Node, prefix: &str) -> Vec<String> {
     keys.map(str::to_owned).collect()
 }
 
-pub fn wait_for(node: &Node, prefix: &str, count: usize) -> Vec<String> {
-    let look = || match keys(node, prefix) {
+pub fn wait_for_keys(node: &Node, prefix: &str, count: usize) -> Vec<String> {
+    let check = || match keys(node, prefix) {
         keys if keys.len() >= count => Ok(keys),
         keys => Err(format!("{keys:?}")),
     };
-    wait::until("runs of a script", TAKEN_OVER_MAX, look)
+    wait::until("runs of a script", TAKEOVER_TIMEOUT, check)
 }
 
 #[test]
-fn a_timer_goes_on_when_its_board_is_unplugged() {
+fn timer_fails_over_and_survives_power_cut() {
     let lab = Lab::new(ROUNDEL, "script-timer", 3);
-    let mut nodes = ring_of(&lab);
+    let mut nodes = form_keyed_ring(&lab);
     let tick = "function tick() { ring.put('tick/' + Date.now() + '/' + ring.me.id, 1) }";
-    set(
+    define(
         &nodes[0],
         "set_method",
         json!({"name": "tick", "code": tick}),
     );
     let timer = json!({"name": "clock", "duration": 1_000, "loop": true, "method": "tick"});
-    set(&nodes[1], "set_timer", timer);
-    let ticks = wait_for(&nodes[2], "tick/", 3);
+    define(&nodes[1], "set_timer", timer);
+    let ticks = wait_for_keys(&nodes[2], "tick/", 3);
     let runner = |tick: &String| tick.rsplit('/').next().unwrap_or_default().to_owned();
     let first = runner(&ticks[0]);
     assert!(
@@ -72,37 +73,37 @@ fn a_timer_goes_on_when_its_board_is_unplugged() {
     let board = board.expect("it is one of them");
     nodes[board].kill();
     let other = (board + 1) % 3;
-    let look = || {
+    let check = || {
         let ticks = keys(&nodes[other], "tick/");
         match ticks.iter().any(|tick| runner(tick) != first) {
             true => Ok(ticks),
             false => Err(format!("{} ticks", ticks.len())),
         }
     };
-    let (_, took) = wait::until_timed("another board runs it", TAKEN_OVER_MAX, look);
+    let (_, took) = wait::until_timed("another board runs it", TAKEOVER_TIMEOUT, check);
     println!("another board runs the timer after {took:?}");
-    // All lose power, and what was defined is there again.
+    // The definitions survive a power cut of all boards.
     nodes.iter_mut().for_each(|node| node.kill());
     let nodes: Vec<_> = (0..3).map(|board| Node::start(&lab, board)).collect();
     ring::wait_for_ring(&nodes, Duration::from_secs(30));
     let before = keys(&nodes[0], "tick/").len();
-    wait_for(&nodes[0], "tick/", before + 2);
+    wait_for_keys(&nodes[0], "tick/", before + 2);
 }
 
 #[test]
-fn a_put_sets_off_its_trigger_once_in_the_ring() {
+fn put_fires_its_trigger_once_per_ring() {
     let lab = Lab::new(ROUNDEL, "script-trigger", 3);
-    let nodes = ring_of(&lab);
+    let nodes = form_keyed_ring(&lab);
     let code = "function seen(params, event) { \
                 ring.put('seen/' + event.key + '/' + event.value + '/' + Math.random(), 1) }";
-    set(
+    define(
         &nodes[0],
         "set_method",
         json!({"name": "seen", "code": code}),
     );
     let trigger = json!({"name": "watch", "prefix": "door/", "method": "seen"});
-    set(&nodes[0], "set_trigger", trigger);
-    let knows = |node: &Node| {
+    define(&nodes[0], "set_trigger", trigger);
+    let has_trigger = |node: &Node| {
         let program = node.call("get_program", json!({})).unwrap_or_default();
         let triggers = program["triggers"].as_array().map_or(0, Vec::len);
         (triggers == 1)
@@ -110,35 +111,37 @@ fn a_put_sets_off_its_trigger_once_in_the_ring() {
             .ok_or_else(|| program.to_string())
     };
     for node in &nodes {
-        wait::until("the trigger is everywhere", TAKEN_OVER_MAX, || knows(node));
+        wait::until("the trigger is everywhere", TAKEOVER_TIMEOUT, || {
+            has_trigger(node)
+        });
     }
     for (turn, node) in nodes.iter().cycle().take(9).enumerate() {
         let put = json!({"key": format!("door/{turn}"), "value": turn});
         node.call("put", put).expect("it is stored");
     }
-    let seen = wait_for(&nodes[1], "seen/", 9);
+    let seen = wait_for_keys(&nodes[1], "seen/", 9);
     std::thread::sleep(Duration::from_secs(2));
     assert_eq!(keys(&nodes[1], "seen/").len(), 9, "each once: {seen:?}");
 }
 
-/// Names of the boards that this one holds to be absent.
-fn absent(node: &Node) -> Result<usize, String> {
+/// Returns how many boards `node` considers offline.
+fn count_offline(node: &Node) -> Result<usize, String> {
     let members = node.members()?;
     Ok(members.iter().filter(|(_, alive)| !alive).count())
 }
 
 #[test]
-fn boards_judge_as_their_owners_scripts_say_and_warn_them() {
+fn scripts_control_fingers_and_failure_detection_and_receive_warnings() {
     let lab = Lab::new(ROUNDEL, "script-strategy", 3);
     for board in 1..=3 {
         let path = lab.directory().join(format!("n{board}.toml"));
         let text = "structure = \"script\"\ndetector = \"script\"\n";
         std::fs::write(path, text).expect("the lab's directory is there");
     }
-    let mut nodes = ring_of(&lab);
+    let mut nodes = form_keyed_ring(&lab);
     let methods = [
         ("structure", "({me, boards}) { return [boards[1]] }"),
-        // Without it a board is absent two seconds after its death.
+        // Without this script a board is marked offline two seconds after it dies.
         ("suspect", "({unanswered}) { return unanswered > 12 }"),
         (
             "heed",
@@ -147,15 +150,15 @@ fn boards_judge_as_their_owners_scripts_say_and_warn_them() {
     ];
     for (name, code) in methods {
         let method = json!({"name": name, "code": format!("function {name}{code}")});
-        set(&nodes[0], "set_method", method);
+        define(&nodes[0], "set_method", method);
     }
-    set(
+    define(
         &nodes[0],
         "set_route",
         json!({"src": "log_occurred", "dest": "heed"}),
     );
     for node in &nodes {
-        let look = || {
+        let check = || {
             let fingers = node.call("get_ring_fingers", json!({}));
             let fingers = fingers.map_err(|error| format!("{error:?}"))?;
             let rows = fingers["fingers"].as_array().map(Vec::len);
@@ -163,33 +166,33 @@ fn boards_judge_as_their_owners_scripts_say_and_warn_them() {
                 .then_some(())
                 .ok_or_else(|| fingers.to_string())
         };
-        wait::until("the table of the script", TAKEN_OVER_MAX, look);
+        wait::until("the table of the script", TAKEOVER_TIMEOUT, check);
     }
     nodes[2].kill();
     let left = &nodes[..2];
     let pause = Duration::from_millis(200);
     wait::holds("they are patient", Duration::from_secs(4), pause, || {
-        let absent = absent(&left[0])? + absent(&left[1])?;
+        let absent = count_offline(&left[0])? + count_offline(&left[1])?;
         (absent == 0)
             .then_some(())
             .ok_or_else(|| absent.to_string())
     });
-    wait::until("their patience ends", TAKEN_OVER_MAX, || {
-        let absent = absent(&left[0])? + absent(&left[1])?;
+    wait::until("their patience ends", TAKEOVER_TIMEOUT, || {
+        let absent = count_offline(&left[0])? + count_offline(&left[1])?;
         (absent == 2)
             .then_some(())
             .ok_or_else(|| absent.to_string())
     });
-    let warned = wait_for(&nodes[0], "warned/", 2);
+    let warned = wait_for_keys(&nodes[0], "warned/", 2);
     for node in left {
         let own = format!("warned/{}/board absent", node.id);
         assert!(warned.iter().any(|key| key.starts_with(&own)), "{warned:?}");
     }
 }
 
-/// Waits until a board's record has a run of the timer `clock` with this outcome.
+/// Waits until the board's script log has a run of the timer `clock` with this outcome.
 fn wait_for_outcome(node: &Node, outcome: &str) {
-    let look = || {
+    let check = || {
         let log = node.call("get_script_log", json!({"name": "clock"}));
         let log = log.map_err(|error| format!("{error:?}"))?;
         let mut runs = log["runs"].as_array().into_iter().flatten();
@@ -197,21 +200,21 @@ fn wait_for_outcome(node: &Node, outcome: &str) {
             .then_some(())
             .ok_or(log.to_string())
     };
-    wait::until(outcome, TAKEN_OVER_MAX, look);
+    wait::until(outcome, TAKEOVER_TIMEOUT, check);
 }
 
 #[test]
-fn a_run_that_is_cut_off_is_on_record_and_so_are_runs_on_both_sides() {
+fn interrupted_run_and_runs_on_both_sides_of_partition_are_logged() {
     let lab = Lab::new(ROUNDEL, "script-split", 3);
-    let nodes = ring_of(&lab);
+    let nodes = form_keyed_ring(&lab);
     let code = "function slow() { const end = Date.now() + 4000; while (Date.now() < end); }";
-    set(
+    define(
         &nodes[0],
         "set_method",
         json!({"name": "slow", "code": code, "timeout": 9_000}),
     );
     let timer = json!({"name": "clock", "duration": 6_000, "loop": true, "method": "slow"});
-    set(&nodes[0], "set_timer", timer);
+    define(&nodes[0], "set_timer", timer);
     let program = nodes[0]
         .call("get_program", json!({}))
         .expect("it is there");
@@ -224,9 +227,9 @@ fn a_run_that_is_cut_off_is_on_record_and_so_are_runs_on_both_sides() {
     wait_for_outcome(other, "interrupted");
     let program = other.call("get_program", json!({})).expect("it is there");
     let next = &program["timers"][0]["duty"]["board"];
-    let heir = nodes.iter().find(|node| *next == node.id.as_str());
-    let heir = heir.expect("another takes over");
-    wait_for_outcome(heir, "done");
+    let successor = nodes.iter().find(|node| *next == node.id.as_str());
+    let successor = successor.expect("another takes over");
+    wait_for_outcome(successor, "done");
     lab.set_cable(runner, true);
-    wait_for_outcome(heir, "split");
+    wait_for_outcome(successor, "split");
 }

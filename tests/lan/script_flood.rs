@@ -17,10 +17,10 @@ use crate::ROUNDEL;
 use crate::keys::give_key;
 
 const DEADLINE: Duration = Duration::from_secs(30);
-/// More calls than a queue has places.
+/// More calls than a queue can hold.
 const CALLS: usize = 100;
 
-/// The state of a flood.
+/// State shared between a flood and the test.
 #[derive(Default)]
 struct Flood {
     is_over: AtomicBool,
@@ -28,7 +28,8 @@ struct Flood {
 }
 
 impl Flood {
-    /// Calls without waiting for the answers, which the board posts to a closed port of this host.
+    /// Sends calls without waiting for their results, which the board posts to a closed port of
+    /// this host.
     fn run(&self, to: SocketAddr, request: &Value) {
         let (body, start) = (request.to_string(), Instant::now());
         while start.elapsed() < DEADLINE && !self.is_over.load(Ordering::Relaxed) {
@@ -54,7 +55,7 @@ impl Flood {
 }
 
 #[test]
-fn a_flood_of_slow_scripts_gets_no_call_or_timer_of_the_owner_refused() {
+fn flood_of_slow_scripts_does_not_block_owner_calls_or_timers() {
     let lab = Lab::new(ROUNDEL, "script-flood", 3);
     (0..2).for_each(|board| give_key(&lab, board, 7));
     let nodes: Vec<_> = (0..2).map(|board| Node::start(&lab, board)).collect();
@@ -88,8 +89,8 @@ fn a_flood_of_slow_scripts_gets_no_call_or_timer_of_the_owner_refused() {
         });
         let flood = Arc::new(Flood::default());
         let (shared, to) = (flood.clone(), nodes[entry].endpoint());
-        let host = lab.board(2).visitor();
-        let ended = host.begin(move || shared.run(to, &request));
+        let host = lab.board(2).spawn_agent();
+        let ended = host.submit(move || shared.run(to, &request));
         wait::until("the queues are full", DEADLINE, || {
             let sent = flood.sent.load(Ordering::Relaxed);
             (sent >= CALLS).then_some(()).ok_or(method.to_owned())

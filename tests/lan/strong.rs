@@ -1,4 +1,4 @@
-//! Strong keys on real boards: counters that nobody loses a step of, a lock around a command, and a
+//! Strong keys on real boards: a counter that loses no increment, a lock around a command, and a
 //! watch that outlives its board.
 
 use std::fs;
@@ -17,28 +17,28 @@ use serde_json::{Value, json};
 
 use crate::ROUNDEL;
 
-/// Boards that are killed and come back, one after the other.
+/// Number of times that a board is killed and restarted.
 const CYCLES: usize = 8;
 const CYCLES_LONG: usize = 200;
-/// Writes go on within this of a kill: five times the goal, on a busy machine.
-pub const GONE_ON_MAX: Duration = Duration::from_secs(10);
-/// Leaders that are told to stop, one after the other.
+/// Deadline for writes to resume after a kill: five times the goal, to allow for a busy machine.
+pub const RESUME_TIMEOUT: Duration = Duration::from_secs(10);
+/// Number of leaders that are stopped gracefully, one after another.
 const STOPS: usize = 3;
-/// A write takes no longer while that happens, on a busy machine.
+/// Longest allowed write during a graceful stop, allowing for a busy machine.
 const STOP_TIME_MAX: Duration = Duration::from_millis(700);
-const UNMET: i64 = -32_010;
+const CONDITION_FAILED: i64 = -32_010;
 
-/// Boards that have found each other.
-pub fn ring_of(lab: &Lab, boards: usize) -> Vec<Node<'_>> {
+/// Starts `boards` boards and waits until they form a settled ring.
+pub fn form_ring(lab: &Lab, boards: usize) -> Vec<Node<'_>> {
     let nodes: Vec<_> = (0..boards).map(|board| Node::start(lab, board)).collect();
     ring::wait_for_ring(&nodes, Duration::from_secs(30));
     ring::wait_until_settled(&nodes);
     nodes
 }
 
-/// The names of the boards that decide on strong keys, once there are so many.
+/// Waits until `count` voters are serving strong keys, and returns their ids.
 pub fn wait_for_voters(node: &Node, count: usize) -> Vec<String> {
-    let look = || {
+    let check = || {
         let state = node.call("get_strong_state", json!({}));
         let state = state.map_err(|error| format!("{error:?}"))?;
         let voters = state["voters"].as_array().cloned().unwrap_or_default();
@@ -49,21 +49,22 @@ pub fn wait_for_voters(node: &Node, count: usize) -> Vec<String> {
             false => Err(state.to_string()),
         }
     };
-    wait::until("voters", Duration::from_secs(30), look)
+    wait::until("voters", Duration::from_secs(30), check)
 }
 
-/// What a client that counts has seen.
+/// Results of a client that increments a counter.
 #[derive(Debug, Default)]
-struct Count {
-    sure: u64,
-    /// Steps that nobody has answered for.
-    open: u64,
+struct CounterStats {
+    acknowledged: u64,
+    /// Increments whose outcome is unknown.
+    unknown: u64,
     slowest: Duration,
 }
 
-/// Adds one to a number again and again, whichever board there is, and never the same step twice.
-fn count(to: &[SocketAddr], stop: &AtomicBool) -> Count {
-    let mut count = Count::default();
+/// Increments a counter by compare-and-swap until stopped, rotating through the boards. No
+/// increment is sent twice.
+fn increment_until(to: &[SocketAddr], stop: &AtomicBool) -> CounterStats {
+    let mut count = CounterStats::default();
     let mut since = Instant::now();
     for turn in 0.. {
         let at = to[turn % to.len()];
@@ -78,19 +79,20 @@ fn count(to: &[SocketAddr], stop: &AtomicBool) -> Count {
         let step = json!({"key": "strong/count", "value": number + 1, "expect": version});
         match call(at, "put", step) {
             Ok(_) => {
-                count.sure += 1;
+                count.acknowledged += 1;
                 count.slowest = count.slowest.max(since.elapsed());
                 since = Instant::now();
             }
-            Err(error) if error.code == UNMET => {}
-            Err(_) => count.open += 1,
+            Err(error) if error.code == CONDITION_FAILED => {}
+            Err(_) => count.unknown += 1,
         }
     }
     count
 }
 
-/// Works under a lock again and again, and writes the lease into a file when it begins and ends.
-fn take_turns(to: &[SocketAddr], file: &Path, stop: &AtomicBool) {
+/// Repeatedly runs a command under a lock. The command appends its lease to `file` when it begins
+/// and when it ends.
+fn lock_repeatedly(to: &[SocketAddr], file: &Path, stop: &AtomicBool) {
     let work = r#"echo $ROUNDEL_LEASE 0 >> "$0"; sleep 0.3; echo $ROUNDEL_LEASE 1 >> "$0""#;
     let turns = to.iter().cycle();
     for at in turns.take_while(|_| !stop.load(Ordering::Relaxed)) {
@@ -98,13 +100,14 @@ fn take_turns(to: &[SocketAddr], file: &Path, stop: &AtomicBool) {
         lock.args(["lock", "turn", "--ttl", "5s", "--wait", "10s", "--node"]);
         lock.args([&at.to_string(), "--", "sh", "-c", work])
             .arg(file);
-        // A turn that begins at a dead board fails.
+        // An attempt through a dead board is expected to fail.
         lock.output().expect("it is the program");
     }
 }
 
-/// No holder wrote a line after a later one had begun, and no lease was given twice.
-fn assert_one_at_a_time(file: &Path, least: usize) {
+/// Asserts that no lock holder wrote after a later one had begun, and that no lease was granted
+/// twice.
+fn assert_mutual_exclusion(file: &Path, least: usize) {
     let text = fs::read_to_string(file).expect("somebody had the lock");
     let numbers = |line: &str| {
         line.split(' ')
@@ -121,9 +124,9 @@ fn assert_one_at_a_time(file: &Path, least: usize) {
 }
 
 #[test]
-fn no_step_is_lost_and_no_lock_held_twice_while_boards_are_killed() {
+fn counter_loses_no_increment_and_lock_stays_exclusive_under_kills() {
     let lab = Lab::new(ROUNDEL, "strong-count", 3);
-    let mut nodes = ring_of(&lab, 3);
+    let mut nodes = form_ring(&lab, 3);
     nodes[0]
         .call("put", json!({"key": "strong/a", "value": 1}))
         .expect("it is decided");
@@ -132,16 +135,16 @@ fn no_step_is_lost_and_no_lock_held_twice_while_boards_are_killed() {
     let to: Vec<_> = nodes.iter().map(Node::endpoint).collect();
     let clients: Vec<_> = (0..3)
         .map(|board| {
-            let (agent, stop, mut to) = (lab.board(board).visitor(), stop.clone(), to.clone());
+            let (agent, stop, mut to) = (lab.board(board).spawn_agent(), stop.clone(), to.clone());
             to.rotate_left(board);
-            thread::spawn(move || agent.run(move || count(&to, &stop)))
+            thread::spawn(move || agent.run(move || increment_until(&to, &stop)))
         })
         .collect();
     let turns = lab.directory().join("turns");
     let holders = [0, 1].map(|board| {
         let (to, turns, stop) = (to.clone(), turns.clone(), stop.clone());
-        let agent = lab.board(board).visitor();
-        thread::spawn(move || agent.run(move || take_turns(&to, &turns, &stop)))
+        let agent = lab.board(board).spawn_agent();
+        thread::spawn(move || agent.run(move || lock_repeatedly(&to, &turns, &stop)))
     });
     let cycles = if wait::is_long() { CYCLES_LONG } else { CYCLES };
     for cycle in 0..cycles {
@@ -153,28 +156,28 @@ fn no_step_is_lost_and_no_lock_held_twice_while_boards_are_killed() {
     }
     ring::wait_for_ring(&nodes, Duration::from_secs(30));
     stop.store(true, Ordering::Relaxed);
-    let counts: Vec<Count> = clients
+    let counts: Vec<CounterStats> = clients
         .into_iter()
         .map(|it| it.join().expect("it counts"))
         .collect();
     for holder in holders {
         holder.join().expect("it takes turns");
     }
-    assert_one_at_a_time(&turns, cycles / 2);
+    assert_mutual_exclusion(&turns, cycles / 2);
     let got = nodes[1]
         .call("get", json!({"key": "strong/count"}))
         .expect("it is there");
     let number = got["value"].as_u64().expect("a number");
     println!("{number} after {cycles} kills: {counts:?}");
-    let sure: u64 = counts.iter().map(|count| count.sure).sum();
-    let open: u64 = counts.iter().map(|count| count.open).sum();
+    let acknowledged: u64 = counts.iter().map(|count| count.acknowledged).sum();
+    let unknown: u64 = counts.iter().map(|count| count.unknown).sum();
     assert!(
-        (sure..=sure + open).contains(&number),
+        (acknowledged..=acknowledged + unknown).contains(&number),
         "{number}, {counts:?}"
     );
-    assert!(sure > 10 * cycles as u64, "it went on: {counts:?}");
+    assert!(acknowledged > 10 * cycles as u64, "it went on: {counts:?}");
     let slowest = counts.iter().map(|count| count.slowest).max();
-    assert!(slowest < Some(GONE_ON_MAX), "{slowest:?}");
+    assert!(slowest < Some(RESUME_TIMEOUT), "{slowest:?}");
 }
 
 fn spawn(board: &Board, arguments: &[&str]) -> Child {
@@ -185,14 +188,14 @@ fn spawn(board: &Board, arguments: &[&str]) -> Child {
 }
 
 #[test]
-fn a_lock_goes_to_the_other_board_and_never_has_two_holders() {
+fn lock_moves_to_waiter_after_holder_is_unplugged_without_overlap() {
     let lab = Lab::new(ROUNDEL, "strong-lock", 3);
-    let nodes = ring_of(&lab, 3);
+    let nodes = form_ring(&lab, 3);
     nodes[0]
         .call("put", json!({"key": "strong/a", "value": 1}))
         .expect("it is decided");
     wait_for_voters(&nodes[0], 3);
-    // What the lock guards: whoever comes in says so, and when it goes.
+    // The critical section logs when it is entered and when it is left.
     let log = lab.directory().join("log");
     let script = format!(
         "trap 'echo $1 out $ROUNDEL_LEASE >> {0}; exit 0' TERM\n\
@@ -213,18 +216,18 @@ fn a_lock_goes_to_the_other_board_and_never_has_two_holders() {
         text.lines().map(str::to_owned).collect()
     };
     let wait_for = |count: usize| {
-        let look = || match lines() {
+        let check = || match lines() {
             lines if lines.len() >= count => Ok(lines),
             lines => Err(format!("{lines:?}")),
         };
-        wait::until("lines of the log", Duration::from_secs(40), look)
+        wait::until("lines of the log", Duration::from_secs(40), check)
     };
     let mut first = work(0);
     wait_for(1);
     let mut second = work(1);
     thread::sleep(Duration::from_secs(7));
     assert_eq!(lines().len(), 1, "the first renews it");
-    // The holder's cable is out: it ends its work before the other begins.
+    // Unplug the holder. It must end its command before the other one begins.
     lab.set_cable(0, false);
     let lines = wait_for(3);
     let words: Vec<Vec<&str>> = lines.iter().map(|line| line.split(' ').collect()).collect();
@@ -240,9 +243,9 @@ fn a_lock_goes_to_the_other_board_and_never_has_two_holders() {
 }
 
 #[test]
-fn a_watch_goes_on_through_the_death_of_its_board() {
+fn watch_survives_crash_of_its_board() {
     let lab = Lab::new(ROUNDEL, "strong-watch", 3);
-    let mut nodes = ring_of(&lab, 3);
+    let mut nodes = form_ring(&lab, 3);
     nodes[1]
         .call("put", json!({"key": "strong/a", "value": 1}))
         .expect("it is decided");
@@ -253,11 +256,11 @@ fn a_watch_goes_on_through_the_death_of_its_board() {
     let watch = ["watch", "strong/", "--node", &at, "--", "sh", "-c", &run];
     let mut watcher = spawn(lab.board(2), &watch);
     let wait_for = |text: &str| {
-        let look = || {
+        let check = || {
             let all = fs::read_to_string(&seen).unwrap_or_default();
             all.contains(text).then_some(()).ok_or(all)
         };
-        wait::until(text, Duration::from_secs(30), look)
+        wait::until(text, Duration::from_secs(30), check)
     };
     wait_for("1 strong/a");
     nodes[1]
@@ -269,21 +272,21 @@ fn a_watch_goes_on_through_the_death_of_its_board() {
         let put = nodes[1].call("put", json!({"key": "strong/c", "value": 3}));
         put.map_err(|error| format!("{error:?}"))
     };
-    wait::until("a put", GONE_ON_MAX, put);
+    wait::until("a put", RESUME_TIMEOUT, put);
     wait_for("3 strong/c");
     watcher.kill().expect("our child");
     watcher.wait().expect("our child");
 }
 
 #[test]
-fn a_board_that_is_told_to_stop_interrupts_nobody() {
+fn graceful_leader_stop_does_not_interrupt_writes() {
     for boards in [2, 3] {
         let lab = Lab::new(ROUNDEL, &format!("strong-stop-{boards}"), boards);
         for board in 1..=boards {
             let file = lab.directory().join(format!("n{board}.toml"));
             fs::write(file, "on_terminate = \"stop\"\n").expect("a file");
         }
-        let mut nodes = ring_of(&lab, boards);
+        let mut nodes = form_ring(&lab, boards);
         nodes[0]
             .call("put", json!({"key": "strong/count", "value": 0}))
             .expect("it is decided");
@@ -296,16 +299,17 @@ fn a_board_that_is_told_to_stop_interrupts_nobody() {
             let other = (stopped + 1) % boards;
             let stop = Arc::new(AtomicBool::new(false));
             let (to, until) = ([nodes[other].endpoint()], stop.clone());
-            let agent = lab.board(other).visitor();
-            let client = thread::spawn(move || agent.run(move || count(&to, &until)));
+            let agent = lab.board(other).spawn_agent();
+            let client = thread::spawn(move || agent.run(move || increment_until(&to, &until)));
             thread::sleep(Duration::from_millis(500));
             nodes[stopped].terminate();
-            // Without the casting vote it would go on after three seconds, or never.
+            // Without a handoff of the casting vote, writes would resume after three seconds, or
+            // never.
             thread::sleep(Duration::from_secs(1));
             stop.store(true, Ordering::Relaxed);
             let count = client.join().expect("it counts");
             println!("{boards} boards without {stopped}: {count:?}");
-            assert_eq!(count.open, 0, "{count:?}");
+            assert_eq!(count.unknown, 0, "{count:?}");
             assert!(count.slowest < STOP_TIME_MAX, "{count:?}");
             nodes[stopped] = Node::start(&lab, stopped);
         }

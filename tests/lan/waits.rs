@@ -1,4 +1,5 @@
-//! Calls that wait, from other hosts: they have limits of their own, and delay nobody else.
+//! Waiting calls (watches and locks) from other hosts: they have their own limits and delay no
+//! other call.
 
 use std::fs::{self, File};
 use std::net::{SocketAddr, UdpSocket};
@@ -12,9 +13,9 @@ use roundel_test_support::{process, wait};
 use serde_json::json;
 
 use crate::ROUNDEL;
-use crate::caller::{PATIENCE, Pending, expect, post, watch, zeromq};
-use crate::flood::{ATTACKER, Cage, LAPTOP, MEMORY_MAX, lab, resident};
+use crate::flood::{ATTACKER, LAPTOP, MEMORY_MAX, MemoryCgroup, lab, resident_bytes};
 use crate::keys::give_key;
+use crate::pending::{Pending, TIMEOUT, expect, post, watch, zeromq};
 
 const REFUSAL: &str = "too many calls are waiting";
 
@@ -25,7 +26,7 @@ fn send_all(lab: &Lab, to: SocketAddr, requests: Vec<(u8, Vec<u8>)>) -> Vec<Pend
     })
 }
 
-/// The page and a batch are served to the laptop.
+/// Asserts that the laptop is served the page and a batch.
 fn assert_served(lab: &Lab, to: SocketAddr) {
     lab.board(LAPTOP).agent().run(move || {
         let batch = json!([request("echo", json!([1]))]).to_string();
@@ -49,17 +50,17 @@ fn start(lab: &Lab, name: &str, arguments: &[&str]) -> Child {
 }
 
 fn wait_for_output(lab: &Lab, name: &str, text: &str) {
-    wait::until(text, PATIENCE, || {
+    wait::until(text, TIMEOUT, || {
         let output = fs::read_to_string(lab.directory().join(name)).unwrap_or_default();
         output.contains(text).then_some(()).ok_or(output)
     });
 }
 
 #[test]
-fn the_limits_on_waits_refuse_only_waits_and_a_change_reaches_all_that_wait() {
+fn wait_limits_refuse_only_waits_and_change_wakes_all_watchers() {
     let lab = lab("waits");
     let nodes = ring::form(&lab, 0..2);
-    let _cage = Cage::around(&nodes[0]);
+    let _cgroup = MemoryCgroup::around(&nodes[0]);
     let to = nodes[0].endpoint();
     nodes[0].put("strong/other", "0").expect("a put");
     let plain = watch(&nodes[0], "strong/dest");
@@ -72,7 +73,7 @@ fn the_limits_on_waits_refuse_only_waits_and_a_change_reaches_all_that_wait() {
         .map(|it| post(to, "/rpc", "", &it.to_string()))
         .to_vec();
     forms.push(zeromq(b"", &[&[plain.to_string().as_bytes()]]));
-    let of = |from, count| {
+    let requests_from = |from, count| {
         forms
             .iter()
             .cycle()
@@ -80,10 +81,18 @@ fn the_limits_on_waits_refuse_only_waits_and_a_change_reaches_all_that_wait() {
             .map(move |it| (from, it.clone()))
     };
 
-    let mut pending = send_all(&lab, to, of(1, WAITS_PER_SOURCE_MAX + 4).collect());
+    let mut pending = send_all(
+        &lab,
+        to,
+        requests_from(1, WAITS_PER_SOURCE_MAX + 4).collect(),
+    );
     expect(&mut pending, REFUSAL, 4);
     for from in 2..=5 {
-        pending.extend(send_all(&lab, to, of(from, WAITS_MAX / 5).collect()));
+        pending.extend(send_all(
+            &lab,
+            to,
+            requests_from(from, WAITS_MAX / 5).collect(),
+        ));
     }
     let refused = pending.len() - WAITS_MAX;
     expect(&mut pending, REFUSAL, refused);
@@ -95,7 +104,7 @@ fn the_limits_on_waits_refuse_only_waits_and_a_change_reaches_all_that_wait() {
 
     nodes[1].put("strong/dest", "changed").expect("a put");
     expect(&mut pending, "changed", WAITS_MAX);
-    let peak = resident(&nodes[0]).1;
+    let peak = resident_bytes(&nodes[0]).1;
     println!("waits: {peak} bytes resident at most");
     assert!(peak < MEMORY_MAX / 4 * 3, "{peak} bytes");
 }
@@ -119,7 +128,7 @@ fn waiting_locks_and_datagrams_hold_no_work_permit() {
         // Datagrams are read in order: once this one is answered, the others are waiting.
         let echo = post(to, "/rpc", "", &request("echo", json!([1])).to_string());
         socket.send_to(&echo, to).expect("it is sent");
-        socket.set_read_timeout(Some(PATIENCE)).expect("a socket");
+        socket.set_read_timeout(Some(TIMEOUT)).expect("a socket");
         socket.recv(&mut [0; 1_500]).expect("an answer");
         socket
     });
@@ -137,7 +146,7 @@ fn waiting_locks_and_datagrams_hold_no_work_permit() {
 }
 
 #[test]
-fn many_watchers_over_tls_leave_a_lock_on_their_host_its_lease() {
+fn many_tls_watchers_do_not_cost_a_lock_on_the_same_host_its_lease() {
     const WATCHERS: usize = 80;
     let lab = lab("watchers");
     give_key(&lab, 0, 1);
@@ -175,10 +184,10 @@ fn many_watchers_over_tls_leave_a_lock_on_their_host_its_lease() {
 }
 
 #[test]
-fn large_waiting_calls_are_refused_whether_their_answers_are_posted_or_not() {
+fn large_waiting_calls_are_limited_with_and_without_async_responses() {
     let lab = lab("posted");
     let mut nodes = ring::form(&lab, 0..1);
-    let _cage = Cage::around(&nodes[0]);
+    let _cgroup = MemoryCgroup::around(&nodes[0]);
     let to = nodes[0].endpoint();
     nodes[0].put("strong/other", "0").expect("a put");
     let padded = watch(&nodes[0], "strong/lamp").to_string() + &" ".repeat(1_000_000);
@@ -187,8 +196,8 @@ fn large_waiting_calls_are_refused_whether_their_answers_are_posted_or_not() {
         let mut counts = [0, 0];
         for _ in 0..count {
             let mut pending = send_all(&lab, to, vec![(from, bytes.clone())]);
-            let index = wait::until("an answer", PATIENCE, || {
-                let found = texts.iter().position(|text| pending[0].has(text));
+            let index = wait::until("an answer", TIMEOUT, || {
+                let found = texts.iter().position(|text| pending[0].has_received(text));
                 found.ok_or_else(String::new)
             });
             counts[index] += 1;
@@ -202,5 +211,5 @@ fn large_waiting_calls_are_refused_whether_their_answers_are_posted_or_not() {
     let mut waiting = send_all(&lab, to, vec![(3, post(to, "/rpc", "", &padded)); 5]);
     expect(&mut waiting, "waiting calls hold too much memory", 3);
     assert_served(&lab, to);
-    assert!(nodes[0].is_running() && resident(&nodes[0]).1 < MEMORY_MAX / 2);
+    assert!(nodes[0].is_running() && resident_bytes(&nodes[0]).1 < MEMORY_MAX / 2);
 }

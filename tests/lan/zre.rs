@@ -1,4 +1,4 @@
-//! What a ZRE peer on another host can and cannot do to a board.
+//! Limits on what a ZRE peer on another host can do to a board.
 
 use std::net::{IpAddr, UdpSocket};
 use std::time::Duration;
@@ -12,18 +12,18 @@ use serde_json::{Value, json};
 use crate::ROUNDEL;
 use crate::zre_load::{self, Peer};
 
-const PATIENCE: Duration = Duration::from_secs(20);
-/// What the three loads together may add to a board's peak memory.
+const TIMEOUT: Duration = Duration::from_secs(20);
+/// Allowed growth of a board's peak memory under the three loads together.
 const GROWTH_BYTES_MAX: u64 = 64_000_000;
 
 /// Starts a board with this configuration on the lab's first host.
-pub fn board<'a>(lab: &'a Lab, settings: &str) -> Node<'a> {
+pub fn start_board<'a>(lab: &'a Lab, settings: &str) -> Node<'a> {
     std::fs::write(lab.directory().join("n1.toml"), settings).expect("the lab's directory");
     ring::form(lab, 0..1).remove(0)
 }
 
-/// A peer on one of the lab's hosts that has entered.
-pub fn peer(lab: &Lab, host: usize, node: &Node, name: &'static str) -> Peer {
+/// Connects a ZRE peer from a lab host, and waits until the board has connected back.
+pub fn connect_peer(lab: &Lab, host: usize, node: &Node, name: &'static str) -> Peer {
     let (from, to) = (lab.board(host).address().into(), node.endpoint());
     let entered = lab
         .board(host)
@@ -32,7 +32,7 @@ pub fn peer(lab: &Lab, host: usize, node: &Node, name: &'static str) -> Peer {
     entered.expect("the board connects to the peer")
 }
 
-fn answer(peer: &mut Peer) -> Value {
+fn receive_reply(peer: &mut Peer) -> Value {
     serde_json::from_slice(&peer.receive().expect("an answer comes")).expect("it is JSON")
 }
 
@@ -46,7 +46,7 @@ fn peak_bytes(node: &Node) -> u64 {
 #[test]
 fn zre_peers_exhaust_neither_memory_nor_the_log_file() {
     let lab = Lab::new(ROUNDEL, "zre-load", 3);
-    let mut node = board(&lab, zre_load::SETTINGS);
+    let mut node = start_board(&lab, zre_load::SETTINGS);
     let value = "v".repeat(500_000);
     node.put("large", &value).unwrap();
     let before = peak_bytes(&node);
@@ -56,9 +56,9 @@ fn zre_peers_exhaust_neither_memory_nor_the_log_file() {
         let gets = zre_load::unread_gets(from, to, "large").expect("gets are taken");
         (whispers, gets, zre_load::huge_hellos(from, to))
     });
-    let mut other = peer(&lab, 2, &node, "other");
-    other.ask("get", json!({"key": "large"})).unwrap();
-    assert!(answer(&mut other)["result"]["value"] == value.as_str());
+    let mut other = connect_peer(&lab, 2, &node, "other");
+    other.send_request("get", json!({"key": "large"})).unwrap();
+    assert!(receive_reply(&mut other)["result"]["value"] == value.as_str());
     let growth = peak_bytes(&node) - before;
     println!("the peak of memory grew by {growth} bytes");
     assert!(growth < GROWTH_BYTES_MAX, "{growth} bytes");
@@ -70,28 +70,28 @@ fn zre_peers_exhaust_neither_memory_nor_the_log_file() {
 }
 
 #[test]
-fn zre_calls_that_wait_delay_no_other_call() {
+fn waiting_zre_calls_delay_no_other_call() {
     let lab = Lab::new(ROUNDEL, "zre-wait", 3);
-    let node = board(&lab, zre_load::SETTINGS);
+    let node = start_board(&lab, zre_load::SETTINGS);
     node.put("lamp", "on").unwrap();
     let lock = |wait_s| json!({"name": "door", "ttl_s": 60, "wait_s": wait_s});
-    wait::until("the lock is taken", PATIENCE, || {
+    wait::until("the lock is taken", TIMEOUT, || {
         let taken = node.call("take_lock", lock(0));
         taken.map_err(|error| error.message)
     });
-    let [mut waiter, mut other] = [1, 2].map(|host| peer(&lab, host, &node, "peer"));
+    let [mut waiter, mut other] = [1, 2].map(|host| connect_peer(&lab, host, &node, "peer"));
     for _ in 0..40 {
-        waiter.ask("take_lock", lock(30)).unwrap();
+        waiter.send_request("take_lock", lock(30)).unwrap();
     }
     for peer in [&mut waiter, &mut other] {
-        peer.ask("get", json!({"key": "lamp"})).unwrap();
-        let answer = answer(peer);
+        peer.send_request("get", json!({"key": "lamp"})).unwrap();
+        let answer = receive_reply(peer);
         assert_eq!(answer["result"]["value"], "on", "{answer}");
     }
 }
 
 #[test]
-fn zre_bridge_takes_lists_from_its_configured_server_only() {
+fn zre_bridge_accepts_endpoint_lists_only_from_configured_server() {
     let lab = Lab::new(ROUNDEL, "zre-list", 5);
     let address = |host| IpAddr::from(lab.board(host).address());
     let [server, named_by_server, named_by_other] = [1, 3, 4].map(|host| {
@@ -100,16 +100,16 @@ fn zre_bridge_takes_lists_from_its_configured_server_only() {
             .agent()
             .run(|| UdpSocket::bind("0.0.0.0:5671"));
         let socket = socket.expect("the port is free");
-        socket.set_read_timeout(Some(PATIENCE)).unwrap();
+        socket.set_read_timeout(Some(TIMEOUT)).unwrap();
         socket
     });
-    let node = board(
+    let node = start_board(
         &lab,
         &format!("[zre]\non = true\njoin = [\"{}\"]\n", address(1)),
     );
     let beacon = |socket: &UdpSocket| socket.recv(&mut [0; 64]);
     beacon(&server).expect("the server is invited");
-    // A beacon to the bridge's port makes the other host a peer of the wide network, too.
+    // A beacon to the bridge's port makes the other host a wide-area peer too.
     let _peers = [(2, 4), (1, 3)].map(|(host, named)| {
         let (from, to) = (address(host), node.endpoint());
         let entered = lab
@@ -117,8 +117,8 @@ fn zre_bridge_takes_lists_from_its_configured_server_only() {
             .agent()
             .run(move || Peer::enter_wide(from, to));
         let mut peer = entered.expect("the bridge connects to the peer");
-        let question = Message::read(&peer.receive().unwrap());
-        assert!(matches!(question, Ok(Message::GetPeers { .. })));
+        let request = Message::read(&peer.receive().unwrap());
+        assert!(matches!(request, Ok(Message::GetPeers { .. })));
         let (token, hosts) = (String::new(), vec![address(named).to_string()]);
         peer.whisper(&Message::ListEndpoints { token, hosts }.emit())
             .unwrap();

@@ -1,5 +1,5 @@
 //! A minimal ZRE peer, and the loads that ZRE peers and clients of the message log can put on a
-//! board. A load runs in the namespace of the calling thread, and lasts while its result is kept.
+//! board. A load runs in the calling thread's namespace, and lasts until its result is dropped.
 
 use std::io::{self, Read, Write};
 use std::net::{IpAddr, SocketAddr, TcpListener, TcpStream, UdpSocket};
@@ -13,11 +13,11 @@ use roundel::wire::zre::{Beacon, Body, Hello, Message, Uuid};
 use serde_json::{Value, json};
 use socket2::{Domain, SockRef, Socket, Type};
 
-/// The configuration of a board that takes these loads.
+/// Board configuration that enables ZRE and the message log.
 pub const SETTINGS: &str = "[zre]\non = true\n[relay]\non = true\n";
 /// The port of the message log.
 pub const LOG_PORT: u16 = 55_552;
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 static PEERS: AtomicU32 = AtomicU32::new(1);
 
@@ -30,8 +30,8 @@ struct Channel {
 
 impl Channel {
     fn open(stream: TcpStream, socket: SocketType, identity: Bytes) -> io::Result<Self> {
-        stream.set_read_timeout(Some(PATIENCE))?;
-        stream.set_write_timeout(Some(PATIENCE))?;
+        stream.set_read_timeout(Some(TIMEOUT))?;
+        stream.set_write_timeout(Some(TIMEOUT))?;
         stream.set_nodelay(true)?;
         let mut channel = Channel {
             stream,
@@ -58,7 +58,7 @@ impl Channel {
     }
 }
 
-/// A ZRE peer that reads only when it is told to.
+/// A ZRE peer that reads only when `receive` is called.
 pub struct Peer {
     sending: Channel,
     sequence: u16,
@@ -67,7 +67,7 @@ pub struct Peer {
 }
 
 impl Peer {
-    /// Connects to a board and sends a HELLO with this name and a header of that size.
+    /// Connects to a board and sends a HELLO with `name` and a header of `header` bytes.
     pub fn greet(from: IpAddr, to: SocketAddr, name: &str, header: usize) -> io::Result<Self> {
         let (listener, id) = listen(from)?;
         Peer::greet_as(listener, id, to, (name, header))
@@ -104,7 +104,7 @@ impl Peer {
         Ok(peer)
     }
 
-    /// Enters the wide network of @Once: sends a beacon to the board, and answers its HELLO.
+    /// Joins the wide-area network of @Once: sends a beacon to the board, and answers its HELLO.
     pub fn enter_wide(from: IpAddr, to: SocketAddr) -> io::Result<Self> {
         let (listener, id) = listen(from)?;
         let port = listener.local_addr()?.port();
@@ -122,7 +122,7 @@ impl Peer {
     }
 
     /// Whispers a JSON-RPC request.
-    pub fn ask(&mut self, method: &str, params: Value) -> io::Result<()> {
+    pub fn send_request(&mut self, method: &str, params: Value) -> io::Result<()> {
         let id = self.sequence;
         let request = json!({"jsonrpc": "2.0", "id": id, "method": method, "params": params});
         self.whisper(request.to_string().as_bytes())
@@ -131,7 +131,7 @@ impl Peer {
     /// Waits for the board's next whisper.
     pub fn receive(&mut self) -> io::Result<Bytes> {
         let channel = self.receiving.as_mut().expect("the peer has entered");
-        // The board's pings end with the peer, which does not answer them.
+        // This peer ignores pings, so the board eventually drops it, which ends the loop.
         loop {
             if let Arrival::Message(frames) = channel.next()?
                 && Message::read(&frames[0]).is_ok_and(|it| it.body == Body::Whisper)
@@ -153,11 +153,11 @@ impl Peer {
     }
 }
 
-/// The port and the id of a new peer.
+/// Returns a listener and an id for a new peer.
 fn listen(from: IpAddr) -> io::Result<(TcpListener, Uuid)> {
     let listener = TcpListener::bind((from, 0))?;
     // Also limits the wait in `accept`.
-    SockRef::from(&listener).set_read_timeout(Some(PATIENCE))?;
+    SockRef::from(&listener).set_read_timeout(Some(TIMEOUT))?;
     let id = u128::from(PEERS.fetch_add(1, Ordering::Relaxed));
     Ok((listener, Uuid(id.to_be_bytes())))
 }
@@ -166,7 +166,7 @@ fn listen(from: IpAddr) -> io::Result<(TcpListener, Uuid)> {
 pub fn connect(from: IpAddr, to: SocketAddr) -> io::Result<TcpStream> {
     let socket = Socket::new(Domain::IPV4, Type::STREAM, None)?;
     socket.bind(&SocketAddr::new(from, 0).into())?;
-    socket.connect_timeout(&to.into(), PATIENCE)?;
+    socket.connect_timeout(&to.into(), TIMEOUT)?;
     Ok(socket.into())
 }
 
@@ -182,14 +182,14 @@ pub fn large_whispers(from: IpAddr, to: SocketAddr) -> io::Result<Peer> {
 pub fn unread_gets(from: IpAddr, to: SocketAddr, key: &str) -> io::Result<Peer> {
     let mut peer = Peer::enter(from, to, "deaf")?;
     for _ in 0..250 {
-        peer.ask("get", json!({"key": key}))?;
+        peer.send_request("get", json!({"key": key}))?;
         // Slowly enough that most are answered, rather than refused as too many at once.
         std::thread::sleep(Duration::from_millis(5));
     }
     Ok(peer)
 }
 
-/// Sends 150 HELLOs with a header of 1 MB. Returns the listeners of those that were sent whole,
+/// Sends 150 HELLOs with a 1 MB header. Returns the listeners of those that were sent completely,
 /// which keep the board's connections to them pending.
 pub fn huge_hellos(from: IpAddr, to: SocketAddr) -> Vec<TcpListener> {
     let peers = (0..150).filter_map(|_| Peer::greet(from, to, "huge", 1_000_000).ok());

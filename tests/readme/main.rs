@@ -1,12 +1,12 @@
-//! The README and the manual, run as they stand: every line of their `sh` blocks against three real
-//! boards.
+//! Runs every command in the `sh` blocks of the README and the manual, unchanged, against three
+//! real boards.
 //!
-//! The boards live in a network namespace of the test's own in which only `lo` is up, on the ports
-//! the README names. Lines run top to bottom, so that what one stores the next can read; after a
-//! line a comment `# → a … b` says which parts of the answer a reader will see, in that order.
-//! A lamp and a service for messages are mocks, at the addresses that the manual gives them. The
-//! test does not judge prose; tables of methods, settings and messages are held against the program
-//! beside the commands. Needs root and iproute2, and fails loudly without.
+//! The boards run in the test's own network namespace with only `lo`, on the ports that the README
+//! names. Commands run from top to bottom, so each can read what earlier ones stored. A comment `#
+//! → a … b` after a command lists fragments that its output must contain, in that order. A lamp and
+//! a notification service are mocked at the addresses that the manual uses. Prose is not checked,
+//! but the tables of methods, settings and messages are compared with the program. Needs root and
+//! iproute2, and fails if either is missing.
 
 macro_rules! page {
     ($name:literal) => {
@@ -35,7 +35,8 @@ use roundel_test_support::process;
 use roundel_test_support::wait::until_true;
 use serde_json::Value;
 
-/// The pages, in the order in which their commands run: what one stores the next can read.
+/// The pages in the order in which their commands run. Later pages may read what earlier ones
+/// stored.
 const PAGES: [(&str, &str); 18] = [
     ("README.md", include_str!("../../README.md")),
     page!("install"),
@@ -60,16 +61,15 @@ const ROUNDEL: &str = env!("CARGO_BIN_EXE_roundel");
 /// Where `./tests/run` installs async-upnp-client.
 const CLIENTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/target/venv/bin");
 const PORTS: [u16; 3] = [38_400, 38_401, 38_402];
-/// Boards meet and leave well within this, on a busy machine too.
-const PATIENCE: Duration = Duration::from_secs(30);
+/// Timeout for boards to join or leave, long enough for a busy machine.
+const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The text of a page.
 fn page(name: &str) -> &'static str {
     let mut pages = PAGES.iter();
     pages.find(|page| page.0 == name).expect("it is a page").1
 }
 
-/// A command of a page and what it must say.
+/// A command from a page, with the fragments expected in its output.
 #[derive(Debug, PartialEq, Eq)]
 struct Step {
     line: usize,
@@ -91,8 +91,8 @@ fn steps(text: &str) -> Vec<Step> {
         } else if inside && (open || !line.is_empty() && !line.starts_with('#')) {
             let ends = |step: &Step| !step.command.contains("<<'END'") || line == "END";
             let is_text = open && !steps.last().is_none_or(ends);
-            let goes_on = is_text || line.ends_with('\\') || line.ends_with("<<'END'");
-            let continued = std::mem::replace(&mut open, goes_on);
+            let continues = is_text || line.ends_with('\\') || line.ends_with("<<'END'");
+            let continued = std::mem::replace(&mut open, continues);
             match steps.last_mut().filter(|_| continued) {
                 Some(step) => step.command = format!("{}\n{line}", step.command),
                 None => steps.push(Step {
@@ -106,7 +106,7 @@ fn steps(text: &str) -> Vec<Step> {
     steps
 }
 
-/// The first part that `answer` does not have after the parts before it.
+/// Returns the first of `parts` that does not occur in `answer` after the parts before it.
 fn missing<'p>(parts: &'p [String], answer: &str) -> Option<&'p str> {
     let mut rest = answer;
     for part in parts {
@@ -118,28 +118,29 @@ fn missing<'p>(parts: &'p [String], answer: &str) -> Option<&'p str> {
     None
 }
 
-/// Three boards; killed when they are dropped.
+/// Three board processes, killed on drop.
 struct Boards(Vec<Daemon>);
 
 impl Boards {
     fn start(directory: &Path) -> Boards {
         let start = |port: &u16| {
             let launch = Launch::new(ROUNDEL, directory.join(port.to_string()));
-            launch.interface("lo").port(*port).spawn(PATIENCE)
+            launch.interface("lo").port(*port).spawn(TIMEOUT)
         };
         Boards(PORTS.iter().map(start).collect())
     }
 
     /// Waits until every board sees all three.
-    fn formed(&self, directory: &Path) {
-        until_true("a ring of three boards", PATIENCE, || {
+    fn wait_for_ring(&self, directory: &Path) {
+        until_true("a ring of three boards", TIMEOUT, || {
             let all = |port: &u16| members(directory, *port).len() == PORTS.len();
             PORTS.iter().all(all)
         });
     }
 }
 
-/// The ports of the boards one of them has in its ring; empty while boards join or leave.
+/// Returns the ports of the ring's members as seen by the board at `port`. Empty while boards join
+/// or leave.
 fn members(directory: &Path, port: u16) -> Vec<Value> {
     let command = format!("roundel call get_cluster_state --node 127.0.0.1:{port}");
     let output = shell(directory, &command);
@@ -152,7 +153,7 @@ fn members(directory: &Path, port: u16) -> Vec<Value> {
     ports.collect()
 }
 
-/// Runs a line as a reader would type it.
+/// Runs a command in a shell, as a reader would.
 fn shell(directory: &Path, command: &str) -> Output {
     let programs = Path::new(ROUNDEL)
         .parent()
@@ -168,33 +169,33 @@ fn shell(directory: &Path, command: &str) -> Output {
         .expect("coreutils are installed")
 }
 
-/// Devices that the manual speaks to, and what each has been asked for.
+/// Mocks of the devices that the manual uses, with a log of the requests that they received.
 struct Devices(Arc<Mutex<String>>);
 
 impl Devices {
-    /// They answer every request with 200, for as long as the test runs.
+    /// Starts the mocks, which answer every request with 200 until the test ends.
     fn start() -> Devices {
-        let asked = Arc::new(Mutex::new(String::new()));
+        let requests = Arc::new(Mutex::new(String::new()));
         for address in ["192.168.1.20", "192.168.1.21"] {
             namespace::run("ip", &["address", "add", address, "dev", "lo"]);
             let listener = TcpListener::bind((address, 80)).expect("nobody else is there");
-            let asked = asked.clone();
+            let requests = requests.clone();
             std::thread::spawn(move || {
                 for stream in listener.incoming() {
-                    let _ = serve(stream.expect("a client connects"), &asked);
+                    let _ = serve(stream.expect("a client connects"), &requests);
                 }
             });
         }
-        Devices(asked)
+        Devices(requests)
     }
 
-    fn asked(&self) -> String {
+    fn requests(&self) -> String {
         self.0.lock().expect("nobody panics with it").clone()
     }
 }
 
-/// Answers one request, and notes its first line and its body.
-fn serve(stream: TcpStream, asked: &Mutex<String>) -> std::io::Result<()> {
+/// Answers one request and logs its request line and body.
+fn serve(stream: TcpStream, requests: &Mutex<String>) -> std::io::Result<()> {
     let mut reader = BufReader::new(stream);
     let mut first = String::new();
     reader.read_line(&mut first)?;
@@ -212,7 +213,10 @@ fn serve(stream: TcpStream, asked: &Mutex<String>) -> std::io::Result<()> {
     let mut body = vec![0; length];
     reader.read_exact(&mut body)?;
     let text = format!("{}{}\n", first, String::from_utf8_lossy(&body));
-    asked.lock().expect("nobody panics with it").push_str(&text);
+    requests
+        .lock()
+        .expect("nobody panics with it")
+        .push_str(&text);
     let answer = "HTTP/1.1 200 OK\r\nContent-Length: 2\r\nConnection: close\r\n\r\nok";
     reader.get_mut().write_all(answer.as_bytes())
 }
@@ -222,8 +226,8 @@ fn run_all() {
     fs::write(directory.path().join("photo.jpg"), [0xff, 0xd8, 0xff, 0xe0]).unwrap();
     let devices = Devices::start();
     let mut boards = Boards::start(directory.path());
-    boards.formed(directory.path());
-    let mut wrong = String::new();
+    boards.wait_for_ring(directory.path());
+    let mut failures = String::new();
     let all = PAGES
         .iter()
         .flat_map(|(name, text)| steps(text).into_iter().map(move |it| (name, it)));
@@ -236,31 +240,33 @@ fn run_all() {
             None => continue,
         };
         let errors = String::from_utf8_lossy(&output.stderr);
-        wrong.push_str(&format!(
+        failures.push_str(&format!(
             "{name}:{}: {problem}\n  {}\n  {answer}{errors}\n",
             step.line, step.command
         ));
     }
-    assert!(wrong.is_empty(), "\n{wrong}");
+    assert!(failures.is_empty(), "\n{failures}");
     until_true(
         "the lamp is on, and the phone has a message",
-        PATIENCE,
+        TIMEOUT,
         || {
-            let asked = devices.asked();
-            asked.contains("GET /relay/0?turn=on ") && asked.contains("sensor/attic has 34 degrees")
+            let requests = devices.requests();
+            requests.contains("GET /relay/0?turn=on ")
+                && requests.contains("sensor/attic has 34 degrees")
         },
     );
-    until_true("the phone hears of the silent sensor", PATIENCE, || {
-        devices.asked().contains("strong/alive/cellar is silent")
+    until_true("the phone hears of the silent sensor", TIMEOUT, || {
+        devices.requests().contains("strong/alive/cellar is silent")
     });
-    the_light_goes_off(directory.path(), &devices);
-    stops_on_sigterm(&mut boards.0[0], directory.path());
+    check_light_delay(directory.path(), &devices);
+    check_sigterm(&mut boards.0[0], directory.path());
 }
 
-/// The recipe for motion has started its five minutes. Restarted with less, the delay ends.
-fn the_light_goes_off(directory: &Path, devices: &Devices) {
-    until_true("the light in the hall is on", PATIENCE, || {
-        devices.asked().contains("GET /relay/1?turn=on ")
+/// The motion recipe has started a delay of five minutes. Restarts it with a shorter time and
+/// checks that it fires.
+fn check_light_delay(directory: &Path, devices: &Devices) {
+    until_true("the light in the hall is on", TIMEOUT, || {
+        devices.requests().contains("GET /relay/1?turn=on ")
     });
     let pending = shell(directory, "roundel call get_delays").stdout;
     let pending = String::from_utf8_lossy(&pending);
@@ -268,30 +274,30 @@ fn the_light_goes_off(directory: &Path, devices: &Devices) {
         pending.contains("hall-light") && pending.contains("300000"),
         "{pending}"
     );
-    assert!(!devices.asked().contains("turn=off"));
+    assert!(!devices.requests().contains("turn=off"));
     shell(directory, r#"roundel call hall '{"ms": 200}'"#);
-    until_true("the light in the hall is off", PATIENCE, || {
-        devices.asked().contains("GET /relay/1?turn=off ")
+    until_true("the light in the hall is off", TIMEOUT, || {
+        devices.requests().contains("GET /relay/1?turn=off ")
     });
 }
 
-/// The README's words on SIGTERM: it leaves, and the exit code is 0.
-fn stops_on_sigterm(board: &mut Daemon, directory: &Path) {
+/// Checks what the README says about SIGTERM: the board leaves the ring and exits with 0.
+fn check_sigterm(board: &mut Daemon, directory: &Path) {
     board.signal(Signal::SIGTERM);
-    assert_eq!(board.wait_exit(PATIENCE).code(), Some(0));
-    until_true("the others know that it left", PATIENCE, || {
+    assert_eq!(board.wait_exit(TIMEOUT).code(), Some(0));
+    until_true("the others know that it left", TIMEOUT, || {
         let members = members(directory, PORTS[1]);
         !members.is_empty() && !members.contains(&Value::from(PORTS[0]))
     });
 }
 
 #[test]
-fn every_command_of_the_manual_says_what_the_manual_says() {
+fn manual_commands_produce_documented_output() {
     alone(run_all);
 }
 
 #[test]
-fn the_manual_shows_every_method_with_curl_and_has_their_table() {
+fn manual_lists_every_method_with_curl_example() {
     let page = page("docs/json-rpc.md");
     let curls = steps(page).into_iter();
     let curls: Vec<Step> = curls.filter(|it| it.command.starts_with("curl ")).collect();
@@ -317,12 +323,13 @@ fn the_manual_shows_every_method_with_curl_and_has_their_table() {
     }
 }
 
-/// What stands in the sources, each text in one line as it is printed.
-fn printed(directory: &Path, all: &mut String) {
+/// Appends all Rust sources below `directory` to `all`, joining continued string literals as they
+/// are printed.
+fn read_sources(directory: &Path, all: &mut String) {
     for entry in fs::read_dir(directory).unwrap() {
         let path = entry.unwrap().path();
         if path.is_dir() {
-            printed(&path, all);
+            read_sources(&path, all);
         } else if path.extension().is_some_and(|it| it == "rs") {
             let text = fs::read_to_string(&path).unwrap();
             for line in text.lines() {
@@ -334,25 +341,25 @@ fn printed(directory: &Path, all: &mut String) {
 }
 
 #[test]
-fn whatever_the_manual_explains_is_said_by_the_program() {
-    let mut said = String::new();
-    printed(
+fn troubleshooting_messages_exist_in_source() {
+    let mut text = String::new();
+    read_sources(
         &Path::new(env!("CARGO_MANIFEST_DIR")).join("src"),
-        &mut said,
+        &mut text,
     );
     let rows = page("docs/troubleshooting.md").lines();
-    let words = rows.filter_map(|row| row.strip_prefix("| `")?.split_once('`'));
-    let words: Vec<&str> = words.map(|(words, _)| words).collect();
-    assert!(words.len() > 30, "{} rows", words.len());
-    let unknown: Vec<&&str> = words
+    let messages = rows.filter_map(|row| row.strip_prefix("| `")?.split_once('`'));
+    let messages: Vec<&str> = messages.map(|(messages, _)| messages).collect();
+    assert!(messages.len() > 30, "{} rows", messages.len());
+    let unknown: Vec<&&str> = messages
         .iter()
-        .filter(|words| !said.contains(**words))
+        .filter(|messages| !text.contains(**messages))
         .collect();
     assert!(unknown.is_empty(), "the program does not say {unknown:?}");
 }
 
 #[test]
-fn every_link_of_the_manual_leads_somewhere() {
+fn manual_links_resolve() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     for (name, text) in PAGES {
         let folder = root.join(name).parent().unwrap().to_owned();
@@ -369,15 +376,15 @@ fn every_link_of_the_manual_leads_somewhere() {
                 "" => root.join(name),
                 _ => folder.join(file),
             };
-            let there = fs::read(&path).unwrap_or_else(|_| panic!("{name}: {}", link.0));
-            let there = String::from_utf8_lossy(&there).into_owned();
-            let heads = there.lines().filter_map(|line| line.strip_prefix('#'));
+            let target = fs::read(&path).unwrap_or_else(|_| panic!("{name}: {}", link.0));
+            let target = String::from_utf8_lossy(&target).into_owned();
+            let heads = target.lines().filter_map(|line| line.strip_prefix('#'));
             let named = |head: &str| {
                 let plain = head.trim_start_matches('#').trim().to_lowercase();
-                let kept = plain
+                let slug = plain
                     .chars()
                     .filter(|c| c.is_alphanumeric() || " -".contains(*c));
-                kept.collect::<String>().replace(' ', "-")
+                slug.collect::<String>().replace(' ', "-")
             };
             let mut heads = heads.map(named);
             assert!(
@@ -389,7 +396,7 @@ fn every_link_of_the_manual_leads_somewhere() {
     }
 }
 
-/// The settings in the first column of the page's table.
+/// Returns the settings in the first column of the table in docs/configuration.md.
 fn settings() -> BTreeSet<String> {
     let rows = page("docs/configuration.md").lines();
     let cells = rows.filter_map(|row| row.strip_prefix("| `")?.split(" | ").next());
@@ -401,7 +408,7 @@ fn settings() -> BTreeSet<String> {
 }
 
 #[test]
-fn settings_of_the_manual_are_those_of_the_program() {
+fn documented_settings_match_configuration() {
     let listed = settings();
     for setting in &listed {
         let error = File::parse(&format!("{setting} = {{}}")).err();
@@ -424,7 +431,7 @@ fn settings_of_the_manual_are_those_of_the_program() {
 }
 
 #[test]
-fn a_wrong_answer_is_noticed() {
+fn parser_finds_steps_and_detects_wrong_output() {
     let text = "```sh\necho \\\n  one\n# → a … b\n```\n```text\nnot run\n```\n";
     let parts = vec!["a".to_owned(), "b".to_owned()];
     let step = Step {

@@ -1,12 +1,13 @@
-//! Boards come, leave and fail while questions cross in any order; then it stops.
+//! Boards join, leave and fail while requests are delivered in any order. Then the churn stops and
+//! the ring must become ideal.
 
 use roundel_base::id::Id;
 use roundel_base::rng::RngExt;
 
 use crate::world::World;
 
-/// Rounds after which a ring without churn must be ideal: a list is r long and is right one board
-/// further with each round; joins into one gap and fingers need some more.
+/// Rounds within which a ring without churn must become ideal. Each round corrects one more of the
+/// r entries of a successor list; joins into the same gap and the fingers need some more.
 const ROUNDS_MAX: usize = 150;
 
 fn rounds_until_ideal(world: &mut World) -> usize {
@@ -35,7 +36,7 @@ fn churn_once(world: &mut World) {
     }
 }
 
-fn live_through(seed: u8) -> usize {
+fn run_churn(seed: u8) -> usize {
     let mut world = World::new(4, seed);
     for _ in 0..12 {
         world.start_joins(1);
@@ -65,13 +66,13 @@ fn live_through(seed: u8) -> usize {
 }
 
 #[test]
-fn ring_is_one_through_churn_and_ideal_after_it() {
-    let rounds: Vec<usize> = (1..=20).map(live_through).collect();
+fn ring_stays_connected_under_churn_and_becomes_ideal_afterwards() {
+    let rounds: Vec<usize> = (1..=20).map(run_churn).collect();
     println!("20 seeds: ideal after {rounds:?} rounds without churn");
 }
 
 #[test]
-fn ring_grows_from_one_board_to_more_than_its_lists_hold() {
+fn ring_grows_from_one_board_beyond_the_successor_list_length() {
     for count in 1..12 {
         let mut world = World::new(4, 99);
         world.start_joins(count);
@@ -91,8 +92,8 @@ fn orderly_leave_leaves_no_gap_behind() {
     let victim = world.any_member();
     world.leave_orderly(&victim);
     world.settle();
-    let owner = world.true_owner(&victim);
+    let owner = world.true_primary(&victim);
     let before = world.boards[&owner].predecessor().unwrap();
     assert_eq!(world.boards[&before].successors()[0], owner);
-    assert_eq!(world.silences, 0, "nobody had to find out by asking");
+    assert_eq!(world.unanswered, 0, "nobody had to find out by asking");
 }

@@ -1,4 +1,5 @@
-//! A ring of 10,000: hops of lookups, and half of the boards failing at once.
+//! A ring of 10,000 boards: the hop count of lookups, and the simultaneous failure of half of the
+//! boards.
 
 use std::time::Instant;
 
@@ -8,11 +9,14 @@ use crate::world::World;
 const BOARDS: usize = if cfg!(debug_assertions) { 300 } else { 10_000 };
 const LOOKUPS: usize = 10_000;
 
-fn report(what: &str, outcome: &Outcome) {
+fn report(label: &str, outcome: &Outcome) {
     let most = outcome.hops[outcome.hops.len() - 1];
-    println!("{what}: {LOOKUPS} lookups, {} wrong or failed", outcome.bad);
     println!(
-        "{what}: hops mean {:.2}, p99 {}, most {most}",
+        "{label}: {LOOKUPS} lookups, {} wrong or failed",
+        outcome.bad
+    );
+    println!(
+        "{label}: hops mean {:.2}, p99 {}, most {most}",
         outcome.mean(),
         outcome.p99()
     );
@@ -36,7 +40,7 @@ fn large_ring_looks_up_in_few_hops_and_survives_the_loss_of_half() {
     kill_half(&mut world);
     let half = look_up(&mut world, LOOKUPS);
     report("half failed, nothing repaired", &half);
-    println!("questions without an answer: {}", world.silences);
+    println!("questions without an answer: {}", world.unanswered);
     assert_eq!(half.bad, 0);
 
     let rounds = rounds_until(&mut world, World::is_ideal);

@@ -1,7 +1,6 @@
-//! Rings in mode `partial`, many boards in one process: Zave's invariant under churn, and the
-//! figures of a ring of 10,000 (release build; 300 with debug
-//! assertions, which are slow).
-//! The detector is an oracle: a question to a dead board is answered by silence at once.
+//! Large rings in mode `partial`, in one process: Zave's invariant under churn, and the lookup
+//! statistics of 10,000 boards (300 with debug assertions, which are slow). The failure detector is
+//! an oracle: a request to a dead board fails at once.
 
 mod churn;
 mod large;

@@ -1,37 +1,37 @@
-//! What is asked of a large ring: that it grows, how many hops lookups take, that half of it dies.
+//! Experiments on a large ring: growing it, measuring lookups, and killing half of its boards.
 
 use roundel_base::id::Id;
 use roundel_base::rng::RngExt;
 
 use crate::world::World;
 
-/// The list length of a ring that has to survive half of its boards at once: all 20 of one list
-/// fail with a probability of a millionth.
+/// Length of the successor list, for a ring that must survive losing half of its boards at once.
+/// All 20 entries of a list fail with a probability of one in a million.
 const R: usize = 20;
-/// Rounds within which a ring without churn becomes what is waited for.
+/// Rounds within which a ring without churn must reach the awaited state.
 const ROUNDS_MAX: usize = 100;
 
-/// What became of lookups.
+/// The results of a series of lookups.
 pub struct Outcome {
-    /// Of those that ended, in order.
+    /// Hop counts of the lookups that found a board, sorted.
     pub hops: Vec<usize>,
-    /// How many found another board than the owner, or none.
+    /// Number of lookups that found no board or not the primary.
     pub bad: usize,
 }
 
 impl Outcome {
-    /// Hops in the mean.
+    /// The mean hop count.
     pub fn mean(&self) -> f64 {
         self.hops.iter().sum::<usize>() as f64 / self.hops.len() as f64
     }
 
-    /// Hops that 99 of 100 do not exceed.
+    /// The 99th percentile of the hop count.
     pub fn p99(&self) -> usize {
         self.hops[self.hops.len() * 99 / 100]
     }
 }
 
-/// A ring of so many boards.
+/// Grows a ring to `boards` boards.
 pub fn grow(boards: usize) -> World {
     let mut world = World::new(R, 5);
     while world.boards.len() < boards {
@@ -46,13 +46,13 @@ pub fn grow(boards: usize) -> World {
     world
 }
 
-/// Rounds until something is so.
+/// Runs rounds until `condition` holds, and returns their number.
 ///
 /// # Panics
-/// When it takes long.
-pub fn rounds_until(world: &mut World, what: impl Fn(&World) -> bool) -> usize {
+/// If it does not hold within `ROUNDS_MAX` rounds.
+pub fn rounds_until(world: &mut World, condition: impl Fn(&World) -> bool) -> usize {
     let mut rounds = 0;
-    while !what(world) {
+    while !condition(world) {
         assert!(rounds < ROUNDS_MAX, "not reached in {ROUNDS_MAX} rounds");
         world.tick();
         world.settle();
@@ -61,7 +61,7 @@ pub fn rounds_until(world: &mut World, what: impl Fn(&World) -> bool) -> usize {
     rounds
 }
 
-/// Looks random points up from random boards.
+/// Looks up random points from random boards.
 pub fn look_up(world: &mut World, lookups: usize) -> Outcome {
     let members = world.members();
     let mut hops = Vec::new();
@@ -72,7 +72,7 @@ pub fn look_up(world: &mut World, lookups: usize) -> Outcome {
         let lookup = world.find(from, point);
         world.settle();
         let found = world.found.remove(&lookup).expect("the lookup ended");
-        let right = world.true_owner(&point);
+        let right = world.true_primary(&point);
         bad += usize::from(found.as_ref().is_none_or(|found| found.owner != right));
         hops.extend(found.map(|found| found.hops()));
     }
@@ -80,7 +80,7 @@ pub fn look_up(world: &mut World, lookups: usize) -> Outcome {
     Outcome { hops, bad }
 }
 
-/// Takes half of the boards away, any of them.
+/// Kills a random half of the boards.
 pub fn kill_half(world: &mut World) {
     let mut victims = world.members();
     for at in 0..victims.len() / 2 {
@@ -88,5 +88,5 @@ pub fn kill_half(world: &mut World) {
         victims.swap(at, other);
         world.kill(&victims[at]);
     }
-    world.silences = 0;
+    world.unanswered = 0;
 }

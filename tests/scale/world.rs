@@ -1,34 +1,34 @@
-//! The boards, the questions under way between them in any order, and what must hold of all of
-//! them together (the clauses of Zave's invariant).
+//! A set of boards whose messages are delivered in random order, and the checks of Zave's invariant
+//! over all of them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use roundel_base::id::Id;
 use roundel_base::rng::{Rng, RngExt, seeded};
-use roundel_proto::ring::partial::{AskId, Event, Found, Partial, Reply, Request};
+use roundel_proto::ring::partial::{Event, Found, Partial, QueryId, Reply, Request};
 
-enum Flight {
-    Ask(Request),
-    Answer(Option<Reply>),
+enum Payload {
+    Request(Request),
+    Reply(Option<Reply>),
 }
 
 struct Packet {
     from: Id,
     to: Id,
-    ask: AskId,
-    flight: Flight,
+    query: QueryId,
+    payload: Payload,
 }
 
 pub struct World {
     pub r: usize,
-    /// The live boards, those that are joining among them.
+    /// The live boards, including those that are joining.
     pub boards: BTreeMap<Id, Partial>,
     pub rng: Rng,
     pub found: BTreeMap<(Id, u64), Option<Found>>,
-    /// Questions nobody answered.
-    pub silences: u64,
-    flying: Vec<Packet>,
-    made: u32,
+    /// Number of requests that went to a dead board.
+    pub unanswered: u64,
+    in_flight: Vec<Packet>,
+    id_counter: u32,
 }
 
 impl World {
@@ -38,9 +38,9 @@ impl World {
             boards: BTreeMap::new(),
             rng: seeded([seed; 32], 0),
             found: BTreeMap::new(),
-            silences: 0,
-            flying: Vec::new(),
-            made: u32::from(seed) << 24,
+            unanswered: 0,
+            in_flight: Vec::new(),
+            id_counter: u32::from(seed) << 24,
         };
         let id = world.next_id();
         let mut founder = Partial::new(id, r);
@@ -50,8 +50,8 @@ impl World {
     }
 
     fn next_id(&mut self) -> Id {
-        self.made += 1;
-        Id::of(&self.made.to_be_bytes())
+        self.id_counter += 1;
+        Id::of(&self.id_counter.to_be_bytes())
     }
 
     pub fn members(&self) -> Vec<Id> {
@@ -76,7 +76,7 @@ impl World {
         }
     }
 
-    /// Takes a board away without a word.
+    /// Crashes a board without notifying the others.
     pub fn kill(&mut self, id: &Id) {
         self.boards.remove(id);
     }
@@ -94,14 +94,14 @@ impl World {
     }
 
     fn collect(&mut self, id: Id) {
-        let mut again = false;
+        let mut is_isolated = false;
         let board = self.boards.get_mut(&id).unwrap();
-        while let Some((ask, to, request)) = board.poll_ask() {
-            self.flying.push(Packet {
+        while let Some((query, to, request)) = board.poll_ask() {
+            self.in_flight.push(Packet {
                 from: id,
                 to,
-                ask,
-                flight: Flight::Ask(request),
+                query,
+                payload: Payload::Request(request),
             });
         }
         while let Some(event) = board.poll_event() {
@@ -109,44 +109,44 @@ impl World {
                 Event::Lookup(number, found) => {
                     self.found.insert((id, number), found);
                 }
-                Event::Isolated => again = true,
+                Event::Isolated => is_isolated = true,
                 Event::Joined | Event::JoinFailed => {}
             }
         }
-        assert!(!again, "{id:?} lost its whole list");
+        assert!(!is_isolated, "{id:?} lost its whole list");
     }
 
-    /// Delivers one packet, any of those under way.
+    /// Delivers one random packet. Returns false if none is in flight.
     pub fn deliver(&mut self) -> bool {
-        if self.flying.is_empty() {
+        if self.in_flight.is_empty() {
             return false;
         }
-        let at = self.rng.random_range(0..self.flying.len());
-        let packet = self.flying.swap_remove(at);
+        let at = self.rng.random_range(0..self.in_flight.len());
+        let packet = self.in_flight.swap_remove(at);
         let Packet {
             from,
             to,
-            ask,
-            flight,
+            query,
+            payload,
         } = packet;
-        match flight {
-            Flight::Ask(request) => {
+        match payload {
+            Payload::Request(request) => {
                 let board = self.boards.get_mut(&to);
                 let reply = board.map(|board| board.handle_request(from, request));
-                self.silences += u64::from(reply.is_none());
-                self.flying.push(Packet {
+                self.unanswered += u64::from(reply.is_none());
+                self.in_flight.push(Packet {
                     from: to,
                     to: from,
-                    ask,
-                    flight: Flight::Answer(reply),
+                    query,
+                    payload: Payload::Reply(reply),
                 });
                 if self.boards.contains_key(&to) {
                     self.collect(to);
                 }
             }
-            Flight::Answer(reply) => {
+            Payload::Reply(reply) => {
                 if let Some(board) = self.boards.get_mut(&to) {
-                    board.handle_reply(ask, reply);
+                    board.handle_reply(query, reply);
                     board.check_invariants();
                     self.collect(to);
                 }
@@ -159,7 +159,7 @@ impl World {
         while self.deliver() {}
     }
 
-    /// A round: everybody stabilises, fixes some fingers, or tries again to join.
+    /// One round: every board stabilises and fixes some fingers, or retries its join.
     pub fn tick(&mut self) {
         let members = self.members();
         let ids: Vec<Id> = self.boards.keys().copied().collect();
@@ -175,14 +175,14 @@ impl World {
     }
 
     /// The first member at or after the point.
-    pub fn true_owner(&self, point: &Id) -> Id {
+    pub fn true_primary(&self, point: &Id) -> Id {
         let members = |id: &(&Id, &Partial)| id.1.is_member();
         let after = self.boards.range(point..).find(members);
         let first = || self.boards.iter().find(members);
         *after.or_else(first).unwrap().0
     }
 
-    /// Every board belongs and its predecessor and successors are those of the whole ring.
+    /// Whether every board is a member and has its true predecessor and successors.
     pub fn is_ideal(&self) -> bool {
         let ids = self.members();
         let count = ids.len();
@@ -196,7 +196,7 @@ impl World {
             })
     }
 
-    /// Every finger beyond the successors is there and right.
+    /// Whether every finger beyond the successor list is present and correct.
     pub fn has_ideal_fingers(&self) -> bool {
         self.boards.values().all(|board| {
             let me = board.id();
@@ -206,7 +206,7 @@ impl World {
             let starts = (0..Id::BITS).map(|i| (i, me.plus_power_of_two(i)));
             let mut beyond = starts.filter(|(_, start)| !start.is_in_half_open(&me, last));
             beyond.all(|(i, start)| {
-                let owner = self.true_owner(&start);
+                let owner = self.true_primary(&start);
                 board.fingers().get(&i).copied() == Some(owner).filter(|owner| *owner != me)
             })
         })
@@ -217,8 +217,8 @@ impl World {
         self.boards[id].successors().iter().find(lives).copied()
     }
 
-    /// Each member has a live successor; at least one ring, at most one, ordered, and everybody
-    /// else's way leads to it.
+    /// Each member has a live successor, there is exactly one ring, it is ordered, and every other
+    /// member's successors lead to it.
     pub fn check_one_ring(&self) {
         let members = self.members();
         if members
@@ -248,20 +248,21 @@ impl World {
         assert_eq!(wraps, 1, "the ring is not ordered");
         let mut reaching = ring;
         for id in &members {
-            let mut way = Vec::new();
+            let mut path = Vec::new();
             let mut at = *id;
-            while !reaching.contains(&at) && way.len() <= members.len() {
-                way.push(at);
+            while !reaching.contains(&at) && path.len() <= members.len() {
+                path.push(at);
                 at = next[&at];
             }
             assert!(reaching.contains(&at), "{id:?} leads to another ring");
-            reaching.extend(way);
+            reaching.extend(path);
         }
     }
 
-    /// With nothing under way: full lists, and enough boards that no list skips.
+    /// With nothing in flight: the successor lists are full, and there are enough principals, which
+    /// are boards that no list skips.
     pub fn check_lists_and_principals(&self) {
-        assert!(self.flying.is_empty());
+        assert!(self.in_flight.is_empty());
         let ids = self.members();
         let mut skipped = BTreeSet::new();
         for id in &ids {
@@ -270,7 +271,8 @@ impl World {
             assert_eq!(board.successors().len(), want, "the list of {id:?}");
             let mut before = *id;
             for next in board.successors() {
-                // Few lie between, so walk from one to the next instead of asking all.
+                // Few boards lie between two entries, so walk from one to the next instead of
+                // testing all.
                 let mut at = ids.partition_point(|m| *m <= before) % ids.len();
                 while ids[at].is_in_open(&before, next) {
                     skipped.insert(ids[at]);

@@ -1,4 +1,4 @@
-//! Scenarios of boards that are suspected, stay away, are given up and come back.
+//! Boards that are suspected, stay offline, are removed and come back.
 
 use std::time::Duration;
 
@@ -6,32 +6,33 @@ use roundel_base::call::{Call, Consistency, Event};
 use roundel_base::item::{Key, Value};
 
 use crate::driver::World;
-use crate::{SECOND, all, formed, nobody_is_given_up, troubles};
+use crate::{SECOND, all, formed, is_removal_blocked, problems};
 
 const GRACE: Duration = Duration::from_secs(600);
 
-/// Boards in the roster of this one.
+/// Number of boards in a board's roster.
 fn members(world: &mut World, at: usize) -> usize {
     world.overview(at).members.len()
 }
 
 #[test]
-fn death_is_suspected_by_all_before_it_is_held_to_be_one() {
+fn all_boards_suspect_a_dead_board_before_declaring_it_down() {
     let mut world = formed(6);
     let dead = world.nodes[2].id;
     world.kill(2);
     world.converge(&[0, 1, 3, 4, 5], SECOND * 4);
     for at in [0, 1, 3, 4, 5] {
-        let said = |event: Event| world.events.iter().position(|e| *e == (at, event.clone()));
-        let suspected = said(Event::NodeSuspected(dead));
-        let down = said(Event::NodeDown(dead));
+        let position_of =
+            |event: Event| world.events.iter().position(|e| *e == (at, event.clone()));
+        let suspected = position_of(Event::NodeSuspected(dead));
+        let down = position_of(Event::NodeDown(dead));
         assert!(suspected.is_some(), "{at} tells the suspicion");
         assert!(suspected < down, "{at}");
     }
 }
 
 #[test]
-fn board_that_hears_nobody_makes_nobody_else_absent() {
+fn board_that_receives_nothing_gets_no_other_board_suspected() {
     let mut world = formed(5);
     for other in 1..5 {
         world.cut_one_way(other, &[0]);
@@ -48,7 +49,7 @@ fn board_that_hears_nobody_makes_nobody_else_absent() {
 }
 
 #[test]
-fn absent_board_is_given_up_by_the_majority_and_its_copies_are_restored() {
+fn majority_removes_offline_board_and_restores_its_replicas() {
     let mut world = formed(5);
     world.fill(0, "k", 60);
     world.kill(3);
@@ -59,43 +60,43 @@ fn absent_board_is_given_up_by_the_majority_and_its_copies_are_restored() {
         "not before the grace time is over"
     );
     let seen = world.overview(0).members;
-    let told = seen.iter().find(|m| !m.alive).unwrap().giving_up.unwrap();
+    let reported = seen.iter().find(|m| !m.alive).unwrap().giving_up.unwrap();
     assert!(
-        told.after < SECOND * 10 && !told.after.is_zero(),
-        "{told:?}"
+        reported.after < SECOND * 10 && !reported.after.is_zero(),
+        "{reported:?}"
     );
-    assert_eq!((told.present, told.needed), (4, 3));
+    assert_eq!((reported.present, reported.needed), (4, 3));
     world.run_for(SECOND * 20);
     for at in [0, 1, 2, 4] {
         assert_eq!(members(&mut world, at), 4, "board {at}");
     }
     world.run_for(SECOND * 10);
     for i in 0..60 {
-        assert_eq!(world.copies_of(&format!("k{i}")), 3, "k{i}");
+        assert_eq!(world.replicas_of(&format!("k{i}")), 3, "k{i}");
     }
-    let judges: u64 = [0, 1, 2, 4]
+    let removals: u64 = [0, 1, 2, 4]
         .iter()
         .map(|at| world.counter(*at, "boards_given_up"))
         .sum();
-    assert!(judges >= 1);
+    assert!(removals >= 1);
 }
 
 #[test]
-fn minority_gives_nobody_up() {
+fn minority_removes_no_board() {
     let mut world = formed(5);
     world.partition(&[&[0, 1], &[2, 3, 4]]);
     world.run_for(GRACE * 2);
     assert_eq!(members(&mut world, 0), 5);
     assert_eq!(members(&mut world, 1), 5);
-    let told = troubles(&mut world, 0);
-    assert!(nobody_is_given_up(&told, 2, 5, 3), "{told:?}");
+    let reported = problems(&mut world, 0);
+    assert!(is_removal_blocked(&reported, 2, 5, 3), "{reported:?}");
     for at in [2, 3, 4] {
         assert_eq!(members(&mut world, at), 3, "the majority gave up the two");
     }
 }
 
 #[test]
-fn half_of_a_ring_gives_nobody_up() {
+fn half_of_a_ring_removes_no_board() {
     let mut world = formed(4);
     world.partition(&[&[0, 1], &[2, 3]]);
     world.run_for(GRACE * 2);
@@ -107,7 +108,7 @@ fn half_of_a_ring_gives_nobody_up() {
 }
 
 #[test]
-fn board_that_shows_itself_within_the_grace_time_stays_a_member() {
+fn board_that_returns_within_the_grace_time_stays_a_member() {
     let mut world = formed(3);
     for _ in 0..3 {
         world.kill(2);
@@ -119,7 +120,7 @@ fn board_that_shows_itself_within_the_grace_time_stays_a_member() {
 }
 
 #[test]
-fn boards_that_restart_count_the_absence_anew() {
+fn restart_resets_the_grace_timer_for_offline_boards() {
     let mut world = formed(5);
     world.kill(4);
     world.run_for(GRACE / 2);
@@ -134,15 +135,15 @@ fn boards_that_restart_count_the_absence_anew() {
     assert_eq!(members(&mut world, 2), 4);
 }
 
-/// Bytes of a value in the tests of the pace, and how many of them there are.
-const LARGE: usize = 20_000;
-const MANY: usize = 600;
+/// Size and number of the values in the test of repair pacing.
+const VALUE_BYTES: usize = 20_000;
+const VALUE_COUNT: usize = 600;
 
-/// A ring of four on slow media in which a board's copies are to be restored.
-fn bereaved() -> World {
+/// A ring of four with slow storage, in which one board has died and its replicas must be restored.
+fn ring_with_dead_board() -> World {
     let mut world = formed(4);
-    let value = "x".repeat(LARGE);
-    for i in 0..MANY {
+    let value = "x".repeat(VALUE_BYTES);
+    for i in 0..VALUE_COUNT {
         world.put(0, &format!("k{i}"), &value).unwrap();
     }
     world.kill(3);
@@ -154,12 +155,12 @@ fn bereaved() -> World {
 }
 
 #[test]
-fn clients_are_served_quickly_while_copies_are_restored() {
-    let mut world = bereaved();
+fn clients_are_served_quickly_while_replicas_are_restored() {
+    let mut world = ring_with_dead_board();
     let id = world.nodes[3].id;
-    // Clients are there when it begins.
+    // Clients are already active when the repair begins.
     world.put(0, "first", "v").unwrap();
-    world.ask(0, Call::Forget { id }).unwrap();
+    world.request(0, Call::Forget { id }).unwrap();
     let mut slowest = Duration::ZERO;
     for i in 0..200 {
         let start = world.now;
@@ -168,21 +169,21 @@ fn clients_are_served_quickly_while_copies_are_restored() {
             value: Value::Json("1".into()),
             consistency: Consistency::Quorum,
         };
-        world.ask(i % 3, put).unwrap();
+        world.request(i % 3, put).unwrap();
         slowest = slowest.max(world.now.since(start));
         world.run_for(SECOND / 50);
     }
     println!("slowest put while copies are restored: {slowest:?}");
     assert!(slowest <= SECOND / 5, "{slowest:?}");
-    // Without clients the rest goes as fast as the media take it.
+    // Without clients, the rest of the repair runs as fast as the storage allows.
     world.run_for(SECOND * 15);
-    for i in 0..MANY {
-        assert_eq!(world.copies_of(&format!("k{i}")), 3, "k{i}");
+    for i in 0..VALUE_COUNT {
+        assert_eq!(world.replicas_of(&format!("k{i}")), 3, "k{i}");
     }
 }
 
 #[test]
-fn joiners_that_vanish_together_are_given_up() {
+fn joining_boards_that_crash_together_are_removed() {
     let mut world = World::new(6);
     world.grace_time = SECOND * 60;
     for at in 0..3 {
@@ -191,7 +192,7 @@ fn joiners_that_vanish_together_are_given_up() {
     world.converge(&[0, 1, 2], SECOND * 4);
     world.fill(0, "k", 200);
     for at in 3..6 {
-        // What it should hold never gets there.
+        // The handoff to these boards never completes.
         world.nodes[at].store_delay = SECOND * 5;
         world.start(at);
     }

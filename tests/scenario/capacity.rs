@@ -3,24 +3,28 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use roundel_base::call::{Call, CallError, Reply, StrongCall, Trouble};
+use roundel_base::call::{Call, CallError, HealthProblem, Reply, StrongCall};
 use roundel_base::item::Value;
 use roundel_base::strong::capacity::Limit;
-use roundel_base::strong::request::{Step, Tie, Transaction};
+use roundel_base::strong::request::{LeaseBinding, Step, Transaction};
 
-use super::strong::{key, leader, put_for, text, vote};
-use super::{SECOND, all, formed, troubles};
+use super::strong::{key, leader, put_with_ttl, text, wait_for_voters};
+use super::{SECOND, all, formed, problems};
 use crate::driver::World;
 
-fn write(name: &str, value: Value, tie: Tie) -> Call {
+fn write(name: &str, value: Value, binding: LeaseBinding) -> Call {
     Call::Strong(StrongCall::Write {
         conditions: Vec::new(),
-        step: Step::Put(key(name), value, tie),
+        step: Step::Put(key(name), value, binding),
     })
 }
 
 fn with_ttl(number: u64) -> Call {
-    write(&format!("strong/{number}"), text("1"), Tie::Granted(3_600))
+    write(
+        &format!("strong/{number}"),
+        text("1"),
+        LeaseBinding::Granted(3_600),
+    )
 }
 
 fn take_lock(world: &mut World, at: usize, number: u64) -> Result<Reply, CallError> {
@@ -30,7 +34,7 @@ fn take_lock(world: &mut World, at: usize, number: u64) -> Result<Reply, CallErr
         ttl_s: 600,
         wait: Duration::ZERO,
     };
-    world.ask(at, Call::Strong(call))
+    world.request(at, Call::Strong(call))
 }
 
 /// Puts keys with a ttl in bursts from all boards. Returns the errors.
@@ -47,19 +51,19 @@ fn fill_leases(world: &mut World, numbers: Range<u64>) -> Vec<CallError> {
     errors
 }
 
-fn warning(limit: Limit, percent: u64) -> [Trouble; 1] {
-    [Trouble::StrongKeysNearLimit { limit, percent }]
+fn warning(limit: Limit, percent: u64) -> [HealthProblem; 1] {
+    [HealthProblem::StrongKeysNearLimit { limit, percent }]
 }
 
 #[test]
-fn keys_with_a_ttl_draw_a_warning_and_leave_room_for_locks() {
+fn keys_with_a_ttl_trigger_a_warning_and_leave_room_for_locks() {
     let mut world = formed(4);
     world.put(0, "strong/first", "1").unwrap();
     assert_eq!(fill_leases(&mut world, 0..3_276), []);
-    assert_eq!(troubles(&mut world, 0), []);
+    assert_eq!(problems(&mut world, 0), []);
     assert_eq!(fill_leases(&mut world, 3_276..3_277), []);
     for board in all(4) {
-        assert_eq!(troubles(&mut world, board), warning(Limit::Leases, 80));
+        assert_eq!(problems(&mut world, board), warning(Limit::Leases, 80));
     }
 
     // The last burst crosses the limit while none of its puts is applied.
@@ -68,7 +72,7 @@ fn keys_with_a_ttl_draw_a_warning_and_leave_room_for_locks() {
     let full = CallError::NoRoom(Limit::Leases);
     assert_eq!(errors, vec![full.clone(); 81 + reserved as usize]);
     assert!(full.to_string().contains("4096 leases"), "{full}");
-    put_for(&mut world, 1, "strong/0", 3_600);
+    put_with_ttl(&mut world, 1, "strong/0", 3_600);
     world
         .put(2, "strong/plain", "1")
         .expect("it needs no lease");
@@ -84,11 +88,11 @@ fn keys_with_a_ttl_draw_a_warning_and_leave_room_for_locks() {
             ..Transaction::default()
         };
         let call = Call::Strong(StrongCall::Transact(transaction));
-        world.ask(0, call).unwrap();
+        world.request(0, call).unwrap();
     }
     world.run_for(SECOND);
     for board in all(4) {
-        assert_eq!(troubles(&mut world, board), []);
+        assert_eq!(problems(&mut world, board), []);
     }
 }
 
@@ -97,15 +101,21 @@ fn the_last_keys_are_reserved_for_locks() {
     let mut world = formed(1);
     let usable = Limit::Keys.max() - Limit::Keys.reserved();
     for numbers in (0..usable).collect::<Vec<_>>().chunks(64) {
-        let put = |number| Step::Put(key(&format!("strong/{number}")), text("1"), Tie::Free);
+        let put = |number| {
+            Step::Put(
+                key(&format!("strong/{number}")),
+                text("1"),
+                LeaseBinding::Free,
+            )
+        };
         let transaction = Transaction {
             then: numbers.iter().map(put).collect(),
             ..Transaction::default()
         };
         let call = Call::Strong(StrongCall::Transact(transaction));
-        world.ask(0, call).unwrap();
+        world.request(0, call).unwrap();
     }
-    assert_eq!(troubles(&mut world, 0), warning(Limit::Keys, 99));
+    assert_eq!(problems(&mut world, 0), warning(Limit::Keys, 99));
     let refused = world.put(0, "strong/more", "1");
     assert_eq!(refused, Err(CallError::NoRoom(Limit::Keys)));
     assert_eq!(world.get(0, "strong/more"), Err(CallError::NotFound));
@@ -114,10 +124,10 @@ fn the_last_keys_are_reserved_for_locks() {
 }
 
 #[test]
-fn a_board_without_protocol_5_is_told_that_the_bytes_are_used_up() {
+fn board_without_protocol_5_gets_the_generic_error_at_the_byte_limit() {
     let mut world = formed(2);
     world.put(0, "strong/a", "1").unwrap();
-    vote(&mut world, 0, &all(2));
+    wait_for_voters(&mut world, 0, &all(2));
     let current = leader(&mut world, 0);
     let outdated = 1 - current;
     world.kill(outdated);
@@ -126,14 +136,16 @@ fn a_board_without_protocol_5_is_told_that_the_bytes_are_used_up() {
     world.converge(&all(2), SECOND * 10);
     let large = |number| {
         let value = Value::Binary(vec![0; 523_000].into());
-        write(&format!("strong/{number}"), value, Tie::Free)
+        write(&format!("strong/{number}"), value, LeaseBinding::Free)
     };
     for number in 0..15 {
-        world.ask(current, large(number)).unwrap();
+        world.request(current, large(number)).unwrap();
     }
-    let refused = world.ask(current, large(15));
+    let refused = world.request(current, large(15));
     assert_eq!(refused, Err(CallError::NoRoom(Limit::Bytes)));
-    assert_eq!(world.ask(outdated, large(15)), Err(CallError::Full));
-    assert_eq!(troubles(&mut world, current), warning(Limit::Bytes, 93));
-    world.ask(outdated, large(0)).expect("it replaces a value");
+    assert_eq!(world.request(outdated, large(15)), Err(CallError::Full));
+    assert_eq!(problems(&mut world, current), warning(Limit::Bytes, 93));
+    world
+        .request(outdated, large(0))
+        .expect("it replaces a value");
 }

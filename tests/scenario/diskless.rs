@@ -1,20 +1,20 @@
-//! Scenarios of boards that belong to a ring and keep no copies.
+//! Diskless boards: members of a ring that store no replicas.
 
 use std::time::Duration;
 
 use roundel_base::call::{
-    Call, CallError, Consistency, Event, LeaveMode, NodeState, Reply, Target, Trouble,
+    Call, CallError, Consistency, Event, HealthProblem, LeaveMode, NodeState, Reply, Target,
 };
 use roundel_base::id::Id;
 use roundel_base::item::{Key, Value};
 use roundel_base::member::{RingMode, Standing};
 
 use crate::driver::World;
-use crate::{SECOND, all, nobody_is_given_up, troubles};
+use crate::{SECOND, all, is_removal_blocked, problems};
 
 const GRACE: Duration = Duration::from_secs(600);
 
-/// A ring of so many boards, the last `diskless` of which keep nothing.
+/// A ring of `count` boards, of which the last `diskless` are diskless.
 fn formed(count: usize, diskless: usize) -> World {
     let mut world = World::new(count);
     for node in &mut world.nodes[count - diskless..] {
@@ -25,7 +25,7 @@ fn formed(count: usize, diskless: usize) -> World {
     world
 }
 
-/// How `at` sees `of` stand in its roster.
+/// The standing of board `of` in the roster of board `at`.
 fn standing(world: &mut World, at: usize, of: usize) -> Option<Standing> {
     let id = world.nodes[of].id;
     let seen = world.overview(at).members;
@@ -33,7 +33,7 @@ fn standing(world: &mut World, at: usize, of: usize) -> Option<Standing> {
 }
 
 #[test]
-fn diskless_board_joins_coordinates_and_keeps_nothing() {
+fn diskless_board_joins_coordinates_and_stores_nothing() {
     let mut world = formed(4, 1);
     for at in 0..4 {
         assert_eq!(standing(&mut world, at, 3), Some(Standing::Diskless));
@@ -41,7 +41,7 @@ fn diskless_board_joins_coordinates_and_keeps_nothing() {
     world.fill(3, "k", 40);
     for i in 0..40 {
         let key = format!("k{i}");
-        assert_eq!(world.copies_of(&key), 3, "{key}");
+        assert_eq!(world.replicas_of(&key), 3, "{key}");
         assert_eq!(world.get(3, &key).unwrap(), format!("\"v{i}\""));
     }
     for i in 0..10 {
@@ -53,21 +53,22 @@ fn diskless_board_joins_coordinates_and_keeps_nothing() {
     }
     assert_eq!(world.scan_keys(3).len(), 30);
     assert_eq!(world.scan_keys(0).len(), 30);
-    assert!(world.nodes[3].medium.items.is_empty());
+    assert!(world.nodes[3].storage.items.is_empty());
     let own = world.overview(3);
     assert_eq!(own.state, NodeState::Active);
     assert_eq!(own.health.risk, None);
     let reason = "the card is read-only".to_owned();
-    assert_eq!(own.health.troubles, [Trouble::Diskless(reason)]);
+    assert_eq!(own.health.troubles, [HealthProblem::Diskless(reason)]);
     let health = world.overview(0).health;
     assert_eq!(health.risk, None);
-    let told = &health.troubles[..];
-    let is_named = matches!(told, [Trouble::DisklessMember(name)] if name.starts_with("board3 "));
-    assert!(is_named, "{told:?}");
+    let reported = &health.troubles[..];
+    let is_named =
+        matches!(reported, [HealthProblem::DisklessMember(name)] if name.starts_with("board3 "));
+    assert!(is_named, "{reported:?}");
 }
 
 #[test]
-fn lookups_end_at_boards_that_keep_copies() {
+fn lookups_return_only_storage_members() {
     let mut world = formed(4, 1);
     let diskless = world.nodes[3].id;
     for at in 0..4 {
@@ -80,7 +81,7 @@ fn lookups_end_at_boards_that_keep_copies() {
                 Call::FindSuccessor(Some(target.clone())),
                 Call::FindPredecessor(Some(target.clone())),
             ] {
-                let Ok(Reply::Lookup { node, copies, .. }) = world.ask(at, call) else {
+                let Ok(Reply::Lookup { node, copies, .. }) = world.request(at, call) else {
                     panic!("a lookup is answered by one");
                 };
                 assert_ne!(node.id, diskless);
@@ -91,7 +92,7 @@ fn lookups_end_at_boards_that_keep_copies() {
             predecessor,
             successors,
             fingers,
-        }) = world.ask(at, Call::Fingers)
+        }) = world.request(at, Call::Fingers)
         else {
             panic!("fingers are answered by fingers");
         };
@@ -103,7 +104,7 @@ fn lookups_end_at_boards_that_keep_copies() {
 }
 
 #[test]
-fn operations_go_on_when_a_holder_is_absent() {
+fn operations_continue_while_a_storage_member_is_offline() {
     let mut world = formed(4, 1);
     world.fill(0, "k", 20);
     world.kill(1);
@@ -113,7 +114,8 @@ fn operations_go_on_when_a_holder_is_absent() {
     assert!(world.remove(3, "k8").unwrap());
     assert!(matches!(world.get(3, "never"), Err(CallError::NotFound)));
     assert!(world.overview(0).health.risk.is_some());
-    // Two of three are gone: no quorum, and a board without copies does not make one.
+    // Two of three storage members are offline, and a diskless board does not count towards the
+    // quorum.
     world.kill(2);
     world.converge(&[0, 3], SECOND * 5);
     assert!(
@@ -128,12 +130,12 @@ fn operations_go_on_when_a_holder_is_absent() {
     world.fill(3, "again", 5);
     world.run_for(SECOND * 5);
     for i in 0..20 {
-        assert_eq!(world.copies_of(&format!("later{i}")), 3);
+        assert_eq!(world.replicas_of(&format!("later{i}")), 3);
     }
 }
 
 #[test]
-fn absent_diskless_board_harms_nothing_and_is_given_up() {
+fn offline_diskless_board_causes_no_repair_and_is_removed() {
     let mut world = World::new(4);
     world.nodes[3].diskless = true;
     world.tombstone_age = SECOND * 60;
@@ -154,12 +156,12 @@ fn absent_diskless_board_harms_nothing_and_is_given_up() {
         key: key.clone(),
         consistency: Consistency::All,
     };
-    world.ask(1, remove).expect("all copies are there");
+    world.request(1, remove).expect("all copies are there");
     world.run_for(SECOND * 120);
     for at in 0..3 {
         assert_eq!(standing(&mut world, at, 3), Some(Standing::Diskless));
-        assert!(!world.is_apart(at));
-        let items = &world.nodes[at].medium.items;
+        assert!(!world.was_partitioned(at));
+        let items = &world.nodes[at].storage.items;
         assert!(
             !items.contains_key(&key),
             "nothing is left of what was removed"
@@ -169,7 +171,7 @@ fn absent_diskless_board_harms_nothing_and_is_given_up() {
     for at in 0..3 {
         assert_eq!(standing(&mut world, at, 3), None, "board {at}");
     }
-    // It comes back as it was, or as new: either way it is taken in again.
+    // The board is admitted again, whether it returns with its old state or as a new one.
     world.start(3);
     world.converge(&all(4), SECOND * 10);
     assert_eq!(standing(&mut world, 0, 3), Some(Standing::Diskless));
@@ -180,7 +182,7 @@ fn key_of(key: &str) -> Key {
 }
 
 #[test]
-fn diskless_boards_have_no_vote_on_an_absent_holder() {
+fn diskless_boards_have_no_vote_on_removing_a_storage_member() {
     let mut world = formed(4, 2);
     world.fill(0, "k", 10);
     world.kill(1);
@@ -189,15 +191,15 @@ fn diskless_boards_have_no_vote_on_an_absent_holder() {
     for at in [0, 2, 3] {
         assert_eq!(standing(&mut world, at, 1), Some(Standing::Member));
     }
-    let told = troubles(&mut world, 2);
-    assert!(nobody_is_given_up(&told, 1, 2, 2), "{told:?}");
+    let reported = problems(&mut world, 2);
+    assert!(is_removal_blocked(&reported, 1, 2, 2), "{reported:?}");
     world.start(1);
     world.converge(&all(4), SECOND * 10);
     assert_eq!(world.get(1, "k3").unwrap(), "\"v3\"");
 }
 
 #[test]
-fn two_diskless_boards_and_their_only_holder_away_strike_nobody_off() {
+fn diskless_boards_never_remove_the_only_storage_member() {
     let mut world = formed(3, 2);
     world.fill(1, "k", 10);
     world.kill(0);
@@ -205,7 +207,7 @@ fn two_diskless_boards_and_their_only_holder_away_strike_nobody_off() {
     world.run_for(GRACE * 2);
     assert_eq!(standing(&mut world, 1, 0), Some(Standing::Member));
     let id = world.nodes[0].id;
-    let refused = world.ask(1, Call::Forget { id });
+    let refused = world.request(1, Call::Forget { id });
     assert!(
         matches!(&refused, Err(CallError::Rejected(reason))
             if reason.to_string().contains("no other board")),
@@ -217,7 +219,7 @@ fn two_diskless_boards_and_their_only_holder_away_strike_nobody_off() {
 }
 
 #[test]
-fn all_holders_restart_under_a_diskless_board() {
+fn ring_recovers_when_all_storage_members_restart() {
     let mut world = formed(4, 1);
     world.fill(3, "k", 20);
     for at in 0..3 {
@@ -235,11 +237,11 @@ fn all_holders_restart_under_a_diskless_board() {
 }
 
 #[test]
-fn leave_of_a_diskless_board_is_done_at_once() {
+fn diskless_board_leaves_immediately() {
     let mut world = formed(3, 1);
     world.fill(2, "k", 10);
     let before = world.now;
-    let left = world.ask(2, Call::Leave(LeaveMode::Orderly));
+    let left = world.request(2, Call::Leave(LeaveMode::Orderly));
     assert!(
         matches!(left, Ok(Reply::Left { transferred: 0, .. })),
         "{left:?}"
@@ -250,9 +252,9 @@ fn leave_of_a_diskless_board_is_done_at_once() {
         assert_eq!(standing(&mut world, at, 2), None);
     }
     let sponsor = world.nodes[0].endpoint;
-    world.ask(2, Call::Join { sponsor }).unwrap();
+    world.request(2, Call::Join { sponsor }).unwrap();
     world.converge(&all(3), SECOND * 5);
-    // Told to stop, it goes as fast.
+    // A stop request is just as fast.
     world.stop(2, SECOND * 60);
     world.run_for(SECOND * 2);
     assert!(world.events.contains(&(2, Event::Departed)));
@@ -261,10 +263,11 @@ fn leave_of_a_diskless_board_is_done_at_once() {
 }
 
 #[test]
-fn diskless_board_founds_nothing_and_waits_for_a_ring() {
+fn diskless_board_waits_for_a_ring_instead_of_founding_one() {
     for lowest_first in [true, false] {
         let mut world = World::new(3);
-        // The one with the lowest id would found; the highest would wait.
+        // A board with the lowest id would normally found the ring, and one with the highest would
+        // wait.
         let mut order = all(3);
         order.sort_by_key(|i| world.nodes[*i].id);
         if !lowest_first {
@@ -280,8 +283,11 @@ fn diskless_board_founds_nothing_and_waits_for_a_ring() {
             let overview = world.overview(at);
             assert!(overview.cluster.is_none());
             assert_eq!(overview.state, NodeState::Activating);
-            let told = overview.health.troubles;
-            assert!(told.contains(&Trouble::NoRingToFound), "{told:?}");
+            let reported = overview.health.troubles;
+            assert!(
+                reported.contains(&HealthProblem::NoRingToFound),
+                "{reported:?}"
+            );
         }
         world.start(holder);
         let took = world.converge(&all(3), SECOND * 6);
@@ -291,8 +297,8 @@ fn diskless_board_founds_nothing_and_waits_for_a_ring() {
 }
 
 #[test]
-fn stranded_diskless_board_follows_whoever_founds_and_wins_no_merge() {
-    // Ids and with them the cluster's are drawn anew each time: either ring may be the lower.
+fn stranded_diskless_board_joins_a_new_founder_and_wins_no_merge() {
+    // Board ids and cluster ids are random in each round, so either ring may have the lower id.
     for round in 0..6 {
         let mut world = World::new(3);
         world.nodes[1].diskless = true;
@@ -302,7 +308,7 @@ fn stranded_diskless_board_follows_whoever_founds_and_wins_no_merge() {
         world.fill(1, "k", 3);
         world.kill(0);
         world.run_for(SECOND * 10);
-        // A board that has never belonged finds it alone, and founds.
+        // A new board finds only the diskless one, and founds a ring.
         world.start(2);
         world.converge(&[1, 2], SECOND * 10);
         let clusters = [1, 2].map(|at| world.overview(at).cluster.map(|c| c.id));
@@ -310,7 +316,7 @@ fn stranded_diskless_board_follows_whoever_founds_and_wins_no_merge() {
         assert_eq!(world.overview(2).members.len(), 2);
         assert!(matches!(world.get(1, "k1"), Err(CallError::NotFound)));
         world.fill(1, "new", 3);
-        // The board it had lost is back: both rings become one, with what both had.
+        // The offline board returns, and both rings merge with all their data.
         world.start(0);
         world.converge(&all(3), SECOND * 20);
         for at in all(3) {
@@ -346,7 +352,7 @@ fn rings_with_diskless_boards_merge() {
 }
 
 #[test]
-fn restarted_diskless_board_draws_no_stamp_twice_with_a_clock_that_is_not_set() {
+fn restarted_diskless_board_never_reuses_a_stamp_with_an_unset_clock() {
     let mut world = formed(4, 1);
     for node in &mut world.nodes {
         node.is_clock_unset = true;
@@ -360,10 +366,10 @@ fn restarted_diskless_board_draws_no_stamp_twice_with_a_clock_that_is_not_set() 
                 value: Value::Json("1".into()),
                 consistency: Consistency::Quorum,
             };
-            // Asked from its first moment on, until enough others are there.
+            // Send the put from the moment of the start, until enough other boards are reachable.
             let until = world.now + SECOND * 10;
             let version = loop {
-                match world.ask(3, put.clone()) {
+                match world.request(3, put.clone()) {
                     Ok(Reply::Written { version, .. }) => break version,
                     other => assert!(world.now < until, "{other:?}"),
                 }
@@ -383,7 +389,7 @@ fn restarted_diskless_board_draws_no_stamp_twice_with_a_clock_that_is_not_set() 
 }
 
 #[test]
-fn ring_of_mode_partial_takes_no_diskless_board_and_says_so() {
+fn partial_ring_rejects_a_diskless_board_and_reports_why() {
     let mut world = World::new(3);
     world.ring_mode = RingMode::Partial;
     world.nodes[2].diskless = true;
@@ -393,12 +399,13 @@ fn ring_of_mode_partial_takes_no_diskless_board_and_says_so() {
     world.start(2);
     world.run_for(SECOND * 5);
     assert!(world.overview(2).cluster.is_none());
-    let told = troubles(&mut world, 2);
-    let is_named = |it: &Trouble| matches!(it, Trouble::NotAdmitted(it) if it.contains("partial"));
-    assert!(told.iter().any(is_named), "{told:?}");
+    let reported = problems(&mut world, 2);
+    let is_named =
+        |it: &HealthProblem| matches!(it, HealthProblem::NotAdmitted(it) if it.contains("partial"));
+    assert!(reported.iter().any(is_named), "{reported:?}");
     assert_eq!(standing(&mut world, 0, 2), None);
     let sponsor = world.nodes[0].endpoint;
-    let refused = world.ask(2, Call::Join { sponsor });
+    let refused = world.request(2, Call::Join { sponsor });
     assert!(
         refused.as_ref().is_err_and(CallError::is_unavailable),
         "{refused:?}"

@@ -1,5 +1,5 @@
-//! Scenarios of the fingerprint: boards that pair show the same six digits, and new ones whenever
-//! there is something new to compare.
+//! The pairing fingerprint: paired boards show the same six digits, and new digits whenever there
+//! is something new to compare.
 
 use std::collections::BTreeSet;
 
@@ -21,13 +21,14 @@ fn pairing(count: usize) -> World {
     world
 }
 
-/// The digits that all of these show, with how many boards they count.
-fn shown(world: &mut World, boards: &[usize]) -> Digits {
+/// Asserts that `boards` all show the same digits and count exactly each other, and returns the
+/// digits.
+fn common_digits(world: &mut World, boards: &[usize]) -> Digits {
     let mut all = Vec::new();
     for board in boards {
         let overview = world.overview(*board);
         assert_eq!(overview.members.len(), boards.len(), "board {board}");
-        let Ok(Reply::Keys(keys)) = world.ask(*board, Call::KeyState) else {
+        let Ok(Reply::Keys(keys)) = world.request(*board, Call::KeyState) else {
             panic!("keys are told");
         };
         assert_eq!(keys.fingerprint, overview.fingerprint);
@@ -46,62 +47,62 @@ fn marks_sent(world: &World) -> usize {
 }
 
 #[test]
-fn boards_that_pair_show_the_same_digits_and_say_so_once() {
+fn paired_boards_show_the_same_digits_and_report_them_once() {
     let mut world = pairing(3);
     world.start_all();
     world.run_for(SECOND * 3);
-    let digits = shown(&mut world, &[0, 1, 2]);
+    let digits = common_digits(&mut world, &[0, 1, 2]);
     for board in 0..3 {
-        let said: Vec<_> = (world.events.iter())
+        let reported: Vec<_> = (world.events.iter())
             .filter(|(at, event)| *at == board && matches!(event, Event::Fingerprint { .. }))
             .collect();
         let expected = Event::Fingerprint { digits, members: 3 };
-        assert_eq!(said, [&(board, expected)]);
+        assert_eq!(reported, [&(board, expected)]);
     }
-    // Once all is complete nothing is sent.
+    // Nothing is sent once the exchange is complete.
     let sent = marks_sent(&world);
     world.run_for(SECOND * 120);
     assert_eq!(marks_sent(&world), sent);
-    assert_eq!(shown(&mut world, &[0, 1, 2]), digits);
+    assert_eq!(common_digits(&mut world, &[0, 1, 2]), digits);
 }
 
 #[test]
-fn a_restart_and_a_new_board_make_new_digits() {
+fn restart_or_new_board_changes_the_digits() {
     let mut world = pairing(4);
     (0..3).for_each(|index| world.start(index));
     world.run_for(SECOND * 3);
-    let mut seen = vec![shown(&mut world, &[0, 1, 2])];
+    let mut seen = vec![common_digits(&mut world, &[0, 1, 2])];
     world.kill(1);
     world.start(1);
     world.run_for(SECOND * 10);
-    seen.push(shown(&mut world, &[0, 1, 2]));
+    seen.push(common_digits(&mut world, &[0, 1, 2]));
     world.start(3);
     world.run_for(SECOND * 10);
-    seen.push(shown(&mut world, &[0, 1, 2, 3]));
+    seen.push(common_digits(&mut world, &[0, 1, 2, 3]));
     let distinct: BTreeSet<_> = seen.iter().collect();
     assert_eq!(distinct.len(), 3, "{seen:?}");
 }
 
 #[test]
-fn a_new_board_that_keeps_nothing_makes_new_digits_as_well() {
+fn new_diskless_board_changes_the_digits() {
     let mut world = pairing(4);
     (0..3).for_each(|index| world.start(index));
     world.run_for(SECOND * 3);
-    let before = shown(&mut world, &[0, 1, 2]);
+    let before = common_digits(&mut world, &[0, 1, 2]);
     world.nodes[3].diskless = true;
     world.start(3);
     world.run_for(SECOND * 10);
-    assert_ne!(shown(&mut world, &[0, 1, 2, 3]), before);
+    assert_ne!(common_digits(&mut world, &[0, 1, 2, 3]), before);
 }
 
 #[test]
-fn an_absent_board_is_waited_for_by_name_and_sent_nothing() {
+fn offline_board_is_named_as_awaited_and_sent_nothing() {
     let mut world = pairing(3);
     world.start_all();
     world.run_for(SECOND * 3);
     world.kill(2);
     world.run_for(SECOND * 10);
-    // What all of them saw stands until one of them has something new.
+    // The agreed digits stay valid until one of the boards has something new.
     world.kill(1);
     world.start(1);
     world.run_for(SECOND * 10);
@@ -114,22 +115,22 @@ fn an_absent_board_is_waited_for_by_name_and_sent_nothing() {
     assert_eq!(marks_sent(&world), sent);
     world.start(2);
     world.run_for(SECOND * 10);
-    shown(&mut world, &[0, 1, 2]);
+    common_digits(&mut world, &[0, 1, 2]);
 }
 
 #[test]
-fn who_confirmed_has_nothing_to_compare() {
+fn confirmed_ring_needs_no_fingerprint() {
     let mut world = pairing(2);
     world.start_all();
     assert_eq!(view(&mut world, 0), View::Unneeded);
     world.run_for(SECOND * 3);
-    shown(&mut world, &[0, 1]);
-    world.ask(1, Call::Confirm { seen: None }).unwrap();
+    common_digits(&mut world, &[0, 1]);
+    world.request(1, Call::Confirm { seen: None }).unwrap();
     world.run_for(SECOND * 5);
     for board in [0, 1] {
         assert_eq!(view(&mut world, board), View::Unneeded);
     }
-    // Nor has who was given a key.
+    // Boards with a preinstalled key need no fingerprint either.
     let mut world = World::new(2);
     world.start_all();
     world.run_for(SECOND * 5);
@@ -138,7 +139,7 @@ fn who_confirmed_has_nothing_to_compare() {
 }
 
 #[test]
-fn a_ring_in_mode_partial_says_that_it_has_none() {
+fn partial_ring_reports_the_fingerprint_as_unavailable() {
     let mut world = pairing(3);
     world.ring_mode = RingMode::Partial;
     world.start_all();
@@ -149,23 +150,24 @@ fn a_ring_in_mode_partial_says_that_it_has_none() {
 }
 
 #[test]
-fn a_network_that_loses_every_third_datagram_only_delays_it() {
+fn digits_agree_despite_losing_a_third_of_the_datagrams() {
     for seed in 0..5 {
         let mut world = pairing(5);
         world.loss = Some((seeded([seed; 32], 1), 33));
         world.start_all();
         world.run_for(SECOND * 30);
-        shown(&mut world, &[0, 1, 2, 3, 4]);
+        common_digits(&mut world, &[0, 1, 2, 3, 4]);
     }
 }
 
 #[test]
-fn a_crowd_agrees_within_seconds_and_with_few_datagrams() {
+fn thirty_boards_agree_within_seconds_and_with_few_datagrams() {
     let mut world = pairing(30);
     world.start_all();
     world.run_for(SECOND * 10);
-    shown(&mut world, &(0..30).collect::<Vec<_>>());
-    // Each tells each a commitment, a mark and an outcome, and answers some: of 150 bytes at most.
+    common_digits(&mut world, &(0..30).collect::<Vec<_>>());
+    // Each board sends every other a commitment, a mark and an outcome, and some replies, of at
+    // most 150 bytes each.
     let bytes = marks_sent(&world);
     assert!(bytes < 30 * 29 * 5 * 150, "{bytes}");
 }
@@ -178,30 +180,30 @@ fn key_names(world: &World, boards: &[usize]) -> BTreeSet<(u32, String)> {
 }
 
 #[test]
-fn confirming_leaves_out_whoever_paired_and_went() {
+fn confirmation_excludes_boards_that_paired_and_left() {
     let mut world = pairing(3);
     world.start_all();
     world.run_for(SECOND * 3);
-    shown(&mut world, &[0, 1, 2]);
+    common_digits(&mut world, &[0, 1, 2]);
     let paired = key_names(&world, &[0, 1, 2]);
-    // It was let in beforehand, for later.
+    // Accept a spare identity in advance, for use below.
     let pkcs8 = roundel_security::identity::Identity::generate().unwrap();
     let spare = roundel_security::identity::Identity::from_pkcs8(&pkcs8);
     let spare = spare.unwrap().id();
-    world.ask(2, Call::Leave(LeaveMode::Orderly)).unwrap();
-    world.ask(0, Call::Accept { id: spare }).unwrap();
+    world.request(2, Call::Leave(LeaveMode::Orderly)).unwrap();
+    world.request(0, Call::Accept { id: spare }).unwrap();
     world.run_for(SECOND * 2);
     world.kill(2);
     world.run_for(SECOND * 5);
-    let seen = Some(shown(&mut world, &[0, 1]));
+    let seen = Some(common_digits(&mut world, &[0, 1]));
     let other = Digits::of(&[3; 32]);
-    let refused = world.ask(0, Call::Confirm { seen: Some(other) });
+    let refused = world.request(0, Call::Confirm { seen: Some(other) });
     let Err(CallError::Rejected(reason)) = refused else {
         panic!("{refused:?}");
     };
     let text = reason.to_string();
     assert!(text.contains("over 2 boards"), "{text}");
-    let Ok(Reply::Keys(keys)) = world.ask(0, Call::Confirm { seen }) else {
+    let Ok(Reply::Keys(keys)) = world.request(0, Call::Confirm { seen }) else {
         panic!("it is confirmed");
     };
     assert_eq!((keys.current.epoch, keys.members), (2, 2));
@@ -214,7 +216,7 @@ fn confirming_leaves_out_whoever_paired_and_went() {
         assert!(keys.is_confirmed());
         assert_eq!(keys.callers().previous, None);
     }
-    // It holds the key they paired with, which opens nothing, at once and later.
+    // Board 2 still holds the pairing key, which admits it neither now nor later.
     world.start(2);
     for _ in 0..4 {
         world.run_for(SECOND * 20);
@@ -224,7 +226,7 @@ fn confirming_leaves_out_whoever_paired_and_went() {
         assert_eq!(world.overview(board).members.len(), 2);
         assert_eq!(world.board(board).keys().keyring().previous, None);
     }
-    // Nor does it help that the other identity was let in before.
+    // The identity that was accepted before the confirmation is not admitted either.
     world.kill(2);
     world.change_identity(2, pkcs8);
     world.start(2);
@@ -234,12 +236,12 @@ fn confirming_leaves_out_whoever_paired_and_went() {
 }
 
 #[test]
-fn a_board_that_comes_in_while_the_owner_confirms_is_counted_first() {
+fn confirmation_fails_if_a_board_joins_meanwhile() {
     let mut world = pairing(3);
     world.start(0);
     world.start(1);
     world.run_for(SECOND * 3);
-    let seen = Some(shown(&mut world, &[0, 1]));
+    let seen = Some(common_digits(&mut world, &[0, 1]));
     world.lag.insert((0, 1), SECOND * 3);
     let call = world.call(0, Call::Confirm { seen });
     world.run_for(SECOND / 10);
@@ -254,20 +256,20 @@ fn a_board_that_comes_in_while_the_owner_confirms_is_counted_first() {
     assert!(!world.board(0).keys().is_confirmed());
     world.lag.clear();
     world.run_for(SECOND * 10);
-    let seen = Some(shown(&mut world, &[0, 1, 2]));
-    world.ask(1, Call::Confirm { seen }).unwrap();
+    let seen = Some(common_digits(&mut world, &[0, 1, 2]));
+    world.request(1, Call::Confirm { seen }).unwrap();
     world.run_for(SECOND);
     assert_eq!(key_names(&world, &[0, 1, 2]).len(), 1);
 }
 
 #[test]
-fn a_member_that_was_away_is_given_the_key_of_the_confirmed_ring() {
+fn offline_member_receives_the_confirmed_key_on_return() {
     let mut world = pairing(3);
     world.start_all();
     world.run_for(SECOND * 3);
     world.kill(2);
     world.run_for(SECOND * 5);
-    world.ask(0, Call::Confirm { seen: None }).unwrap();
+    world.request(0, Call::Confirm { seen: None }).unwrap();
     world.run_for(limit::REVOKED_KEY_TIME + SECOND);
     world.start(2);
     world.run_for(SECOND * 15);

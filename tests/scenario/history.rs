@@ -3,22 +3,22 @@
 use std::time::Duration;
 
 use roundel_base::call::{Call, CallError, Reply, StrongCall, StrongReply};
-use roundel_base::strong::request::{Condition, Revision, Seen, Step, Tie};
+use roundel_base::strong::request::{Condition, LeaseBinding, Revision, Step, WatchPage};
 
 use super::lock::lock;
-use super::strong::{key, leader, text, vote};
+use super::strong::{key, leader, text, wait_for_voters};
 use super::{SECOND, formed};
 use crate::driver::World;
 
-fn watch(world: &mut World, at: usize, since: Option<Revision>) -> Seen {
+fn watch(world: &mut World, at: usize, since: Option<Revision>) -> WatchPage {
     let call = StrongCall::Watch {
         prefix: "strong/a".into(),
         since,
         after: None,
         wait: SECOND,
     };
-    match world.ask(at, Call::Strong(call)) {
-        Ok(Reply::Strong(StrongReply::Seen(seen))) => seen,
+    match world.request(at, Call::Strong(call)) {
+        Ok(Reply::Strong(StrongReply::Seen(page))) => page,
         other => panic!("{other:?}"),
     }
 }
@@ -26,9 +26,9 @@ fn watch(world: &mut World, at: usize, since: Option<Revision>) -> Seen {
 fn put_if(world: &mut World, at: usize, condition: Condition) -> Result<Reply, CallError> {
     let call = StrongCall::Write {
         conditions: vec![condition],
-        step: Step::Put(key("strong/a"), text("stale"), Tie::Free),
+        step: Step::Put(key("strong/a"), text("stale"), LeaseBinding::Free),
     };
-    world.ask(at, Call::Strong(call))
+    world.request(at, Call::Strong(call))
 }
 
 #[test]
@@ -48,19 +48,20 @@ fn revisions_from_a_lost_sd_card_match_nothing_after_a_restore() {
         let version = Condition::Version(key("strong/a"), Some(before.items[0].2));
         world.kill(old);
 
-        // The same calls in the same order, and then more of them than the old history had.
+        // Repeat the same calls in the same order, then write beyond the old history's last
+        // revision.
         start(&mut world, new, "restored");
         for _ in 0..10 {
-            let seen = watch(&mut world, new, Some(before.since));
-            assert!(seen.whole, "{seen:?}");
-            assert_eq!(seen.items[0].1, Some(text("restored")));
+            let page = watch(&mut world, new, Some(before.since));
+            assert!(page.whole, "{page:?}");
+            assert_eq!(page.items[0].1, Some(text("restored")));
             world.put(new, "strong/b", "1").unwrap();
         }
         for condition in [Condition::Held(lease), version] {
             let put = put_if(&mut world, new, condition);
             assert!(matches!(put, Err(CallError::Unmet { .. })), "{put:?}");
         }
-        let renewed = world.ask(new, Call::Strong(StrongCall::Renew(lease)));
+        let renewed = world.request(new, Call::Strong(StrongCall::Renew(lease)));
         assert_eq!(renewed, Err(CallError::Over(lease.0)));
     }
 }
@@ -76,10 +77,10 @@ fn a_watcher_that_is_ahead_of_the_log_is_sent_all_keys() {
 }
 
 #[test]
-fn a_watcher_forgets_a_write_that_a_recovery_has_lost() {
+fn watcher_drops_a_write_that_was_lost_in_a_recovery() {
     let mut world = formed(2);
     world.put(0, "strong/a", "kept").unwrap();
-    vote(&mut world, 0, &[0, 1]);
+    wait_for_voters(&mut world, 0, &[0, 1]);
     let lost = leader(&mut world, 0);
     let survivor = 1 - lost;
     world.run_for(SECOND);
@@ -92,9 +93,9 @@ fn a_watcher_forgets_a_write_that_a_recovery_has_lost() {
     world.start(survivor);
     world.run_for(SECOND * 10);
     let id = world.nodes[lost].id;
-    world.ask(survivor, Call::Forget { id }).unwrap();
+    world.request(survivor, Call::Forget { id }).unwrap();
     world.run_for(SECOND * 5);
-    let seen = watch(&mut world, survivor, Some(since));
-    assert!(seen.whole, "{seen:?}");
-    assert_eq!(seen.items[0].1, Some(text("kept")));
+    let page = watch(&mut world, survivor, Some(since));
+    assert!(page.whole, "{page:?}");
+    assert_eq!(page.items[0].1, Some(text("kept")));
 }

@@ -1,4 +1,4 @@
-//! Scenarios of keys: pairing, strangers, replays, boards that were let in.
+//! Cluster keys: pairing, admission, rotation, revocation, replays and forged announcements.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use roundel_base::limit;
 use roundel_proto::board::Board;
 use roundel_security::key::{ClusterKey, Kid};
 
-/// Boards that never had a key, started at once.
+/// Starts boards without a cluster key, all at once.
 fn pairing(count: usize) -> World {
     let mut world = World::new(count);
     world.key = None;
@@ -20,58 +20,58 @@ fn pairing(count: usize) -> World {
     world
 }
 
-pub fn current(world: &World, index: usize) -> Kid {
+pub fn current_kid(world: &World, index: usize) -> Kid {
     world.board(index).keys().keyring().current.kid()
 }
 
-/// These are a ring, under one key.
+/// Whether `boards` form one ring with one cluster key.
 pub fn is_one_ring(world: &mut World, boards: &[usize]) -> bool {
-    let kid = current(world, boards[0]);
+    let kid = current_kid(world, boards[0]);
     boards.iter().all(|board| {
-        current(world, *board) == kid && world.overview(*board).members.len() == boards.len()
+        current_kid(world, *board) == kid && world.overview(*board).members.len() == boards.len()
     })
 }
 
 #[test]
-fn boards_without_a_key_agree_on_one_and_form_a_ring_at_once() {
-    // Which key takes precedence and who founds differ by the identities, drawn each time.
+fn keyless_boards_agree_on_a_key_and_form_a_ring_at_once() {
+    // The winning key and the founder depend on the identities, which are random in each round.
     for _ in 0..20 {
         let mut world = pairing(3);
         world.run_for(Duration::from_millis(500));
         assert!(is_one_ring(&mut world, &[0, 1, 2]));
         for index in 0..3 {
-            let kept = world.nodes[index].medium.keyring.as_ref().unwrap();
-            assert_eq!(kept.keyring.current.kid(), current(&world, index));
-            assert!(!kept.confirmed);
+            let stored = world.nodes[index].storage.keyring.as_ref().unwrap();
+            assert_eq!(stored.keyring.current.kid(), current_kid(&world, index));
+            assert!(!stored.confirmed);
         }
     }
 }
 
 #[test]
-fn a_crowd_of_fresh_boards_ends_under_one_key() {
+fn twelve_fresh_boards_agree_on_one_key() {
     let mut world = pairing(12);
     world.run_for(SECOND * 4);
     assert!(is_one_ring(&mut world, &(0..12).collect::<Vec<_>>()));
 }
 
 #[test]
-fn two_rings_that_meet_in_their_windows_become_one_under_one_key() {
+fn rings_that_meet_while_pairing_merge_under_one_key() {
     let mut world = World::new(6);
     world.key = None;
     world.partition(&[&[0, 1, 2], &[3, 4, 5]]);
     world.start_all();
     world.run_for(SECOND * 3);
-    let before = [current(&world, 0), current(&world, 3)];
+    let before = [current_kid(&world, 0), current_kid(&world, 3)];
     assert_ne!(before[0], before[1]);
     world.heal();
     (0..6).for_each(|index| world.announce(index));
     world.run_for(SECOND * 10);
     assert!(is_one_ring(&mut world, &[0, 1, 2, 3, 4, 5]));
-    assert!(before.contains(&current(&world, 0)));
+    assert!(before.contains(&current_kid(&world, 0)));
 }
 
 #[test]
-fn a_board_that_comes_after_the_window_stays_outside_until_it_is_let_in() {
+fn board_that_arrives_after_the_pairing_window_must_be_accepted() {
     let mut world = World::new(3);
     world.key = None;
     world.start(0);
@@ -85,13 +85,13 @@ fn a_board_that_comes_after_the_window_stays_outside_until_it_is_let_in() {
     let id = world.nodes[2].id;
     let asking: Vec<Id> = world.board(0).keys().asking().map(|(id, _)| *id).collect();
     assert_eq!(asking, [id]);
-    // Who was refused is named no more, and may be let in all the same.
-    world.ask(0, Call::Refuse { id }).unwrap();
+    // A refused board is no longer listed, but can still be accepted.
+    world.request(0, Call::Refuse { id }).unwrap();
     world.kill(2);
     world.start(2);
     world.run_for(SECOND * 5);
     assert_eq!(world.board(0).keys().asking().count(), 0);
-    world.ask(0, Call::Accept { id }).unwrap();
+    world.request(0, Call::Accept { id }).unwrap();
     world.run_for(SECOND * 5);
     (0..3).for_each(|index| world.announce(index));
     world.run_for(SECOND * 10);
@@ -100,7 +100,7 @@ fn a_board_that_comes_after_the_window_stays_outside_until_it_is_let_in() {
 }
 
 #[test]
-fn boards_of_another_key_and_of_none_never_mix() {
+fn boards_with_another_key_or_none_never_join() {
     let mut world = World::new(4);
     world.start(0);
     world.start(1);
@@ -118,7 +118,7 @@ fn boards_of_another_key_and_of_none_never_mix() {
 }
 
 #[test]
-fn nothing_captured_is_accepted_when_it_is_sent_again() {
+fn replayed_traffic_is_rejected() {
     let mut world = World::new(3);
     world.captured = Some(Vec::new());
     world.start_all();
@@ -127,7 +127,7 @@ fn nothing_captured_is_accepted_when_it_is_sent_again() {
     world.run_for(SECOND * 2);
     let captured = world.captured.take().unwrap();
     assert!(captured.len() > 100, "{}", captured.len());
-    let counted = |world: &mut World| -> u64 {
+    let refusals = |world: &mut World| -> u64 {
         let names = [
             "frames_replayed",
             "frames_with_bad_tag",
@@ -137,7 +137,7 @@ fn nothing_captured_is_accepted_when_it_is_sent_again() {
         let refused = counters.filter(|(name, _)| names.contains(name));
         refused.map(|(_, count)| count).sum()
     };
-    let before = counted(&mut world);
+    let before = refusals(&mut world);
     let members = world.overview(0).members.len();
     let datagrams = captured
         .iter()
@@ -146,9 +146,9 @@ fn nothing_captured_is_accepted_when_it_is_sent_again() {
     for again in &datagrams {
         world.replay(again.clone());
     }
-    // Each is counted as replayed and as dropped.
-    assert_eq!(counted(&mut world) - before, 2 * datagrams.len() as u64);
-    // A frame of a stream ends its link, whatever it was.
+    // Each counts as replayed and as dropped.
+    assert_eq!(refusals(&mut world) - before, 2 * datagrams.len() as u64);
+    // Any replayed frame closes its link.
     for again in captured
         .iter()
         .filter(|it| matches!(it, Captured::Frame(..)))
@@ -158,34 +158,34 @@ fn nothing_captured_is_accepted_when_it_is_sent_again() {
     world.run_for(SECOND * 5);
     assert!(is_one_ring(&mut world, &[0, 1, 2]));
     assert_eq!(world.overview(0).members.len(), members);
-    // After a reboot the old captures die with the old life.
+    // After a restart, datagrams for the old incarnation are rejected too.
     world.kill(1);
     world.run_for(SECOND);
     world.start(1);
     world.run_for(SECOND * 5);
-    let to_reborn = |it: &&Captured| matches!(it, Captured::Datagram(1, ..));
-    let before = counted(&mut world);
-    let again: Vec<_> = datagrams.iter().filter(to_reborn).cloned().collect();
+    let to_restarted = |it: &&Captured| matches!(it, Captured::Datagram(1, ..));
+    let before = refusals(&mut world);
+    let again: Vec<_> = datagrams.iter().filter(to_restarted).cloned().collect();
     for it in &again {
         world.replay(it.clone());
     }
-    assert_eq!(counted(&mut world) - before, 2 * again.len() as u64);
+    assert_eq!(refusals(&mut world) - before, 2 * again.len() as u64);
 }
 
 pub fn rotate(world: &mut World, at: usize, without: Option<usize>) -> roundel_base::keys::KeyView {
     let without = without.map(|index| world.nodes[index].id);
-    match world.ask(at, Call::Rotate { without }) {
+    match world.request(at, Call::Rotate { without }) {
         Ok(Reply::Keys(view)) => *view,
         other => panic!("{other:?}"),
     }
 }
 
 #[test]
-fn the_key_is_replaced_while_calls_go_on() {
+fn key_rotation_does_not_interrupt_calls() {
     let mut world = World::new(5);
     world.start_all();
     world.run_for(SECOND * 4);
-    let before = current(&world, 0);
+    let before = current_kid(&world, 0);
     let call = world.call(0, Call::Rotate { without: None });
     for round in 0..40 {
         world.put(round % 5, &format!("k{round}"), "v").unwrap();
@@ -195,18 +195,18 @@ fn the_key_is_replaced_while_calls_go_on() {
     assert!(
         matches!(reply, Ok(Reply::Keys(view)) if view.waiting.is_empty() && view.current.epoch == 1)
     );
-    assert_ne!(current(&world, 0), before);
+    assert_ne!(current_kid(&world, 0), before);
     assert!(is_one_ring(&mut world, &[0, 1, 2, 3, 4]));
     for index in 0..5 {
-        let kept = world.nodes[index].medium.keyring.as_ref().unwrap();
-        assert_eq!(kept.keyring.current.kid(), current(&world, 0));
+        let stored = world.nodes[index].storage.keyring.as_ref().unwrap();
+        assert_eq!(stored.keyring.current.kid(), current_kid(&world, 0));
         assert_eq!(
-            kept.keyring.previous.as_ref().map(ClusterKey::kid),
+            stored.keyring.previous.as_ref().map(ClusterKey::kid),
             Some(before)
         );
-        assert_eq!(kept.keyring.next, None);
+        assert_eq!(stored.keyring.next, None);
     }
-    // A day later the replaced key is gone, and the ring is whole.
+    // A day later the previous key is gone, and the ring is intact.
     world.run_for(SECOND * 10);
     world.suspend(limit::PREVIOUS_KEY_TIME);
     world.run_for(Duration::ZERO);
@@ -219,17 +219,17 @@ fn the_key_is_replaced_while_calls_go_on() {
 }
 
 #[test]
-fn a_board_that_was_away_is_given_the_key_when_it_returns() {
+fn offline_board_receives_the_rotated_key_on_return() {
     let mut world = World::new(4);
     world.start_all();
     world.run_for(SECOND * 4);
     world.kill(3);
     world.run_for(SECOND * 5);
-    // Twice, and the first key is gone: its identity is what lets it in.
+    // After two rotations the first key is gone, so the board is admitted by its identity.
     rotate(&mut world, 0, None);
     rotate(&mut world, 1, None);
     world.run_for(SECOND);
-    // The image's key is the one it was flashed with; what it kept counts.
+    // The board's image still has the original key, but its stored keyring takes precedence.
     world.start(3);
     world.run_for(SECOND * 15);
     assert!(is_one_ring(&mut world, &[0, 1, 2, 3]));
@@ -237,7 +237,7 @@ fn a_board_that_was_away_is_given_the_key_when_it_returns() {
 }
 
 #[test]
-fn a_board_that_holds_the_next_key_and_misses_its_day_is_told_on_its_next_link() {
+fn board_that_misses_the_key_switch_catches_up_on_its_next_link() {
     let mut world = World::new(3);
     world.start_all();
     world.run_for(SECOND * 4);
@@ -248,7 +248,11 @@ fn a_board_that_holds_the_next_key_and_misses_its_day_is_told_on_its_next_link()
     world.partition(&[&[0, 1], &[2]]);
     world.run_for(SECOND * 10);
     assert!(matches!(world.reply(call), Some(Ok(_))));
-    assert_ne!(current(&world, 2), current(&world, 0), "it missed it");
+    assert_ne!(
+        current_kid(&world, 2),
+        current_kid(&world, 0),
+        "it missed it"
+    );
     world.heal();
     world.run_for(SECOND * 20);
     assert!(is_one_ring(&mut world, &[0, 1, 2]));
@@ -263,14 +267,14 @@ fn sides_of_a_partition_agree_on_one_key_once_it_heals() {
     world.run_for(SECOND * 6);
     rotate(&mut world, 0, None);
     rotate(&mut world, 4, None);
-    assert_ne!(current(&world, 0), current(&world, 4));
+    assert_ne!(current_kid(&world, 0), current_kid(&world, 4));
     world.heal();
     world.run_for(SECOND * 30);
     assert!(is_one_ring(&mut world, &[0, 1, 2, 3, 4]));
 }
 
 #[test]
-fn a_revoked_board_is_out_at_once_and_cannot_come_back() {
+fn revoked_board_is_removed_at_once_and_cannot_rejoin() {
     let mut world = World::new(4);
     world.start_all();
     world.run_for(SECOND * 4);
@@ -288,17 +292,17 @@ fn a_revoked_board_is_out_at_once_and_cannot_come_back() {
     world.start(3);
     world.run_for(SECOND * 30);
     assert!(is_one_ring(&mut world, &[0, 1, 2]));
-    assert_ne!(current(&world, 3), current(&world, 0));
+    assert_ne!(current_kid(&world, 3), current_kid(&world, 0));
     assert_eq!(world.get(1, "k").as_deref(), Ok("\"v\""));
-    // The same card under a fresh identity holds the replaced key, which opens nothing either.
+    // With a new identity, the same SD card still has only the replaced key and is not admitted.
     world.kill(3);
     let pkcs8 = roundel_security::identity::Identity::generate().unwrap();
     world.change_identity(3, pkcs8);
     world.start(3);
     world.run_for(SECOND * 30);
     assert!(is_one_ring(&mut world, &[0, 1, 2]));
-    // Nobody lets it in by mistake, and a restart of the others forgets nothing.
-    let refused = world.ask(0, Call::Accept { id: stolen });
+    // The board cannot be accepted by mistake, and the revocation is persisted.
+    let refused = world.request(0, Call::Accept { id: stolen });
     assert!(
         matches!(refused, Err(CallError::Rejected(_))),
         "{refused:?}"
@@ -306,7 +310,7 @@ fn a_revoked_board_is_out_at_once_and_cannot_come_back() {
     for index in 0..3 {
         assert!(
             world.nodes[index]
-                .medium
+                .storage
                 .keyring
                 .as_ref()
                 .unwrap()
@@ -317,8 +321,8 @@ fn a_revoked_board_is_out_at_once_and_cannot_come_back() {
 }
 
 #[test]
-fn a_board_that_another_ring_has_revoked_is_struck_off_when_they_meet() {
-    // Which ring joins the other is drawn each time.
+fn board_revoked_by_another_ring_is_removed_when_the_rings_merge() {
+    // Which ring joins the other is random in each round.
     for _ in 0..10 {
         let mut world = World::new(5);
         world.key = None;
@@ -332,11 +336,12 @@ fn a_board_that_another_ring_has_revoked_is_struck_off_when_they_meet() {
         world.heal();
         (0..4).for_each(|index| world.announce(index));
         world.run_for(SECOND * 5);
-        // Whoever has left a board out pairs with nobody by itself: it might be that one again.
+        // A ring that has revoked a board no longer pairs automatically, since a newcomer might be
+        // that board.
         assert!(is_one_ring(&mut world, &[0, 1]));
         for index in [2, 3] {
             let id = world.nodes[index].id;
-            drop(world.ask(0, Call::Accept { id }));
+            drop(world.request(0, Call::Accept { id }));
             world.run_for(SECOND * 2);
         }
         (0..4).for_each(|index| world.announce(index));
@@ -346,11 +351,11 @@ fn a_board_that_another_ring_has_revoked_is_struck_off_when_they_meet() {
 }
 
 #[test]
-fn the_owners_word_ends_pairing_on_every_board() {
+fn confirmation_ends_pairing_on_every_board() {
     let mut world = pairing(3);
     world.run_for(SECOND);
     assert!(is_one_ring(&mut world, &[0, 1, 2]));
-    let answer = world.ask(1, Call::Confirm { seen: None }).unwrap();
+    let answer = world.request(1, Call::Confirm { seen: None }).unwrap();
     assert!(
         matches!(answer, Reply::Keys(view) if view.access == roundel_base::access::Access::Keyed)
     );
@@ -359,7 +364,7 @@ fn the_owners_word_ends_pairing_on_every_board() {
         assert!(world.board(index).keys().is_confirmed(), "board {index}");
         assert!(
             world.nodes[index]
-                .medium
+                .storage
                 .keyring
                 .as_ref()
                 .unwrap()
@@ -369,15 +374,15 @@ fn the_owners_word_ends_pairing_on_every_board() {
 }
 
 #[test]
-fn what_changes_the_keys_is_answered_once_it_is_in_the_file() {
+fn key_changes_are_acknowledged_only_after_the_keyring_is_written() {
     let mut world = pairing(1);
     world.run_for(SECOND);
-    let (mut kept, mut replies) = (Vec::new(), Vec::new());
+    let (mut stored, mut replies) = (Vec::new(), Vec::new());
     let mut ask = |board: &mut Board, now, call, written: Result<(), String>| {
         board.handle_call(now, CallId(900), call);
-        // A rotation keeps the next key, and then the current one.
+        // A rotation persists the key first as the next one, then as the current one.
         while let Some(text) = board.poll_keyring() {
-            kept.push(text);
+            stored.push(text);
             assert!(board.poll_reply().is_none(), "answered before it was kept");
             board.handle_keyring(now, written.clone());
         }
@@ -400,37 +405,37 @@ fn what_changes_the_keys_is_answered_once_it_is_in_the_file() {
         "{error}"
     );
     assert!(replies[1..].iter().all(Result::is_ok), "{replies:?}");
-    let last = kept.last().unwrap();
+    let last = stored.last().unwrap();
     assert!(last.confirmed);
-    // The confirmation makes a key as well.
+    // The confirmation generates a key as well.
     let last = &last.keyring.current;
-    assert_eq!((last.epoch(), last.kid()), (3, current(&world, 0)));
+    assert_eq!((last.epoch(), last.kid()), (3, current_kid(&world, 0)));
 }
 
 #[test]
-fn a_keyring_that_is_not_kept_is_not_said_to_be_and_is_written_again() {
+fn failed_keyring_write_is_not_acknowledged_and_is_retried() {
     let mut world = World::new(3);
     world.start_all();
     world.run_for(SECOND * 4);
-    world.keyrings_fail = Some(2);
+    world.keyring_write_fails = Some(2);
     let begun = world.now;
     rotate(&mut world, 0, None);
     let took = world.now.since(begun);
     assert!(took >= SECOND * 4, "it waits for the one board, {took:?}");
     world.run_for(SECOND);
-    assert_eq!(current(&world, 2), current(&world, 0));
-    let kept = |world: &World| {
-        let kept = world.nodes[2].medium.keyring.as_ref().unwrap();
-        kept.keyring.current.kid()
+    assert_eq!(current_kid(&world, 2), current_kid(&world, 0));
+    let stored = |world: &World| {
+        let stored = world.nodes[2].storage.keyring.as_ref().unwrap();
+        stored.keyring.current.kid()
     };
-    assert_ne!(kept(&world), current(&world, 0));
-    world.keyrings_fail = None;
-    world.run_for(limit::KEYRING_AGAIN_TIME + SECOND);
-    assert_eq!(kept(&world), current(&world, 0));
+    assert_ne!(stored(&world), current_kid(&world, 0));
+    world.keyring_write_fails = None;
+    world.run_for(limit::KEYRING_RETRY_INTERVAL + SECOND);
+    assert_eq!(stored(&world), current_kid(&world, 0));
 }
 
 #[test]
-fn ten_thousand_forged_announcements_and_a_thousand_chosen_ids_make_no_member() {
+fn forged_announcements_and_chosen_ids_add_no_member() {
     let mut world = World::new(3);
     world.start_all();
     world.run_for(SECOND * 3);
@@ -445,7 +450,7 @@ fn ten_thousand_forged_announcements_and_a_thousand_chosen_ids_make_no_member() 
     for number in 0..10_000 {
         world.with_board(0, |board, now| board.handle_hint(now, &forged(number)));
     }
-    // Ids of the attacker's choice, next to the board's own.
+    // Ids that the attacker chose to be next to the board's own.
     let near = world.nodes[0].id;
     for number in 0..1_000 {
         let mut hint = forged(number);
@@ -455,12 +460,16 @@ fn ten_thousand_forged_announcements_and_a_thousand_chosen_ids_make_no_member() 
     world.run_for(SECOND * 20);
     assert!(is_one_ring(&mut world, &[0, 1, 2]));
     assert_eq!(world.board(0).keys().asking().count(), 0);
-    assert_eq!(world.astray, 0, "it probes none of them");
-    assert!(world.unproved(0) <= 64, "{}", world.unproved(0));
+    assert_eq!(world.misdirected, 0, "it probes none of them");
+    assert!(
+        world.unauthenticated_links(0) <= 64,
+        "{}",
+        world.unauthenticated_links(0)
+    );
 }
 
 #[test]
-fn announcements_of_strangers_are_passed_over_once_a_board_is_keyed() {
+fn keyed_board_ignores_announcements_without_a_valid_mac() {
     let mut world = World::new(2);
     world.start_all();
     world.run_for(SECOND * 3);
@@ -474,7 +483,7 @@ fn announcements_of_strangers_are_passed_over_once_a_board_is_keyed() {
         mac,
         kind: HintKind::Alive,
     };
-    // None, that of another board, that of another key.
+    // No MAC, another board's MAC, and a MAC under another key.
     let other = ClusterKey::new(0, [8; 32]);
     let of = |key: &ClusterKey| {
         let home = "home".parse().unwrap();

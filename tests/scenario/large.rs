@@ -1,5 +1,5 @@
-//! Scenarios of large values: boards compare what they hold by keys and versions, and a value is
-//! read and sent only where it is needed.
+//! Large values: boards compare their data by keys and versions, and read and send a value only
+//! where it is needed.
 
 use std::time::Duration;
 
@@ -40,7 +40,7 @@ fn sent_bytes(world: &World) -> usize {
 }
 
 #[test]
-fn a_board_that_is_back_costs_the_values_that_it_lacks() {
+fn repair_of_a_returning_board_reads_only_the_missing_values() {
     for boards in [3, 5] {
         let mut world = ring(boards);
         let before = values_read(&world);
@@ -56,12 +56,12 @@ fn a_board_that_is_back_costs_the_values_that_it_lacks() {
         for number in 0..13 {
             let key = Key::new(&format!("k{number}")).unwrap();
             let nodes = world.nodes.iter();
-            let copies = nodes.filter(|node| node.medium.items.contains_key(&key));
-            assert_eq!(copies.count(), 3, "{boards} boards, {key}");
+            let replicas = nodes.filter(|node| node.storage.items.contains_key(&key));
+            assert_eq!(replicas.count(), 3, "{boards} boards, {key}");
         }
         let read = (values_read(&world) - before) / VALUE_BYTES;
-        // One copy of each of the three was away at most; whoever keeps it for that may read it
-        // for each of the three.
+        // At most one replica of each of the three new values was offline. The board that stores a
+        // value for it may read that value once per replica.
         assert!(read <= 9, "{boards} boards: {read} values read for 3");
     }
 }
@@ -80,12 +80,12 @@ fn a_remove_reads_and_sends_no_value() {
 }
 
 #[test]
-fn a_scan_sends_what_the_board_that_is_asked_does_not_hold() {
+fn scan_transfers_only_values_that_the_coordinator_lacks() {
     for boards in [3, 5] {
         let mut world = ring(boards);
-        for asked in 0..boards {
+        for coordinator in 0..boards {
             world.sent.clear();
-            let items = world.scan(asked, 4);
+            let items = world.scan(coordinator, 4);
             let bytes = sent_bytes(&world);
             let found: Vec<String> = items.iter().map(|item| item.key.to_string()).collect();
             let keys: Vec<String> = (0..10).map(|number| format!("k{number}")).collect();
@@ -94,12 +94,12 @@ fn a_scan_sends_what_the_board_that_is_asked_does_not_hold() {
                 let value = item.record.value.as_ref().unwrap();
                 assert_eq!(value.bytes(), format!("{:?}", large(number)).as_bytes());
             }
-            let held = &world.nodes[asked].medium.items;
+            let stored = &world.nodes[coordinator].storage.items;
             let lacking = keys.iter().filter(|key| {
                 let key = Key::new(key).unwrap();
-                !held.contains_key(&key)
+                !stored.contains_key(&key)
             });
-            // Every copy of what it lacks sends it, and a page's last keys may be sent again.
+            // Every replica of a missing value sends it, and a page's last keys may be sent twice.
             let most = 3 * 2 * lacking.count() * VALUE_BYTES + 20_000;
             assert!(
                 bytes <= most,

@@ -1,25 +1,25 @@
-//! Scenarios of values that lay below `strong/` before there were strong keys.
+//! Values that were stored under `strong/` before strong keys existed.
 
-use roundel_base::call::{Call, CallError, PageRequest, Reply, Trouble};
+use roundel_base::call::{Call, CallError, HealthProblem, PageRequest, Reply};
 
 use super::strong::{key, put_new, text};
-use super::{SECOND, all, formed, troubles};
+use super::{SECOND, all, formed, problems};
 use crate::driver::World;
 
 #[test]
-fn values_under_such_names_from_before_are_taken_over() {
+fn legacy_values_become_strong_keys() {
     let mut world = formed(1);
-    // As an older release has left them.
+    // Store the value as an older release would have.
     let ordinary = Call::Put {
         key: key("plain"),
         value: text("old"),
         consistency: Default::default(),
     };
-    world.ask(0, ordinary).expect("an ordinary key");
-    let record = world.nodes[0].medium.items[&key("plain")].clone();
+    world.request(0, ordinary).expect("an ordinary key");
+    let record = world.nodes[0].storage.items[&key("plain")].clone();
     world.kill(0);
     world.nodes[0]
-        .medium
+        .storage
         .items
         .insert(key("strong/old"), record);
     world.start(0);
@@ -33,7 +33,7 @@ fn values_under_such_names_from_before_are_taken_over() {
     assert_eq!(world.get(0, "strong/old"), Err(CallError::NotFound));
 }
 
-/// Names below a prefix, as a scan shows them.
+/// The keys under a prefix, as a scan lists them.
 fn scan(world: &mut World, at: usize, prefix: &str) -> Vec<String> {
     let mut names = Vec::new();
     let mut after = None;
@@ -43,7 +43,7 @@ fn scan(world: &mut World, at: usize, prefix: &str) -> Vec<String> {
             after,
             limit: 1_000,
         };
-        let Ok(Reply::Page { items, next, .. }) = world.ask(at, Call::ScanItems(page)) else {
+        let Ok(Reply::Page { items, next, .. }) = world.request(at, Call::ScanItems(page)) else {
             panic!("a page");
         };
         names.extend(items.iter().map(|item| item.key.to_string()));
@@ -55,17 +55,17 @@ fn scan(world: &mut World, at: usize, prefix: &str) -> Vec<String> {
 }
 
 #[test]
-fn values_from_before_that_have_no_room_stay_readable_and_are_named() {
+fn legacy_values_over_the_limit_stay_readable_and_are_reported() {
     let mut world = formed(3);
-    // 18 of them are 9 MB, and there is room for 8 MiB.
+    // 18 values of this size are 9 MB, and the limit is 8 MiB.
     let large = "x".repeat(500_000);
     world.put(0, "plain", &large).expect("an ordinary key");
     world.run_for(SECOND);
-    let record = world.nodes[0].medium.items[&key("plain")].clone();
+    let record = world.nodes[0].storage.items[&key("plain")].clone();
     (0..3).for_each(|board| world.kill(board));
     let names: Vec<_> = (10..28).map(|number| format!("strong/{number}")).collect();
     for board in 0..3 {
-        let items = &mut world.nodes[board].medium.items;
+        let items = &mut world.nodes[board].storage.items;
         items.extend(names.iter().map(|name| (key(name), record.clone())));
     }
     (0..3).for_each(|board| world.start(board));
@@ -77,14 +77,14 @@ fn values_from_before_that_have_no_room_stay_readable_and_are_named() {
         }
         assert_eq!(scan(&mut world, board, "strong/"), names);
     }
-    let told = Trouble::StrongKeysOrdinary {
+    let problem = HealthProblem::StrongKeysOrdinary {
         names: names[16..].to_vec(),
         count: 2,
     };
-    assert!(troubles(&mut world, 0).contains(&told));
-    // It is there, for whoever wants to put a new one.
+    assert!(problems(&mut world, 0).contains(&problem));
+    // The key counts as existing for a conditional put.
     assert_eq!(put_new(&mut world, 1, "strong/27", "new"), Ok(false));
-    // Once there is room it becomes a strong key, and a removed one does not come back.
+    // Once there is room the value becomes a strong key, and a removed one does not come back.
     assert_eq!(world.remove(0, "strong/10"), Ok(true));
     world.put(1, "strong/26", "new").expect("there is room");
     assert_eq!(world.remove(2, "strong/27"), Ok(true));
@@ -94,6 +94,6 @@ fn values_from_before_that_have_no_room_stay_readable_and_are_named() {
     assert_eq!(world.get(2, "strong/26").as_deref(), Ok("\"new\""));
     assert_eq!(world.get(0, "strong/27"), Err(CallError::NotFound));
     assert_eq!(scan(&mut world, 1, "strong/"), names[1..17]);
-    let is_told = |trouble: &Trouble| matches!(trouble, Trouble::StrongKeysOrdinary { .. });
-    assert!(!troubles(&mut world, 0).iter().any(is_told));
+    let is_reported = |it: &HealthProblem| matches!(it, HealthProblem::StrongKeysOrdinary { .. });
+    assert!(!problems(&mut world, 0).iter().any(is_reported));
 }

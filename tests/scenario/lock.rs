@@ -1,11 +1,11 @@
-//! Scenarios of locks and of those who watch keys.
+//! Locks and watches of strong keys.
 
 use std::time::Duration;
 
 use roundel_base::call::{Call, CallError, Reply, StrongCall, StrongReply};
-use roundel_base::strong::request::{Revision, Step, Tie, Transaction};
+use roundel_base::strong::request::{LeaseBinding, Revision, Step, Transaction};
 
-use super::strong::{key, leader, text, vote};
+use super::strong::{key, leader, text, wait_for_voters};
 use super::{SECOND, all, formed};
 use crate::driver::World;
 
@@ -22,14 +22,14 @@ pub fn lock(
         wait,
     };
     let time_max = wait + SECOND * 10;
-    match world.ask_within(at, Call::Strong(call), time_max)? {
+    match world.request_within(at, Call::Strong(call), time_max)? {
         Reply::Strong(StrongReply::Lease { lease, .. }) => Ok(lease),
         other => panic!("{other:?}"),
     }
 }
 
 #[test]
-fn a_lock_has_one_holder_and_runs_out() {
+fn lock_has_one_holder_and_expires() {
     let mut world = formed(3);
     let first = lock(&mut world, 0, 5, Duration::ZERO).expect("it is free");
     let refused = lock(&mut world, 1, 5, Duration::ZERO);
@@ -37,10 +37,10 @@ fn a_lock_has_one_holder_and_runs_out() {
         matches!(refused, Err(CallError::Unmet { .. })),
         "{refused:?}"
     );
-    // It goes on while it is renewed.
+    // The lock is held as long as it is renewed.
     for _ in 0..4 {
         world.run_for(SECOND * 3);
-        let renewed = world.ask(0, Call::Strong(StrongCall::Renew(first)));
+        let renewed = world.request(0, Call::Strong(StrongCall::Renew(first)));
         assert!(renewed.is_ok(), "{renewed:?}");
     }
     let began = world.now;
@@ -48,26 +48,27 @@ fn a_lock_has_one_holder_and_runs_out() {
     assert!(second > first, "a fence");
     let waited = world.now.since(began);
     assert!((SECOND * 4..SECOND * 8).contains(&waited), "{waited:?}");
-    let renewed = world.ask(0, Call::Strong(StrongCall::Renew(first)));
+    let renewed = world.request(0, Call::Strong(StrongCall::Renew(first)));
     assert_eq!(renewed, Err(CallError::Over(first.0)));
 }
 
 #[test]
-fn a_lock_that_stays_taken_is_refused_after_the_wait() {
+fn held_lock_is_refused_after_the_wait() {
     let mut world = formed(3);
     let first = lock(&mut world, 0, 600, Duration::ZERO).expect("it is free");
-    // So much happens that nobody can be told any longer of what changed since it was taken.
+    // Make so many changes that the history no longer reaches back to the lock's revision.
     let name = |number: u32| key(&format!("strong/{number}"));
     for page in 0..65 {
-        let puts = (page * 64..page * 64 + 64).map(|at| Step::Put(name(at), text("1"), Tie::Free));
+        let puts = (page * 64..page * 64 + 64)
+            .map(|at| Step::Put(name(at), text("1"), LeaseBinding::Free));
         let transaction = Transaction {
             then: puts.collect(),
             ..Transaction::default()
         };
-        let done = world.ask(0, Call::Strong(StrongCall::Transact(transaction)));
+        let done = world.request(0, Call::Strong(StrongCall::Transact(transaction)));
         assert!(done.is_ok(), "{done:?}");
     }
-    let revision = |world: &mut World| match world.ask(0, Call::Strong(StrongCall::State)) {
+    let revision = |world: &mut World| match world.request(0, Call::Strong(StrongCall::State)) {
         Ok(Reply::Strong(StrongReply::State(state))) => state.revision.0,
         other => panic!("{other:?}"),
     };
@@ -85,15 +86,15 @@ fn a_lock_that_stays_taken_is_refused_after_the_wait() {
     );
     let waited = world.now.since(began);
     assert!((SECOND * 8..SECOND * 9).contains(&waited), "{waited:?}");
-    // It was asked for at the end.
+    // The only log entry is the last attempt, at the end of the wait.
     assert_eq!(revision(&mut world), before + 1, "waiting writes nothing");
 }
 
 #[test]
-fn a_lock_runs_out_although_the_leader_is_gone() {
+fn lock_expires_after_the_leader_fails() {
     let mut world = formed(3);
     lock(&mut world, 0, 5, Duration::ZERO).expect("it is free");
-    vote(&mut world, 0, &all(3));
+    wait_for_voters(&mut world, 0, &all(3));
     let leader = leader(&mut world, 0);
     world.kill(leader);
     let other = (leader + 1) % 3;
@@ -101,7 +102,7 @@ fn a_lock_runs_out_although_the_leader_is_gone() {
 }
 
 #[test]
-fn a_watcher_is_told_of_what_changes() {
+fn watcher_receives_changes_under_its_prefix() {
     let mut world = formed(3);
     world.put(0, "strong/a/1", "1").expect("it is decided");
     let watch = |since, wait| StrongCall::Watch {
@@ -110,20 +111,20 @@ fn a_watcher_is_told_of_what_changes() {
         after: None,
         wait,
     };
-    let seen = |reply| match reply {
-        Ok(Reply::Strong(StrongReply::Seen(seen))) => seen,
+    let page = |reply| match reply {
+        Ok(Reply::Strong(StrongReply::Seen(page))) => page,
         other => panic!("{other:?}"),
     };
-    let first = seen(world.ask(1, Call::Strong(watch(None, SECOND))));
+    let first = page(world.request(1, Call::Strong(watch(None, SECOND))));
     assert!(first.whole && first.items.len() == 1, "{first:?}");
     let began = world.now;
-    let nothing = seen(world.ask(1, Call::Strong(watch(Some(first.since), SECOND * 2))));
+    let nothing = page(world.request(1, Call::Strong(watch(Some(first.since), SECOND * 2))));
     assert!(!nothing.whole && nothing.items.is_empty(), "{nothing:?}");
     assert!(world.now.since(began) >= SECOND * 2);
     world.put(2, "strong/b", "1").expect("not watched");
     world.put(2, "strong/a/2", "1").expect("it is decided");
     world.remove(2, "strong/a/1").expect("it is decided");
-    let change = seen(world.ask(0, Call::Strong(watch(Some(nothing.since), SECOND * 9))));
+    let change = page(world.request(0, Call::Strong(watch(Some(nothing.since), SECOND * 9))));
     let items = change.items.iter();
     let names: Vec<_> = items
         .map(|(key, value, _)| (key.as_str(), value.is_some()))

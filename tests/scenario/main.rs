@@ -1,21 +1,19 @@
-//! Scenarios: what rings of boards must do, told step by step over boards in memory.
+//! Scenario tests: the required behaviour of rings, step by step, with boards in memory.
 //!
-//! `ring` tells of a board's usual life. The other files have a theme each: boards that are away,
-//! keys, codes, repair, mode `partial`. Worlds whose faults are drawn from a seed are `tests/sim`.
+//! `ring` covers a board's normal life cycle. Each other file has one theme, such as offline
+//! boards, cluster keys, join codes, repair or mode `partial`. Random faults drawn from a seed are
+//! in `tests/sim`.
 
 #[path = "../driver/mod.rs"]
 mod driver;
 
 mod absence;
-mod ahead;
 mod capacity;
 mod code;
 mod diskless;
-mod doubt;
-mod duty;
 mod fingerprint;
+mod future_clock;
 mod history;
-mod homecoming;
 mod key;
 mod large;
 mod legacy;
@@ -25,35 +23,38 @@ mod oversize;
 mod owner;
 mod pair;
 mod partial;
-mod past;
 mod privacy;
 mod program;
+mod quarantine;
 mod queue;
 mod random;
+mod reachability;
 mod recovery;
+mod rejoin;
 mod repair;
-mod review;
+mod restore;
 mod revoked;
 mod ring;
 mod rollback;
+mod safety;
+mod schedule;
 mod strong;
-mod way;
 
 use std::time::Duration;
 
-use roundel_base::call::{Call, Trouble};
+use roundel_base::call::{Call, HealthProblem};
 use roundel_base::limit;
 
 use crate::driver::World;
 
 const SECOND: Duration = Duration::from_secs(1);
 
-/// So many boards, by their places in a world.
+/// The indexes of the first `count` boards.
 fn all(count: usize) -> Vec<usize> {
     (0..count).collect()
 }
 
-/// Boards that have become one ring.
+/// Starts `count` boards and waits until they form one ring.
 fn formed(count: usize) -> World {
     let mut world = World::new(count);
     world.start_all();
@@ -73,29 +74,35 @@ fn pair_and_outsider() -> World {
 
 /// Confirms the ring of [`pair_and_outsider`], admits board 2 and waits until it has joined.
 fn admit_outsider(world: &mut World) {
-    world.ask(0, Call::Confirm { seen: None }).unwrap();
+    world.request(0, Call::Confirm { seen: None }).unwrap();
     world.run_for(limit::PAIRING_TIME);
     let id = world.nodes[2].id;
-    world.ask(0, Call::Accept { id }).unwrap();
+    world.request(0, Call::Accept { id }).unwrap();
     world.heal();
     world.announce(2);
     world.converge(&all(3), SECOND * 60);
 }
 
 /// What a board finds wrong with itself and its ring.
-fn troubles(world: &mut World, at: usize) -> Vec<Trouble> {
+fn problems(world: &mut World, at: usize) -> Vec<HealthProblem> {
     world.overview(at).health.troubles
 }
 
-/// So many of the boards that keep copies are there, and so many would have to agree.
-fn nobody_is_given_up(troubles: &[Trouble], there: usize, of: usize, needed: usize) -> bool {
-    let holds = |it: &Trouble| match it {
-        Trouble::Absent {
+/// Whether a removal is reported with `present` of `total` storage members online, where `needed`
+/// must agree.
+fn is_removal_blocked(
+    problems: &[HealthProblem],
+    present: usize,
+    total: usize,
+    needed: usize,
+) -> bool {
+    let holds = |it: &HealthProblem| match it {
+        HealthProblem::Absent {
             giving_up: Some(it),
             holders,
             ..
-        } => (it.present, *holders, it.needed) == (there, of, needed),
+        } => (it.present, *holders, it.needed) == (present, total, needed),
         _ => false,
     };
-    troubles.iter().any(holds)
+    problems.iter().any(holds)
 }

@@ -5,7 +5,7 @@ use std::net::{IpAddr, SocketAddr};
 
 use roundel_base::time::Time;
 use roundel_proto::mdns::{Responder, Settings, Transmit};
-use roundel_wire::mdns::{Asked, Data, Kind, Message, Record};
+use roundel_wire::mdns::{Data, DnsQuestion, Kind, Message, Record};
 
 use crate::SECOND;
 
@@ -47,7 +47,7 @@ impl Board {
 
 fn query(host: &str, kind: Kind, unicast: bool) -> Message {
     let name = vec![host.into(), "local".into()];
-    let questions = vec![Asked {
+    let questions = vec![DnsQuestion {
         name,
         kind,
         unicast,
@@ -92,7 +92,7 @@ fn a_long_name_stays_a_valid_label_through_conflicts() {
                 answers: vec![claim],
                 ..Message::default()
             };
-            // The first makes the board probe again, and the second answers its probe.
+            // The first claim makes the board probe again, and the second answers its probe.
             board.receive("10.1.0.9:5353", &claim.emit());
             board.now = board.responder.poll_timeout().unwrap();
             board.responder.handle_timeout(board.now);
@@ -103,8 +103,8 @@ fn a_long_name_stays_a_valid_label_through_conflicts() {
                 host.len() <= 63 && host.ends_with(&format!("a-{number}")),
                 "{host}"
             );
-            let asked = query(&host, Kind::V4, false).emit();
-            assert_eq!(board.receive("10.1.0.50:5353", &asked).len(), 1);
+            let request = query(&host, Kind::V4, false).emit();
+            assert_eq!(board.receive("10.1.0.50:5353", &request).len(), 1);
         }
     }
 }
@@ -112,22 +112,22 @@ fn a_long_name_stays_a_valid_label_through_conflicts() {
 #[test]
 fn no_mdns_reply_is_sent_to_an_address_off_the_link() {
     let mut board = Board::named("heron");
-    let asked = query("heron", Kind::V4, true).emit();
+    let request = query("heron", Kind::V4, true).emit();
     for from in ["10.1.200.1:40000", "10.1.200.1:5353", "169.254.3.4:40000"] {
-        assert_eq!(board.receive(from, &asked)[0].to, from.parse().ok());
+        assert_eq!(board.receive(from, &request)[0].to, from.parse().ok());
     }
-    assert_eq!(board.receive("10.2.0.1:40000", &asked), []);
-    assert_eq!(board.receive("10.2.0.1:5353", &asked)[0].to, None);
+    assert_eq!(board.receive("10.2.0.1:40000", &request), []);
+    assert_eq!(board.receive("10.2.0.1:5353", &request)[0].to, None);
 }
 
 #[test]
-fn mdns_replies_are_limited_for_each_source_and_in_all() {
+fn mdns_replies_are_limited_per_source_and_in_total() {
     let mut board = Board::named("heron");
-    let asked = query("heron", Kind::V4, false).emit();
+    let request = query("heron", Kind::V4, false).emit();
     for _ in 0..2 {
         let mut flood = |from: &dyn Fn(u16) -> String| -> usize {
             (0..1_000)
-                .map(|n| board.receive(&from(n), &asked).len())
+                .map(|n| board.receive(&from(n), &request).len())
                 .sum()
         };
         assert_eq!(flood(&|n| format!("10.1.0.50:{}", 40_000 + n)), 32);
@@ -139,8 +139,8 @@ fn mdns_replies_are_limited_for_each_source_and_in_all() {
 
 #[test]
 fn a_repeated_question_is_answered_once() {
-    let mut asked = query("heron", Kind::Text, false);
-    asked.questions = vec![asked.questions[0].clone(); 200];
-    let replies = Board::named("heron").receive("10.1.0.50:5353", &asked.emit());
+    let mut request = query("heron", Kind::Text, false);
+    request.questions = vec![request.questions[0].clone(); 200];
+    let replies = Board::named("heron").receive("10.1.0.50:5353", &request.emit());
     assert_eq!(Message::parse(&replies[0].bytes).unwrap().answers.len(), 1);
 }

@@ -1,5 +1,5 @@
-//! Scenarios of the owner's credential: it reaches every board, the newer stands, and a board that
-//! is let in does not bring its own owner along.
+//! The owner's credential: it reaches every board, the newer one wins, and an admitted board does
+//! not bring its own.
 
 use crate::SECOND;
 use crate::driver::{Captured, World};
@@ -15,8 +15,8 @@ fn credential(version: u64, phc: &str) -> Credential {
     }
 }
 
-/// Frames that carried a credential.
-fn told(world: &mut World) -> usize {
+/// Counts the captured frames that carried a credential.
+fn credential_frames(world: &mut World) -> usize {
     let captured = world.captured.iter().flatten();
     let owners =
         captured.filter(|it| matches!(it, Captured::Frame(_, _, frame) if frame.kind == 0x1c));
@@ -31,43 +31,47 @@ fn formed(count: usize) -> World {
     world
 }
 
-fn all_know(world: &World, boards: impl IntoIterator<Item = usize>, known: &Credential) -> bool {
+fn all_store(world: &World, boards: impl IntoIterator<Item = usize>, known: &Credential) -> bool {
     let mut boards = boards.into_iter();
     boards.all(|index| owner(world, index) == Some(known))
 }
 
-/// The credential that a board keeps.
+/// The credential that a board has stored.
 fn owner(world: &World, index: usize) -> Option<&Credential> {
-    world.nodes[index].medium.owner.as_ref()
+    world.nodes[index].storage.owner.as_ref()
 }
 
 #[test]
-fn a_new_password_reaches_every_board_at_once_and_is_to_be_kept_there() {
+fn new_password_reaches_and_is_stored_on_every_board() {
     let mut world = formed(7);
     let first = credential(1, "first");
     world.set_owner(3, &first);
     world.run_for(SECOND);
-    assert!(all_know(&world, 0..7, &first));
+    assert!(all_store(&world, 0..7, &first));
     for index in 0..7 {
-        let told = (index, Event::OwnerChanged(first.clone()));
-        let times = world.events.iter().filter(|event| **event == told).count();
+        let changed = (index, Event::OwnerChanged(first.clone()));
+        let times = world
+            .events
+            .iter()
+            .filter(|event| **event == changed)
+            .count();
         assert_eq!(times, usize::from(index != 3), "board {index}");
     }
     let second = credential(2, "second");
     world.set_owner(5, &second);
     world.run_for(SECOND);
-    assert!(all_know(&world, 0..7, &second));
+    assert!(all_store(&world, 0..7, &second));
 }
 
 #[test]
-fn the_credential_is_never_on_the_wire_as_it_is() {
+fn credential_is_never_sent_in_clear_text() {
     let mut world = formed(3);
     world.captured = Some(Vec::new());
     world.set_owner(0, &credential(1, "$argon2id$secret"));
     world.run_for(SECOND * 30);
-    assert!(all_know(&world, 0..3, &credential(1, "$argon2id$secret")));
+    assert!(all_store(&world, 0..3, &credential(1, "$argon2id$secret")));
     assert_eq!(
-        told(&mut world),
+        credential_frames(&mut world),
         4,
         "to two boards, and by them to each other"
     );
@@ -80,20 +84,20 @@ fn the_credential_is_never_on_the_wire_as_it_is() {
 }
 
 #[test]
-fn a_board_that_was_away_learns_it_when_it_is_back() {
+fn partitioned_board_receives_the_credential_on_return() {
     let mut world = formed(3);
     world.partition(&[&[0, 1], &[2]]);
     let changed = credential(1, "changed");
     world.set_owner(0, &changed);
     world.run_for(SECOND * 30);
-    assert!(all_know(&world, 0..2, &changed) && owner(&world, 2).is_none());
+    assert!(all_store(&world, 0..2, &changed) && owner(&world, 2).is_none());
     world.heal();
     world.run_for(SECOND * 40);
-    assert!(all_know(&world, 0..3, &changed));
+    assert!(all_store(&world, 0..3, &changed));
 }
 
 #[test]
-fn of_two_changes_on_both_sides_of_a_split_one_stands_everywhere() {
+fn concurrent_password_changes_converge_after_a_partition() {
     let mut world = formed(4);
     world.partition(&[&[0, 1], &[2, 3]]);
     world.set_owner(0, &credential(1, "here"));
@@ -101,11 +105,11 @@ fn of_two_changes_on_both_sides_of_a_split_one_stands_everywhere() {
     world.run_for(SECOND * 10);
     world.heal();
     world.run_for(SECOND * 60);
-    assert!(all_know(&world, 0..4, &credential(1, "there")));
+    assert!(all_store(&world, 0..4, &credential(1, "there")));
 }
 
 #[test]
-fn a_board_that_joins_takes_the_rings_owner_whatever_its_own_says() {
+fn joining_board_adopts_the_rings_credential_over_its_own() {
     let mut world = World::new(3);
     world.start(0);
     world.start(1);
@@ -121,7 +125,7 @@ fn a_board_that_joins_takes_the_rings_owner_whatever_its_own_says() {
     world.run_for(SECOND * 60);
     assert_eq!(world.overview(0).members.len(), 3);
     let owners: Vec<_> = (0..3).map(|index| owner(&world, index)).collect();
-    // Which of two rings joins the other is up to their ids: the one that stays has its owner.
+    // The ids decide which ring joins the other. The surviving ring's owner wins.
     let joined = |index| {
         let mut events = world.events.iter();
         events.any(|(at, event)| *at == index && matches!(event, Event::Merged { .. }))
@@ -137,7 +141,7 @@ fn a_board_that_joins_takes_the_rings_owner_whatever_its_own_says() {
 }
 
 #[test]
-fn an_owner_of_a_lone_board_is_that_of_a_ring_without_one() {
+fn ring_without_an_owner_adopts_the_credential_of_a_lone_board() {
     let mut world = World::new(2);
     world.start(0);
     world.set_owner(0, &credential(4, "alone"));
@@ -148,30 +152,30 @@ fn an_owner_of_a_lone_board_is_that_of_a_ring_without_one() {
     assert_eq!(world.overview(0).members.len(), 2);
     let known = owner(&world, 0).unwrap();
     assert_eq!(known.phc, "alone");
-    assert!(all_know(&world, 0..2, known));
+    assert!(all_store(&world, 0..2, known));
 }
 
 #[test]
-fn with_nothing_new_nothing_is_told_again() {
+fn unchanged_credential_is_not_sent_again() {
     let mut world = formed(3);
     world.set_owner(0, &credential(1, "kept"));
     world.run_for(SECOND * 60);
     world.captured = Some(Vec::new());
     world.run_for(SECOND * 100);
-    assert_eq!(told(&mut world), 0);
+    assert_eq!(credential_frames(&mut world), 0);
 }
 
-/// What a board is before it meets the other.
+/// The state of a board before it meets the other.
 #[derive(Clone, Copy, Debug)]
-struct Before {
+struct Setup {
     is_claimed: bool,
     is_keyed: bool,
     has_items: bool,
 }
 
-impl Before {
+impl Setup {
     fn of(bits: u32) -> Self {
-        Before {
+        Setup {
             is_claimed: bits & 1 != 0,
             is_keyed: bits & 2 != 0,
             has_items: bits & 4 != 0,
@@ -184,7 +188,7 @@ impl Before {
             world.set_owner(at, &owner);
         }
         if self.is_keyed {
-            world.ask(at, Call::Confirm { seen: None }).unwrap();
+            world.request(at, Call::Confirm { seen: None }).unwrap();
         }
         if self.has_items {
             drop(world.put(at, name, "1").unwrap());
@@ -199,12 +203,12 @@ fn cluster(world: &mut World, at: usize) -> ClusterId {
     world.overview(at).cluster.expect("it belongs to one").id
 }
 
-/// Each pair of a ring and a new board. Which of the two clusters has the lower id is drawn anew
-/// each time.
+/// Tries every combination of host and guest. Which cluster has the lower id is random in each
+/// round.
 #[test]
-fn whoever_lets_a_board_in_keeps_the_ring_and_its_owner() {
+fn admitting_board_keeps_its_ring_and_its_owner() {
     for round in 0..64 {
-        let (host, guest) = (Before::of(round % 8), Before::of(round / 8));
+        let (host, guest) = (Setup::of(round % 8), Setup::of(round / 8));
         let mut world = World::new(2);
         world.key = None;
         world.partition(&[&[0], &[1]]);
@@ -215,14 +219,14 @@ fn whoever_lets_a_board_in_keeps_the_ring_and_its_owner() {
         let ours = cluster(&mut world, 0);
         let kid = world.board(0).keys().keyring().current.kid();
         if guest.is_keyed {
-            // It has a key of its own, and asks nobody unless its owner wants it to.
-            world.ask(1, Call::AskIn).unwrap();
+            // A board with a confirmed key requests admission only if its owner tells it to.
+            world.request(1, Call::AskIn).unwrap();
         }
         world.heal();
         world.announce(1);
         world.run_for(SECOND * 5);
         let id = world.nodes[1].id;
-        world.ask(0, Call::Accept { id }).unwrap();
+        world.request(0, Call::Accept { id }).unwrap();
         world.run_for(SECOND * 5);
         (0..2).for_each(|index| world.announce(index));
         world.converge(&[0, 1], SECOND * 30);
@@ -249,9 +253,10 @@ fn whoever_lets_a_board_in_keeps_the_ring_and_its_owner() {
     }
 }
 
-/// The new board is the one that lets in: its window is open still, and the other's is not.
+/// Here the new board admits the other: its pairing window is still open, and the other's is
+/// closed.
 #[test]
-fn a_new_board_lets_in_one_that_asks() {
+fn new_board_can_admit_an_older_one() {
     let mut world = World::new(2);
     world.key = None;
     world.start(1);
@@ -259,14 +264,14 @@ fn a_new_board_lets_in_one_that_asks() {
     drop(world.put(1, "guest", "1").unwrap());
     world.start(0);
     world.run_for(SECOND * 5);
-    let (id, kid) = (world.nodes[1].id, crate::key::current(&world, 0));
-    world.ask(0, Call::Accept { id }).unwrap();
+    let (id, kid) = (world.nodes[1].id, crate::key::current_kid(&world, 0));
+    world.request(0, Call::Accept { id }).unwrap();
     world.converge(&[0, 1], SECOND * 30);
-    assert_eq!(crate::key::current(&world, 1), kid);
+    assert_eq!(crate::key::current_kid(&world, 1), kid);
     assert_eq!(world.get(0, "guest").unwrap(), "\"1\"");
 }
 
-/// A keyed ring of board 0, and fresh cards that have paired with each other out of its reach.
+/// Board 0 as a keyed ring, and fresh boards that have paired with each other in a partition.
 fn ring_and_fresh_cards(count: usize) -> World {
     let mut world = World::new(count);
     world.start(0);
@@ -282,27 +287,27 @@ fn accept(world: &mut World, card: usize) {
     world.announce(card);
     world.run_for(SECOND * 2);
     let id = world.nodes[card].id;
-    world.ask(0, Call::Accept { id }).unwrap();
+    world.request(0, Call::Accept { id }).unwrap();
     for _ in 0..6 {
         world.run_for(SECOND * 10);
         (0..world.nodes.len()).for_each(|index| world.announce(index));
     }
 }
 
-/// Which of the two rings survives the merge depends on ids that are drawn for each round.
+/// Which ring survives the merge depends on ids that are random in each round.
 #[test]
-fn paired_cards_that_somebody_claimed_bring_no_password_into_a_keyed_ring() {
+fn claimed_paired_boards_bring_no_password_into_a_keyed_ring() {
     for round in 0..16 {
         let mut world = ring_and_fresh_cards(3);
         let ours = (round % 2 == 0).then(|| credential(1, "owner"));
         ours.iter().for_each(|ours| world.set_owner(0, ours));
         world.set_owner(2, &credential(7, "stranger"));
         world.run_for(SECOND);
-        assert!(all_know(&world, 1..3, &credential(7, "stranger")));
+        assert!(all_store(&world, 1..3, &credential(7, "stranger")));
         accept(&mut world, 1);
         for at in 0..3 {
-            let key = crate::key::current(&world, at);
-            assert_eq!(key, crate::key::current(&world, 0), "round {round}");
+            let key = crate::key::current_kid(&world, at);
+            assert_eq!(key, crate::key::current_kid(&world, 0), "round {round}");
             let known = owner(&world, at).map(|it| &it.phc);
             assert_eq!(
                 known,
@@ -314,12 +319,12 @@ fn paired_cards_that_somebody_claimed_bring_no_password_into_a_keyed_ring() {
 }
 
 #[test]
-fn an_accepted_card_brings_no_invitation_join_code_or_former_key() {
+fn accepted_board_brings_no_invitation_join_code_or_former_key() {
     let mut world = ring_and_fresh_cards(2);
     let id = roundel_base::id::Id::of(b"a stranger's board");
-    let former = crate::key::current(&world, 1);
-    world.ask(1, Call::Accept { id }).unwrap();
-    world.ask(1, Call::MakeCode).unwrap();
+    let former = crate::key::current_kid(&world, 1);
+    world.request(1, Call::Accept { id }).unwrap();
+    world.request(1, Call::MakeCode).unwrap();
     accept(&mut world, 1);
     assert_eq!(world.overview(0).members.len(), 2);
     let keys = world.board(1).keys();
@@ -328,7 +333,7 @@ fn an_accepted_card_brings_no_invitation_join_code_or_former_key() {
 }
 
 #[test]
-fn a_key_file_voids_the_password_once_and_a_rotation_keeps_it() {
+fn key_file_clears_the_password_once_and_a_rotation_keeps_it() {
     let mut world = World::new(1);
     let key = world.key.take();
     world.start(0);
@@ -339,8 +344,8 @@ fn a_key_file_voids_the_password_once_and_a_rotation_keeps_it() {
     world.run_for(SECOND * 5);
     assert_eq!(owner(&world, 0), None);
     world.set_owner(0, &credential(1, "owner"));
-    world.ask(0, Call::Rotate { without: None }).unwrap();
+    world.request(0, Call::Rotate { without: None }).unwrap();
     world.kill(0);
     world.start(0);
-    assert!(all_know(&world, [0], &credential(1, "owner")));
+    assert!(all_store(&world, [0], &credential(1, "owner")));
 }

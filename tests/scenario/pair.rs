@@ -1,14 +1,14 @@
-//! Scenarios of a ring of two boards, the most usual one: one is unplugged, the other goes on.
+//! A ring of two boards, the most common size: one is unplugged and the other continues.
 
 use crate::driver::World;
-use crate::{SECOND, troubles};
+use crate::{SECOND, problems};
 
-/// The first board says that what it is given has one copy.
-fn has_one_copy(world: &mut World) -> bool {
-    let is_alone = |it: &Trouble| matches!(it, Trouble::Absent { alone: true, .. });
-    troubles(world, 0).iter().any(is_alone)
+/// Whether the first board reports that its writes have only one replica.
+fn has_one_replica(world: &mut World) -> bool {
+    let is_alone = |it: &HealthProblem| matches!(it, HealthProblem::Absent { alone: true, .. });
+    problems(world, 0).iter().any(is_alone)
 }
-use roundel_base::call::{CallError, Event, Reply, Trouble};
+use roundel_base::call::{CallError, Event, HealthProblem, Reply};
 
 fn formed() -> World {
     let mut world = World::new(2);
@@ -21,7 +21,7 @@ fn formed() -> World {
 }
 
 #[test]
-fn the_board_that_is_left_takes_writes_and_carries_them_over() {
+fn remaining_board_accepts_writes_and_hands_them_off() {
     let mut world = formed();
     world.kill(1);
     world.run_for(SECOND * 8);
@@ -31,11 +31,11 @@ fn the_board_that_is_left_takes_writes_and_carries_them_over() {
     assert!(coverage.degraded && coverage.acks == 1, "{coverage:?}");
     drop(world.put(0, "both", "newer").unwrap());
     assert!(world.remove(0, "gone").unwrap());
-    assert!(has_one_copy(&mut world));
+    assert!(has_one_replica(&mut world));
     world.start(1);
     world.converge(&[0, 1], SECOND * 10);
     world.run_for(SECOND * 10);
-    // What the first holds alone from here on would be lost with it.
+    // Any value that only the first board stores would be lost with it now.
     world.kill(0);
     world.run_for(SECOND);
     assert_eq!(world.get(1, "new").unwrap(), "\"v\"");
@@ -44,7 +44,7 @@ fn the_board_that_is_left_takes_writes_and_carries_them_over() {
 }
 
 #[test]
-fn a_board_that_was_alone_from_its_start_goes_on_as_well() {
+fn board_that_starts_alone_accepts_writes() {
     let mut world = formed();
     world.kill(0);
     world.kill(1);
@@ -58,7 +58,7 @@ fn a_board_that_was_alone_from_its_start_goes_on_as_well() {
 }
 
 #[test]
-fn of_two_writes_on_either_side_the_later_stands_and_the_conflict_is_named() {
+fn later_write_wins_after_a_partition_and_the_conflict_is_reported() {
     let mut world = formed();
     world.partition(&[&[0], &[1]]);
     world.run_for(SECOND * 10);
@@ -83,7 +83,7 @@ fn of_two_writes_on_either_side_the_later_stands_and_the_conflict_is_named() {
 }
 
 #[test]
-fn a_moment_is_no_absence_and_who_prefers_a_refusal_gets_it() {
+fn lone_writes_are_refused_at_first_and_when_disabled() {
     let mut world = formed();
     world.kill(1);
     world.run_for(SECOND);
@@ -105,5 +105,5 @@ fn a_moment_is_no_absence_and_who_prefers_a_refusal_gets_it() {
             .as_ref()
             .is_err_and(CallError::is_unavailable)
     );
-    assert!(!has_one_copy(&mut world));
+    assert!(!has_one_replica(&mut world));
 }

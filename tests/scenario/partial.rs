@@ -1,5 +1,5 @@
-//! Scenarios in mode `partial`: boards that know their neighbourhood only form one ring, and what
-//! is put at one board is read at any other.
+//! Mode `partial`: boards that know only their neighbourhood form one ring, and a value put at one
+//! board can be read at any other.
 
 use std::time::Duration;
 
@@ -11,16 +11,16 @@ use roundel_base::item::{Key, Value};
 use roundel_base::limit;
 use roundel_base::member::RingMode;
 
-/// The boards `who` are one ring by their pointers, each knows its neighbourhood, and nobody is
+/// Whether the pointers of `boards` form one ring, each knows its neighbourhood, and none is
 /// joining or leaving.
-fn is_ideal(world: &mut World, who: &[usize]) -> bool {
-    let mut ring: Vec<(Id, usize)> = who.iter().map(|i| (world.nodes[*i].id, *i)).collect();
+fn is_ideal(world: &mut World, boards: &[usize]) -> bool {
+    let mut ring: Vec<(Id, usize)> = boards.iter().map(|i| (world.nodes[*i].id, *i)).collect();
     ring.sort_unstable();
     let ids: Vec<Id> = ring.iter().map(|(id, _)| *id).collect();
-    let near = (2 * limit::NEIGHBOURS_PER_SIDE + 1).min(who.len());
+    let near = (2 * limit::NEIGHBOURS_PER_SIDE + 1).min(boards.len());
     ring.iter().enumerate().all(|(at, (_, board))| {
         let overview = world.overview(*board);
-        let count = limit::SUCCESSORS_MAX.min(who.len() - 1);
+        let count = limit::SUCCESSORS_MAX.min(boards.len() - 1);
         let after: Vec<Id> = (1..=count).map(|k| ids[(at + k) % ids.len()]).collect();
         let before = ids[(at + ids.len() - 1) % ids.len()];
         overview.settled
@@ -34,11 +34,11 @@ fn is_ideal(world: &mut World, who: &[usize]) -> bool {
     })
 }
 
-fn wait_ideal(world: &mut World, who: &[usize], time_max: Duration) {
+fn wait_ideal(world: &mut World, boards: &[usize], time_max: Duration) {
     let until = world.now + time_max;
-    while !is_ideal(world, who) {
+    while !is_ideal(world, boards) {
         if world.now >= until {
-            for board in who {
+            for board in boards {
                 let o = world.overview(*board);
                 let s: Vec<String> = o.successors.iter().map(Id::short).collect();
                 let m: Vec<String> = (o.members.iter())
@@ -65,17 +65,17 @@ fn formed(count: usize) -> (World, Vec<usize>) {
     (world, all)
 }
 
-fn put_many(world: &mut World, who: &[usize], count: usize) {
+fn put_many(world: &mut World, boards: &[usize], count: usize) {
     for key in 0..count {
-        let at = who[key % who.len()];
+        let at = boards[key % boards.len()];
         let put = world.put(at, &format!("key{key}"), "v");
         assert!(put.is_ok(), "put of key{key} at {at}: {put:?}");
     }
 }
 
-fn get_many(world: &mut World, who: &[usize], count: usize) {
+fn get_many(world: &mut World, boards: &[usize], count: usize) {
     for key in 0..count {
-        let at = who[(key * 7 + 3) % who.len()];
+        let at = boards[(key * 7 + 3) % boards.len()];
         let got = world.get(at, &format!("key{key}"));
         assert_eq!(got.as_deref(), Ok("\"v\""), "key{key} at {at}");
     }
@@ -100,7 +100,7 @@ fn forty_boards_form_one_ring_and_any_board_serves_any_key() {
     assert_eq!(world.scan_keys(17), expected);
     for board in [0, 11, 39] {
         let target = Some(Target::Id(world.nodes[20].id));
-        let found = world.ask(board, Call::FindSuccessor(target));
+        let found = world.request(board, Call::FindSuccessor(target));
         let Ok(Reply::Lookup {
             node, path, hops, ..
         }) = found
@@ -114,13 +114,13 @@ fn forty_boards_form_one_ring_and_any_board_serves_any_key() {
 }
 
 #[test]
-fn copies_that_lost_keys_are_found_and_repaired_by_comparing_neighbours() {
+fn anti_entropy_between_neighbours_repairs_lost_keys() {
     let (mut world, all) = formed(24);
     put_many(&mut world, &all, 60);
     world.run_for(SECOND * 5);
-    let copies = |world: &World, key: &Key| {
+    let replicas = |world: &World, key: &Key| {
         let nodes = world.nodes.iter().enumerate();
-        let holds = nodes.filter(|(_, node)| node.medium.items.contains_key(key));
+        let holds = nodes.filter(|(_, node)| node.storage.items.contains_key(key));
         holds.map(|(index, _)| index).collect::<Vec<usize>>()
     };
     world.sent.clear();
@@ -132,11 +132,11 @@ fn copies_that_lost_keys_are_found_and_repaired_by_comparing_neighbours() {
     println!("two minutes of comparing 24 boards in mode partial: {bytes} bytes");
     assert!(bytes > 0, "neighbours are compared");
     assert!(bytes < 24 * 10_000, "{bytes} bytes");
-    // Three boards far from each other lose all they hold, without a word and without a restart.
+    // Three boards far apart silently lose all their data, without a restart.
     let keys: Vec<Key> = (0..60)
         .map(|n| Key::new(&format!("key{n}")).unwrap())
         .collect();
-    let before: Vec<Vec<usize>> = keys.iter().map(|key| copies(&world, key)).collect();
+    let before: Vec<Vec<usize>> = keys.iter().map(|key| replicas(&world, key)).collect();
     assert!(
         before.iter().all(|holders| holders.len() == 3),
         "{before:?}"
@@ -145,11 +145,11 @@ fn copies_that_lost_keys_are_found_and_repaired_by_comparing_neighbours() {
     ring.sort_by_key(|board| world.nodes[*board].id);
     let mut lost = 0;
     for board in [ring[2], ring[10], ring[18]] {
-        lost += std::mem::take(&mut world.nodes[board].medium.items).len();
+        lost += std::mem::take(&mut world.nodes[board].storage.items).len();
     }
     assert!(lost > 0);
     world.run_for(SECOND * 130);
-    let after: Vec<Vec<usize>> = keys.iter().map(|key| copies(&world, key)).collect();
+    let after: Vec<Vec<usize>> = keys.iter().map(|key| replicas(&world, key)).collect();
     assert_eq!(after, before);
 }
 
@@ -170,7 +170,7 @@ fn keys_of_a_killed_board_survive_and_it_comes_back() {
 }
 
 #[test]
-fn ring_of_which_every_board_stopped_comes_back() {
+fn ring_recovers_after_every_board_restarts() {
     let (mut world, all) = formed(24);
     put_many(&mut world, &all, 40);
     for board in &all {
@@ -188,19 +188,19 @@ fn ring_of_which_every_board_stopped_comes_back() {
 fn orderly_and_immediate_leave_and_a_late_join_keep_every_key() {
     let (mut world, all) = formed(24);
     put_many(&mut world, &all, 60);
-    let left = world.ask_within(5, Call::Leave(LeaveMode::Orderly), SECOND * 60);
+    let left = world.request_within(5, Call::Leave(LeaveMode::Orderly), SECOND * 60);
     assert!(matches!(left, Ok(Reply::Left { .. })), "{left:?}");
     let rest: Vec<usize> = all.iter().copied().filter(|i| *i != 5).collect();
     wait_ideal(&mut world, &rest, SECOND * 30);
     get_many(&mut world, &rest, 60);
-    let left = world.ask(9, Call::Leave(LeaveMode::Immediate));
+    let left = world.request(9, Call::Leave(LeaveMode::Immediate));
     assert!(matches!(left, Ok(Reply::Left { .. })), "{left:?}");
     let rest: Vec<usize> = rest.into_iter().filter(|i| *i != 9).collect();
     world.run_for(SECOND * 8);
     get_many(&mut world, &rest, 60);
     let sponsor = world.nodes[rest[0]].endpoint;
     for board in [5, 9] {
-        let joined = world.ask_within(board, Call::Join { sponsor }, SECOND * 20);
+        let joined = world.request_within(board, Call::Join { sponsor }, SECOND * 20);
         assert!(matches!(joined, Ok(Reply::Joined { .. })), "{joined:?}");
     }
     wait_ideal(&mut world, &all, SECOND * 30);
@@ -208,7 +208,7 @@ fn orderly_and_immediate_leave_and_a_late_join_keep_every_key() {
 }
 
 #[test]
-fn ring_cut_in_two_is_one_again_after_healing() {
+fn partitioned_ring_merges_after_healing() {
     let (mut world, all) = formed(24);
     put_many(&mut world, &all, 40);
     let (left, right) = all.split_at(12);
@@ -220,7 +220,7 @@ fn ring_cut_in_two_is_one_again_after_healing() {
 }
 
 #[test]
-fn joiner_takes_the_mode_of_the_ring() {
+fn joining_board_adopts_the_mode_of_the_ring() {
     let mut world = World::new(2);
     world.ring_mode = RingMode::Partial;
     world.start(0);
@@ -237,11 +237,11 @@ fn joiner_takes_the_mode_of_the_ring() {
         value: Value::Json(bytes::Bytes::from_static(b"1")),
         consistency: Consistency::All,
     };
-    assert!(world.ask(1, put).is_ok());
+    assert!(world.request(1, put).is_ok());
 }
 
 #[test]
-fn nothing_acknowledged_is_lost_while_boards_join_and_others_die() {
+fn no_acknowledged_write_is_lost_while_boards_join_and_crash() {
     let mut world = World::new(30);
     world.ring_mode = RingMode::Partial;
     let early: Vec<usize> = (0..20).collect();
@@ -253,7 +253,7 @@ fn nothing_acknowledged_is_lost_while_boards_join_and_others_die() {
     for round in 0..60 {
         match round {
             5..15 => world.start(round + 15),
-            // One at a time is gone, and back before the next goes.
+            // Only one board is offline at a time.
             20 | 35 => world.kill(round - 17),
             30 | 45 => world.start(round - 27),
             _ => {}
@@ -281,7 +281,7 @@ fn nothing_acknowledged_is_lost_while_boards_join_and_others_die() {
 }
 
 #[test]
-fn rings_founded_apart_become_one_and_a_quiet_ring_writes_nothing() {
+fn separately_founded_rings_merge_and_an_idle_ring_writes_nothing() {
     let mut world = World::new(20);
     world.ring_mode = RingMode::Partial;
     let all: Vec<usize> = (0..20).collect();
@@ -306,14 +306,14 @@ fn rings_founded_apart_become_one_and_a_quiet_ring_writes_nothing() {
 }
 
 #[test]
-fn neighbours_whose_rosters_differ_exchange_them_no_more_than_now_and_then() {
+fn neighbours_with_different_rosters_exchange_them_rarely() {
     let (mut world, all) = formed(24);
     put_many(&mut world, &all, 60);
     world.run_for(SECOND * 20);
     world.sent.clear();
     world.run_for(SECOND * 60);
-    // Seven questions a second keep the pointers; rosters are compared each 8 to 12 seconds, which
-    // are 150 bytes a second of answers, and nothing is pushed.
+    // Seven requests a second maintain the pointers. Rosters are compared every 8 to 12 seconds,
+    // which costs 150 bytes a second in replies, and nothing is pushed.
     let bytes_of = |kind: u8| world.sent.get(&kind).copied().unwrap_or_default();
     let calls = bytes_of(0x13) / all.len() / 60;
     let replies = bytes_of(0x14) / all.len() / 60;
@@ -323,7 +323,7 @@ fn neighbours_whose_rosters_differ_exchange_them_no_more_than_now_and_then() {
         "{replies} bytes of replies a board and second"
     );
     assert_eq!(bytes_of(0x19), 0, "nothing is handed over");
-    // Equal copies cost two small frames a comparison.
+    // Equal replicas cost two small frames per anti-entropy round.
     let compared = bytes_of(0x02) + bytes_of(0x03);
     assert!(compared / all.len() / 60 < 20, "{compared} bytes");
     for board in all {
@@ -331,23 +331,23 @@ fn neighbours_whose_rosters_differ_exchange_them_no_more_than_now_and_then() {
     }
 }
 
-/// Boards that hold something under each key, a tombstone or not.
+/// For each key, the boards that store a value or a tombstone.
 fn holders(world: &World, keys: usize) -> Vec<Vec<usize>> {
     let holders = |key: usize| {
         let key = Key::new(&format!("key{key}")).unwrap();
         let nodes = world.nodes.iter().enumerate();
-        let holds = nodes.filter(|(_, node)| node.medium.items.contains_key(&key));
+        let holds = nodes.filter(|(_, node)| node.storage.items.contains_key(&key));
         holds.map(|(index, _)| index).collect()
     };
     (0..keys).map(holders).collect()
 }
 
-fn sum_of(world: &mut World, who: &[usize], name: &str) -> u64 {
-    who.iter().map(|board| world.counter(*board, name)).sum()
+fn counter_sum(world: &mut World, boards: &[usize], name: &str) -> u64 {
+    boards.iter().map(|board| world.counter(*board, name)).sum()
 }
 
-/// A ring whose boards give each other up after ten seconds, and collect tombstones as soon.
-fn impatient(count: usize) -> (World, Vec<usize>) {
+/// A ring that removes offline boards after ten seconds and collects tombstones after five.
+fn formed_with_short_timeouts(count: usize) -> (World, Vec<usize>) {
     let mut world = World::new(count);
     world.ring_mode = RingMode::Partial;
     world.grace_time = SECOND * 10;
@@ -359,31 +359,31 @@ fn impatient(count: usize) -> (World, Vec<usize>) {
 }
 
 #[test]
-fn absent_board_is_given_up_and_brings_nothing_back_that_was_removed() {
-    let (mut world, all) = impatient(24);
+fn offline_board_is_removed_and_resurrects_nothing() {
+    let (mut world, all) = formed_with_short_timeouts(24);
     put_many(&mut world, &all, 40);
-    let gone = holders(&world, 40)[0][0];
-    world.kill(gone);
+    let offline = holders(&world, 40)[0][0];
+    world.kill(offline);
     world.run_for(SECOND * 8);
-    let rest: Vec<usize> = all.iter().copied().filter(|i| *i != gone).collect();
-    assert_eq!(sum_of(&mut world, &rest, "boards_given_up"), 0);
+    let rest: Vec<usize> = all.iter().copied().filter(|i| *i != offline).collect();
+    assert_eq!(counter_sum(&mut world, &rest, "boards_given_up"), 0);
     world.run_for(SECOND * 30);
-    assert_eq!(sum_of(&mut world, &rest, "boards_given_up"), 1);
+    assert_eq!(counter_sum(&mut world, &rest, "boards_given_up"), 1);
     wait_ideal(&mut world, &rest, SECOND * 30);
-    // What it held is on three boards again, without it.
-    for (key, who) in holders(&world, 40).iter().enumerate() {
-        let there = who.iter().filter(|board| **board != gone).count();
-        assert_eq!(there, 3, "key{key} on {who:?}");
+    // Its keys are on three other boards again.
+    for (key, boards) in holders(&world, 40).iter().enumerate() {
+        let there = boards.iter().filter(|board| **board != offline).count();
+        assert_eq!(there, 3, "key{key} on {boards:?}");
     }
     let key = "key0";
     assert_eq!(world.remove(rest[0], key), Ok(true));
     world.run_for(SECOND * 90);
     assert_eq!(
         holders(&world, 40)[0],
-        [gone],
+        [offline],
         "its tombstones are collected"
     );
-    world.start(gone);
+    world.start(offline);
     wait_ideal(&mut world, &all, SECOND * 60);
     world.run_for(SECOND * 20);
     for board in &all {
@@ -393,8 +393,8 @@ fn absent_board_is_given_up_and_brings_nothing_back_that_was_removed() {
 }
 
 #[test]
-fn minority_of_the_ring_gives_nobody_up_though_it_has_neighbourhoods_of_its_own() {
-    let (mut world, all) = impatient(24);
+fn minority_removes_no_board_even_with_whole_neighbourhoods() {
+    let (mut world, all) = formed_with_short_timeouts(24);
     put_many(&mut world, &all, 40);
     let mut ring = all.clone();
     ring.sort_by_key(|board| world.nodes[*board].id);
@@ -410,9 +410,9 @@ fn minority_of_the_ring_gives_nobody_up_though_it_has_neighbourhoods_of_its_own(
     world.kill(dead);
     world.partition(&[&few, &many]);
     world.run_for(SECOND * 40);
-    assert_eq!(sum_of(&mut world, &few, "boards_given_up"), 0);
-    assert!(sum_of(&mut world, &few, "censuses_of_a_minority") > 0);
-    assert!(sum_of(&mut world, &many, "boards_given_up") > 0);
+    assert_eq!(counter_sum(&mut world, &few, "boards_given_up"), 0);
+    assert!(counter_sum(&mut world, &few, "censuses_of_a_minority") > 0);
+    assert!(counter_sum(&mut world, &many, "boards_given_up") > 0);
     world.heal();
     world.start(dead);
     for board in &all {
@@ -423,8 +423,8 @@ fn minority_of_the_ring_gives_nobody_up_though_it_has_neighbourhoods_of_its_own(
 }
 
 #[test]
-fn tombstones_go_when_the_neighbourhood_has_confirmed_them() {
-    let (mut world, all) = impatient(20);
+fn tombstones_are_collected_once_the_neighbourhood_confirms_them() {
+    let (mut world, all) = formed_with_short_timeouts(20);
     put_many(&mut world, &all, 30);
     for key in 0..20 {
         assert_eq!(world.remove(3, &format!("key{key}")), Ok(true));
@@ -432,7 +432,10 @@ fn tombstones_go_when_the_neighbourhood_has_confirmed_them() {
     world.run_for(SECOND * 120);
     let left = holders(&world, 30);
     assert!(left[..20].iter().all(Vec::is_empty), "{left:?}");
-    assert!(left[20..].iter().all(|who| who.len() == 3), "{left:?}");
+    assert!(
+        left[20..].iter().all(|boards| boards.len() == 3),
+        "{left:?}"
+    );
     let commits = world.commits;
     world.run_for(SECOND * 60);
     assert_eq!(world.commits, commits, "commits of a ring at rest");
@@ -454,6 +457,6 @@ fn nothing_is_lost_when_ten_times_as_many_boards_join_at_once() {
     wait_ideal(&mut world, &all, SECOND * 60);
     world.run_for(SECOND * 10);
     let left = holders(&world, 40);
-    assert!(left.iter().all(|who| who.len() == 3), "{left:?}");
+    assert!(left.iter().all(|boards| boards.len() == 3), "{left:?}");
     get_many(&mut world, &all, 40);
 }

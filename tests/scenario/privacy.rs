@@ -1,8 +1,8 @@
-//! Scenarios of encrypted links and of the setting "private".
+//! Encrypted links and the setting "private".
 
 use crate::SECOND;
 use crate::driver::{Captured, World};
-use roundel_base::call::{Call, Reply, Trouble};
+use roundel_base::call::{Call, HealthProblem, Reply};
 
 fn formed(count: usize, older: Option<usize>) -> World {
     let mut world = World::new(count);
@@ -22,8 +22,8 @@ fn private(world: &World, boards: usize) -> Vec<bool> {
 }
 
 /// Changes the setting, and returns how many members have not acknowledged it.
-fn set(world: &mut World, at: usize, is_on: bool) -> usize {
-    match world.ask(at, Call::SetPrivate(is_on)).unwrap() {
+fn set_private(world: &mut World, at: usize, is_on: bool) -> usize {
+    match world.request(at, Call::SetPrivate(is_on)).unwrap() {
         Reply::Keys(view) => view.waiting.len(),
         other => panic!("{other:?}"),
     }
@@ -50,13 +50,13 @@ fn values_cross_the_wire_in_clear_text_only_to_older_boards() {
 }
 
 #[test]
-fn the_setting_is_stored_on_every_online_board_before_it_is_answered() {
+fn setting_is_stored_on_every_online_board_before_the_reply() {
     let mut world = formed(4, None);
     world.kill(3);
     world.run_for(SECOND * 30);
-    assert_eq!(set(&mut world, 1, true), 1);
+    assert_eq!(set_private(&mut world, 1, true), 1);
     for at in 0..3 {
-        let stored = world.nodes[at].medium.keyring.as_ref().unwrap();
+        let stored = world.nodes[at].storage.keyring.as_ref().unwrap();
         assert!(stored.privacy.is_on, "board {at}");
     }
     world.start(3);
@@ -66,7 +66,7 @@ fn the_setting_is_stored_on_every_online_board_before_it_is_answered() {
     world.start(0);
     assert!(world.board(0).keys().is_private());
     world.converge(&[0, 1, 2, 3], SECOND * 30);
-    assert_eq!(set(&mut world, 0, false), 0);
+    assert_eq!(set_private(&mut world, 0, false), 0);
     assert_eq!(private(&world, 4), [false; 4]);
 }
 
@@ -75,13 +75,13 @@ fn a_new_board_is_private_before_it_is_a_member() {
     let mut world = World::new(2);
     world.start(0);
     world.run_for(SECOND * 5);
-    set(&mut world, 0, true);
+    set_private(&mut world, 0, true);
     world.start(1);
     for _ in 0..5_000 {
         world.run_for(SECOND / 1_000);
         let is_member = world.nodes[1]
-            .medium
-            .metas_kept()
+            .storage
+            .stored_metas()
             .into_iter()
             .next()
             .is_some();
@@ -97,27 +97,27 @@ fn an_older_member_prevents_a_private_ring_even_while_it_is_offline() {
     world.kill(0);
     world.start(0);
     world.run_for(SECOND * 30);
-    let refused = world.ask(0, Call::SetPrivate(true)).unwrap_err();
+    let refused = world.request(0, Call::SetPrivate(true)).unwrap_err();
     assert!(refused.to_string().contains("board2"), "{refused}");
     world.nodes[2].is_outdated = false;
     world.start(2);
     world.converge(&[0, 1, 2], SECOND * 30);
     world.run_for(SECOND * 5);
-    assert_eq!(set(&mut world, 0, true), 0);
+    assert_eq!(set_private(&mut world, 0, true), 0);
 }
 
 #[test]
 fn a_private_ring_refuses_and_names_a_member_that_was_rolled_back() {
     let mut world = formed(3, None);
-    set(&mut world, 0, true);
+    set_private(&mut world, 0, true);
     world.kill(2);
     world.nodes[2].is_outdated = true;
     // Older software does not know the setting.
-    world.nodes[2].medium.keyring.as_mut().unwrap().privacy = Default::default();
+    world.nodes[2].storage.keyring.as_mut().unwrap().privacy = Default::default();
     world.start(2);
     world.run_for(SECOND * 30);
     assert!(!is_readable_on_the_wire(&mut world));
-    let named = Trouble::Unencrypted("board2".parse().unwrap());
+    let named = HealthProblem::Unencrypted("board2".parse().unwrap());
     assert!(world.overview(0).health.troubles.contains(&named));
     world.kill(2);
     world.nodes[2].is_outdated = false;
@@ -133,6 +133,6 @@ fn a_ring_that_trusts_its_lan_cannot_be_private() {
     world.key = None;
     world.start(0);
     world.run_for(SECOND * 5);
-    let refused = world.ask(0, Call::SetPrivate(true)).unwrap_err();
+    let refused = world.request(0, Call::SetPrivate(true)).unwrap_err();
     assert!(refused.to_string().contains("key confirm"), "{refused}");
 }

@@ -1,4 +1,4 @@
-//! Clients that wait for a lock get it in the order of their arrival, on whichever board.
+//! Clients that wait for a lock acquire it in order of arrival, whichever board they use.
 
 use std::time::Duration;
 
@@ -6,14 +6,14 @@ use roundel_base::call::{Call, CallError, CallId, Reply, StrongCall, StrongReply
 use roundel_base::strong::request::Revision;
 
 use super::lock::lock;
-use super::strong::{key, leader, text, vote, voters};
+use super::strong::{key, leader, text, voters, wait_for_voters};
 use super::{SECOND, all, formed};
 use crate::driver::World;
 
 const TICK: Duration = Duration::from_millis(20);
 const WAIT: Duration = Duration::from_secs(30);
 
-/// A client with a call for the lock under way.
+/// A client with a pending lock call.
 #[derive(Clone, Copy)]
 struct Waiter {
     client: usize,
@@ -46,7 +46,8 @@ fn line_up(world: &mut World, boards: &[usize]) -> Vec<Waiter> {
     boards.iter().enumerate().map(arrive).collect()
 }
 
-/// Runs until a waiter has the lock, and removes it. A client whose wait is over calls again.
+/// Runs until a waiter has the lock, and removes it from `waiters`. A client whose wait times out
+/// calls again.
 fn next_holder(
     world: &mut World,
     waiters: &mut Vec<Waiter>,
@@ -73,7 +74,9 @@ fn next_holder(
 }
 
 fn release(world: &mut World, at: usize, lease: Revision) {
-    world.ask(at, Call::Strong(StrongCall::End(lease))).unwrap();
+    world
+        .request(at, Call::Strong(StrongCall::End(lease)))
+        .unwrap();
 }
 
 /// Lets each waiter take and release the lock. Returns the clients in the order of their turns.
@@ -87,17 +90,17 @@ fn drain(world: &mut World, mut waiters: Vec<Waiter>, turn_time_max: Duration) -
     turns.map(turn).collect()
 }
 
-/// Three voters, and the lease of the lock.
-fn held() -> (World, Revision) {
+/// A ring of three voters in which the lock is held, and the holder's lease.
+fn ring_with_held_lock() -> (World, Revision) {
     let mut world = formed(3);
     let lease = lock(&mut world, 0, 600, Duration::ZERO).unwrap();
-    vote(&mut world, 0, &all(3));
+    wait_for_voters(&mut world, 0, &all(3));
     (world, lease)
 }
 
 #[test]
 fn nine_clients_in_a_loop_take_turns_on_all_boards() {
-    // Of four boards one has no vote.
+    // In a ring of four, one board is not a voter.
     for count in [3, 4] {
         let mut world = formed(count);
         let first = lock(&mut world, 0, 600, Duration::ZERO).unwrap();
@@ -116,7 +119,7 @@ fn nine_clients_in_a_loop_take_turns_on_all_boards() {
 
 #[test]
 fn a_client_that_calls_again_keeps_its_position() {
-    let (mut world, lease) = held();
+    let (mut world, lease) = ring_with_held_lock();
     let mut waiters = line_up(&mut world, &[1, 2]);
     assert!(next_holder(&mut world, &mut waiters, SECOND * 20).is_none());
     // The others call again after this one has arrived.
@@ -127,8 +130,8 @@ fn a_client_that_calls_again_keeps_its_position() {
 }
 
 #[test]
-fn a_client_that_does_not_wait_cannot_pass_those_who_do() {
-    let (mut world, lease) = held();
+fn client_that_does_not_wait_cannot_jump_the_queue() {
+    let (mut world, lease) = ring_with_held_lock();
     let at = leader(&mut world, 0);
     let waiters = line_up(&mut world, &[(at + 1) % 3]);
     world.call(at, Call::Strong(StrongCall::End(lease)));
@@ -141,8 +144,8 @@ fn a_client_that_does_not_wait_cannot_pass_those_who_do() {
 }
 
 #[test]
-fn a_client_that_has_stopped_waiting_is_in_nobodys_way() {
-    let (mut world, lease) = held();
+fn timed_out_waiter_blocks_no_other_client() {
+    let (mut world, lease) = ring_with_held_lock();
     let refused = lock(&mut world, 1, 600, SECOND);
     assert!(
         matches!(refused, Err(CallError::Unmet { .. })),
@@ -154,7 +157,7 @@ fn a_client_that_has_stopped_waiting_is_in_nobodys_way() {
 
 #[test]
 fn the_waiters_of_an_unplugged_board_cost_the_others_one_turn() {
-    let (mut world, lease) = held();
+    let (mut world, lease) = ring_with_held_lock();
     let at = leader(&mut world, 0);
     let (unplugged, other) = ((at + 1) % 3, (at + 2) % 3);
     let mut waiters = line_up(&mut world, &[unplugged, unplugged, unplugged, other, at]);
@@ -166,7 +169,7 @@ fn the_waiters_of_an_unplugged_board_cost_the_others_one_turn() {
 
 #[test]
 fn a_client_that_moves_to_another_board_keeps_its_position() {
-    let (mut world, lease) = held();
+    let (mut world, lease) = ring_with_held_lock();
     let at = leader(&mut world, 0);
     let (failed, other) = ((at + 1) % 3, (at + 2) % 3);
     let mut waiters = line_up(&mut world, &[failed, other]);
@@ -180,7 +183,7 @@ fn a_client_that_moves_to_another_board_keeps_its_position() {
 
 #[test]
 fn a_change_of_leader_loses_no_waiter() {
-    let (mut world, lease) = held();
+    let (mut world, lease) = ring_with_held_lock();
     let old = leader(&mut world, 0);
     let others = [(old + 1) % 3, (old + 2) % 3];
     let waiters = line_up(&mut world, &others.repeat(2));
@@ -196,9 +199,9 @@ fn a_change_of_leader_loses_no_waiter() {
 }
 
 #[test]
-fn waiters_are_served_after_a_board_is_rolled_back_to_one_without_queues() {
+fn waiters_are_served_after_a_downgrade_to_a_release_without_queues() {
     for outdated in 0..3 {
-        let (mut world, lease) = held();
+        let (mut world, lease) = ring_with_held_lock();
         let others = [(outdated + 1) % 3, (outdated + 2) % 3];
         let mut waiters = line_up(&mut world, &others);
         world.kill(outdated);
@@ -216,7 +219,7 @@ fn waiters_are_served_after_a_board_is_rolled_back_to_one_without_queues() {
 
 #[test]
 fn a_full_queue_refuses_more_waiters() {
-    let (mut world, _) = held();
+    let (mut world, _) = ring_with_held_lock();
     let calls = (0..1_030).map(|client| wait(&mut world, client, client % 3, WAIT).call);
     let calls: Vec<_> = calls.collect();
     world.run_for(SECOND / 2);

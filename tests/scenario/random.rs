@@ -1,4 +1,4 @@
-//! A seeded campaign of random faults against a model of what was acknowledged.
+//! A seeded campaign of random faults, checked against a model of the acknowledged writes.
 
 use std::collections::BTreeMap;
 
@@ -6,11 +6,12 @@ use roundel_base::call::{Call, CallError, Consistency, Reply, WriteOutcome};
 use roundel_base::item::Key;
 use roundel_base::rng::{Rng, RngExt, seeded};
 
-use super::review::{MILLISECOND, copies, formed};
+use super::safety::{MILLISECOND, formed, placement_of};
 use crate::driver::World;
 use crate::{SECOND, all};
 
-/// What may be under a key: the last acknowledged write, and writes since that may have happened.
+/// The values that a key may have: the last acknowledged write, and later writes with an unknown
+/// outcome.
 #[derive(Clone, Debug, Default)]
 struct Model {
     acknowledged: Option<String>,
@@ -32,7 +33,7 @@ struct Campaign {
 }
 
 impl Campaign {
-    fn note(&mut self, text: String) {
+    fn log(&mut self, text: String) {
         let at = self.world.now.0 / 1_000;
         self.trace.push(format!("{at} ms: {text}"));
     }
@@ -46,11 +47,11 @@ impl Campaign {
         match self.rng.random_range(0..10u32) {
             0..=2 if self.world.is_running(board) && self.running().len() > 3 => {
                 self.world.kill(board);
-                self.note(format!("kill {board}"));
+                self.log(format!("kill {board}"));
             }
             3..=5 if !self.world.is_running(board) => {
                 self.world.start(board);
-                self.note(format!("start {board}"));
+                self.log(format!("start {board}"));
             }
             6 => {
                 let mask = self.rng.random_range(1..31u32);
@@ -59,11 +60,11 @@ impl Campaign {
                 let right: Vec<usize> = (0..5).filter(side(false)).collect();
                 self.world.heal();
                 self.world.partition(&[&left, &right]);
-                self.note(format!("partition {left:?} {right:?}"));
+                self.log(format!("partition {left:?} {right:?}"));
             }
             7 | 8 => {
                 self.world.heal();
-                self.note("heal".into());
+                self.log("heal".into());
             }
             _ => {}
         }
@@ -83,7 +84,7 @@ impl Campaign {
             Some(value) => self.world.put(at, &key, value).map(|_| true),
             None => self.world.remove(at, &key),
         };
-        self.note(format!("write {key} = {value:?} at {at}: {result:?}"));
+        self.log(format!("write {key} = {value:?} at {at}: {result:?}"));
         let model = self.models.entry(key).or_default();
         match result {
             Ok(_) => {
@@ -113,8 +114,8 @@ impl Campaign {
             key: Key::new(key).unwrap(),
             consistency: Consistency::Quorum,
         };
-        let found = match self.world.ask(at, call) {
-            // A side of a partition may answer what was, and says that it is degraded.
+        let found = match self.world.request(at, call) {
+            // One side of a partition may return a stale value, marked as degraded.
             Ok(Reply::Value { coverage, .. }) if coverage.degraded => return Ok(()),
             Ok(Reply::Value { value, .. }) => Some(
                 String::from_utf8_lossy(value.bytes())
@@ -131,20 +132,20 @@ impl Campaign {
             return Ok(());
         }
         let expected = model.clone();
-        self.note(format!("get {key} at {at}: {found:?}"));
+        self.log(format!("get {key} at {at}: {found:?}"));
         Err(format!("{key} at {at} is {found:?}, expected {expected:?}"))
     }
 
     fn end(&mut self) -> Result<(), String> {
         self.world.heal();
-        self.note("heal for good".into());
+        self.log("heal for good".into());
         for board in 0..5 {
             if !self.world.is_running(board) {
                 self.world.start(board);
             }
         }
         let start = self.world.now;
-        while !self.world.agree(&all(5)) {
+        while !self.world.is_converged(&all(5)) {
             if self.world.now.since(start) > SECOND * 60 {
                 return Err("no settled ring 60 s after healing".into());
             }
@@ -154,16 +155,16 @@ impl Campaign {
             .run_for(SECOND * 60 - self.world.now.since(start).min(SECOND * 60));
         for key in self.models.keys().cloned().collect::<Vec<_>>() {
             let name = Key::new(&key).unwrap();
-            let (holders, others) = copies(&mut self.world, &key);
-            let held = |at: &usize| self.world.nodes[*at].medium.items.get(&name).cloned();
-            let versions: Vec<_> = holders
+            let (replicas, others) = placement_of(&mut self.world, &key);
+            let stored = |at: &usize| self.world.nodes[*at].storage.items.get(&name).cloned();
+            let versions: Vec<_> = replicas
                 .iter()
-                .map(|at| held(at).map(|r| r.version))
+                .map(|at| stored(at).map(|r| r.version))
                 .collect();
-            let stray = others.iter().any(|at| held(at).is_some());
+            let stray = others.iter().any(|at| stored(at).is_some());
             if versions.iter().any(|v| *v != versions[0]) {
                 return Err(format!(
-                    "copies of {key} on {holders:?} differ: {versions:?}"
+                    "copies of {key} on {replicas:?} differ: {versions:?}"
                 ));
             }
             if stray {

@@ -1,58 +1,60 @@
-//! Strong keys whose voters lose cards and logs, at rest and while the voters change.
+//! Recovery of strong keys when voters lose their SD cards or logs, both while idle and during a
+//! reconfiguration.
 
 use std::time::Duration;
 
 use roundel_base::call::{
-    Call, CallError, Consistency, Event, LeaveMode, Reply, Trouble, Unavailability,
+    Call, CallError, Consistency, Event, HealthProblem, LeaveMode, Reply, Unavailability,
 };
-use roundel_base::strong::{Election, Salvage};
+use roundel_base::strong::{Election, RecoverySource};
 
-use super::strong::{key, put_begun, vote, voters};
-use super::{SECOND, all, formed, troubles};
+use super::strong::{key, start_put, voters, wait_for_voters};
+use super::{SECOND, all, formed, problems};
 use crate::driver::World;
 
-/// A ring that has a strong key, and its boards: the voters first, in their order.
-fn voting(count: usize) -> (World, Vec<usize>) {
+/// A ring with one strong key, and its boards: the voters first, in their order.
+fn ring_with_voters(count: usize) -> (World, Vec<usize>) {
     let mut world = formed(count);
     world.put(0, "strong/a", "1").expect("it is decided");
     world.run_for(SECOND * 2);
     let ids = voters(&mut world, 0).voters;
     let mut boards = all(count);
-    let place = |at: &usize| ids.iter().position(|id| *id == world.nodes[*at].id);
-    boards.sort_by_key(|at| place(at).unwrap_or(count));
+    let position = |at: &usize| ids.iter().position(|id| *id == world.nodes[*at].id);
+    boards.sort_by_key(|at| position(at).unwrap_or(count));
     (world, boards)
 }
 
-/// The power fails, and the store opens damaged.
+/// Cuts the power so that the store opens damaged.
 fn damage(world: &mut World, at: usize) {
     world.kill(at);
-    world.damage(at, world.nodes[at].medium.clone());
+    world.damage(at, world.nodes[at].storage.clone());
 }
 
-fn forget(world: &mut World, at: usize, lost: usize) -> Result<Reply, CallError> {
+fn remove_board(world: &mut World, at: usize, lost: usize) -> Result<Reply, CallError> {
     let id = world.nodes[lost].id;
-    world.ask(at, Call::Forget { id })
+    world.request(at, Call::Forget { id })
 }
 
-/// The first calls succeed, and the key is kept. Returns the epoch.
+/// Asserts that a get and a put succeed at the first attempt and that the key survived. Returns the
+/// epoch.
 #[track_caller]
-fn goes_on(world: &mut World, at: usize) -> u16 {
+fn assert_available(world: &mut World, at: usize) -> u16 {
     assert_eq!(world.get(at, "strong/a").as_deref(), Ok("\"1\""));
     world.put(at, "strong/b", "2").expect("it goes on");
     voters(world, at).epoch
 }
 
-/// Each recovery that was told, with its number of keys.
-fn recoveries(world: &World) -> Vec<(Salvage, usize)> {
-    let told = world.events.iter().filter_map(|(_, event)| match event {
+/// Each reported recovery, with its number of keys.
+fn recoveries(world: &World) -> Vec<(RecoverySource, usize)> {
+    let reported = world.events.iter().filter_map(|(_, event)| match event {
         Event::Recovered { from, keys } => Some((*from, *keys)),
         _ => None,
     });
-    told.collect()
+    reported.collect()
 }
 
-/// Runs up to the moment at which the board's log names so many voters.
-fn until_named(world: &mut World, at: usize, count: usize) {
+/// Runs until the board's log lists `count` voters.
+fn wait_for_voter_count(world: &mut World, at: usize, count: usize) {
     let until = world.now + SECOND * 10;
     while voters(world, at).voters.len() != count {
         assert!(world.now < until, "the voters do not change");
@@ -61,13 +63,13 @@ fn until_named(world: &mut World, at: usize, count: usize) {
 }
 
 #[test]
-fn any_cards_of_a_home_may_be_damaged_by_one_power_cut() {
+fn strong_keys_survive_damage_to_any_subset_of_cards() {
     for count in [2, 3] {
         for damaged in 1_u32..1 << count {
             println!("{count} boards, damaged: {damaged:b}");
-            let (mut world, boards) = voting(count);
-            for (place, at) in boards.iter().enumerate() {
-                match damaged >> place & 1 {
+            let (mut world, boards) = ring_with_voters(count);
+            for (position, at) in boards.iter().enumerate() {
+                match damaged >> position & 1 {
                     1 => damage(&mut world, *at),
                     _ => world.kill(*at),
                 }
@@ -75,26 +77,29 @@ fn any_cards_of_a_home_may_be_damaged_by_one_power_cut() {
             world.start_all();
             world.converge(&all(count), SECOND * 20);
             let has_quorum = damaged == 0b10 || count == 3 && damaged.count_ones() == 1;
-            assert_eq!(goes_on(&mut world, 0), if has_quorum { 1 } else { 2 });
-            vote(&mut world, 0, &all(count));
-            let told = match damaged.count_ones() as usize {
+            assert_eq!(
+                assert_available(&mut world, 0),
+                if has_quorum { 1 } else { 2 }
+            );
+            wait_for_voters(&mut world, 0, &all(count));
+            let reported = match damaged.count_ones() as usize {
                 _ if has_quorum => vec![],
-                cards if cards == count => vec![(Salvage::Damaged, 1)],
-                _ => vec![(Salvage::Whole, 1)],
+                cards if cards == count => vec![(RecoverySource::Damaged, 1)],
+                _ => vec![(RecoverySource::Whole, 1)],
             };
-            assert_eq!(recoveries(&world), told);
+            assert_eq!(recoveries(&world), reported);
         }
     }
 }
 
 #[test]
-fn a_damaged_log_stays_void_through_another_start() {
-    let (mut world, boards) = voting(2);
+fn damaged_log_stays_untrusted_after_a_restart() {
+    let (mut world, boards) = ring_with_voters(2);
     world.put(0, "strong/a", "0").expect("it is decided");
-    let past = world.nodes[boards[0]].medium.clone();
+    let earlier = world.nodes[boards[0]].storage.clone();
     world.put(0, "strong/a", "1").expect("it is decided");
     world.kill(boards[0]);
-    world.damage(boards[0], past);
+    world.damage(boards[0], earlier);
     world.start(boards[0]);
     world.converge(&boards, SECOND * 20);
     boards.iter().for_each(|at| world.kill(*at));
@@ -103,13 +108,13 @@ fn a_damaged_log_stays_void_through_another_start() {
     assert!(world.get(boards[0], "strong/a").is_err());
     world.start(boards[1]);
     world.converge(&boards, SECOND * 20);
-    goes_on(&mut world, boards[0]);
+    assert_available(&mut world, boards[0]);
 }
 
 #[test]
-fn an_absent_board_that_may_have_newer_keys_is_named_and_waited_for() {
+fn recovery_reports_and_awaits_an_offline_board_with_possibly_newer_keys() {
     for comes_back in [true, false] {
-        let (mut world, boards) = voting(3);
+        let (mut world, boards) = ring_with_voters(3);
         world.kill(boards[0]);
         damage(&mut world, boards[1]);
         world.start(boards[1]);
@@ -123,108 +128,123 @@ fn an_absent_board_that_may_have_newer_keys_is_named_and_waited_for() {
         };
         assert_eq!(reason.offline, [world.nodes[boards[0]].id]);
         assert!(reason.to_string().contains("--forget"), "{reason}");
-        let is_told = |world: &mut World| {
-            let troubles = troubles(world, boards[2]);
-            troubles
+        let is_reported = |world: &mut World| {
+            let problems = problems(world, boards[2]);
+            problems
                 .iter()
-                .any(|it| matches!(it, Trouble::LogsAbsent(_)))
+                .any(|it| matches!(it, HealthProblem::LogsAbsent(_)))
         };
-        assert!(is_told(&mut world));
+        assert!(is_reported(&mut world));
         match comes_back {
             true => world.start(boards[0]),
-            false => assert_eq!(forget(&mut world, boards[2], boards[0]), Ok(Reply::Done)),
+            false => assert_eq!(
+                remove_board(&mut world, boards[2], boards[0]),
+                Ok(Reply::Done)
+            ),
         }
         world.run_for(SECOND * 5);
-        assert!(!is_told(&mut world));
-        assert_eq!(goes_on(&mut world, boards[2]) == 1, comes_back);
+        assert!(!is_reported(&mut world));
+        assert_eq!(assert_available(&mut world, boards[2]) == 1, comes_back);
     }
 }
 
 #[test]
-fn a_second_board_that_dies_while_it_is_given_its_vote_stops_nothing() {
-    let (mut world, boards) = voting(2);
+fn crash_of_the_second_board_during_its_promotion_blocks_nothing() {
+    let (mut world, boards) = ring_with_voters(2);
     world.kill(boards[1]);
-    vote(&mut world, boards[0], &boards[..1]);
+    wait_for_voters(&mut world, boards[0], &boards[..1]);
     world.start(boards[1]);
-    until_named(&mut world, boards[0], 2);
+    wait_for_voter_count(&mut world, boards[0], 2);
     world.kill(boards[1]);
-    assert_eq!(goes_on(&mut world, boards[0]), 1);
+    assert_eq!(assert_available(&mut world, boards[0]), 1);
 }
 
 #[test]
-fn a_board_that_dies_while_it_passes_the_casting_vote_on_can_be_struck_off() {
-    let (mut world, boards) = voting(2);
+fn board_that_crashes_while_handing_over_the_casting_vote_can_be_removed() {
+    let (mut world, boards) = ring_with_voters(2);
     world.call(boards[0], Call::Pause);
-    until_named(&mut world, boards[1], 1);
+    wait_for_voter_count(&mut world, boards[1], 1);
     world.kill(boards[0]);
     world.run_for(SECOND * 5);
     assert!(world.get(boards[1], "strong/a").is_err());
     let absent = voters(&mut world, boards[1]).absent;
     assert_eq!(absent, [world.nodes[boards[0]].id]);
-    assert_eq!(forget(&mut world, boards[1], boards[0]), Ok(Reply::Done));
-    assert_eq!(goes_on(&mut world, boards[1]), 2);
+    assert_eq!(
+        remove_board(&mut world, boards[1], boards[0]),
+        Ok(Reply::Done)
+    );
+    assert_eq!(assert_available(&mut world, boards[1]), 2);
 }
 
 #[test]
-fn lost_voters_may_be_struck_off_at_different_boards() {
-    let (mut world, boards) = voting(4);
+fn lost_voters_can_be_removed_at_different_boards() {
+    let (mut world, boards) = ring_with_voters(4);
     world.kill(boards[0]);
     world.kill(boards[1]);
     world.run_for(SECOND * 10);
-    assert_eq!(forget(&mut world, boards[2], boards[0]), Ok(Reply::Done));
+    assert_eq!(
+        remove_board(&mut world, boards[2], boards[0]),
+        Ok(Reply::Done)
+    );
     assert!(world.get(boards[3], "strong/a").is_err());
-    assert_eq!(forget(&mut world, boards[3], boards[1]), Ok(Reply::Done));
-    assert_eq!(goes_on(&mut world, boards[3]), 2);
+    assert_eq!(
+        remove_board(&mut world, boards[3], boards[1]),
+        Ok(Reply::Done)
+    );
+    assert_eq!(assert_available(&mut world, boards[3]), 2);
 }
 
 #[test]
-fn a_voter_that_is_alive_is_not_given_up() {
-    let (mut world, boards) = voting(2);
-    assert!(forget(&mut world, boards[1], boards[0]).is_err());
+fn live_voter_is_never_removed() {
+    let (mut world, boards) = ring_with_voters(2);
+    assert!(remove_board(&mut world, boards[1], boards[0]).is_err());
     world.partition(&[&[0], &[1]]);
     world.run_for(SECOND * 5);
     assert!(world.put(boards[1], "strong/a", "2").is_err());
-    assert_eq!(goes_on(&mut world, boards[0]), 1);
+    assert_eq!(assert_available(&mut world, boards[0]), 1);
 }
 
 #[test]
-fn a_voter_that_was_struck_off_and_came_back_is_waited_for_again() {
-    let (mut world, boards) = voting(3);
-    for gone in &boards[..2] {
-        world.kill(*gone);
+fn removed_voter_that_rejoins_counts_in_the_quorum_again() {
+    let (mut world, boards) = ring_with_voters(3);
+    for offline in &boards[..2] {
+        world.kill(*offline);
         world.run_for(SECOND * 5);
-        assert_eq!(forget(&mut world, boards[2], *gone), Ok(Reply::Done));
+        assert_eq!(
+            remove_board(&mut world, boards[2], *offline),
+            Ok(Reply::Done)
+        );
         world.run_for(SECOND * 5);
-        world.start(*gone);
+        world.start(*offline);
         world.converge(&boards, SECOND * 30);
-        vote(&mut world, boards[2], &boards);
+        wait_for_voters(&mut world, boards[2], &boards);
     }
     world.partition(&[&boards[..2], &boards[2..]]);
-    let call = put_begun(&mut world, boards[2], "strong/a", "2");
+    let call = start_put(&mut world, boards[2], "strong/a", "2");
     world.run_for(SECOND * 20);
     assert!(matches!(world.reply(call), Some(Err(_))));
     assert_eq!(voters(&mut world, boards[2]).epoch, 1);
-    goes_on(&mut world, boards[0]);
+    assert_available(&mut world, boards[0]);
 }
 
 #[test]
-fn strong_keys_that_begin_empty_say_so() {
-    let (mut world, boards) = voting(4);
+fn recovery_without_any_log_is_reported() {
+    let (mut world, boards) = ring_with_voters(4);
     let (lost, spare) = (&boards[..3], boards[3]);
-    assert_eq!(goes_on(&mut world, spare), 1);
+    assert_eq!(assert_available(&mut world, spare), 1);
     lost.iter().for_each(|at| world.kill(*at));
     world.run_for(SECOND * 20);
     for at in lost {
-        assert_eq!(forget(&mut world, spare, *at), Ok(Reply::Done));
+        assert_eq!(remove_board(&mut world, spare, *at), Ok(Reply::Done));
     }
     assert_eq!(world.get(spare, "strong/a"), Err(CallError::NotFound));
-    assert_eq!(recoveries(&world), [(Salvage::Nothing, 0)]);
+    assert_eq!(recoveries(&world), [(RecoverySource::Nothing, 0)]);
 }
 
 #[test]
-fn a_voter_that_lags_gets_an_answer_when_the_leader_is_gone() {
+fn lagging_voter_serves_reads_after_the_leader_fails() {
     for election in [Election::Paxos, Election::Raft] {
-        let (mut world, boards) = voting(3);
+        let (mut world, boards) = ring_with_voters(3);
         let lagging = boards[2];
         world.kill(lagging);
         world.put(boards[0], "strong/c", "3").expect("two decide");
@@ -233,15 +253,15 @@ fn a_voter_that_lags_gets_an_answer_when_the_leader_is_gone() {
         world.start(lagging);
         world.run_for(SECOND * 20);
         assert_eq!(world.get(lagging, "strong/c").as_deref(), Ok("\"3\""));
-        assert_eq!(goes_on(&mut world, lagging), 1);
+        assert_eq!(assert_available(&mut world, lagging), 1);
     }
 }
 
 #[test]
-fn a_voter_with_a_slow_card_may_be_unplugged_the_moment_it_has_left() {
+fn voter_with_slow_storage_can_be_unplugged_right_after_leaving() {
     for (leaver, slow) in [(0, 0), (0, 1), (1, 0), (1, 1)] {
         println!("voter {leaver} leaves, voter {slow} is slow");
-        let (mut world, boards) = voting(2);
+        let (mut world, boards) = ring_with_voters(2);
         world.nodes[boards[slow]].store_delay = Duration::from_millis(200);
         let call = world.call(boards[leaver], Call::Leave(LeaveMode::Orderly));
         let left = (0..200_000).find_map(|_| {
@@ -250,16 +270,16 @@ fn a_voter_with_a_slow_card_may_be_unplugged_the_moment_it_has_left() {
         });
         assert!(matches!(left, Some(Ok(_))), "{left:?}");
         world.kill(boards[leaver]);
-        assert_eq!(goes_on(&mut world, boards[1 - leaver]), 1);
+        assert_eq!(assert_available(&mut world, boards[1 - leaver]), 1);
     }
 }
 
 #[test]
-fn a_board_that_alone_has_a_strong_key_is_not_safe_to_unplug() {
+fn board_with_the_only_replica_of_a_strong_key_is_not_safe_to_unplug() {
     for restarts in [false, true] {
-        let (mut world, boards) = voting(2);
+        let (mut world, boards) = ring_with_voters(2);
         world.kill(boards[1]);
-        vote(&mut world, boards[0], &boards[..1]);
+        wait_for_voters(&mut world, boards[0], &boards[..1]);
         world.put(boards[0], "strong/c", "3").expect("it decides");
         if restarts {
             world.kill(boards[0]);
@@ -273,19 +293,22 @@ fn a_board_that_alone_has_a_strong_key_is_not_safe_to_unplug() {
         assert!(is_safe, "restarts: {restarts}");
         world.kill(boards[0]);
         world.run_for(SECOND * 10);
-        assert_eq!(forget(&mut world, boards[1], boards[0]), Ok(Reply::Done));
+        assert_eq!(
+            remove_board(&mut world, boards[1], boards[0]),
+            Ok(Reply::Done)
+        );
         assert_eq!(world.get(boards[1], "strong/c").as_deref(), Ok("\"3\""));
     }
 }
 
 #[test]
-fn only_a_read_that_may_be_old_says_degraded() {
-    let (mut world, boards) = voting(2);
+fn only_a_possibly_stale_read_is_marked_degraded() {
+    let (mut world, boards) = ring_with_voters(2);
     world.kill(boards[1]);
-    vote(&mut world, boards[0], &boards[..1]);
+    wait_for_voters(&mut world, boards[0], &boards[..1]);
     for (consistency, may_be_old) in [(Consistency::Quorum, false), (Consistency::One, true)] {
         let key = key("strong/a");
-        match world.ask(boards[0], Call::Get { key, consistency }) {
+        match world.request(boards[0], Call::Get { key, consistency }) {
             Ok(Reply::Value { coverage, .. }) => assert_eq!(coverage.degraded, may_be_old),
             other => panic!("{other:?}"),
         }
@@ -293,13 +316,16 @@ fn only_a_read_that_may_be_old_says_degraded() {
 }
 
 #[test]
-fn keys_that_nobody_asks_for_outlive_each_card_in_turn() {
+fn idle_keys_survive_replacing_each_card_in_turn() {
     for count in [2, 3] {
-        let (mut world, boards) = voting(count);
+        let (mut world, boards) = ring_with_voters(count);
         for at in &boards {
             world.kill(*at);
             world.run_for(SECOND * 20);
-            assert_eq!(forget(&mut world, (at + 1) % count, *at), Ok(Reply::Done));
+            assert_eq!(
+                remove_board(&mut world, (at + 1) % count, *at),
+                Ok(Reply::Done)
+            );
             world.run_for(SECOND * 20);
             let others = boards.iter().filter(|other| *other != at);
             others.for_each(|other| world.kill(*other));
@@ -307,15 +333,15 @@ fn keys_that_nobody_asks_for_outlive_each_card_in_turn() {
             world.start_all();
             world.run_for(SECOND * 60);
         }
-        goes_on(&mut world, 0);
+        assert_available(&mut world, 0);
     }
 }
 
 #[test]
-fn a_card_that_lost_its_log_is_filled_though_nobody_asks() {
+fn lost_log_is_resynchronised_without_client_requests() {
     for (count, all_fail) in [(2, false), (2, true), (3, false), (3, true)] {
         println!("{count} boards, all fail: {all_fail}");
-        let (mut world, boards) = voting(count);
+        let (mut world, boards) = ring_with_voters(count);
         for at in &boards {
             let failing = boards.iter().filter(|it| all_fail || *it == at);
             failing.clone().for_each(|it| world.kill(*it));
@@ -323,26 +349,26 @@ fn a_card_that_lost_its_log_is_filled_though_nobody_asks() {
             failing.for_each(|it| world.start(*it));
             world.run_for(SECOND * 60);
         }
-        goes_on(&mut world, 0);
+        assert_available(&mut world, 0);
     }
 }
 
 #[test]
-fn voters_that_miss_a_board_come_to_rest_and_wear_no_card() {
-    for (count, gone) in [(2, 0), (2, 1), (3, 0), (3, 2), (4, 0)] {
+fn voters_stop_writing_while_a_board_is_offline() {
+    for (count, offline) in [(2, 0), (2, 1), (3, 0), (3, 2), (4, 0)] {
         for is_damaged in [false, true] {
-            println!("{count} boards, voter {gone} is gone, another is damaged: {is_damaged}");
-            let (mut world, mut boards) = voting(count);
-            world.kill(boards.remove(gone));
+            println!("{count} boards, voter {offline} is gone, another is damaged: {is_damaged}");
+            let (mut world, mut boards) = ring_with_voters(count);
+            world.kill(boards.remove(offline));
             if is_damaged {
                 damage(&mut world, boards[0]);
                 world.start(boards[0]);
             }
             let mut later = || {
                 world.run_for(SECOND * 120);
-                let cards = world.nodes.iter().map(|node| &node.medium);
+                let cards = world.nodes.iter().map(|node| &node.storage);
                 cards
-                    .map(|it| (it.rows.clone(), it.metas_kept()))
+                    .map(|it| (it.rows.clone(), it.stored_metas()))
                     .collect::<Vec<_>>()
             };
             assert!(later() == later());

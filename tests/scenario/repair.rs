@@ -1,4 +1,4 @@
-//! Scenarios of repair: comparing copies, what that costs, and tombstones that go in the end.
+//! Repair: anti-entropy between replicas, its cost, and the collection of tombstones.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -27,7 +27,7 @@ fn item(world: &World, number: usize) -> Item {
     }
 }
 
-/// Three boards, each holding the same items, that have been compared.
+/// A ring of three settled boards that store the same items.
 fn equal_ring(items: usize) -> World {
     let mut world = World::new(3);
     world.start_all();
@@ -36,7 +36,7 @@ fn equal_ring(items: usize) -> World {
     for number in 0..items {
         let item = item(&world, number);
         for node in &mut world.nodes {
-            node.medium
+            node.storage
                 .items
                 .insert(item.key.clone(), item.record.clone());
         }
@@ -45,13 +45,13 @@ fn equal_ring(items: usize) -> World {
 }
 
 fn sent_bytes(world: &World) -> usize {
-    // Probes are not part of it.
+    // Leave out the failure detector's probes.
     let frames = world.sent.iter().filter(|(kind, _)| **kind != 0x12);
     frames.map(|(_, bytes)| bytes).sum()
 }
 
 fn items_of(world: &World, index: usize) -> &BTreeMap<Key, Record> {
-    &world.nodes[index].medium.items
+    &world.nodes[index].storage.items
 }
 
 #[test]
@@ -75,7 +75,7 @@ fn every_other_board_is_compared_within_fifty_seconds() {
 }
 
 #[test]
-fn equal_copies_are_compared_for_few_bytes() {
+fn anti_entropy_between_equal_replicas_sends_few_bytes() {
     let mut world = equal_ring(100_000);
     world.sent.clear();
     let loads: usize = world.nodes.iter().map(|node| node.loads).sum();
@@ -95,10 +95,10 @@ fn equal_copies_are_compared_for_few_bytes() {
 fn differing_keys_are_found_and_repaired_in_both_directions() {
     let mut world = equal_ring(100_000);
     for number in 0..5 {
-        world.nodes[1].medium.items.remove(&key(number * 1_000));
+        world.nodes[1].storage.items.remove(&key(number * 1_000));
         let mut newer = item(&world, number * 1_000 + 500);
         newer.record.version.stamp = Stamp::new(1_790_000_000_001, 0);
-        world.nodes[1].medium.items.insert(newer.key, newer.record);
+        world.nodes[1].storage.items.insert(newer.key, newer.record);
     }
     world.sent.clear();
     world.run_for(Duration::from_secs(200));
@@ -111,7 +111,7 @@ fn differing_keys_are_found_and_repaired_in_both_directions() {
 }
 
 #[test]
-fn board_that_is_back_is_offered_only_what_it_missed() {
+fn returning_board_is_offered_only_the_keys_it_missed() {
     let mut world = equal_ring(5_000);
     world.kill(2);
     world.run_for(Duration::from_secs(3));
@@ -130,7 +130,7 @@ fn board_that_is_back_is_offered_only_what_it_missed() {
 }
 
 #[test]
-fn tombstones_go_once_every_board_has_confirmed_them_for_long_enough() {
+fn tombstones_are_collected_once_confirmed_and_old_enough() {
     let mut world = World::new(5);
     world.tombstone_age = Duration::from_secs(60);
     world.start_all();
@@ -146,16 +146,16 @@ fn tombstones_go_once_every_board_has_confirmed_them_for_long_enough() {
         );
     }
     world.run_for(Duration::from_secs(40));
-    let held: usize = (0..5).map(|index| items_of(&world, index).len()).sum();
-    assert_eq!(held, 90, "nothing goes before its age");
+    let stored: usize = (0..5).map(|index| items_of(&world, index).len()).sum();
+    assert_eq!(stored, 90, "nothing goes before its age");
     world.run_for(Duration::from_secs(120));
-    let held: usize = (0..5).map(|index| items_of(&world, index).len()).sum();
-    assert_eq!(held, 0, "nothing is left of removed keys");
+    let stored: usize = (0..5).map(|index| items_of(&world, index).len()).sum();
+    assert_eq!(stored, 0, "nothing is left of removed keys");
     assert_eq!(world.get(2, "key7"), Err(CallError::NotFound));
 }
 
 #[test]
-fn tombstones_stay_while_a_board_is_absent_and_nothing_resurrects() {
+fn tombstones_stay_while_a_board_is_offline_and_nothing_resurrects() {
     let mut world = World::new(4);
     world.tombstone_age = Duration::from_secs(20);
     world.start_all();
@@ -170,16 +170,16 @@ fn tombstones_stay_while_a_board_is_absent_and_nothing_resurrects() {
         assert!(world.remove(1, &format!("key{number}")).unwrap());
     }
     world.run_for(Duration::from_secs(200));
-    let held = (0..3).map(|index| items_of(&world, index).len());
+    let stored = (0..3).map(|index| items_of(&world, index).len());
     assert!(
-        held.sum::<usize>() >= 40,
+        stored.sum::<usize>() >= 40,
         "the absent board may hold the values"
     );
     world.start(3);
     world.converge(&[0, 1, 2, 3], SETTLE);
     world.run_for(Duration::from_secs(200));
-    let held: usize = (0..4).map(|index| items_of(&world, index).len()).sum();
-    assert_eq!(held, 0, "and once it is back everything goes");
+    let stored: usize = (0..4).map(|index| items_of(&world, index).len()).sum();
+    assert_eq!(stored, 0, "and once it is back everything goes");
     let down = |(_, event): &(usize, Event)| matches!(event, Event::NodeDown(_));
     assert!(world.events.iter().any(down));
 }

@@ -1,19 +1,19 @@
-//! A board is stolen and revoked while others are off; it draws keys of its own, and comes back
-//! with them in every order.
+//! A board is stolen and revoked while others are offline. The thief rotates its own keys, and the
+//! boards meet again in every order.
 
 use roundel_security::identity::Identity;
 
 use crate::SECOND;
 use crate::driver::World;
-use crate::key::{current, is_one_ring, rotate};
+use crate::key::{current_kid, is_one_ring, rotate};
 
 const HOME: usize = 0;
 const SHED: usize = 1;
 const STOLEN: usize = 2;
 const ATTIC: usize = 3;
 
-/// Home has revoked the stolen board, while the shed was off, and rotated since so many times; the
-/// thief has, alone, more often.
+/// `HOME` has revoked the stolen board while `SHED` was offline, then rotated its key `rotations`
+/// times. The isolated thief has rotated more often.
 fn stolen(rotations: usize) -> World {
     stolen_with(rotations, rotations + 4)
 }
@@ -36,15 +36,15 @@ fn stolen_with(rotations: usize, by_thief: usize) -> World {
     for _ in 0..by_thief {
         rotate(&mut world, STOLEN, None);
     }
-    // The replaced key is taken from nobody any more.
+    // Wait until the replaced key is no longer accepted.
     world.run_for(SECOND * 40);
     let epoch = |index| world.board(index).keys().keyring().current.epoch();
     assert_eq!(epoch(STOLEN) > epoch(HOME), by_thief > 0);
     world
 }
 
-/// The owner's boards are a ring under home's key, and the thief is in none of theirs.
-fn assert_home_rules(world: &mut World, key: roundel_security::key::Kid, own: &[usize]) {
+/// Asserts that the owner's boards form a ring with the key of `HOME`, without the thief.
+fn assert_home_key_wins(world: &mut World, key: roundel_security::key::Kid, own: &[usize]) {
     for _ in 0..4 {
         (0..4)
             .filter(|index| world.is_running(*index))
@@ -53,68 +53,69 @@ fn assert_home_rules(world: &mut World, key: roundel_security::key::Kid, own: &[
             .for_each(|index| world.announce(index));
         world.run_for(SECOND * 20);
     }
-    assert_eq!(current(world, HOME), key);
+    assert_eq!(current_kid(world, HOME), key);
     assert!(is_one_ring(world, own));
     assert!(!own.contains(&STOLEN));
     assert_eq!(world.get(HOME, "k").as_deref(), Ok("\"v\""));
 }
 
 #[test]
-fn a_thief_that_comes_back_before_the_board_that_was_off_rules_nobody() {
+fn thief_that_returns_before_the_offline_board_takes_over_no_board() {
     for rotations in [0, 2] {
         let mut world = stolen(rotations);
-        let key = current(&world, HOME);
+        let key = current_kid(&world, HOME);
         world.heal();
         world.announce(STOLEN);
         world.run_for(SECOND * 10);
         world.start(SHED);
-        assert_home_rules(&mut world, key, &[HOME, SHED]);
+        assert_home_key_wins(&mut world, key, &[HOME, SHED]);
     }
 }
 
 #[test]
-fn a_board_that_went_with_the_thief_comes_home_and_brings_no_key() {
+fn board_that_followed_the_thief_rejoins_without_the_thiefs_key() {
     for rotations in [0, 2] {
         let mut world = stolen(rotations);
-        let key = current(&world, HOME);
+        let key = current_kid(&world, HOME);
         world.start(SHED);
         world.run_for(SECOND * 10);
         assert_eq!(
-            current(&world, SHED),
-            current(&world, STOLEN),
+            current_kid(&world, SHED),
+            current_kid(&world, STOLEN),
             "it cannot know better"
         );
-        // Nor does it after a restart.
+        // A restart does not change that.
         world.kill(SHED);
         world.start(SHED);
         world.run_for(SECOND * 5);
         world.heal();
-        assert_home_rules(&mut world, key, &[HOME, SHED]);
+        assert_home_key_wins(&mut world, key, &[HOME, SHED]);
     }
 }
 
 #[test]
-fn a_board_that_is_home_first_does_not_listen_to_the_thief() {
+fn board_that_rejoins_first_ignores_the_thief() {
     let mut world = stolen(2);
-    let key = current(&world, HOME);
+    let key = current_kid(&world, HOME);
     world.heal();
     world.partition(&[&[HOME, SHED, ATTIC], &[STOLEN]]);
     world.start(SHED);
     world.run_for(SECOND * 10);
     assert!(is_one_ring(&mut world, &[HOME, SHED]));
     world.heal();
-    assert_home_rules(&mut world, key, &[HOME, SHED]);
+    assert_home_key_wins(&mut world, key, &[HOME, SHED]);
 }
 
 #[test]
-fn a_board_that_missed_a_revocation_and_what_followed_is_given_the_key() {
+fn board_that_missed_a_revocation_and_later_rotations_receives_the_key() {
     let mut world = stolen(0);
     world.heal();
     world.partition(&[&[HOME, SHED, ATTIC], &[STOLEN]]);
     world.start(SHED);
     world.run_for(SECOND * 10);
     assert!(is_one_ring(&mut world, &[HOME, SHED]));
-    // It knows of the revocation, is off again, and the next keys are drawn by one it never met.
+    // `SHED` knows of the revocation and goes offline again. A board that it has never met
+    // generates the next keys.
     world.kill(SHED);
     let first = world.key.clone();
     world.key = Some(world.board(HOME).keys().keyring().current.clone());
@@ -125,17 +126,17 @@ fn a_board_that_missed_a_revocation_and_what_followed_is_given_the_key() {
         rotate(&mut world, ATTIC, None);
     }
     world.run_for(SECOND * 40);
-    let key = current(&world, ATTIC);
+    let key = current_kid(&world, ATTIC);
     world.start(SHED);
     world.heal();
-    assert_home_rules(&mut world, key, &[HOME, SHED, ATTIC]);
+    assert_home_key_wins(&mut world, key, &[HOME, SHED, ATTIC]);
 }
 
 #[test]
-fn a_thief_under_another_name_comes_home_with_nobody() {
+fn thief_with_a_new_identity_cannot_follow_a_rejoining_board() {
     for rotations in [0, 2] {
         let mut world = stolen_with(rotations, 0);
-        let key = current(&world, HOME);
+        let key = current_kid(&world, HOME);
         world.kill(STOLEN);
         world.change_identity(STOLEN, Identity::generate().unwrap());
         world.start(STOLEN);
@@ -148,15 +149,15 @@ fn a_thief_under_another_name_comes_home_with_nobody() {
             "it knows the key"
         );
         world.heal();
-        assert_home_rules(&mut world, key, &[HOME, SHED]);
-        assert_ne!(current(&world, STOLEN), key);
+        assert_home_key_wins(&mut world, key, &[HOME, SHED]);
+        assert_ne!(current_kid(&world, STOLEN), key);
     }
 }
 
-/// Boards that never had a key pair with whoever comes within ten minutes: the thief, too, under
-/// another name and with nothing left that was the ring's.
+/// Boards that started without a key pair with any board within ten minutes. That would include the
+/// thief, with a new identity and none of the ring's data.
 #[test]
-fn a_thief_under_another_name_finds_no_pairing_window() {
+fn revocation_closes_the_pairing_window_for_a_new_identity() {
     let mut world = World::new(3);
     world.key = None;
     world.start_all();
@@ -165,7 +166,7 @@ fn a_thief_under_another_name_finds_no_pairing_window() {
     world.put(HOME, "k", "v").unwrap();
     rotate(&mut world, HOME, Some(STOLEN));
     world.run_for(SECOND * 10);
-    let key = current(&world, HOME);
+    let key = current_kid(&world, HOME);
     world.kill(STOLEN);
     world.insert_fresh_card(STOLEN);
     world.start(STOLEN);
@@ -173,7 +174,7 @@ fn a_thief_under_another_name_finds_no_pairing_window() {
         (0..3).for_each(|index| world.announce(index));
         world.run_for(SECOND * 10);
     }
-    assert_eq!(current(&world, HOME), key);
-    assert_ne!(current(&world, STOLEN), key);
+    assert_eq!(current_kid(&world, HOME), key);
+    assert_ne!(current_kid(&world, STOLEN), key);
     assert!(is_one_ring(&mut world, &[HOME, SHED]));
 }

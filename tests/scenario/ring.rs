@@ -1,15 +1,15 @@
-//! Scenarios: what a ring of boards must do, told step by step.
+//! The life cycle of a ring: founding, joining, leaving, crashes, partitions and merges.
 
 use std::time::Duration;
 
 use crate::driver::World;
 use crate::{SECOND, all, formed};
 use roundel_base::call::{
-    Call, CallError, Event, LeaveMode, MemberView, Reply, Trouble, WriteOutcome,
+    Call, CallError, Event, HealthProblem, LeaveMode, MemberView, Reply, WriteOutcome,
 };
 use roundel_base::endpoint::SocketAddr;
 use roundel_base::id::Id;
-use roundel_base::member::{Contact, Entry, Life, Standing};
+use roundel_base::member::{Contact, Entry, IncarnationId, Standing};
 use roundel_wire::peer::{Message, RingCall, RosterState};
 
 fn is_unavailable(result: &Result<String, CallError>) -> bool {
@@ -17,7 +17,7 @@ fn is_unavailable(result: &Result<String, CallError>) -> bool {
 }
 
 #[test]
-fn board_alone_founds_and_serves() {
+fn single_board_founds_a_ring_and_serves() {
     let mut world = formed(1);
     world.put(0, "k", "v").unwrap();
     assert_eq!(world.get(0, "k").unwrap(), "\"v\"");
@@ -69,9 +69,13 @@ fn late_board_joins_and_takes_over_its_ranges() {
     let took = world.converge(&all(5), SECOND * 2);
     assert!(took <= SECOND, "took {took:?}");
     world.run_for(SECOND * 3);
-    let copies: usize = world.nodes.iter().map(|node| node.medium.items.len()).sum();
-    assert_eq!(copies, 600, "three copies of each, none left behind");
-    assert!(world.nodes[4].medium.items.len() > 60);
+    let replicas: usize = world
+        .nodes
+        .iter()
+        .map(|node| node.storage.items.len())
+        .sum();
+    assert_eq!(replicas, 600, "three copies of each, none left behind");
+    assert!(world.nodes[4].storage.items.len() > 60);
 }
 
 #[test]
@@ -79,24 +83,28 @@ fn orderly_leave_loses_nothing() {
     let mut world = formed(4);
     world.fill(0, "k", 100);
     let reply = world
-        .ask_within(1, Call::Leave(LeaveMode::Orderly), SECOND * 10)
+        .request_within(1, Call::Leave(LeaveMode::Orderly), SECOND * 10)
         .unwrap();
     assert!(matches!(reply, Reply::Left { transferred, .. } if transferred > 0));
     world.kill(1);
     world.converge(&[0, 2, 3], SECOND * 4);
     world.run_for(SECOND * 2);
     for other in [0, 2, 3] {
-        assert_eq!(world.nodes[other].medium.items.len(), 100);
+        assert_eq!(world.nodes[other].storage.items.len(), 100);
     }
     world.start(1);
     world.converge(&all(4), SECOND * 4);
     world.run_for(SECOND * 3);
-    let copies: usize = world.nodes.iter().map(|node| node.medium.items.len()).sum();
-    assert_eq!(copies, 300);
+    let replicas: usize = world
+        .nodes
+        .iter()
+        .map(|node| node.storage.items.len())
+        .sum();
+    assert_eq!(replicas, 300);
 }
 
 #[test]
-fn death_of_any_board_loses_no_acknowledged_put_and_puts_go_on() {
+fn crash_of_any_board_loses_no_acknowledged_put_and_puts_continue() {
     for victim in 0..5 {
         let mut world = formed(5);
         world.fill(0, "before", 30);
@@ -121,9 +129,13 @@ fn death_of_any_board_loses_no_acknowledged_put_and_puts_go_on() {
         for i in 0..40 {
             assert_eq!(world.get(victim, &format!("after{i}")).unwrap(), "\"x\"");
         }
-        let copies: usize = world.nodes.iter().map(|node| node.medium.items.len()).sum();
+        let replicas: usize = world
+            .nodes
+            .iter()
+            .map(|node| node.storage.items.len())
+            .sum();
         assert_eq!(
-            copies, 210,
+            replicas, 210,
             "three copies of each, hints delivered and dropped"
         );
     }
@@ -145,7 +157,7 @@ fn restart_of_all_keeps_everything() {
 }
 
 #[test]
-fn partition_makes_two_rings_and_healing_makes_one_with_the_union() {
+fn both_sides_of_a_partition_accept_writes_and_merge_them_after_healing() {
     let mut world = formed(5);
     world.fill(0, "before", 30);
     world.partition(&[&[0, 1, 2], &[3, 4]]);
@@ -185,12 +197,16 @@ fn partition_makes_two_rings_and_healing_makes_one_with_the_union() {
             assert!(world.get(at, key).is_ok(), "{key} at {at} after healing");
         }
     }
-    let copies: usize = world.nodes.iter().map(|node| node.medium.items.len()).sum();
-    assert_eq!(copies, 3 * (30 + acknowledged.len()));
+    let replicas: usize = world
+        .nodes
+        .iter()
+        .map(|node| node.storage.items.len())
+        .sum();
+    assert_eq!(replicas, 3 * (30 + acknowledged.len()));
 }
 
 #[test]
-fn rings_that_formed_apart_merge_with_the_union() {
+fn separately_formed_rings_merge_with_all_keys() {
     let mut world = World::new(6);
     world.partition(&[&[0, 1, 2], &[3, 4, 5]]);
     world.start_all();
@@ -218,7 +234,7 @@ fn clusters_of_different_names_stay_apart() {
     world.converge(&[0, 1], SECOND * 2);
     world.converge(&[2, 3], SECOND * 2);
     world.run_for(SECOND * 5);
-    assert!(world.agree(&[0, 1]) && world.agree(&[2, 3]));
+    assert!(world.is_converged(&[0, 1]) && world.is_converged(&[2, 3]));
 }
 
 #[test]
@@ -231,10 +247,10 @@ fn cloned_card_yields_to_the_board_in_the_ring() {
     world.clone_card(1, 3);
     world.start(3);
     world.run_for(SECOND * 2);
-    let yields = |index, wanted| {
+    let yields = |index, expected| {
         move |event: &&(usize, Event)| {
             event.0 == index
-                && matches!(event.1, Event::ClonedCard { yields, .. } if yields == wanted)
+                && matches!(event.1, Event::ClonedCard { yields, .. } if yields == expected)
         }
     };
     assert!(
@@ -245,20 +261,21 @@ fn cloned_card_yields_to_the_board_in_the_ring() {
         !world.events.iter().any(|e| yields(1, true)(&e)),
         "the member stays"
     );
-    let told = world.overview(1);
+    let original = world.overview(1);
     let clone_ip = Some(world.nodes[3].endpoint.ip());
-    let clone = told.members.iter().find_map(|member| member.clone);
+    let clone = original.members.iter().find_map(|member| member.clone);
     assert_eq!(
         clone.map(|clone| clone.ip()),
         clone_ip,
         "the first one says where"
     );
-    let is_told = |it: &Trouble| matches!(it, Trouble::Clone(at) if Some(at.ip()) == clone_ip);
-    assert!(told.health.troubles.iter().any(is_told));
+    let is_reported =
+        |it: &HealthProblem| matches!(it, HealthProblem::Clone(at) if Some(at.ip()) == clone_ip);
+    assert!(original.health.troubles.iter().any(is_reported));
 }
 
 #[test]
-fn cloned_card_that_is_met_late_yields_all_the_same() {
+fn cloned_card_yields_even_when_detected_late() {
     let mut world = World::new(4);
     for index in 0..3 {
         world.start(index);
@@ -287,13 +304,13 @@ fn cloned_card_that_is_met_late_yields_all_the_same() {
         let overview = world.overview(index);
         let is_it = |member: &&MemberView| member.id == world.nodes[1].id;
         let endpoint = overview.members.iter().find(is_it).map(|m| m.endpoint);
-        let wanted = world.nodes[1].endpoint;
-        assert_eq!(endpoint, Some(Some(wanted)), "at board {index}");
+        let expected = world.nodes[1].endpoint;
+        assert_eq!(endpoint, Some(Some(expected)), "at board {index}");
     }
 }
 
 #[test]
-fn lone_board_of_two_refuses_quorum_puts_and_says_who_is_missing() {
+fn lone_board_of_two_refuses_quorum_puts_and_names_the_offline_board() {
     let mut world = formed(2);
     world.put(0, "k", "v").unwrap();
     world.kill(1);
@@ -317,7 +334,7 @@ fn lone_board_of_two_refuses_quorum_puts_and_says_who_is_missing() {
     }
     assert_eq!(world.get(0, "k").unwrap(), "\"v\"");
     assert!(is_unavailable(&world.get(0, "other")));
-    world.ask(0, Call::Forget { id: missing }).unwrap();
+    world.request(0, Call::Forget { id: missing }).unwrap();
     world.put(0, "k", "w").unwrap();
     assert_eq!(world.get(0, "other"), Err(CallError::NotFound));
     world.start(1);
@@ -326,14 +343,14 @@ fn lone_board_of_two_refuses_quorum_puts_and_says_who_is_missing() {
 }
 
 #[test]
-fn board_that_lost_its_counters_comes_back_all_the_same() {
+fn board_that_lost_its_boot_count_rejoins() {
     let mut world = formed(3);
     world.put(0, "k", "v").unwrap();
     for start in 2..6 {
         world.kill(2);
         world.run_for(SECOND * 4);
         if start == 5 {
-            world.nodes[2].medium.boot = 0;
+            world.nodes[2].storage.boot = 0;
         }
         world.start(2);
         world.converge(&all(3), SECOND * 8);
@@ -348,12 +365,12 @@ fn board_that_lost_its_counters_comes_back_all_the_same() {
 }
 
 #[test]
-fn leave_while_another_board_is_absent_is_refused_soon_and_says_why() {
+fn leave_is_refused_with_a_reason_while_another_board_is_offline() {
     let mut world = formed(3);
     world.fill(0, "k", 10);
     world.kill(2);
     world.run_for(SECOND * 5);
-    match world.ask_within(1, Call::Leave(LeaveMode::Orderly), SECOND * 5) {
+    match world.request_within(1, Call::Leave(LeaveMode::Orderly), SECOND * 5) {
         Err(CallError::NotServed { reason, .. }) => {
             assert!(reason.to_string().contains("board2"), "{reason}")
         }
@@ -366,11 +383,11 @@ fn leave_while_another_board_is_absent_is_refused_soon_and_says_why() {
 }
 
 #[test]
-fn present_board_cannot_be_forgotten() {
+fn online_board_cannot_be_removed() {
     let mut world = formed(2);
     let id = world.nodes[1].id;
     assert!(matches!(
-        world.ask(0, Call::Forget { id }),
+        world.request(0, Call::Forget { id }),
         Err(CallError::Rejected(_))
     ));
 }
@@ -399,7 +416,7 @@ fn stop_of_all_at_once_keeps_everything() {
 }
 
 #[test]
-fn full_medium_refuses_and_the_other_copies_carry_on() {
+fn put_tolerates_one_full_disk_but_not_two() {
     let mut world = formed(3);
     world.nodes[2].full = true;
     world.put(0, "k", "v").unwrap();
@@ -444,15 +461,15 @@ fn concurrent_writers_of_one_key_leave_one_newest_value() {
 }
 
 #[test]
-fn board_that_missed_a_change_of_the_roster_hears_of_it_by_the_next_probes() {
+fn missed_roster_change_arrives_with_the_next_probes() {
     let mut world = formed(5);
     world.run_for(SECOND * 3);
     world.kill(4);
     world.run_for(SECOND * 4);
-    // Too short for anybody to be declared down.
+    // The partition is too short for any board to be declared down.
     world.partition(&[&[3], &[0, 1, 2]]);
     let id = world.nodes[4].id;
-    world.ask(0, Call::Forget { id }).unwrap();
+    world.request(0, Call::Forget { id }).unwrap();
     world.run_for(SECOND * 7 / 10);
     world.heal();
     world.run_for(SECOND * 8 / 10);
@@ -464,7 +481,7 @@ fn board_that_missed_a_change_of_the_roster_hears_of_it_by_the_next_probes() {
 fn entry_and_contact_of_a_member_may_come_separately() {
     let mut world = formed(2);
     let cluster = world.overview(0).cluster.expect("it belongs to one");
-    let mut tell = |entries: &[Entry], contacts: &[Contact]| {
+    let mut send_roster = |entries: &[Entry], contacts: &[Contact]| {
         let state = RosterState {
             cluster: cluster.clone(),
             entries: entries.to_vec(),
@@ -472,9 +489,9 @@ fn entry_and_contact_of_a_member_may_come_separately() {
         };
         let body = RingCall::Roster {
             state,
-            digest: roundel_wire::peer::Knowledge(0),
+            digest: roundel_wire::peer::RosterDigest(0),
         };
-        world.speak(1, 0, &Message::RingCall { call: 0, body });
+        world.send_as(1, 0, &Message::RingCall { call: 0, body });
         world.run_for(Duration::from_millis(1));
         let members = world.overview(0).members.into_iter();
         let alive = members.filter(|member| member.alive);
@@ -485,7 +502,7 @@ fn entry_and_contact_of_a_member_may_come_separately() {
         id,
         name: "other".parse().unwrap(),
         boot: 1,
-        life: Life([9; 16]),
+        life: IncarnationId([9; 16]),
         renewal: 0,
         endpoint: SocketAddr::from(([10, 0, 9, 9], 38400)),
         version: "test".into(),
@@ -495,9 +512,9 @@ fn entry_and_contact_of_a_member_may_come_separately() {
         generation,
         standing,
     };
-    // It left, and is a member again: its address was known before.
-    assert!(!tell(&[entry(known, 1, Standing::Left)], &[contact(known)]).contains(&known));
-    assert!(tell(&[entry(known, 2, Standing::Member)], &[]).contains(&known));
-    assert!(!tell(&[entry(unknown, 1, Standing::Member)], &[]).contains(&unknown));
-    assert!(tell(&[], &[contact(unknown)]).contains(&unknown));
+    // This board left and is a member again, so its address is already known.
+    assert!(!send_roster(&[entry(known, 1, Standing::Left)], &[contact(known)]).contains(&known));
+    assert!(send_roster(&[entry(known, 2, Standing::Member)], &[]).contains(&known));
+    assert!(!send_roster(&[entry(unknown, 1, Standing::Member)], &[]).contains(&unknown));
+    assert!(send_roster(&[], &[contact(unknown)]).contains(&unknown));
 }

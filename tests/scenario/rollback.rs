@@ -1,10 +1,10 @@
 //! Rings with strong keys in which a board is rolled back to the first release, which has none.
 
-use roundel_base::call::{CallError, Event, Trouble, WriteOutcome};
+use roundel_base::call::{CallError, Event, HealthProblem, WriteOutcome};
 use roundel_base::store::META_RECONCILED;
 
-use super::strong::{leader, vote, voters};
-use super::{SECOND, all, formed, troubles};
+use super::strong::{leader, voters, wait_for_voters};
+use super::{SECOND, all, formed, problems};
 use crate::driver::World;
 
 fn restart(world: &mut World, board: usize, is_first_release: bool) {
@@ -21,16 +21,17 @@ fn with_strong_key(count: usize) -> World {
 }
 
 fn not_adopted(world: &mut World, at: usize) -> Vec<String> {
-    let names = troubles(world, at).into_iter().flat_map(|it| match it {
-        Trouble::StrongPutsNotAdopted { names, .. } => names,
+    let names = problems(world, at).into_iter().flat_map(|it| match it {
+        HealthProblem::StrongPutsNotAdopted { names, .. } => names,
         _ => Vec::new(),
     });
     names.collect()
 }
 
 #[test]
-fn two_boards_carry_on_beside_one_that_was_rolled_back() {
-    // The leader may stop before or after it has noticed, and the old board may have led.
+fn two_voters_continue_beside_a_rolled_back_board() {
+    // The leader may stop before or after it notices the rollback, and the old board may have been
+    // the leader.
     for (old, pause_s) in [(0, 0), (0, 12), (1, 0), (1, 12), (2, 0), (2, 12)] {
         let mut world = with_strong_key(3);
         let good: Vec<_> = all(3).into_iter().filter(|it| *it != old).collect();
@@ -48,12 +49,12 @@ fn two_boards_carry_on_beside_one_that_was_rolled_back() {
         world.put(stays, "strong/a", "2").expect("one board votes");
         world.start(stops);
         world.converge(&all(3), SECOND * 20);
-        vote(&mut world, stays, &good);
+        wait_for_voters(&mut world, stays, &good);
         world.put(stops, "strong/a", "3").expect("two boards vote");
 
         restart(&mut world, old, false);
         world.run_for(SECOND * 10);
-        vote(&mut world, stays, &all(3));
+        wait_for_voters(&mut world, stays, &all(3));
         assert_eq!(world.get(old, "strong/a").as_deref(), Ok("\"3\""));
     }
 }
@@ -79,7 +80,7 @@ fn assert_put_is_refused(world: &mut World, spare: usize) {
 }
 
 #[test]
-fn a_board_without_a_vote_refuses_a_put_beside_an_old_board() {
+fn non_voter_refuses_a_put_beside_an_old_board() {
     let mut world = with_strong_key(4);
     let voters = voters(&mut world, 0).voters;
     let spare = world.nodes.iter().position(|it| !voters.contains(&it.id));
@@ -92,10 +93,10 @@ fn a_board_that_joins_later_learns_that_the_ring_has_strong_keys() {
     (0..3).for_each(|board| world.start(board));
     world.converge(&all(3), SECOND * 4);
     world.put(0, "strong/a", "1").unwrap();
-    vote(&mut world, 0, &all(3));
+    wait_for_voters(&mut world, 0, &all(3));
     world.start(3);
     world.converge(&all(4), SECOND * 10);
-    vote(&mut world, 3, &all(3));
+    wait_for_voters(&mut world, 3, &all(3));
     assert_put_is_refused(&mut world, 3);
 }
 
@@ -142,13 +143,13 @@ fn puts_on_an_old_board_are_adopted_or_reported_after_its_update() {
 }
 
 #[test]
-fn a_board_that_cannot_date_its_puts_reports_them() {
+fn board_without_a_reconciliation_mark_reports_its_puts() {
     let mut world = with_strong_key(3);
     restart(&mut world, 2, true);
     // The first release with strong keys stores no mark.
     assert!(
         world.nodes[2]
-            .medium
+            .storage
             .metas
             .remove(META_RECONCILED)
             .is_some()

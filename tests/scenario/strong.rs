@@ -1,14 +1,14 @@
-//! Strong keys in homes of one board and of more: who votes, what a board that is gone stops, and
-//! what is kept.
+//! Strong keys in rings of one or more boards: the choice of voters, availability while boards are
+//! offline, and durability.
 
 use std::time::Duration;
 
 use bytes::Bytes;
 use roundel_base::call::{
-    Call, CallError, CallId, Event, Reply, StrongCall, StrongReply, Trouble, VotersView,
+    Call, CallError, CallId, Event, HealthProblem, Reply, StrongCall, StrongReply, VotersView,
 };
 use roundel_base::item::{Key, Value};
-use roundel_base::strong::request::{Answer, Condition, Revision, Step, Tie, Transaction};
+use roundel_base::strong::request::{Answer, Condition, LeaseBinding, Revision, Step, Transaction};
 use roundel_base::time::Time;
 use roundel_wire::peer::Message;
 
@@ -23,14 +23,14 @@ pub fn text(value: &str) -> Value {
     Value::Json(Bytes::from(format!("{value:?}")))
 }
 
-/// Puts a value where there is none yet.
+/// Puts a value if the key has none. Returns whether it did.
 pub fn put_new(world: &mut World, at: usize, name: &str, value: &str) -> Result<bool, CallError> {
     let call = StrongCall::Transact(Transaction {
         conditions: vec![Condition::Version(key(name), None)],
-        then: vec![Step::Put(key(name), text(value), Tie::Free)],
+        then: vec![Step::Put(key(name), text(value), LeaseBinding::Free)],
         ..Transaction::default()
     });
-    match world.ask(at, Call::Strong(call))? {
+    match world.request(at, Call::Strong(call))? {
         Reply::Strong(StrongReply::Done {
             answer: Answer::Done { unmet, .. },
             ..
@@ -39,8 +39,8 @@ pub fn put_new(world: &mut World, at: usize, name: &str, value: &str) -> Result<
     }
 }
 
-/// Puts a value, and does not wait for the answer.
-pub fn put_begun(world: &mut World, at: usize, name: &str, value: &str) -> CallId {
+/// Sends a put without waiting for the reply.
+pub fn start_put(world: &mut World, at: usize, name: &str, value: &str) -> CallId {
     let put = Call::Put {
         key: key(name),
         value: text(value),
@@ -53,8 +53,8 @@ pub fn voters(world: &mut World, at: usize) -> VotersView {
     world.overview(at).strong
 }
 
-/// Waits until the boards that vote are these.
-pub fn vote(world: &mut World, at: usize, boards: &[usize]) {
+/// Waits until exactly these boards are the voters.
+pub fn wait_for_voters(world: &mut World, at: usize, boards: &[usize]) {
     let mut ids: Vec<_> = boards.iter().map(|board| world.nodes[*board].id).collect();
     ids.sort();
     let until = world.now + SECOND * 10;
@@ -74,7 +74,7 @@ fn is_unavailable<T>(result: &Result<T, CallError>) -> bool {
 }
 
 #[test]
-fn a_board_alone_keeps_the_first_of_two_values() {
+fn single_board_keeps_the_first_of_two_conditional_puts() {
     let mut world = formed(1);
     assert_eq!(put_new(&mut world, 0, "strong/a", "1"), Ok(true));
     assert_eq!(put_new(&mut world, 0, "strong/a", "2"), Ok(false));
@@ -91,15 +91,15 @@ fn a_board_alone_keeps_the_first_of_two_values() {
 }
 
 #[test]
-fn a_ring_that_nobody_asks_for_strong_keys_keeps_none() {
+fn ring_has_no_voters_until_a_strong_key_is_used() {
     let mut world = formed(3);
     world.put(0, "a", "1").expect("an ordinary key");
     assert!(voters(&mut world, 0).voters.is_empty());
-    assert!(world.nodes.iter().all(|node| node.medium.rows.is_empty()));
+    assert!(world.nodes.iter().all(|node| node.storage.rows.is_empty()));
 }
 
 #[test]
-fn voters_at_rest_neither_send_nor_write() {
+fn idle_voters_neither_send_nor_write() {
     for count in [2, 3, 4] {
         let mut world = formed(count);
         world.put(0, "strong/a", "1").expect("it is decided");
@@ -112,62 +112,62 @@ fn voters_at_rest_neither_send_nor_write() {
 }
 
 #[test]
-fn three_boards_go_on_without_any_one_of_them() {
-    for gone in 0..3 {
+fn three_voters_tolerate_any_one_failure() {
+    for offline in 0..3 {
         let mut world = formed(3);
         world.put(1, "strong/a", "1").expect("it is decided");
-        vote(&mut world, 1, &all(3));
-        world.kill(gone);
-        let left = (gone + 1) % 3;
-        let asked = world.now;
+        wait_for_voters(&mut world, 1, &all(3));
+        world.kill(offline);
+        let left = (offline + 1) % 3;
+        let sent_at = world.now;
         world.put(left, "strong/a", "2").expect("two are left");
-        assert!(world.now.since(asked) < SECOND * 2, "{gone}");
+        assert!(world.now.since(sent_at) < SECOND * 2, "{offline}");
         assert_eq!(
-            world.get((gone + 2) % 3, "strong/a").as_deref(),
+            world.get((offline + 2) % 3, "strong/a").as_deref(),
             Ok("\"2\"")
         );
-        // A second one is too many.
-        world.kill((gone + 2) % 3);
+        // A second failure loses the quorum.
+        world.kill((offline + 2) % 3);
         assert!(is_unavailable(&world.put(left, "strong/a", "3")));
-        world.start(gone);
-        world.converge(&[left, gone], SECOND * 20);
-        let found = world.get(gone, "strong/a").expect("two are there again");
+        world.start(offline);
+        world.converge(&[left, offline], SECOND * 20);
+        let found = world.get(offline, "strong/a").expect("two are there again");
         assert!(["\"2\"", "\"3\""].contains(&&found[..]), "{found}");
     }
 }
 
 #[test]
-fn a_board_that_comes_back_far_behind_has_others_lead() {
-    for gone in 0..3 {
+fn returning_board_that_lags_far_lets_another_lead() {
+    for offline in 0..3 {
         let mut world = formed(3);
-        world.put(gone, "strong/a", "1").expect("it is decided");
-        vote(&mut world, 0, &all(3));
-        world.kill(gone);
-        // More than one message has.
+        world.put(offline, "strong/a", "1").expect("it is decided");
+        wait_for_voters(&mut world, 0, &all(3));
+        world.kill(offline);
+        // Write more than fits into one message.
         let large = "x".repeat(400_000);
         world.run_for(SECOND);
         for number in 0..4 {
             let name = format!("strong/{number}");
-            let put = world.put((gone + 1) % 3, &name, &large);
+            let put = world.put((offline + 1) % 3, &name, &large);
             put.expect("two are left");
         }
-        world.start(gone);
-        // It is asked at once, and nobody else is, so that it does not hear who leads.
-        let asked = world.now;
-        assert_eq!(world.get(gone, "strong/a").as_deref(), Ok("\"1\""));
-        let took = world.now.since(asked);
-        assert!(took < SECOND / 2, "{gone}: {took:?}");
+        world.start(offline);
+        // Send a request to it at once and to no other board, so that it does not learn who leads.
+        let sent_at = world.now;
+        assert_eq!(world.get(offline, "strong/a").as_deref(), Ok("\"1\""));
+        let took = world.now.since(sent_at);
+        assert!(took < SECOND / 2, "{offline}: {took:?}");
     }
 }
 
 #[test]
-fn power_that_fails_for_all_loses_nothing() {
+fn power_cut_of_all_boards_loses_nothing() {
     let mut world = formed(3);
     for number in 0..30 {
         let value = number.to_string();
         world.put(number % 3, "strong/a", &value).expect("decided");
     }
-    vote(&mut world, 0, &all(3));
+    wait_for_voters(&mut world, 0, &all(3));
     all(3).into_iter().for_each(|index| world.kill(index));
     world.run_for(SECOND);
     world.start_all();
@@ -176,10 +176,10 @@ fn power_that_fails_for_all_loses_nothing() {
 }
 
 #[test]
-fn of_two_boards_the_one_with_the_casting_vote_goes_on() {
+fn board_with_the_casting_vote_continues_alone() {
     let mut world = formed(2);
     world.put(0, "strong/a", "1").expect("it is decided");
-    vote(&mut world, 0, &[0, 1]);
+    wait_for_voters(&mut world, 0, &[0, 1]);
     let first = voters(&mut world, 0).voters[0];
     let first = usize::from(world.nodes[1].id == first);
     let second = 1 - first;
@@ -187,16 +187,16 @@ fn of_two_boards_the_one_with_the_casting_vote_goes_on() {
     world.run_for(SECOND * 5);
     world.put(first, "strong/a", "2").expect("it decides alone");
     world.start(second);
-    vote(&mut world, first, &[0, 1]);
+    wait_for_voters(&mut world, first, &[0, 1]);
     assert_eq!(world.get(second, "strong/a").as_deref(), Ok("\"2\""));
-    // Without the first the second decides nothing, until the owner gives that up for lost.
+    // Without the first board the second commits nothing, until the owner removes the first.
     world.kill(first);
     world.run_for(SECOND * 5);
     assert!(is_unavailable(&world.put(second, "strong/a", "3")));
     let id = world.nodes[first].id;
-    assert_eq!(world.ask(second, Call::Forget { id }), Ok(Reply::Done));
+    assert_eq!(world.request(second, Call::Forget { id }), Ok(Reply::Done));
     world.run_for(SECOND * 2);
-    // Nobody knew what became of the last put. It was on the card that is left.
+    // The outcome of the last put was unknown. It was stored on the remaining board.
     let found = world.get(second, "strong/a").expect("it goes on");
     assert!(["\"2\"", "\"3\""].contains(&&found[..]), "{found}");
     world.put(second, "strong/a", "4").expect("it goes on");
@@ -204,7 +204,7 @@ fn of_two_boards_the_one_with_the_casting_vote_goes_on() {
 }
 
 #[test]
-fn a_board_that_comes_later_is_asked_like_the_others() {
+fn boards_that_join_later_serve_strong_keys_and_become_voters() {
     let mut world = World::new(6);
     (0..3).for_each(|index| world.start(index));
     world.converge(&all(3), SECOND * 4);
@@ -222,7 +222,7 @@ fn a_board_that_comes_later_is_asked_like_the_others() {
 }
 
 #[test]
-fn rings_that_meet_have_the_keys_of_both() {
+fn merged_ring_has_the_strong_keys_of_both() {
     let mut world = World::new(4);
     world.partition(&[&[0, 1], &[2, 3]]);
     world.start_all();
@@ -240,12 +240,12 @@ fn rings_that_meet_have_the_keys_of_both() {
         assert_eq!(world.get(index, "strong/left").as_deref(), Ok("\"1\""));
         assert_eq!(world.get(index, "strong/right").as_deref(), Ok("\"1\""));
     }
-    let stands = world.get(0, "strong/a").expect("it is there");
-    assert!(["\"left\"", "\"right\""].contains(&&stands[..]), "{stands}");
+    let winner = world.get(0, "strong/a").expect("it is there");
+    assert!(["\"left\"", "\"right\""].contains(&&winner[..]), "{winner}");
 }
 
 #[test]
-fn keys_of_a_ring_that_do_not_fit_wait_until_there_is_room() {
+fn merged_keys_over_the_limit_wait_until_there_is_room() {
     let mut world = World::new(4);
     world.partition(&[&[0, 1], &[2, 3]]);
     world.start_all();
@@ -265,13 +265,13 @@ fn keys_of_a_ring_that_do_not_fit_wait_until_there_is_room() {
     let waiting = |world: &mut World| {
         let troubles = (0..4).flat_map(|index| world.overview(index).health.troubles);
         let waiting = troubles.filter_map(|it| match it {
-            Trouble::StrongKeysWait(count) => Some(count),
+            HealthProblem::StrongKeysWait(count) => Some(count),
             _ => None,
         });
         waiting.max()
     };
-    let held = world.scan(0, 1_000).len();
-    assert_eq!(waiting(&mut world), Some(160 - held), "{held} fit");
+    let fitting = world.scan(0, 1_000).len();
+    assert_eq!(waiting(&mut world), Some(160 - fitting), "{fitting} fit");
     let kept = match world.get(0, "strong/l00") {
         Ok(_) if world.get(0, "strong/l79").is_ok() => "l",
         _ => "r",
@@ -286,16 +286,16 @@ fn keys_of_a_ring_that_do_not_fit_wait_until_there_is_room() {
 }
 
 #[test]
-fn a_scan_shows_strong_keys_among_the_others() {
+fn scan_lists_strong_keys_among_ordinary_ones() {
     let mut world = formed(3);
     let names = ["a", "strong/1", "strong/2", "strong/3", "t", "z"];
     for name in names {
         world.put(0, name, "1").expect("it is stored");
     }
     world.remove(1, "strong/2").expect("it is decided");
-    vote(&mut world, 2, &all(3));
+    wait_for_voters(&mut world, 2, &all(3));
     assert_eq!(world.scan_keys(2), ["a", "strong/1", "strong/3", "t", "z"]);
-    // More than a page has.
+    // Write more keys than fit into a page.
     for number in 0..20 {
         world
             .put(1, &format!("strong/x{number:02}"), "1")
@@ -304,60 +304,60 @@ fn a_scan_shows_strong_keys_among_the_others() {
     assert_eq!(world.scan_keys(1).len(), 25);
 }
 
-/// The board that leads the voters.
+/// The index of the leader, as board `at` knows it.
 pub fn leader(world: &mut World, at: usize) -> usize {
     let leader = voters(world, at).leader.expect("somebody leads");
-    let place = world.nodes.iter().position(|node| node.id == leader);
-    place.expect("a board")
+    let position = world.nodes.iter().position(|node| node.id == leader);
+    position.expect("a board")
 }
 
 #[test]
-fn a_board_that_only_stops_interrupts_nobody() {
+fn graceful_stop_interrupts_no_client() {
     for count in [2, 3, 5] {
         for behind_leader in 0..count {
             let mut world = formed(count);
             world.put(0, "strong/a", "1").expect("it is decided");
-            vote(&mut world, 0, &all(count));
+            wait_for_voters(&mut world, 0, &all(count));
             let stopped = (leader(&mut world, 0) + behind_leader) % count;
             let other = (stopped + 1) % count;
             let began = world.now;
-            // A client asks while the lead is passed on.
-            let under_way = put_begun(&mut world, other, "strong/a", "2");
-            assert_eq!(world.ask(stopped, Call::Pause), Ok(Reply::Done));
+            // A client sends a put during the leadership transfer.
+            let pending = start_put(&mut world, other, "strong/a", "2");
+            assert_eq!(world.request(stopped, Call::Pause), Ok(Reply::Done));
             let mut slowest = world.now.since(began);
             world.kill(stopped);
             for value in ["3", "4"] {
-                let asked = world.now;
+                let sent_at = world.now;
                 world.put(other, "strong/a", value).expect("it goes on");
-                slowest = slowest.max(world.now.since(asked));
+                slowest = slowest.max(world.now.since(sent_at));
             }
             println!("{count} boards, {behind_leader} behind the leader: {slowest:?}");
             assert!(slowest < SECOND / 2, "{slowest:?}");
             world.run_for(SECOND / 2);
-            let reply = world.reply(under_way);
+            let reply = world.reply(pending);
             assert!(matches!(reply, Some(Ok(_))), "{reply:?}");
             assert_eq!(world.get(other, "strong/a").as_deref(), Ok("\"4\""));
             world.start(stopped);
-            vote(&mut world, other, &all(count));
+            wait_for_voters(&mut world, other, &all(count));
             assert_eq!(world.get(stopped, "strong/a").as_deref(), Ok("\"4\""));
         }
     }
 }
 
 #[test]
-fn nobody_who_is_silent_holds_up_a_stop() {
+fn silent_peer_does_not_delay_a_stop() {
     let mut world = formed(2);
     world.put(0, "strong/a", "1").expect("it is decided");
-    vote(&mut world, 0, &[0, 1]);
+    wait_for_voters(&mut world, 0, &[0, 1]);
     let stopped = leader(&mut world, 0);
     world.cut_one_way(1 - stopped, &[stopped]);
     let began = world.now;
-    assert_eq!(world.ask(stopped, Call::Pause), Ok(Reply::Done));
+    assert_eq!(world.request(stopped, Call::Pause), Ok(Reply::Done));
     assert!(world.now.since(began) < SECOND);
 }
 
-/// Two rings of three boards that do not see each other: first the one that ends when they do.
-fn apart() -> (World, [usize; 3], [usize; 3]) {
+/// Two separate rings of three boards: first the one that ends when they merge, then the survivor.
+fn separate_rings() -> (World, [usize; 3], [usize; 3]) {
     let mut world = World::new(6);
     world.partition(&[&[0, 1, 2], &[3, 4, 5]]);
     world.start_all();
@@ -371,8 +371,8 @@ fn apart() -> (World, [usize; 3], [usize; 3]) {
 }
 
 #[test]
-fn a_voter_that_comes_late_brings_what_is_newer_and_nothing_that_was_removed() {
-    let (mut world, ended, stays) = apart();
+fn late_voter_merges_newer_keys_and_resurrects_none() {
+    let (mut world, ended, stays) = separate_rings();
     for name in [
         "strong/changed",
         "strong/removed",
@@ -384,7 +384,7 @@ fn a_voter_that_comes_late_brings_what_is_newer_and_nothing_that_was_removed() {
     world
         .put(stays[0], "strong/both", "2")
         .expect("it is decided");
-    vote(&mut world, ended[0], &ended);
+    wait_for_voters(&mut world, ended[0], &ended);
     let leader = leader(&mut world, ended[0]);
     let behind = ended.into_iter().find(|it| *it != leader).expect("two");
     let ahead = ended.into_iter().filter(|it| *it != behind);
@@ -429,20 +429,20 @@ fn a_voter_that_comes_late_brings_what_is_newer_and_nothing_that_was_removed() {
     assert_eq!(conflicts.collect::<Vec<_>>(), ["strong/both"], "told once");
 }
 
-/// Stores a value that goes after so many seconds.
-pub fn put_for(world: &mut World, at: usize, name: &str, ttl_s: u32) -> Revision {
+/// Puts a value with a TTL in seconds.
+pub fn put_with_ttl(world: &mut World, at: usize, name: &str, ttl_s: u32) -> Revision {
     let call = StrongCall::Write {
         conditions: Vec::new(),
-        step: Step::Put(key(name), text("1"), Tie::Granted(ttl_s)),
+        step: Step::Put(key(name), text("1"), LeaseBinding::Granted(ttl_s)),
     };
-    match world.ask(at, Call::Strong(call)) {
+    match world.request(at, Call::Strong(call)) {
         Ok(Reply::Written { version, .. }) => version.into(),
         other => panic!("{other:?}"),
     }
 }
 
-/// When a key has gone, asked for once a second.
-pub fn gone_at(world: &mut World, at: usize, name: &str, since: Time) -> Duration {
+/// Polls a key once a second until it has expired, and returns the time from `since`.
+pub fn wait_for_expiry(world: &mut World, at: usize, name: &str, since: Time) -> Duration {
     while world.get(at, name) != Err(CallError::NotFound) {
         assert!(world.now.since(since) < SECOND * 4_000, "it stays");
         world.run_for(SECOND);
@@ -451,29 +451,29 @@ pub fn gone_at(world: &mut World, at: usize, name: &str, since: Time) -> Duratio
 }
 
 #[test]
-fn a_long_lease_ends_at_most_a_quarter_late_for_each_leader_that_is_gone() {
+fn long_lease_expires_at_most_a_quarter_late_per_leader_failure() {
     let mut world = formed(3);
     world.put(0, "strong/a", "1").expect("it is decided");
-    vote(&mut world, 0, &all(3));
+    wait_for_voters(&mut world, 0, &all(3));
     let began = world.now;
-    put_for(&mut world, 0, "strong/short", 240);
-    let renewed = put_for(&mut world, 0, "strong/renewed", 1_200);
-    put_for(&mut world, 0, "strong/long", 1_200);
+    put_with_ttl(&mut world, 0, "strong/short", 240);
+    let renewed = put_with_ttl(&mut world, 0, "strong/renewed", 1_200);
+    put_with_ttl(&mut world, 0, "strong/long", 1_200);
     let first = leader(&mut world, 0);
     let other = (first + 1) % 3;
     world.run_for(SECOND * 230);
     assert!(world.get(other, "strong/short").is_ok());
-    // Two quarters of the long ones are over, and a part of the third.
+    // Two quarters of the long leases have passed, and part of the third.
     world.run_for(SECOND * 470);
     let again = world.now;
-    let renewal = world.ask(other, Call::Strong(StrongCall::Renew(renewed)));
+    let renewal = world.request(other, Call::Strong(StrongCall::Renew(renewed)));
     assert!(renewal.is_ok(), "{renewal:?}");
     world.run_for(SECOND * 50);
     world.kill(first);
     assert_eq!(world.get(other, "strong/short"), Err(CallError::NotFound));
     let whole = SECOND * 1_200;
-    let took = gone_at(&mut world, other, "strong/long", began);
+    let took = wait_for_expiry(&mut world, other, "strong/long", began);
     assert!((whole..whole + SECOND * 310).contains(&took), "{took:?}");
-    let took = gone_at(&mut world, other, "strong/renewed", again);
+    let took = wait_for_expiry(&mut world, other, "strong/renewed", again);
     assert!((whole..whole + SECOND * 310).contains(&took), "{took:?}");
 }

@@ -1,4 +1,4 @@
-//! A run of one seed from start to rest, and runs of many seeds on two threads.
+//! Runs one seed from start to quiescence, and campaigns of many seeds on two threads.
 
 use std::cell::{Cell, RefCell};
 use std::panic::{self, AssertUnwindSafe};
@@ -11,83 +11,83 @@ use roundel_base::limit;
 use roundel_base::time::Time;
 
 use crate::checker;
-use crate::dice::Dice;
 use crate::fault::{Fault, Faults};
-use crate::key::{self, Deeds};
+use crate::key::{self, KeyStats};
 use crate::mutant::Mutant;
+use crate::rng::SimRng;
 use crate::script;
 use crate::thief;
-use crate::world::{Happening, World};
+use crate::world::{SimEvent, World};
 
-/// When faults begin and end, and when a run ends, in virtual seconds.
-const MISCHIEF_FROM: u64 = 10;
-const MISCHIEF_UNTIL: u64 = 200;
+/// Start and end of the faults, and end of a run, in virtual seconds.
+const NEMESIS_FROM: u64 = 10;
+const NEMESIS_UNTIL: u64 = 200;
 const END: u64 = 300;
-/// From the end of all faults to one ring, and to equal copies.
+/// Time allowed from the end of all faults until there is one ring.
 const ONE_RING_WITHIN: Duration = Duration::from_secs(30);
-/// Boards that can come by one key themselves do within this, before the owner gives it to others.
+/// Time for boards to agree on a cluster key by themselves, before the owner gives it to the rest.
 const PAIRED_WITHIN: Duration = Duration::from_secs(15);
 const EQUAL_WITHIN: Duration = Duration::from_secs(60);
-/// An operation at rest is answered within this.
-const ASK_TIME_MAX: Duration = Duration::from_secs(10);
-/// What follows from the last reads takes at most this long.
+/// Timeout of a request after the faults have ended.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+/// Time for the effects of the last reads to finish.
 const SETTLE_TIME: Duration = Duration::from_secs(3);
-/// Worlds that run at once.
+/// Number of worlds that run in parallel.
 const THREADS: usize = 2;
 
-/// What a run came to.
+/// The result of one run.
 #[derive(Debug)]
 pub struct Outcome {
     pub trace: u64,
     pub steps: u64,
     pub operations: usize,
-    pub deeds: Deeds,
-    /// What was broken.
-    pub broken: Option<String>,
+    pub key_stats: KeyStats,
+    /// The violated invariant, if any.
+    pub violation: Option<String>,
 }
 
-/// What many runs came to.
+/// The totals of a campaign.
 #[derive(Debug, Default)]
-pub struct Tally {
+pub struct Totals {
     pub runs: usize,
     pub steps: u64,
     pub operations: usize,
-    pub deeds: Deeds,
+    pub key_stats: KeyStats,
     pub failures: Vec<(u64, String)>,
 }
 
-/// Runs one seed with everything that is drawn from it.
+/// Runs one seed with all faults and cluster key events.
 pub fn run(seed: u64, mutant: Mutant, verbose: bool) -> Outcome {
-    run_as(seed, mutant, verbose, World::draw_keys)
+    run_as(seed, mutant, verbose, World::plan_key_events)
 }
 
-/// Runs one seed with the key of every card's image, and nothing that befalls keys.
+/// Runs one seed with a preinstalled cluster key and no key events.
 pub fn run_keyed(seed: u64, verbose: bool) -> Outcome {
     run_as(seed, Mutant::None, verbose, |_| ())
 }
 
-/// Runs one seed in which a card may be put back from a copy.
-pub fn run_copied(seed: u64, mutant: Mutant, verbose: bool) -> Outcome {
+/// Runs one seed in which an SD card may be restored from a backup.
+pub fn run_restored(seed: u64, mutant: Mutant, verbose: bool) -> Outcome {
     run_as(seed, mutant, verbose, |world| {
-        world.draw_keys();
-        world.draw_copy(seed);
+        world.plan_key_events();
+        world.plan_restore(seed);
     })
 }
 
-/// Runs one seed in a home of two boards: the one that is left goes on by itself. Neither loses its
-/// card, which may have had the only copy.
+/// Runs one seed in a ring of two boards, where the remaining board continues alone. Storage is
+/// never damaged, since it may hold the only replica.
 pub fn run_pair(seed: u64, mutant: Mutant, verbose: bool) -> Outcome {
-    let mut faults = Faults::draw(&mut Dice::new(seed.rotate_left(32)));
+    let mut faults = Faults::draw(&mut SimRng::new(seed.rotate_left(32)));
     faults.nodes = 2;
     faults.weights.damage = 0;
-    run_with(seed, faults, mutant, verbose, World::draw_keys)
+    run_with(seed, faults, mutant, verbose, World::plan_key_events)
 }
 
-/// How a seed is run.
+/// A function that runs one seed, given the mutant and whether to print events.
 pub type Run = fn(u64, Mutant, bool) -> Outcome;
 
 fn run_as(seed: u64, mutant: Mutant, verbose: bool, draw: impl Fn(&mut World)) -> Outcome {
-    let faults = Faults::draw(&mut Dice::new(seed.rotate_left(32)));
+    let faults = Faults::draw(&mut SimRng::new(seed.rotate_left(32)));
     run_with(seed, faults, mutant, verbose, draw)
 }
 
@@ -98,30 +98,31 @@ fn run_with(
     verbose: bool,
     draw: impl Fn(&mut World),
 ) -> Outcome {
-    run_life(seed, faults, mutant, verbose, |world| {
+    run_workload(seed, faults, mutant, verbose, |world| {
         draw(world);
-        live(world);
+        default_workload(world);
     })
 }
 
-/// Runs one seed in which a world lives like this.
-pub fn run_life(
+/// Runs `workload` in a new world, and reports a panic as a violation.
+pub fn run_workload(
     seed: u64,
     faults: Faults,
     mutant: Mutant,
     verbose: bool,
-    live: impl FnOnce(&mut World),
+    workload: impl FnOnce(&mut World),
 ) -> Outcome {
     let mut world = World::new(seed, faults, mutant);
     world.verbose = verbose;
-    let broken = catch(|| live(&mut world));
-    let broken = broken.map(|what| format!("at {:.6} s: {what}", world.now.0 as f64 / 1e6));
+    let violation = catch(|| workload(&mut world));
+    let violation =
+        violation.map(|message| format!("at {:.6} s: {message}", world.now.0 as f64 / 1e6));
     Outcome {
         trace: world.trace,
         steps: world.steps,
         operations: world.model.operations.len(),
-        deeds: std::mem::take(&mut world.keying.deeds),
-        broken,
+        key_stats: std::mem::take(&mut world.keying.stats),
+        violation,
     }
 }
 
@@ -129,19 +130,19 @@ fn seconds(seconds: u64) -> Time {
     Time(seconds * 1_000_000)
 }
 
-fn live(world: &mut World) {
-    world.tell(|| format!("{:?}", world.faults));
+fn default_workload(world: &mut World) {
+    world.log(|| format!("{:?}", world.faults));
     world.start_all();
-    world.run_until(seconds(MISCHIEF_FROM / 2));
-    world.begin_clients();
-    world.run_until(seconds(MISCHIEF_FROM));
-    world.mischief = true;
-    world.schedule(Duration::ZERO, Happening::Mischief);
-    world.run_until(seconds(MISCHIEF_UNTIL));
-    calm(world);
-    rest(world);
+    world.run_until(seconds(NEMESIS_FROM / 2));
+    world.start_clients();
+    world.run_until(seconds(NEMESIS_FROM));
+    world.nemesis_on = true;
+    world.schedule(Duration::ZERO, SimEvent::Nemesis);
+    world.run_until(seconds(NEMESIS_UNTIL));
+    end_faults(world);
+    check_quiescent(world);
     world.run_until(seconds(END));
-    // Tombstones may be on their way out at any moment.
+    // Tombstones may be in the middle of collection at any moment.
     let until = world.now + EQUAL_WITHIN;
     wait(world, until, |world| {
         checker::check_placed(world)?;
@@ -151,18 +152,18 @@ fn live(world: &mut World) {
 }
 
 fn check(result: Result<(), String>) {
-    if let Err(broken) = result {
-        panic!("{broken}");
+    if let Err(violation) = result {
+        panic!("{violation}");
     }
 }
 
-/// Every fault ends and everybody is back.
-pub fn calm(world: &mut World) {
-    world.mischief = false;
+/// Ends every fault and restarts every board.
+pub fn end_faults(world: &mut World) {
+    world.nemesis_on = false;
     let quiet = Faults::none(world.faults.nodes);
     world.faults = Faults {
         keys: world.faults.keys,
-        think: world.faults.think,
+        think_time: world.faults.think_time,
         ring_mode: world.faults.ring_mode,
         elections: world.faults.elections,
         ..quiet
@@ -184,14 +185,15 @@ pub fn calm(world: &mut World) {
     }
 }
 
-/// One ring, equal copies, everything acknowledged there and nothing removed back.
-fn rest(world: &mut World) {
+/// Checks the quiescent state: one ring, equal replicas, no acknowledged write lost and no removed
+/// key back.
+fn check_quiescent(world: &mut World) {
     world.run_for(Duration::from_secs(5));
-    world.clients = false;
-    // What was asked before is answered first: a read beside a write may miss it.
+    world.clients_on = false;
+    // Wait for pending calls first: a read that is concurrent with a write may miss it.
     wait(
         world,
-        Time(world.now.0 + ASK_TIME_MAX.as_micros() as u64),
+        Time(world.now.0 + REQUEST_TIMEOUT.as_micros() as u64),
         |world| {
             let nodes = world.nodes.iter().filter_map(|node| node.running.as_ref());
             let waiting: usize = nodes.map(|running| running.waiting.len()).sum();
@@ -200,37 +202,37 @@ fn rest(world: &mut World) {
                 .ok_or(format!("{waiting} calls wait"))
         },
     );
-    let mut calm = Time(world.now.0 - 5_000_000);
+    let mut healed_at = Time(world.now.0 - 5_000_000);
     if world.keying.plan.is_some() {
-        world.run_until(calm + PAIRED_WITHIN);
+        world.run_until(healed_at + PAIRED_WITHIN);
         world.owner_gives_keys();
-        calm = world.now;
+        healed_at = world.now;
     }
-    form_one_ring(world, calm);
-    // Lost cards are struck by hand, as their owner would, who then sees them gone everywhere.
+    form_one_ring(world, healed_at);
+    // Remove the boards with lost SD cards, as the owner would, and wait until no roster has them.
     for id in std::mem::take(&mut world.lost) {
         let up = world.up();
-        if let Some(node) = world.dice.pick(&up) {
-            world.ask(node, Call::Forget { id }, ASK_TIME_MAX);
+        if let Some(node) = world.rng.pick(&up) {
+            world.request(node, Call::Forget { id }, REQUEST_TIMEOUT);
         }
         let asked = world.now;
-        wait(world, asked + ASK_TIME_MAX, |world| {
-            thief::check_out(world, &id)
+        wait(world, asked + REQUEST_TIMEOUT, |world| {
+            thief::check_removed(world, &id)
         });
     }
     world.steal_late();
-    let forgotten = world.now;
-    wait(world, forgotten + EQUAL_WITHIN, |world| {
+    let removed_at = world.now;
+    wait(world, removed_at + EQUAL_WITHIN, |world| {
         checker::check_placed(world)?;
-        checker::check_claimed(world)
+        checker::check_indexed(world)
     });
-    // Nobody writes any more, so the first answer must be right.
+    // There are no more writes, so the first reply must be correct.
     for key in 0..world.model.keys() {
         let answered = Cell::new(None);
-        let until = world.now + ASK_TIME_MAX;
+        let until = world.now + REQUEST_TIMEOUT;
         wait(world, until, |world| {
             match script::read_all(world, key)? {
-                // A copy that has just started may still be catching up.
+                // A replica that has just started may still be catching up.
                 Err(error @ (CallError::Unavailable { .. } | CallError::NotServed { .. })) => {
                     Err(format!("{error:?}"))
                 }
@@ -241,9 +243,9 @@ fn rest(world: &mut World) {
             }
         });
         let answer = answered.take().expect("it waited for one");
-        check(world.model.check_at_rest(key, &answer));
+        check(world.model.check_final_read(key, &answer));
     }
-    // What a medium had lost has been read and written anew.
+    // The reads have repaired the values that storage had lost.
     let read = world.now;
     wait(world, read + EQUAL_WITHIN, |world| {
         checker::check_equal(world)
@@ -251,14 +253,14 @@ fn rest(world: &mut World) {
     world.run_for(SETTLE_TIME);
 }
 
-fn form_one_ring(world: &mut World, calm: Time) {
-    // Absent boards cannot confirm what they are to take over: who leaves waits for the lost card
-    // as well, and gives up then.
+fn form_one_ring(world: &mut World, healed_at: Time) {
+    // An offline board cannot confirm a handoff. A leaving board therefore waits for the lost board
+    // too, until its leave times out.
     let leaving = match !world.lost.is_empty() && checker::is_any_leaving(world) {
         true => limit::LEAVE_TIME_MAX,
         false => Duration::ZERO,
     };
-    wait(world, calm + ONE_RING_WITHIN + leaving, |world| {
+    wait(world, healed_at + ONE_RING_WITHIN + leaving, |world| {
         let ring = checker::check_one_ring(world).and_then(|()| key::check_keys(world));
         if world.now.0.is_multiple_of(1_000_000) {
             world.rejoin();
@@ -267,22 +269,22 @@ fn form_one_ring(world: &mut World, calm: Time) {
     });
 }
 
-/// Runs until a condition holds, at most until a time.
+/// Runs until `condition` holds, and panics if it does not by `until`.
 pub fn wait(world: &mut World, until: Time, condition: impl Fn(&mut World) -> Result<(), String>) {
     loop {
         match condition(world) {
             Ok(()) => return,
-            Err(broken) if world.now >= until => panic!("not in time: {broken}"),
+            Err(violation) if world.now >= until => panic!("not in time: {violation}"),
             Err(_) => world.run_for(Duration::from_millis(100)),
         }
     }
 }
 
-/// Runs seeds on two threads until all have run or `enough` failed.
-pub fn run_many(seeds: &[u64], run: Run, mutant: Mutant, enough: usize) -> Tally {
+/// Runs seeds on two threads until all have run or `failures_max` have failed.
+pub fn run_many(seeds: &[u64], run: Run, mutant: Mutant, failures_max: usize) -> Totals {
     let next = AtomicUsize::new(0);
     let stop = AtomicBool::new(false);
-    let tally = Mutex::new(Tally::default());
+    let totals = Mutex::new(Totals::default());
     std::thread::scope(|scope| {
         for _ in 0..THREADS {
             scope.spawn(|| {
@@ -292,45 +294,45 @@ pub fn run_many(seeds: &[u64], run: Run, mutant: Mutant, enough: usize) -> Tally
                         return;
                     };
                     let outcome = run(seed, mutant, false);
-                    let mut tally = tally.lock().unwrap();
-                    tally.runs += 1;
-                    tally.steps += outcome.steps;
-                    tally.operations += outcome.operations;
-                    tally.deeds.add(&outcome.deeds);
-                    if let Some(broken) = outcome.broken {
+                    let mut totals = totals.lock().unwrap();
+                    totals.runs += 1;
+                    totals.steps += outcome.steps;
+                    totals.operations += outcome.operations;
+                    totals.key_stats.add(&outcome.key_stats);
+                    if let Some(violation) = outcome.violation {
                         if mutant == Mutant::None {
-                            println!("{}", failure(seed, &broken));
+                            println!("{}", failure_message(seed, &violation));
                         }
-                        tally.failures.push((seed, broken));
+                        totals.failures.push((seed, violation));
                     }
-                    if tally.failures.len() >= enough {
+                    if totals.failures.len() >= failures_max {
                         stop.store(true, Ordering::Relaxed);
                     }
                 }
             });
         }
     });
-    tally.into_inner().unwrap()
+    totals.into_inner().unwrap()
 }
 
-/// What a failing seed prints.
-pub fn failure(seed: u64, broken: &str) -> String {
+/// The message for a failing seed, with the command that replays it.
+pub fn failure_message(seed: u64, violation: &str) -> String {
     format!(
-        "seed {seed} {broken}\n  replay: ROUNDEL_SEED={seed} cargo test --release -p roundel-proto \
+        "seed {seed} {violation}\n  replay: ROUNDEL_SEED={seed} cargo test --release -p roundel-proto \
          --test sim replay -- --nocapture"
     )
 }
 
 thread_local! {
-    /// What the panic on this thread said, while one is caught.
+    /// The panic message on this thread, while `catch` is active.
     static CAUGHT: RefCell<Option<String>> = const { RefCell::new(None) };
 }
 
-/// Runs something whose panics are findings; returns what the panic said.
+/// Runs a closure and returns its panic message, if it panics.
 fn catch(run: impl FnOnce()) -> Option<String> {
     static HOOK: Once = Once::new();
     HOOK.call_once(|| {
-        let usual = panic::take_hook();
+        let default_hook = panic::take_hook();
         panic::set_hook(Box::new(move |info| {
             let caught = CAUGHT.with_borrow_mut(|caught| match caught {
                 Some(text) => {
@@ -340,12 +342,12 @@ fn catch(run: impl FnOnce()) -> Option<String> {
                 None => false,
             });
             if !caught {
-                usual(info);
+                default_hook(info);
             }
         }));
     });
     CAUGHT.set(Some(String::new()));
     let result = panic::catch_unwind(AssertUnwindSafe(run));
-    let said = CAUGHT.take().unwrap_or_default();
-    result.is_err().then_some(said)
+    let message = CAUGHT.take().unwrap_or_default();
+    result.is_err().then_some(message)
 }

@@ -1,4 +1,4 @@
-//! The invariants of the world: every hundred steps, and at rest.
+//! The world's invariants, checked every hundred steps and at quiescence.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -13,59 +13,59 @@ use roundel_base::version::Version;
 use roundel_proto::placement::View;
 use roundel_proto::roster::Roster;
 
-use crate::dice::mix_bytes;
 use crate::model::Model;
+use crate::rng::mix_bytes;
 use crate::thief;
 use crate::world::World;
 use crate::zave;
 
-/// A call is answered within this: an operation's five seconds and some for the driver's lag.
-const ANSWER_TIME_MAX: Duration = Duration::from_secs(7);
+/// Deadline for a reply: the five seconds of an operation, plus slack for driver lag.
+const REPLY_TIME_MAX: Duration = Duration::from_secs(7);
 
-/// What must hold at any moment.
+/// Checks the invariants that must hold at every moment.
 pub fn check_world(world: &mut World) -> Result<(), String> {
-    check_holders(world)?;
+    check_durability(world)?;
     check_placement(world)?;
-    if world.watches_ring {
+    if world.checks_zave {
         zave::check_one_ring(world)?;
     }
     thief::check_thief(world)?;
-    if world.judges_safety {
-        world.check_safety()?;
+    if world.checks_unplug {
+        world.check_safe_to_unplug()?;
     }
-    check_answers(world)
+    check_reply_times(world)
 }
 
-/// No acknowledged put is without an intact holder.
-fn check_holders(world: &World) -> Result<(), String> {
+/// Every acknowledged put is intact on at least one board.
+fn check_durability(world: &World) -> Result<(), String> {
     for index in 0..world.model.keys() {
-        let Some(demand) = world.model.demand(index) else {
+        let Some(expected) = world.model.expected(index) else {
             continue;
         };
-        if !demand.is_put || demand.may_be_removed {
+        if !expected.is_put || expected.may_be_removed {
             continue;
         }
         let key = Model::key(index);
         let mut own = world.nodes.iter().filter(|node| !node.thief);
-        if !own.any(|node| node.meets(&key, &demand)) {
+        if !own.any(|node| node.satisfies(&key, &expected)) {
             return Err(format!(
-                "key{index} has no holder; acknowledged was {demand:?}"
+                "key{index} has no holder; acknowledged was {expected:?}"
             ));
         }
     }
     Ok(())
 }
 
-/// Where rosters place keys, by their digests, and the rosters that have been looked at.
+/// Cache of `check_placement`: the placements by roster digest, and the rosters already checked.
 #[derive(Debug, Default)]
 pub struct Placements {
     by_digest: BTreeMap<u64, Vec<Vec<Id>>>,
     known: BTreeSet<u64>,
-    /// Laid out last; the next one differs by a board or two.
+    /// The last view computed. The next is derived from it, since it differs by a board or two.
     last: Option<View>,
 }
 
-/// Equal rosters place every key on the same boards, each on as many as there must be.
+/// Equal rosters place every key on the same boards, and on the required number of them.
 fn check_placement(world: &mut World) -> Result<(), String> {
     for node in world.nodes.iter().filter(|node| node.is_up()) {
         let store = node.store.as_ref().ok();
@@ -80,19 +80,19 @@ fn check_placement(world: &mut World) -> Result<(), String> {
             continue;
         };
         let keys = (0..world.model.keys()).map(Model::key);
-        let copies: Vec<_> = keys.map(|key| view.target(&key.point())).collect();
-        for copies in &copies {
-            let distinct: BTreeSet<_> = copies.iter().collect();
+        let replicas: Vec<_> = keys.map(|key| view.target(&key.point())).collect();
+        for replicas in &replicas {
+            let distinct: BTreeSet<_> = replicas.iter().collect();
             let count = view.new_boards().len().min(limit::COPIES_MAX);
-            if distinct.len() != copies.len() || copies.len() != count {
-                return Err(format!("a key is placed on {copies:?}"));
+            if distinct.len() != replicas.len() || replicas.len() != count {
+                return Err(format!("a key is placed on {replicas:?}"));
             }
         }
         let placed = &mut world.placements.by_digest;
         let first = placed
             .entry(roster.digest().0)
-            .or_insert_with(|| copies.clone());
-        if *first != copies {
+            .or_insert_with(|| replicas.clone());
+        if *first != replicas {
             return Err("equal rosters place a key differently".into());
         }
         world.placements.last = Some(view);
@@ -100,16 +100,16 @@ fn check_placement(world: &mut World) -> Result<(), String> {
     Ok(())
 }
 
-/// Every call to a board that runs is answered in time.
-fn check_answers(world: &World) -> Result<(), String> {
+/// Every call to a running board is answered in time.
+fn check_reply_times(world: &World) -> Result<(), String> {
     for node in &world.nodes {
         let Some(running) = &node.running else {
             continue;
         };
         for operation in running.waiting.values() {
             let operation = &world.model.operations[*operation];
-            let since = operation.asked.max(node.paused_until);
-            if world.now.since(since) > ANSWER_TIME_MAX {
+            let since = operation.requested.max(node.paused_until);
+            if world.now.since(since) > REPLY_TIME_MAX {
                 return Err(format!("no answer in time to {operation:?}"));
             }
         }
@@ -117,7 +117,7 @@ fn check_answers(world: &World) -> Result<(), String> {
     Ok(())
 }
 
-/// A board hands over what it holds.
+/// Whether a board is handing off its data in order to leave.
 pub fn is_any_leaving(world: &mut World) -> bool {
     let up = world.up();
     up.into_iter().any(|index| {
@@ -126,7 +126,7 @@ pub fn is_any_leaving(world: &mut World) -> bool {
     })
 }
 
-/// One ring of exactly the boards that run: each sees all of them, alive and settled.
+/// The running boards form one ring: each is settled and sees exactly those boards as alive.
 pub fn check_one_ring(world: &mut World) -> Result<(), String> {
     let up: Vec<usize> = world.up();
     let mut expected: Vec<Id> = up.iter().map(|i| world.nodes[*i].card.id()).collect();
@@ -138,8 +138,8 @@ pub fn check_one_ring(world: &mut World) -> Result<(), String> {
         };
         let members = overview.members.iter();
         let alive: Vec<Id> = members.clone().filter(|m| m.alive).map(|m| m.id).collect();
-        // A lost card waits for its owner to strike it: whatever was under way when it was lost is
-        // until then, and so are boards that join and need to hear of what it held.
+        // A board with a lost SD card stays in the roster until the owner removes it. Membership
+        // changes in progress wait until then, as do joining boards that need its data.
         let is_lost = |m: &&MemberView| world.lost.contains(&m.id);
         let moves = members.clone().any(|m| m.standing != Standing::Member);
         let waits = moves && members.clone().any(|m| is_lost(&m));
@@ -163,7 +163,8 @@ pub fn check_one_ring(world: &mut World) -> Result<(), String> {
     }
 }
 
-/// One ring, rosters are equal on flash, and nobody holds what it is no copy of.
+/// There is one ring, the stored rosters are equal, and no board stores a key of which it is not a
+/// replica.
 pub fn check_placed(world: &mut World) -> Result<(), String> {
     check_one_ring(world)?;
     let up = world.up();
@@ -175,11 +176,11 @@ pub fn check_placed(world: &mut World) -> Result<(), String> {
         return Err(format!("{} different rosters on flash", rosters.len()));
     }
     let view = view(world)?;
-    for key in held(world) {
-        let copies = view.target(&key.point());
+    for key in stored_keys(world) {
+        let replicas = view.target(&key.point());
         for index in &up {
             let node = &world.nodes[*index];
-            if node.version(&key).is_some() && !copies.contains(&node.card.id()) {
+            if node.version(&key).is_some() && !replicas.contains(&node.card.id()) {
                 return Err(format!("board {index} holds {key} and is no copy of it"));
             }
         }
@@ -187,26 +188,27 @@ pub fn check_placed(world: &mut World) -> Result<(), String> {
     Ok(())
 }
 
-/// Every copy of every key holds the same.
+/// All replicas of each key store the same version.
 pub fn check_equal(world: &World) -> Result<(), String> {
-    check_copies(world, crate::node::Node::version)
+    check_replicas(world, crate::node::Node::version)
 }
 
-/// The same, but what a medium lost without a word counts as held: nobody has read it since.
-pub fn check_claimed(world: &World) -> Result<(), String> {
-    check_copies(world, crate::node::Node::claimed)
+/// Like `check_equal`, but silently corrupted values count as stored, since no read has detected
+/// them yet.
+pub fn check_indexed(world: &World) -> Result<(), String> {
+    check_replicas(world, crate::node::Node::indexed)
 }
 
-fn check_copies(
+fn check_replicas(
     world: &World,
     version: impl Fn(&crate::node::Node, &Key) -> Option<Version>,
 ) -> Result<(), String> {
     let view = view(world)?;
-    for key in held(world) {
-        let copies = view.target(&key.point());
+    for key in stored_keys(world) {
+        let replicas = view.target(&key.point());
         let up = world.up().into_iter();
-        let copies = up.filter(|index| copies.contains(&world.nodes[*index].card.id()));
-        let held: BTreeMap<usize, _> = copies
+        let replicas = up.filter(|index| replicas.contains(&world.nodes[*index].card.id()));
+        let held: BTreeMap<usize, _> = replicas
             .map(|index| (index, version(&world.nodes[index], &key)))
             .collect();
         let versions: BTreeSet<_> = held.values().collect();
@@ -217,15 +219,15 @@ fn check_copies(
     Ok(())
 }
 
-/// The placement of the roster on flash.
+/// The placement according to the stored roster.
 fn view(world: &World) -> Result<View, String> {
     let first = world.up().first().copied().ok_or("nobody runs")?;
     let roster = world.nodes[first].roster().ok_or("no roster on flash")?;
     View::of(&roster).ok_or_else(|| "no placement".into())
 }
 
-/// Every key somebody holds.
-fn held(world: &World) -> BTreeSet<Key> {
+/// All keys stored on any running board.
+fn stored_keys(world: &World) -> BTreeSet<Key> {
     let mut keys = BTreeSet::new();
     for index in world.up() {
         let store = world.nodes[index].store.as_ref();

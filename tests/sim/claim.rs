@@ -16,11 +16,11 @@ impl World {
         let version = card.owner.as_ref().map_or(100, |it| it.version + 1);
         let credential = Credential { version, phc };
         card.owner = Some(credential.clone());
-        self.keying.deeds.claims += 1;
+        self.keying.stats.claims += 1;
         if let Some(running) = &mut self.nodes[node].running {
             running.process.board.handle_owner(now, credential);
         }
-        self.touched(node);
+        self.after_input(node);
     }
 
     /// The thief sets a new password on the stolen board.
@@ -28,26 +28,26 @@ impl World {
         self.set_password(node, THIEF.to_owned());
     }
 
-    /// Somebody claims a lone card without a confirmed key. The boards that have a confirmed key
-    /// now must never take this password.
+    /// An intruder claims a lone board that has no confirmed cluster key. Boards that have a
+    /// confirmed key now must never accept this password.
     pub fn intruder_claims(&mut self, card: usize) {
         let is_keyed = |node: &usize| self.keys_of(*node).is_some_and(|it| it.is_confirmed());
         let roster = self.nodes[card].roster();
         if is_keyed(&card) || roster.is_none_or(|roster| roster.members().count() > 1) {
             return;
         }
-        let phc = format!("{INTRUDER} {}", self.keying.deeds.claims);
+        let phc = format!("{INTRUDER} {}", self.keying.stats.claims);
         for node in self.up().into_iter().filter(is_keyed).collect::<Vec<_>>() {
             self.nodes[node].card.forbidden.push(phc.clone());
         }
         self.set_password(card, phc);
     }
 
-    /// A board takes a password from another.
+    /// Records that a board accepted a password from another board.
     ///
     /// # Panics
-    /// When it is that of a thief or an intruder.
-    pub fn password_taken(&mut self, index: usize, credential: &Credential) {
+    /// If the password is a thief's or an intruder's.
+    pub fn on_password_changed(&mut self, index: usize, credential: &Credential) {
         let node = &mut self.nodes[index];
         let is_with_thief = node.thief || self.keying.sleeper == Some(index);
         assert!(
@@ -59,7 +59,8 @@ impl World {
         node.card.owner = Some(credential.clone());
     }
 
-    /// The board that slept through the revocation is home, and must have dropped the password.
+    /// Checks that the board that was offline during the revocation dropped the thief's password
+    /// when it rejoined.
     pub fn check_no_thief_password(&self) -> Result<(), String> {
         let has_it = |node: &usize| {
             let owner = self.nodes[*node].card.owner.as_ref();

@@ -1,8 +1,8 @@
-//! A simulated block device: sectors of 512 bytes behind a cache that only a flush empties.
+//! A simulated block device: 512-byte sectors behind a write cache that only a flush empties.
 //!
-//! At a power cut each sector still in the cache is written or lost by the toss of a coin, so that
-//! unsynced writes are lost, torn between sectors and reordered. A device that lies says it has
-//! flushed and has not. Rot flips one bit of what was durable. It knows nothing of records.
+//! At a power cut each cached sector is written or lost at random, so unsynced writes are lost,
+//! torn between sectors and reordered. A lying device acknowledges a flush without performing it.
+//! Bit rot flips one durable bit. The device knows nothing about records.
 
 use std::cell::Cell;
 use std::collections::BTreeSet;
@@ -11,49 +11,47 @@ use std::time::Duration;
 use bytes::Bytes;
 use roundel_base::store::{META_DAMAGE, META_OTHERS};
 
-use crate::dice::Dice;
+use crate::rng::SimRng;
 
-/// Bytes that are written whole or not at all.
+/// The unit of atomic writes.
 pub const SECTOR_BYTES: usize = 512;
 
-/// The device did not do what it was asked (EIO).
+/// An I/O error (EIO).
 #[derive(Debug, PartialEq, Eq)]
-pub struct MediumError;
+pub struct IoError;
 
-/// One device.
 #[derive(Clone, Debug, Default)]
 pub struct Disk {
-    /// What a read sees: the cache over the platter.
-    seen: Vec<u8>,
+    /// The contents as reads see them: durable data overlaid with the cache.
+    visible: Vec<u8>,
     durable: Vec<u8>,
     /// Sectors in the cache, in the order they were written.
     dirty: Vec<usize>,
-    /// Says it has flushed and has not.
+    /// Whether flushes are acknowledged without being performed.
     pub lies: bool,
-    /// The mark of a store that found its log damaged, or a value unreadable; kept apart from the
-    /// log.
+    /// The damage mark, set when the store finds a damaged log or an unreadable value. It is stored
+    /// outside the log.
     pub damage: Option<&'static [u8]>,
-    /// The note that others keep copies too; kept apart from the log as well.
+    /// The mark that other boards store replicas too, also stored outside the log.
     pub others: bool,
-    /// A value could not be read: the next start gives such values up.
+    /// A value could not be read. The next start discards all unreadable values.
     pub is_unreadable: Cell<bool>,
-    /// Where the values are that were given up.
-    pub given_up: BTreeSet<usize>,
-    /// Others have filled it: puts are refused before they reach it.
+    /// Offsets of the discarded values.
+    pub discarded: BTreeSet<usize>,
+    /// Other programs have filled the disk, so the store refuses puts.
     pub full: bool,
-    /// A flush takes this much longer.
-    pub slowness: Duration,
-    /// The next flush fails.
+    /// Extra latency of a flush.
+    pub extra_latency: Duration,
     pub fails_next_flush: bool,
 }
 
 impl Disk {
-    /// What is kept apart from the log, as the metas it becomes.
-    pub fn notes(&self) -> impl Iterator<Item = (String, Bytes)> {
+    /// The marks stored outside the log, as metas.
+    pub fn marks(&self) -> impl Iterator<Item = (String, Bytes)> {
         let damage = self.damage.map(|mark| (META_DAMAGE, mark));
         let others = self.others.then_some((META_OTHERS, &[][..]));
-        let notes = damage.into_iter().chain(others);
-        notes.map(|(name, bytes)| (name.to_owned(), Bytes::from_static(bytes)))
+        let marks = damage.into_iter().chain(others);
+        marks.map(|(name, bytes)| (name.to_owned(), Bytes::from_static(bytes)))
     }
 
     /// Writes whole sectors into the cache.
@@ -61,28 +59,29 @@ impl Disk {
         let start = sector * SECTOR_BYTES;
         let sectors = bytes.len().div_ceil(SECTOR_BYTES);
         let end = start + sectors * SECTOR_BYTES;
-        if self.seen.len() < end {
-            self.seen.resize(end, 0);
+        if self.visible.len() < end {
+            self.visible.resize(end, 0);
         }
-        self.seen[start..start + bytes.len()].copy_from_slice(bytes);
-        self.seen[start + bytes.len()..end].fill(0);
+        self.visible[start..start + bytes.len()].copy_from_slice(bytes);
+        self.visible[start + bytes.len()..end].fill(0);
         self.dirty.extend(sector..sector + sectors);
     }
 
     pub fn read(&self, at: usize, length: usize) -> Option<&[u8]> {
-        self.seen.get(at..at + length)
+        self.visible.get(at..at + length)
     }
 
     pub fn sectors(&self) -> usize {
-        self.seen.len() / SECTOR_BYTES
+        self.visible.len() / SECTOR_BYTES
     }
 
-    /// Empties the cache.
-    pub fn flush(&mut self, dice: &mut Dice) -> Result<(), MediumError> {
+    /// Writes the cache to durable storage.
+    pub fn flush(&mut self, rng: &mut SimRng) -> Result<(), IoError> {
         if std::mem::take(&mut self.fails_next_flush) {
-            // What the kernel does with pages it could not write: some are written, all are clean.
-            self.lose_cache(dice);
-            return Err(MediumError);
+            // Like the kernel after a failed writeback: some pages are written, and all are marked
+            // clean.
+            self.lose_cache(rng);
+            return Err(IoError);
         }
         if !self.lies {
             for sector in std::mem::take(&mut self.dirty) {
@@ -92,26 +91,26 @@ impl Disk {
         Ok(())
     }
 
-    /// Everything from this sector on is given up.
+    /// Discards everything from this sector on.
     pub fn truncate(&mut self, sector: usize) {
-        self.seen.truncate(sector * SECTOR_BYTES);
+        self.visible.truncate(sector * SECTOR_BYTES);
         self.durable.truncate(sector * SECTOR_BYTES);
         self.dirty.retain(|dirty| *dirty < sector);
-        self.given_up.retain(|at| *at < sector * SECTOR_BYTES);
+        self.discarded.retain(|at| *at < sector * SECTOR_BYTES);
     }
 
-    /// The power goes.
-    pub fn cut_power(&mut self, dice: &mut Dice) {
-        self.lose_cache(dice);
+    /// Simulates a power cut: each cached sector is written or lost.
+    pub fn cut_power(&mut self, rng: &mut SimRng) {
+        self.lose_cache(rng);
     }
 
-    fn lose_cache(&mut self, dice: &mut Dice) {
+    fn lose_cache(&mut self, rng: &mut SimRng) {
         for sector in std::mem::take(&mut self.dirty) {
-            if dice.coin() {
+            if rng.coin() {
                 self.write_through(sector);
             }
         }
-        self.seen.clone_from(&self.durable);
+        self.visible.clone_from(&self.durable);
     }
 
     fn write_through(&mut self, sector: usize) {
@@ -119,17 +118,17 @@ impl Disk {
         if self.durable.len() < range.end {
             self.durable.resize(range.end, 0);
         }
-        self.durable[range.clone()].copy_from_slice(&self.seen[range]);
+        self.durable[range.clone()].copy_from_slice(&self.visible[range]);
     }
 
-    /// One bit of what is durable flips.
-    pub fn rot(&mut self, dice: &mut Dice) {
+    /// Flips one durable bit.
+    pub fn rot(&mut self, rng: &mut SimRng) {
         if self.durable.is_empty() {
             return;
         }
-        let at = dice.below(self.durable.len());
-        let bit = 1 << dice.below(8);
+        let at = rng.below(self.durable.len());
+        let bit = 1 << rng.below(8);
         self.durable[at] ^= bit;
-        self.seen[at] ^= bit;
+        self.visible[at] ^= bit;
     }
 }

@@ -1,6 +1,5 @@
-//! What `runtime/driver` does, in this world: it hands the machine what arrives and carries out
-//! what it asks (`tests/driver/process.rs`). The mutants that lie in the driver's place are here as
-//! well.
+//! The simulator's counterpart of `runtime/driver`: feeds inputs to the state machine and processes
+//! its outputs (`tests/driver/process.rs`). It also implements the mutants that act in the driver.
 
 use std::time::Duration;
 
@@ -21,21 +20,21 @@ use crate::network::{Arrival, End};
 use crate::node::Power;
 use crate::process::{Output, frame_of};
 use crate::store::GROUP_BATCHES_MAX;
-use crate::world::{Happening, World};
+use crate::world::{SimEvent, World};
 
-/// The types of frames that begin a link; the second is a signature.
+/// Frame types of the link handshake. The second carries a signature.
 const HELLO: u8 = 0x10;
 const HELLO_ACK: u8 = 0x11;
-/// The type of frames that tell a key, with the signature of whoever drew it.
+/// Frame type that distributes a cluster key, signed by the board that generated it.
 const REKEY: u8 = 0x1a;
-/// A read of the store takes this long.
+/// Range of the latency of a load.
 const LOAD_TIME: (Duration, Duration) = (Duration::from_micros(20), Duration::from_micros(400));
-/// A request that is repeated comes after this.
-const REPEATED_AFTER: (Duration, Duration) = (Duration::from_millis(5), Duration::from_secs(8));
+/// Range of the delay before a duplicated request arrives.
+const DUPLICATE_DELAY: (Duration, Duration) = (Duration::from_millis(5), Duration::from_secs(8));
 
 impl World {
-    /// Carries out everything the machine has asked for.
-    pub fn carry_out(&mut self, index: usize) {
+    /// Processes all pending outputs of a board.
+    pub fn drain_outputs(&mut self, index: usize) {
         loop {
             let Some(running) = &mut self.nodes[index].running else {
                 return;
@@ -46,31 +45,33 @@ impl World {
             match output {
                 Output::Store(id, batch) => {
                     if self.verbose {
-                        tell_changes(self.now, index, &batch);
+                        log_changes(self.now, index, &batch);
                     }
                     running.batches.push_back((id, batch));
                     self.commit(index);
                 }
                 Output::Load(id, load) => {
-                    let wait = self.dice.duration(LOAD_TIME);
-                    let life = self.life_of(index);
-                    self.schedule(wait, Happening::Loaded(index, life, id, load));
+                    let wait = self.rng.duration(LOAD_TIME);
+                    let incarnation = self.incarnation_of(index);
+                    self.schedule(wait, SimEvent::Loaded(index, incarnation, id, load));
                 }
-                Output::Link(command) => self.link(index, command),
+                Output::Link(command) => self.on_link_command(index, command),
                 Output::Transmit(transmit) => self.transmit(index, transmit),
-                Output::Keyring(kept) => self.keep_keyring(index, kept),
-                Output::Answer(answer) => self.answered(index, answer),
+                Output::Keyring(keyring) => self.queue_keyring(index, keyring),
+                Output::Answer(answer) => self.on_reply(index, answer),
                 Output::Relayed(relayed) => {
                     let now = self.clock_of(index);
                     let running = self.nodes[index].running.as_mut().expect("it runs");
                     let (board, answer) = (&mut running.process.board, relayed.request);
                     board.handle_relayed(now, relayed.token, Some(answer));
                 }
-                Output::Event(Event::OwnerChanged(owner)) => self.password_taken(index, &owner),
-                Output::Event(event) => self.event(index, event),
+                Output::Event(Event::OwnerChanged(owner)) => {
+                    self.on_password_changed(index, &owner)
+                }
+                Output::Event(event) => self.on_event(index, event),
                 Output::Program(program) => running.program = program,
-                // Only methods are defined here; `proto/duty` has a world of its own.
-                Output::Due(occasion) => panic!("{occasion:?} is due"),
+                // Only methods are defined here. The scheduler's tests have their own simulation.
+                Output::Due(firing) => panic!("{firing:?} is due"),
             }
         }
         let Some(running) = &mut self.nodes[index].running else {
@@ -80,11 +81,11 @@ impl World {
         if due != running.due || running.wake.is_none() {
             running.due = due;
             let lag = self.faults.timer_lag;
-            running.wake = due.map(|due| due.max(self.now) + self.dice.duration(lag));
+            running.wake = due.map(|due| due.max(self.now) + self.rng.duration(lag));
         }
     }
 
-    /// Starts the next group, unless one is on its way.
+    /// Starts the next group commit, unless one is in progress.
     fn commit(&mut self, index: usize) {
         let mutant = self.mutant;
         let wall = self.clock_of(index).wall.0;
@@ -102,57 +103,57 @@ impl World {
         let mut group: Vec<_> = running.batches.drain(..count).collect();
         if mutant == Mutant::WallClock {
             for (_, batch) in &mut group {
-                restamp_batch(batch, |version| node.lies.restamp(version, wall));
+                restamp_batch(batch, |version| node.restamps.restamp(version, wall));
             }
         }
         let disk = &mut node.card.disk;
-        let company = match group.iter().all(|(_, batch)| batch.patient) {
-            true => self.dice.duration((Duration::ZERO, limit::COMMIT_WAIT_MAX)),
+        let batching_delay = match group.iter().all(|(_, batch)| batch.patient) {
+            true => self.rng.duration((Duration::ZERO, limit::COMMIT_WAIT_MAX)),
             false => Duration::ZERO,
         };
         store.begin(disk, group);
-        let wait = company + self.dice.duration(self.faults.flush) + disk.slowness;
-        disk.fails_next_flush = self.dice.chance(self.faults.flush_error);
-        let life = node.life;
-        self.schedule(wait, Happening::Flushed(index, life));
+        let wait = batching_delay + self.rng.duration(self.faults.flush) + disk.extra_latency;
+        disk.fails_next_flush = self.rng.chance(self.faults.flush_error);
+        let incarnation = node.incarnation;
+        self.schedule(wait, SimEvent::Flushed(index, incarnation));
     }
 
-    /// The group under way is flushed: it is answered, and the next one starts.
-    pub fn flushed(&mut self, index: usize, life: u64) {
+    /// Completes the group commit in progress, reports its results and starts the next one.
+    pub fn on_flushed(&mut self, index: usize, incarnation: u64) {
         let now = self.clock_of(index);
         let node = &mut self.nodes[index];
-        if node.life != life || node.running.is_none() {
+        if node.incarnation != incarnation || node.running.is_none() {
             return;
         }
         let Ok(store) = &mut node.store else {
             return;
         };
-        let answers = store.finish(&mut node.card.disk, &mut self.dice);
-        if store.fell_back {
+        let answers = store.finish(&mut node.card.disk, &mut self.rng);
+        if store.rolled_back {
             self.stop(index, Power::On);
             self.start(index);
             return;
         }
         for (id, result) in answers {
-            self.note(id.0 << 1 | u64::from(result.is_ok()));
+            self.trace_word(id.0 << 1 | u64::from(result.is_ok()));
             let Some(running) = &mut self.nodes[index].running else {
                 return;
             };
-            for transmit in running.process.stored(id, result.is_ok()) {
+            for transmit in running.process.complete_store(id, result.is_ok()) {
                 self.transmit(index, transmit);
             }
             if let Some(running) = &mut self.nodes[index].running {
                 running.process.board.handle_stored(now, id, result);
             }
-            self.touched(index);
+            self.after_input(index);
         }
         self.commit(index);
     }
 
-    pub fn loaded(&mut self, index: usize, life: u64, id: LoadId, load: &Load) {
+    pub fn on_loaded(&mut self, index: usize, incarnation: u64, id: LoadId, load: &Load) {
         let now = self.clock_of(index);
         let node = &mut self.nodes[index];
-        let (true, Some(running)) = (node.life == life, &mut node.running) else {
+        let (true, Some(running)) = (node.incarnation == incarnation, &mut node.running) else {
             return;
         };
         let result = match &node.store {
@@ -166,11 +167,11 @@ impl World {
         }
         let sum = id.0 << 1 | u64::from(result.is_ok());
         running.process.board.handle_loaded(now, id, result);
-        self.note(sum);
-        self.touched(index);
+        self.trace_word(sum);
+        self.after_input(index);
     }
 
-    fn link(&mut self, index: usize, command: LinkCommand) {
+    fn on_link_command(&mut self, index: usize, command: LinkCommand) {
         match command {
             LinkCommand::Open(id, to) => self.open(index, id, to),
             LinkCommand::Close(id) => {
@@ -182,34 +183,35 @@ impl World {
         }
     }
 
-    /// Connecting: answered after a round trip, refused at once by a system without the process,
-    /// or met by silence.
+    /// Connects to an address. The attempt succeeds after a round trip, is refused if the system is
+    /// up without the process, or times out.
     fn open(&mut self, index: usize, link: LinkId, to: SocketAddr) {
         let here = End {
             node: index,
-            life: self.life_of(index),
+            incarnation: self.incarnation_of(index),
             link,
         };
-        let target = self.at(&to).filter(|to| {
+        let target = self.node_at(&to).filter(|to| {
             let cut = self.network.is_cut(index, *to) || self.network.is_cut(*to, index);
             self.nodes[*to].power == Power::On && !cut
         });
-        let way = self.dice.duration(self.faults.delay) + self.dice.duration(self.faults.delay);
+        let round_trip =
+            self.rng.duration(self.faults.delay) + self.rng.duration(self.faults.delay);
         let Some(target) = target else {
             self.schedule(
                 limit::LINK_OPEN_TIME_MAX,
-                Happening::Link(here, LinkEvent::Closed),
+                SimEvent::Link(here, LinkEvent::Closed),
             );
             return;
         };
         if !self.nodes[target].is_up() {
-            self.schedule(way, Happening::Link(here, LinkEvent::Closed));
+            self.schedule(round_trip, SimEvent::Link(here, LinkEvent::Closed));
             return;
         }
         let there = End {
             node: target,
-            life: self.life_of(target),
-            link: self.draw_incoming(),
+            incarnation: self.incarnation_of(target),
+            link: self.next_incoming_link(),
         };
         let stream = self.network.open([here, there]);
         let remote = self.nodes[index].endpoint;
@@ -222,9 +224,9 @@ impl World {
         self.send_stream((stream, 0), LinkEvent::Opened);
     }
 
-    /// Something reaches an end of a stream. Where the process is another one than the stream was
-    /// made with, the system answers with a reset.
-    pub fn stream_arrived(&mut self, arrival: Arrival) {
+    /// Delivers an event to one end of a stream. If the process that had the stream is gone, the
+    /// system replies with a reset.
+    pub fn on_stream_arrival(&mut self, arrival: Arrival) {
         let Arrival {
             stream,
             side,
@@ -234,7 +236,9 @@ impl World {
         let end = self.network.end(stream, side);
         let node = &self.nodes[end.node];
         let known = match &node.running {
-            Some(running) => node.life == end.life && running.process.links.contains_key(&end.link),
+            Some(running) => {
+                node.incarnation == end.incarnation && running.process.links.contains_key(&end.link)
+            }
             None => false,
         };
         if !known {
@@ -243,25 +247,25 @@ impl World {
             }
             return;
         }
-        self.link_event(end, event);
+        self.on_link_event(end, event);
     }
 
-    pub fn link_event(&mut self, end: End, event: LinkEvent) {
+    pub fn on_link_event(&mut self, end: End, event: LinkEvent) {
         let now = self.clock_of(end.node);
-        if self.nodes[end.node].life != end.life {
+        if self.nodes[end.node].incarnation != end.incarnation {
             return;
         }
         let mut hello = false;
         match &event {
             LinkEvent::Frame(frame) => {
                 hello = [HELLO, HELLO_ACK].contains(&frame.kind);
-                // Signatures differ each time.
+                // Signatures are not deterministic, so they stay out of the trace.
                 if ![HELLO_ACK, REKEY].contains(&frame.kind) {
-                    self.note_bytes(&frame.payload);
+                    self.trace_bytes(&frame.payload);
                 }
                 self.record_frame(end, frame);
             }
-            LinkEvent::Accepted { remote } => self.record_beginning(end, *remote),
+            LinkEvent::Accepted { remote } => self.record_handshake(end, *remote),
             _ => {}
         }
         let Some(running) = &mut self.nodes[end.node].running else {
@@ -271,9 +275,9 @@ impl World {
             running.process.links.remove(&end.link);
         }
         running.process.board.handle_link(now, end.link, event);
-        self.touched(end.node);
+        self.after_input(end.node);
         if hello {
-            self.may_die_in_hello(end.node);
+            self.maybe_crash_in_hello(end.node);
         }
     }
 
@@ -308,7 +312,7 @@ impl World {
                 if self.mutant == Mutant::WallClock {
                     transmit.bytes = self.restamp_frame(index, transmit.bytes);
                 }
-                self.check_held(index, &transmit);
+                self.check_key_ack(index, &transmit);
                 if let Some(bytes) = self.seal(index, &transmit) {
                     let frame = frame_of(&bytes);
                     self.send_stream((stream, 1 - side), LinkEvent::Frame(frame));
@@ -318,58 +322,58 @@ impl World {
     }
 
     fn send_datagram(&mut self, index: usize, to: SocketAddr, bytes: &Bytes) {
-        let Some(target) = self.at(&to).filter(|to| self.nodes[*to].is_up()) else {
+        let Some(target) = self.node_at(&to).filter(|to| self.nodes[*to].is_up()) else {
             return;
         };
         let path = (index, target);
-        let copies = self.network.datagram(&self.faults, &mut self.dice, path);
+        let copies = self.network.datagram(&self.faults, &mut self.rng, path);
         let end = End {
             node: target,
-            life: self.life_of(target),
+            incarnation: self.incarnation_of(target),
             link: LinkId(0),
         };
         for wait in copies.into_iter().flatten() {
             let bytes = bytes.clone();
-            self.schedule(wait, Happening::Datagram { to: end, bytes });
+            self.schedule(wait, SimEvent::Datagram { to: end, bytes });
         }
     }
 
-    fn answered(&mut self, index: usize, answer: Answer) {
-        self.note(answer.call.0 << 1 | u64::from(answer.result.is_ok()));
+    fn on_reply(&mut self, index: usize, answer: Answer) {
+        self.trace_word(answer.call.0 << 1 | u64::from(answer.result.is_ok()));
         let running = self.nodes[index].running.as_mut().expect("it runs");
         let cluster = running.cluster;
         let Some(operation) = running.waiting.remove(&answer.call) else {
-            self.keys_answered(index, answer.call, &answer.result);
+            self.on_key_reply(index, answer.call, &answer.result);
             self.replies.push((answer.call, answer.result));
             return;
         };
-        self.tell(|| format!("{index} answers {operation}: {:?}", answer.result));
+        self.log(|| format!("{index} answers {operation}: {:?}", answer.result));
         let now = self.now;
-        if let Err(broken) = self.model.answer(operation, now, cluster, &answer.result) {
-            panic!("{broken}");
+        if let Err(violation) = self.model.complete(operation, now, cluster, &answer.result) {
+            panic!("{violation}");
         }
-        // What one board has stamped by itself, others judge as soon as they are there, and it may
-        // be read until then.
+        // A timestamp that a board assigned while alone is checked by the others as soon as they
+        // are reachable. Until then the write can be read.
         if let Ok(Reply::Written { coverage, .. }) = &answer.result {
             self.wrote_alone |= coverage.degraded && coverage.acks == 1;
         }
         if self.wrote_alone {
-            self.model.note_judged(self.true_wall_ms());
+            self.model.note_future_stamps(self.true_wall_ms());
         }
         if let Some((key, version)) = self.model.removed(operation)
-            && self.is_held_apart(cluster, &key, version)
+            && self.is_in_other_ring(cluster, &key, version)
         {
-            self.model.note_held_apart(operation);
+            self.model.note_in_other_ring(operation);
         }
     }
 
-    /// Whether a ring other than this cluster's holds something older under the key.
-    fn is_held_apart(&self, cluster: Option<ClusterId>, key: &Key, removed: Version) -> bool {
+    /// Whether a board of another ring stores a version of the key older than `removed`.
+    fn is_in_other_ring(&self, cluster: Option<ClusterId>, key: &Key, removed: Version) -> bool {
         let others = self.nodes.iter().filter(|node| !node.thief);
         let mut holders = others.filter(|node| {
             let store = node.store.as_ref().ok();
-            let held = store.and_then(|store| store.claimed(key));
-            held.is_some_and(|held| held < removed)
+            let stored = store.and_then(|store| store.indexed(key));
+            stored.is_some_and(|stored| stored < removed)
         });
         holders.any(|node| {
             let other = node.roster().map(|roster| roster.cluster().id);
@@ -377,8 +381,8 @@ impl World {
         })
     }
 
-    fn event(&mut self, index: usize, event: Event) {
-        self.tell(|| format!("{index} {event:?}"));
+    fn on_event(&mut self, index: usize, event: Event) {
+        self.log(|| format!("{index} {event:?}"));
         let Some(running) = &mut self.nodes[index].running else {
             return;
         };
@@ -389,17 +393,21 @@ impl World {
                 running.departed = false;
                 let others = self.nodes.iter().filter_map(|node| node.running.as_ref());
                 let is_other = others.filter_map(|it| it.cluster).any(|it| it != cluster);
-                // Later there is a ring, though all who know of it may be off.
-                if is_founded && (is_other || self.mischief) {
+                // Once faults have begun a ring exists, even if all of its boards are offline.
+                if is_founded && (is_other || self.nemesis_on) {
                     self.second_ring = Some(self.now);
                 }
             }
             Event::Merged { survivor, ended } => {
                 running.cluster = Some(survivor);
-                self.forget_absent(ended);
-                self.model.note_judged(self.true_wall_ms());
+                self.on_ring_ended(ended);
+                self.model.note_future_stamps(self.true_wall_ms());
             }
-            Event::Conflict { key, kept, lost } => self.model.note_conflict(&key, kept, lost),
+            Event::Conflict {
+                key,
+                kept: keyring,
+                lost,
+            } => self.model.note_conflict(&key, keyring, lost),
             Event::ClonedCard { yields: true, .. } => {
                 self.nodes[index].retired = true;
                 self.stop(index, Power::On);
@@ -415,24 +423,24 @@ impl World {
         }
     }
 
-    /// A ring has ended, since it met another: whoever is off meanwhile is in no roster of that
-    /// one, and may miss a rotation there.
-    fn forget_absent(&mut self, ended: ClusterId) {
+    /// A ring has ended by merging into another. Its offline boards are not in the surviving
+    /// roster, so they may miss a key rotation there.
+    fn on_ring_ended(&mut self, ended: ClusterId) {
         for node in self.nodes.iter_mut().filter(|node| !node.is_up()) {
             let cluster = node.roster().map(|roster| roster.cluster().id);
             node.card.may_lack_key |= cluster == Some(ended);
         }
     }
 
-    /// A request that is repeated without anybody noticing.
-    pub fn repeat(&mut self, index: usize, call: &Call) {
+    /// Under the mutant `Duplicates`, schedules an undetected duplicate of a request.
+    pub fn maybe_duplicate(&mut self, index: usize, call: &Call) {
         if self.mutant == Mutant::Duplicates && !matches!(call, Call::Get { .. }) {
-            let wait = self.dice.duration(REPEATED_AFTER);
-            self.schedule(wait, Happening::Again(index, call.clone()));
+            let wait = self.rng.duration(DUPLICATE_DELAY);
+            self.schedule(wait, SimEvent::Duplicate(index, call.clone()));
         }
     }
 
-    /// Replaces the stamp of a write this board draws by its wall clock's.
+    /// Replaces the timestamp of the board's own write by its wall-clock time.
     fn restamp_frame(&mut self, index: usize, bytes: Bytes) -> Bytes {
         let Ok(Message::ReplicaWrite(mut write)) = Message::from_frame(&frame_of(&bytes)) else {
             return bytes;
@@ -440,13 +448,13 @@ impl World {
         let wall = self.clock_of(index).wall.0;
         let node = &mut self.nodes[index];
         let version = write.item.record.version;
-        write.item.record.version = node.lies.restamp(version, wall);
+        write.item.record.version = node.restamps.restamp(version, wall);
         Message::ReplicaWrite(write).encode()
     }
 }
 
-/// What a board stores and drops, for the story of a seed.
-fn tell_changes(now: Time, index: usize, batch: &Batch) {
+/// Prints the items that a batch stores and drops, for a replay.
+fn log_changes(now: Time, index: usize, batch: &Batch) {
     let now = now.0 as f64 / 1e6;
     for change in &batch.changes {
         match change {

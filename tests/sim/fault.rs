@@ -1,60 +1,61 @@
-//! Every fault there is, in one struct of options, and the faults that happen at a moment.
+//! The fault configuration of a world, and the faults that can be injected at a point in time.
 
 use std::time::Duration;
 
 use roundel_base::member::RingMode;
 use roundel_base::strong::Election;
 
-use crate::dice::Dice;
+use crate::rng::SimRng;
 
-/// How bad the world is. Chances are per million.
+/// The fault configuration of a world. Probabilities are per million, and pairs of durations are
+/// ranges.
 #[derive(Clone, Debug)]
 pub struct Faults {
-    /// Boards in the world.
+    /// Number of boards.
     pub nodes: usize,
-    /// A datagram is lost.
+    /// Probability that a datagram is lost.
     pub loss: u32,
-    /// A datagram arrives twice.
+    /// Probability that a datagram arrives twice.
     pub duplication: u32,
-    /// The way of a datagram or frame.
+    /// One-way latency of a datagram or frame.
     pub delay: (Duration, Duration),
-    /// A datagram is held up by so much more with the chance above it: it is overtaken.
+    /// Probability that a datagram is delayed by `reordering_delay`, so that others overtake it.
     pub reordering: u32,
-    pub held_up: (Duration, Duration),
-    /// A stream stalls for a moment: a segment was lost.
+    pub reordering_delay: (Duration, Duration),
+    /// Probability that a stream stalls briefly, as after a lost TCP segment.
     pub stall: u32,
-    /// A discovery hint is lost.
+    /// Probability that a discovery hint is lost.
     pub hint_loss: u32,
     pub hint_delay: (Duration, Duration),
-    /// A board searches again after this.
+    /// Interval between a board's discovery searches.
     pub search: (Duration, Duration),
     /// How late timers fire.
     pub timer_lag: (Duration, Duration),
-    /// A flush takes this long.
+    /// Latency of a flush.
     pub flush: (Duration, Duration),
-    /// A flush fails (EIO).
+    /// Probability that a flush fails (EIO).
     pub flush_error: u32,
-    /// Boards start within this.
+    /// Window within which the boards start.
     pub start_spread: Duration,
-    /// From one happening to the next; none happen without.
+    /// Interval between injected faults. `None` injects none.
     pub interval: Option<(Duration, Duration)>,
-    /// How often each kind of happening is drawn, against the others.
+    /// Relative frequency of each kind of injected fault.
     pub weights: Weights,
-    /// Where clocks jump: one of 2038 and one that is not set can outvote the others.
+    /// Offset to which clocks jump. One clock in 2038 and one that is unset can outvote the others.
     pub clock_off_ms: i64,
-    /// A client asks something after this.
-    pub think: (Duration, Duration),
-    /// Keys in use.
+    /// Interval between client operations.
+    pub think_time: (Duration, Duration),
+    /// Number of keys in use.
     pub keys: usize,
-    /// The mode of the ring that is founded.
+    /// Mode of the ring.
     pub ring_mode: RingMode,
-    /// How boards of even and of odd places elect.
+    /// Election algorithm of the boards with even and with odd indexes.
     pub elections: [Election; 2],
-    /// Any card may be damaged, again and again, in rings of any size.
-    pub is_ruinous: bool,
+    /// Whether any SD card may be damaged, repeatedly, in rings of any size.
+    pub damages_any: bool,
 }
 
-/// Relative frequencies of what can happen.
+/// Relative frequencies of the injected faults.
 #[derive(Clone, Debug, Default)]
 pub struct Weights {
     pub kill: u32,
@@ -68,55 +69,56 @@ pub struct Weights {
     pub full: u32,
     pub slow: u32,
     pub leave: u32,
-    pub everybody: u32,
-    /// Loses one board's copies: at most one board in a run suffers these.
+    pub crash_all: u32,
+    /// Faults that destroy a board's replicas. At most one board per run suffers them, unless
+    /// `damages_any` is set.
     pub damage: u32,
 }
 
-/// Something that happens to the world at a moment.
+/// A fault injected at a point in time. A `usize` is the index of a board.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Fault {
-    /// kill -9: the system lives, the process does not.
+    /// `kill -9`: the process dies and the system stays up.
     Kill(usize),
     PowerCut(usize),
     Start(usize),
-    /// SIGSTOP for so long.
+    /// SIGSTOP for the given time.
     Pause(usize, Duration),
-    /// No path between boards of different groups.
+    /// Cuts all paths between boards of different groups.
     Partition(Vec<Vec<usize>>),
-    /// Nothing gets from the first to the second.
+    /// Cuts the path from the first board to the second.
     Cut(usize, usize),
-    /// Every path works.
+    /// Restores every path.
     Heal,
-    /// Every stream between the two is reset.
+    /// Resets every stream between the two boards.
     Break(usize, usize),
-    /// The wall clock jumps by so many milliseconds off the true time.
+    /// Sets the wall clock's offset from the true time, in milliseconds.
     Clock(usize, i64),
     Full(usize, bool),
-    /// A flush takes this much longer.
+    /// Sets the extra latency of a flush.
     Slow(usize, Duration),
-    /// The medium says it has flushed and has not.
+    /// Sets whether the disk acknowledges flushes without performing them.
     Lie(usize, bool),
     Rot(usize),
-    /// A new card: no identity, no data.
+    /// Replaces the SD card by a blank one with a new identity.
     LoseCard(usize),
-    /// Its card is copied,
+    /// Backs up the board's SD card.
     Copy(usize),
-    /// and put back from that copy while it is off.
+    /// Powers the board off and restores its SD card from the backup.
     PutBack(usize),
-    /// Likewise all cards of a home at once.
+    /// Like `Copy` and `PutBack`, for all SD cards at once.
     CopyAll,
     PutAllBack,
-    /// Another board starts with a copy of this one's card.
+    /// Starts another board with a copy of this board's SD card.
     CloneCard(usize),
     Leave(usize),
-    /// Asked to join where the other is.
+    /// Asks the first board to join through the second.
     Join(usize, usize),
-    /// The network gives it another address.
+    /// Gives the board another network address.
     Move(usize),
 }
 
-/// Milliseconds from the world's true time to 1970 and to 2038.
+/// Offsets from the world's true time to 1970 and to 2038.
 pub const TO_1970_MS: i64 = -1_790_000_000_000;
 pub const TO_2038_MS: i64 = 2_147_483_647_000 - 1_790_000_000_000;
 
@@ -129,7 +131,7 @@ fn ms(low: u64, high: u64) -> (Duration, Duration) {
 }
 
 impl Faults {
-    /// A good LAN and good media.
+    /// A healthy LAN and healthy disks.
     pub fn none(nodes: usize) -> Faults {
         Faults {
             nodes,
@@ -137,7 +139,7 @@ impl Faults {
             duplication: 0,
             delay: us(150, 900),
             reordering: 0,
-            held_up: ms(1, 30),
+            reordering_delay: ms(1, 30),
             stall: 0,
             hint_loss: 0,
             hint_delay: ms(1, 100),
@@ -149,20 +151,20 @@ impl Faults {
             interval: None,
             weights: Weights::default(),
             clock_off_ms: TO_1970_MS,
-            think: ms(50, 500),
+            think_time: ms(50, 500),
             keys: 16,
             ring_mode: RingMode::Full,
             elections: [Election::Paxos; 2],
-            is_ruinous: false,
+            damages_any: false,
         }
     }
 
-    /// A world drawn anew: each kind of fault is there or not by the toss of a coin, so that
-    /// worlds differ in kind and not only in luck.
-    pub fn draw(dice: &mut Dice) -> Faults {
+    /// Draws a random configuration. Each kind of fault is enabled by a coin toss, so that worlds
+    /// differ in their kinds of faults and not only in timing.
+    pub fn draw(rng: &mut SimRng) -> Faults {
         let mut faults = Faults::none(5);
-        let mut some = |high: u64| match dice.coin() {
-            true => dice.below(high as usize) as u32 + 1,
+        let mut some = |high: u64| match rng.coin() {
+            true => rng.below(high as usize) as u32 + 1,
             false => 0,
         };
         faults.loss = some(40_000);
@@ -183,24 +185,24 @@ impl Faults {
             full: some(4),
             slow: some(4),
             leave: some(3),
-            everybody: some(2),
+            crash_all: some(2),
             damage: some(4),
         };
-        if dice.coin() {
-            faults.delay = us(150, dice.between(1_000, 20_000));
+        if rng.coin() {
+            faults.delay = us(150, rng.between(1_000, 20_000));
         }
-        if dice.coin() {
-            faults.flush = us(500, dice.between(6_000, 60_000));
+        if rng.coin() {
+            faults.flush = us(500, rng.between(6_000, 60_000));
         }
-        if dice.coin() {
-            faults.timer_lag = us(0, dice.between(1_000, 40_000));
+        if rng.coin() {
+            faults.timer_lag = us(0, rng.between(1_000, 40_000));
         }
-        faults.interval = Some(ms(500, dice.between(4_000, 40_000)));
-        if dice.coin() {
+        faults.interval = Some(ms(500, rng.between(4_000, 40_000)));
+        if rng.coin() {
             faults.clock_off_ms = TO_2038_MS;
         }
-        faults.think = ms(20, dice.between(100, 1_000));
-        faults.keys = dice.between(2, 32) as usize;
+        faults.think_time = ms(20, rng.between(100, 1_000));
+        faults.keys = rng.between(2, 32) as usize;
         faults
     }
 }

@@ -1,5 +1,5 @@
-//! The mutant that answers in other boards' names: what they should have written or agreed to never
-//! reaches them.
+//! The mutant `QuorumSkipped`: the driver forges acknowledgements from other boards, which never
+//! receive the write or the log entries.
 
 use std::collections::BTreeMap;
 
@@ -13,10 +13,10 @@ use crate::network::StreamId;
 use crate::process::frame_of;
 use crate::world::World;
 
-/// The votes of boards, as they name them in what they say.
-pub type Votes = BTreeMap<usize, Voter>;
+/// Each board's voter identity, as seen in its messages.
+pub type Voters = BTreeMap<usize, Voter>;
 
-/// Whose vote a message speaks for.
+/// The voter that sent a message, if the message names one.
 fn voter_of(message: &Consensus) -> Option<Voter> {
     match message {
         Consensus::RequestVote { voter, .. }
@@ -28,8 +28,8 @@ fn voter_of(message: &Consensus) -> Option<Voter> {
     }
 }
 
-/// The answer of a voter that has the leader's entries, and follows it.
-fn agreement(strong: &Strong, voter: Voter) -> Option<Message> {
+/// Builds the reply of a follower that has accepted the leader's entries.
+fn forge_appended(strong: &Strong, voter: Voter) -> Option<Message> {
     let Body::Consensus(message) = &strong.body else {
         return None;
     };
@@ -43,7 +43,7 @@ fn agreement(strong: &Strong, voter: Voter) -> Option<Message> {
     else {
         return None;
     };
-    let agreed = Consensus::Appended {
+    let appended = Consensus::Appended {
         ballot: *ballot,
         voter,
         matched: Some(before.place + entries.len() as u64),
@@ -51,14 +51,14 @@ fn agreement(strong: &Strong, voter: Voter) -> Option<Message> {
         round: *round,
     };
     Some(Message::Strong(Strong {
-        body: Body::Consensus(Box::new(agreed)),
+        body: Body::Consensus(Box::new(appended)),
         ..strong.clone()
     }))
 }
 
 impl World {
-    /// Answers a write in the copy's name, or the leader in a voter's; true when the question is
-    /// not to be sent.
+    /// May acknowledge a write in the replica's name, or an append in the voter's. Returns true if
+    /// it did; the request must then not be sent.
     pub fn forge(
         &mut self,
         index: usize,
@@ -74,18 +74,18 @@ impl World {
             Ok(Message::Strong(strong)) => {
                 if let Body::Consensus(message) = &strong.body {
                     let voter = voter_of(message);
-                    voter.map(|voter| self.votes.insert(index, voter));
+                    voter.map(|voter| self.voters.insert(index, voter));
                 }
-                let voter = self.votes.get(&there.node);
-                voter.and_then(|voter| agreement(&strong, *voter))
+                let voter = self.voters.get(&there.node);
+                voter.and_then(|voter| forge_appended(&strong, *voter))
             }
             _ => None,
         };
-        let Some(answer) = answer.filter(|_| self.dice.coin()) else {
+        let Some(answer) = answer.filter(|_| self.rng.coin()) else {
             return false;
         };
-        // It comes from the copy's own driver, which has its keys.
-        if self.nodes[there.node].life != there.life {
+        // The forged reply is sealed by the replica's own driver, which has the link's keys.
+        if self.nodes[there.node].incarnation != there.incarnation {
             return false;
         }
         let acknowledged = Transmit {

@@ -1,162 +1,172 @@
-//! What clients of strong keys did and saw, and whether one order explains it (Wing and Gong 1993,
-//! with Lowe's memo). Histories that were made up to be refused are in `planted`.
+//! Linearizability checker for client histories of strong keys (Wing and Gong 1993, with Lowe's
+//! memoization). Its tests are in `history_tests`.
 //!
-//! An operation takes effect at one moment between its call and its answer. One without an answer
-//! may take effect at any moment after its call, or never.
+//! An operation takes effect at one moment between its call and its reply. An operation without a
+//! reply may take effect at any moment after its call, or never.
 //!
-//! Keys that transactions touch together are one object. A key that none touches is one by itself.
+//! Keys that transactions access together form one object. Any other key is an object by itself.
 
 use std::collections::HashMap;
 
 use roundel_base::time::Time;
 
-/// Keys of the largest object.
+/// Number of keys in the largest object.
 pub const KEYS_MAX: usize = 3;
 
-/// A value, told from all others.
-pub type Mark = u32;
+/// Identifies a value. Every put writes a unique one.
+pub type ValueId = u32;
 
-/// The values under the keys of an object.
-type Held = [Option<Mark>; KEYS_MAX];
+/// The values of an object's keys.
+type State = [Option<ValueId>; KEYS_MAX];
 
 /// A step on one key of the object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Part {
-    Put(usize, Mark),
+pub enum KeyOp {
+    Put(usize, ValueId),
     Get(usize),
     Remove(usize),
 }
 
-/// What a client did: steps that take effect at one moment.
+/// An atomic client operation.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Act {
-    /// Values that have to stand under these keys for `then`; none: nothing does.
-    pub conditions: Vec<(usize, Option<Mark>)>,
-    pub then: Vec<Part>,
-    pub otherwise: Vec<Part>,
+pub struct Operation {
+    /// The values that keys must have for `then` to run. `None` requires the key to be missing.
+    pub conditions: Vec<(usize, Option<ValueId>)>,
+    pub then: Vec<KeyOp>,
+    pub otherwise: Vec<KeyOp>,
 }
 
-impl From<Part> for Act {
-    fn from(part: Part) -> Self {
-        Act {
+impl From<KeyOp> for Operation {
+    fn from(part: KeyOp) -> Self {
+        Operation {
             then: vec![part],
-            ..Act::default()
+            ..Operation::default()
         }
     }
 }
 
-/// What became of a step.
+/// The result of a step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Fate {
+pub enum StepResult {
     Put,
-    Found(Option<Mark>),
-    /// Whether a value was there.
+    Found(Option<ValueId>),
+    /// Whether the key had a value.
     Removed(bool),
 }
 
-/// What a client was told.
+/// The result that a client received.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Saw {
-    /// The first condition that did not hold.
+pub struct Observed {
+    /// Index of the first condition that did not hold.
     pub unmet: Option<usize>,
-    pub fates: Vec<Fate>,
+    pub results: Vec<StepResult>,
 }
 
-/// An operation.
+/// One operation in a history, with its times and its result.
 #[derive(Clone, Debug)]
-pub struct Deed {
+pub struct HistoryEntry {
     pub called: Time,
     pub answered: Time,
-    pub act: Act,
-    /// None: nobody knows whether it was done.
-    pub saw: Option<Saw>,
+    pub op: Operation,
+    /// `None` if the outcome is unknown.
+    pub observed: Option<Observed>,
 }
 
-impl Part {
-    fn run(self, held: &mut Held) -> Fate {
+impl KeyOp {
+    fn run(self, state: &mut State) -> StepResult {
         match self {
-            Part::Put(key, mark) => {
-                held[key] = Some(mark);
-                Fate::Put
+            KeyOp::Put(key, value_id) => {
+                state[key] = Some(value_id);
+                StepResult::Put
             }
-            Part::Get(key) => Fate::Found(held[key]),
-            Part::Remove(key) => Fate::Removed(held[key].take().is_some()),
+            KeyOp::Get(key) => StepResult::Found(state[key]),
+            KeyOp::Remove(key) => StepResult::Removed(state[key].take().is_some()),
         }
     }
 }
 
-impl Deed {
-    /// The values after it; none: it cannot have been so.
-    fn follows(&self, mut held: Held) -> Option<Held> {
-        let is_unmet = |(key, mark): &(usize, Option<Mark>)| held[*key] != *mark;
-        let unmet = self.act.conditions.iter().position(is_unmet);
+impl HistoryEntry {
+    /// Applies the operation and returns the new state, or `None` if the observed result is
+    /// impossible in this state.
+    fn apply(&self, mut state: State) -> Option<State> {
+        let is_unmet = |(key, value_id): &(usize, Option<ValueId>)| state[*key] != *value_id;
+        let unmet = self.op.conditions.iter().position(is_unmet);
         let parts = match unmet {
-            None => &self.act.then,
-            Some(_) => &self.act.otherwise,
+            None => &self.op.then,
+            Some(_) => &self.op.otherwise,
         };
-        let fates = parts.iter().map(|part| part.run(&mut held));
-        let is_so = match &self.saw {
-            None => fates.count() == parts.len(),
-            Some(saw) => saw.unmet == unmet && fates.eq(saw.fates.iter().copied()),
+        let results = parts.iter().map(|part| part.run(&mut state));
+        let is_possible = match &self.observed {
+            None => results.count() == parts.len(),
+            Some(observed) => {
+                observed.unmet == unmet && results.eq(observed.results.iter().copied())
+            }
         };
-        is_so.then_some(held)
+        is_possible.then_some(state)
     }
 }
 
-/// Steps of a search after which it is given up: no history of ours needs that many.
+/// Limit on search steps. No history of the simulator needs this many.
 const STEPS_MAX: usize = 20_000_000;
 
-/// Some order of all deeds explains what was seen of one object.
+/// Checks that the history of one object is linearizable.
 ///
 /// # Errors
-/// The last deeds that no order explains.
-pub fn explain(deeds: &[Deed]) -> Result<(), String> {
-    let mut deeds: Vec<Deed> = deeds.to_vec();
-    deeds.sort_by_key(|deed| (deed.called, deed.answered));
-    let words = deeds.len().div_ceil(64);
-    let mut sure = vec![0; words];
-    for (index, deed) in deeds.iter().enumerate() {
-        sure[index / 64] |= u64::from(deed.saw.is_some()) << (index % 64);
+/// Lists the entries around the furthest point that any order reached.
+pub fn check_linearizable(entries: &[HistoryEntry]) -> Result<(), String> {
+    let mut entries: Vec<HistoryEntry> = entries.to_vec();
+    entries.sort_by_key(|entry| (entry.called, entry.answered));
+    let words = entries.len().div_ceil(64);
+    let mut answered_set = vec![0; words];
+    for (index, entry) in entries.iter().enumerate() {
+        answered_set[index / 64] |= u64::from(entry.observed.is_some()) << (index % 64);
     }
     let mut search = Search {
-        deeds: &deeds,
+        entries: &entries,
         done: vec![0; words],
-        sure,
-        seen: HashMap::new(),
+        answered_set,
+        visited: HashMap::new(),
         best: 0,
         steps: 0,
     };
-    if search.run(0, Held::default(), None) {
+    if search.run(0, State::default(), None) {
         return Ok(());
     }
-    let is_over = search.steps < STEPS_MAX;
-    let open = deeds.iter().filter(|deed| deed.saw.is_none()).count();
-    let around = search.best.saturating_sub(6)..(search.best + 4).min(deeds.len());
-    let lines = deeds[around].iter().map(|deed| {
+    let is_finished = search.steps < STEPS_MAX;
+    let open = entries
+        .iter()
+        .filter(|entry| entry.observed.is_none())
+        .count();
+    let around = search.best.saturating_sub(6)..(search.best + 4).min(entries.len());
+    let lines = entries[around].iter().map(|entry| {
         let seconds = |at: Time| at.0 as f64 / 1e6;
-        let (from, to) = (seconds(deed.called), seconds(deed.answered));
-        format!("\n  {from:.3} to {to:.3} {:?}: {:?}", deed.act, deed.saw)
+        let (from, to) = (seconds(entry.called), seconds(entry.answered));
+        format!(
+            "\n  {from:.3} to {to:.3} {:?}: {:?}",
+            entry.op, entry.observed
+        )
     });
     let lines: String = lines.collect();
     assert!(
-        is_over,
+        is_finished,
         "the search is too long: {} of {} deeds, {open} of them never answered, up to{lines}",
         search.best,
-        deeds.len(),
+        entries.len(),
     );
     Err(format!("no order explains{lines}"))
 }
 
-/// A bit for each deed.
-type Set = Vec<u64>;
+/// A set of history entries, with one bit for each.
+type EntrySet = Vec<u64>;
 
 struct Search<'a> {
-    deeds: &'a [Deed],
-    done: Set,
-    /// The deeds that were answered.
-    sure: Set,
-    /// By the answered deeds that are done, and the values: all that was done on each way there.
-    seen: HashMap<(Set, Held, Option<Held>), Vec<Set>>,
+    entries: &'a [HistoryEntry],
+    done: EntrySet,
+    /// The entries that have a reply.
+    answered_set: EntrySet,
+    /// Memo of visited states. The key is the answered entries applied so far and the values; the
+    /// value is the full set of applied entries for each path there.
+    visited: HashMap<(EntrySet, State, Option<State>), Vec<EntrySet>>,
     best: usize,
     steps: usize,
 }
@@ -166,60 +176,67 @@ impl Search<'_> {
         self.done[index / 64] >> (index % 64) & 1 == 1
     }
 
-    /// Nothing has led here that used only some of the same unanswered deeds. Those need not come
-    /// to be, so whoever has more of them left can do all that can be done from here.
-    fn is_new(&mut self, held: Held, before: Option<Held>) -> bool {
-        let sure = self.done.iter().zip(&self.sure).map(|(a, b)| a & b);
-        let ways = self.seen.entry((sure.collect(), held, before)).or_default();
-        let is_within = |way: &Set| way.iter().zip(&self.done).all(|(a, b)| a & !b == 0);
-        let is_new = !ways.iter().any(is_within);
+    /// Returns false if this state was already reached with a subset of the same unanswered
+    /// entries. Those are optional, so the earlier visit could do everything that this one can.
+    fn is_new(&mut self, state: State, before: Option<State>) -> bool {
+        let answered_set = self.done.iter().zip(&self.answered_set).map(|(a, b)| a & b);
+        let paths = self
+            .visited
+            .entry((answered_set.collect(), state, before))
+            .or_default();
+        let is_within = |path: &EntrySet| path.iter().zip(&self.done).all(|(a, b)| a & !b == 0);
+        let is_new = !paths.iter().any(is_within);
         if is_new {
-            ways.push(self.done.clone());
+            paths.push(self.done.clone());
         }
         is_new
     }
 
-    /// All from `first` on can follow, in some order, where these values stand. `before`: what
-    /// stood before the last one, if nobody answered that.
-    fn run(&mut self, mut first: usize, held: Held, before: Option<Held>) -> bool {
-        while first < self.deeds.len() && self.is_done(first) {
+    /// Whether the entries from `first` on can be linearized starting at `state`. `before` is the
+    /// state before the last applied entry, if that entry had no reply.
+    fn run(&mut self, mut first: usize, state: State, before: Option<State>) -> bool {
+        while first < self.entries.len() && self.is_done(first) {
             first += 1;
         }
         self.steps += 1;
-        if self.steps >= STEPS_MAX || !self.is_new(held, before) {
+        if self.steps >= STEPS_MAX || !self.is_new(state, before) {
             return false;
         }
-        let rest = first..self.deeds.len();
+        let rest = first..self.entries.len();
         let mut open: Vec<usize> = rest.filter(|index| !self.is_done(*index)).collect();
-        // Few of those that nobody answered have come to be.
-        open.sort_by_key(|index| self.deeds[*index].saw.is_none());
-        let sure = open.iter().map(|index| &self.deeds[*index]);
-        let sure = sure.filter(|deed| deed.saw.is_some());
-        let next = open.iter().find(|index| self.deeds[**index].saw.is_some());
-        self.best = self.best.max(next.copied().unwrap_or(self.deeds.len()));
-        // Whoever was called after this has to wait.
-        let Some(horizon) = sure.map(|deed| deed.answered).min() else {
+        // Try answered entries first: few unanswered ones take effect.
+        open.sort_by_key(|index| self.entries[*index].observed.is_none());
+        let answered_set = open.iter().map(|index| &self.entries[*index]);
+        let answered_set = answered_set.filter(|entry| entry.observed.is_some());
+        let next = open
+            .iter()
+            .find(|index| self.entries[**index].observed.is_some());
+        self.best = self.best.max(next.copied().unwrap_or(self.entries.len()));
+        // An entry called after the earliest pending reply cannot come next.
+        let Some(horizon) = answered_set.map(|entry| entry.answered).min() else {
             return true;
         };
         for index in open {
-            let deed = &self.deeds[index];
-            if deed.called > horizon {
+            let entry = &self.entries[index];
+            if entry.called > horizon {
                 continue;
             }
-            // One that nobody saw, and that changes nothing, need not have come to be.
-            let after = deed.follows(held);
-            let Some(after) = after.filter(|after| deed.saw.is_some() || *after != held) else {
+            // Skip an unanswered entry that changes nothing.
+            let after = entry.apply(state);
+            let Some(after) = after.filter(|after| entry.observed.is_some() || *after != state)
+            else {
                 continue;
             };
-            // What may come later, or need not have come to be, is tried without this.
-            let without = before.and_then(|before| Some((before, deed.follows(before)?)));
-            let is_sure = deed.saw.is_some();
-            let only_reads = |before, then| is_sure && then == before && after == held;
+            // Skip an order that is also tried without the preceding unanswered entry, which may
+            // come later or never.
+            let without = before.and_then(|before| Some((before, entry.apply(before)?)));
+            let is_answered = entry.observed.is_some();
+            let only_reads = |before, then| is_answered && then == before && after == state;
             if without.is_some_and(|(before, then)| then == after || only_reads(before, then)) {
                 continue;
             }
             self.done[index / 64] |= 1 << (index % 64);
-            let before = deed.saw.is_none().then_some(held);
+            let before = entry.observed.is_none().then_some(state);
             if self.run(first, after, before) {
                 return true;
             }

@@ -1,67 +1,66 @@
-//! The keyring's file on a simulated card, and what a power cut leaves of it.
+//! The keyring file on a simulated SD card, and what a power cut leaves of it.
 
 use roundel_base::id::Id;
-use roundel_proto::keyring::Kept;
+use roundel_proto::keyring::StoredKeyring;
 use roundel_security::key::{ClusterKey, Kid};
 
-use crate::dice::Dice;
+use crate::rng::SimRng;
 
-/// The keyring's file on a card.
 #[derive(Clone, Debug, Default)]
 pub struct KeyFile {
-    /// What a start reads, and how many were written before it.
-    pub kept: Option<Kept>,
+    /// The keyring that a start reads, and the number of writes so far.
+    pub stored: Option<StoredKeyring>,
     pub number: u64,
-    /// What a power cut leaves: older where the medium lied.
-    durable: Option<Kept>,
+    /// The keyring that is sure to survive a power cut. It is older if the disk lied.
+    durable: Option<StoredKeyring>,
     durable_number: u64,
-    /// Somebody was told what this one holds.
-    pub promised: u64,
+    /// The `number` of the last keyring that the board acknowledged in a reply.
+    pub acknowledged: u64,
 }
 
 impl KeyFile {
-    pub fn write(&mut self, kept: Kept, lies: bool) {
-        self.kept = Some(kept);
+    pub fn write(&mut self, stored: StoredKeyring, lies: bool) {
+        self.stored = Some(stored);
         self.number += 1;
         if !lies {
-            self.durable.clone_from(&self.kept);
+            self.durable.clone_from(&self.stored);
             self.durable_number = self.number;
         }
     }
 
-    /// `roundel key import`.
+    /// Simulates `roundel key import`.
     pub fn import(&mut self, key: Option<&ClusterKey>) {
-        if let (Some(kept), Some(key)) = (self.kept.take(), key) {
-            self.write(kept.imported(key.clone()), false);
+        if let (Some(stored), Some(key)) = (self.stored.take(), key) {
+            self.write(stored.imported(key.clone()), false);
         }
     }
 
-    pub fn cut_power(&mut self, dice: &mut Dice) {
-        if self.number > self.durable_number && dice.coin() {
-            self.kept.clone_from(&self.durable);
+    pub fn cut_power(&mut self, rng: &mut SimRng) {
+        if self.number > self.durable_number && rng.coin() {
+            self.stored.clone_from(&self.durable);
             self.number = self.durable_number;
         }
     }
 
-    /// A copy of the card lives on elsewhere: what was promised here binds nobody there.
-    pub fn unbound(mut self) -> KeyFile {
-        self.promised = 0;
+    /// The file for a copy of the SD card, which is not bound by the original's acknowledgements.
+    pub fn without_acks(mut self) -> KeyFile {
+        self.acknowledged = 0;
         self
     }
 
     pub fn has(&self, kid: &Kid) -> bool {
-        let kept = self.kept.as_ref();
-        kept.is_some_and(|kept| kept.keyring.find(kid).is_some())
+        let stored = self.stored.as_ref();
+        stored.is_some_and(|stored| stored.keyring.find(kid).is_some())
     }
 
-    /// Its current key is one that the other holds.
-    pub fn signs_as_one_of(&self, other: &KeyFile) -> bool {
-        let kept = self.kept.as_ref();
-        kept.is_some_and(|kept| other.has(&kept.keyring.current.kid()))
+    /// Whether `other` holds this file's current key.
+    pub fn current_key_is_in(&self, other: &KeyFile) -> bool {
+        let stored = self.stored.as_ref();
+        stored.is_some_and(|stored| other.has(&stored.keyring.current.kid()))
     }
 
     pub fn has_revoked(&self, id: &Id) -> bool {
-        let kept = self.kept.as_ref();
-        kept.is_some_and(|kept| kept.revoked.contains(id))
+        let stored = self.stored.as_ref();
+        stored.is_some_and(|stored| stored.revoked.contains(id))
     }
 }

@@ -1,4 +1,5 @@
-//! Which boards can come together by what they hold, and the owner who gives the others a key.
+//! Determines which boards can reach a common cluster key by themselves, and simulates the owner
+//! who gives the key to the others.
 
 use roundel_base::id::Id;
 use roundel_proto::keyring::Keys;
@@ -7,20 +8,20 @@ use crate::fault::Fault;
 use crate::world::World;
 
 impl World {
-    /// Boards of which each can come in where the next is, by what both hold.
-    fn circles(&self) -> Vec<Vec<usize>> {
-        let mut circles: Vec<Vec<usize>> = Vec::new();
+    /// Groups the running boards into the connected components of `can_merge`.
+    fn key_groups(&self) -> Vec<Vec<usize>> {
+        let mut key_groups: Vec<Vec<usize>> = Vec::new();
         for node in self.up() {
-            let (near, far): (Vec<_>, Vec<_>) = circles
+            let (near, far): (Vec<_>, Vec<_>) = key_groups
                 .into_iter()
-                .partition(|circle| circle.iter().any(|other| self.come_together(node, *other)));
-            circles = far;
-            circles.push(near.into_iter().flatten().chain([node]).collect());
+                .partition(|group| group.iter().any(|other| self.can_merge(node, *other)));
+            key_groups = far;
+            key_groups.push(near.into_iter().flatten().chain([node]).collect());
         }
-        circles
+        key_groups
     }
 
-    fn come_together(&self, a: usize, b: usize) -> bool {
+    fn can_merge(&self, a: usize, b: usize) -> bool {
         let (Some(mine), Some(theirs)) = (self.keys_of(a), self.keys_of(b)) else {
             return false;
         };
@@ -35,7 +36,7 @@ impl World {
             let roster = self.nodes[a].roster();
             roster.is_some_and(|roster| roster.has(&self.nodes[b].card.id()))
         };
-        let (winner, loser) = match is_above(mine, theirs) {
+        let (winner, loser) = match outranks(mine, theirs) {
             true => (a, b),
             false => (b, a),
         };
@@ -44,11 +45,11 @@ impl World {
             || (has(a, b) && has(b, a) && self.trusts(loser, winner))
     }
 
-    /// A board that has revoked another takes the key of a member only if it knows whose that is:
-    /// the ring held this board's own before, or a member drew it.
+    /// Whether `taker` accepts the key of `giver`. A board that has revoked another accepts only a
+    /// key of known origin: one that replaced its own key, or that a member generated.
     fn trusts(&self, taker: usize, giver: usize) -> bool {
-        let kept = |node: usize| self.nodes[node].card.keyring.kept.as_ref();
-        let (Some(mine), Some(theirs)) = (kept(taker), kept(giver)) else {
+        let stored = |node: usize| self.nodes[node].card.keyring.stored.as_ref();
+        let (Some(mine), Some(theirs)) = (stored(taker), stored(giver)) else {
             return false;
         };
         let Some(lineage) = &theirs.lineage else {
@@ -61,15 +62,15 @@ impl World {
         mine.revoked.is_empty()
             || lineage.replaced(&mine.keyring.current)
             || lineage
-                .drawer(&theirs.keyring.current)
+                .creator(&theirs.keyring.current)
                 .is_some_and(by_member)
     }
 
-    /// The owner gives the ring's key to boards that cannot come by it: they paired apart, or came
-    /// with a card whose key was replaced meanwhile.
+    /// Gives the ring's key to boards that cannot obtain it themselves: they paired separately, or
+    /// their SD card has a key that was rotated in the meantime.
     ///
     /// # Panics
-    /// When a board is among them that had the ring's key once.
+    /// If such a board once had the ring's key.
     pub fn owner_gives_keys(&mut self) {
         if self.keying.plan.is_none() {
             return;
@@ -78,12 +79,12 @@ impl World {
             let keys = world.keys_of(node);
             keys.map_or(0, |keys| keys.keyring().current.epoch())
         };
-        let circles = self.circles();
-        // A board that left may have rotated by itself more often than the ring has.
-        let main = circles.iter().max_by_key(|circle| {
-            let epochs = circle.iter().map(|node| epoch(self, *node));
+        let key_groups = self.key_groups();
+        // A board that left may have rotated its key more often than the ring has.
+        let main = key_groups.iter().max_by_key(|group| {
+            let epochs = group.iter().map(|node| epoch(self, *node));
             let confirmed = |node: &usize| self.keys_of(*node).is_some_and(Keys::is_confirmed);
-            (circle.iter().any(confirmed), circle.len(), epochs.max())
+            (group.iter().any(confirmed), group.len(), epochs.max())
         });
         let Some(main) = main.cloned() else {
             return;
@@ -91,15 +92,15 @@ impl World {
         let first = main.iter().max_by_key(|node| epoch(self, **node));
         let key = first.and_then(|node| self.keys_of(*node));
         let key = key.map(|keys| keys.keyring().current.clone());
-        // A replaced card may have founded a ring, and drawn boards over to it.
+        // A board with a replaced SD card may have founded a ring and attracted other boards.
         let may_lack = self.pairs() || self.nodes.iter().any(|node| node.card.may_lack_key);
         for node in self.up().into_iter().filter(|node| !main.contains(node)) {
             assert!(
                 may_lack,
                 "board {node} had the ring's key and cannot come in"
             );
-            self.tell(|| format!("{node} is given the key by hand"));
-            self.keying.deeds.given += 1;
+            self.log(|| format!("{node} is given the key by hand"));
+            self.keying.stats.given += 1;
             self.apply(Fault::Kill(node));
             self.nodes[node].card.given.clone_from(&key);
             self.nodes[node].card.owner = None;
@@ -111,8 +112,8 @@ impl World {
     }
 }
 
-/// Of two keys that have nothing in common the first one stays.
-fn is_above(keys: &Keys, other: &Keys) -> bool {
+/// Whether the first of two unrelated keys wins.
+fn outranks(keys: &Keys, other: &Keys) -> bool {
     let rank = |keys: &Keys| {
         let current = &keys.keyring().current;
         (keys.is_confirmed(), current.epoch(), current.kid().0)

@@ -1,119 +1,119 @@
-//! Clients that take locks, renew them, put values on condition that they hold them, give them back
-//! and lose them. Some sleep with a lock and go on as if they still had it.
+//! The lock workload: clients acquire, renew, release and lose locks, and put values on condition
+//! that they hold them. Some sleep while holding a lock and continue as if they still had it.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use roundel_base::call::{Call, CallError, CallId, Consistency, Reply, StrongCall, StrongReply};
 use roundel_base::item::Key;
-use roundel_base::strong::request::{Condition, Revision, Step, Tie};
+use roundel_base::strong::request::{Condition, LeaseBinding, Revision, Step};
 use roundel_base::time::Time;
 use roundel_base::version::Version;
 
-use crate::haste::Haste;
-use crate::history::Mark;
-use crate::lease::{Hold, Landed, Over, check};
+use crate::early_expiry::EarlyExpiry;
+use crate::history::ValueId;
+use crate::lease::{Expiry, GuardedPut, Hold, check};
 use crate::mutant::Mutant;
-use crate::order::{mark_of, value};
-use crate::strong::{Asked, CLIENTS, Clients, Heard, PATIENCE};
+use crate::read_write::{value, value_id_of};
+use crate::strong::{CLIENTS, CallStatus, Clients, PendingCall, REQUEST_TIMEOUT};
 use crate::world::World;
 
 const LOCKS: usize = 2;
-/// Operations of a run.
-const DEEDS: usize = 300;
-/// Seconds that a lease is granted for.
+/// Number of operations in a run.
+const OPERATIONS: usize = 300;
+/// Range of a lease's TTL.
 const TTL_S: (u64, u64) = (2, 8);
-/// One that is taken is waited for at most this long.
+/// Longest wait for a lock that is held.
 const WAIT_MAX: Duration = Duration::from_secs(10);
-/// Between two things that a client does, and while it sleeps.
-const REST: (Duration, Duration) = (Duration::ZERO, Duration::from_millis(500));
+/// Pause between a client's operations, and the length of a long sleep.
+const PAUSE: (Duration, Duration) = (Duration::ZERO, Duration::from_millis(500));
 const SLEEP: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(15));
 
-/// What a client wants of a lock.
+/// A client's operation on a lock.
 #[derive(Clone, Copy, Debug)]
-enum Want {
-    Take,
+enum LockOp {
+    Acquire,
     Renew,
-    Put(Mark),
-    /// What is guarded by it is read, which anybody may.
-    Look,
-    GiveBack,
+    Put(ValueId),
+    /// Reads the guarded value, which needs no lock.
+    Read,
+    Release,
 }
 
-struct Wish {
-    asked: Asked,
+struct Request {
+    pending: PendingCall,
     lock: usize,
-    want: Want,
+    op: LockOp,
 }
 
 #[derive(Default)]
 struct Client {
-    wish: Option<Wish>,
-    rests_until: Time,
-    /// The lock that it believes to have: its place among all holds.
-    has: Option<usize>,
+    request: Option<Request>,
+    idle_until: Time,
+    /// The lock that the client believes it holds, as an index into `holds`.
+    held: Option<usize>,
 }
 
-/// See the module.
+/// The clients of the lock workload, and the history that they observed.
 #[derive(Default)]
-pub struct Lockers {
+pub struct LockClients {
     clients: [Client; CLIENTS],
     holds: Vec<Hold>,
-    /// Leases that somebody was told are over.
-    over: Vec<Over>,
-    /// Each value that was to be put, with its lock and lease, and those that were.
-    puts: BTreeMap<Mark, (usize, Revision)>,
-    landed: Vec<Landed>,
-    deeds: usize,
-    /// When each lock was taken last.
-    taken: [Time; LOCKS],
-    haste: Haste,
+    /// Leases that were reported as expired.
+    expired: Vec<Expiry>,
+    /// Every attempted put with its lock and lease, and the puts known to have committed.
+    puts: BTreeMap<ValueId, (usize, Revision)>,
+    committed: Vec<GuardedPut>,
+    operations: usize,
+    /// Time at which each lock was last acquired.
+    acquired: [Time; LOCKS],
+    early_expiry: EarlyExpiry,
 }
 
 fn lock_key(lock: usize) -> Key {
     Key::new(&format!("strong/lock/{lock}")).expect("a key")
 }
 
-/// What holders of a lock write.
+/// The key that holders of a lock write.
 fn guarded_key(lock: usize) -> Key {
     Key::new(&format!("strong/guarded/{lock}")).expect("a key")
 }
 
-impl Lockers {
-    fn ask(&mut self, world: &mut World, index: usize) {
+impl LockClients {
+    fn send_request(&mut self, world: &mut World, index: usize) {
         let up = world.up();
-        let Some(node) = world.dice.pick(&up) else {
+        let Some(node) = world.rng.pick(&up) else {
             return;
         };
-        let has = self.clients[index].has;
-        let lock = has.map_or_else(|| world.dice.below(LOCKS), |at| self.holds[at].lock);
-        let want = match (has, world.dice.below(100)) {
-            (None, 0..70) => Want::Take,
-            (None, _) | (_, 0..15) => Want::Look,
-            // It may have waited for longer than the lease runs.
-            (Some(at), _) if self.holds[at].until <= self.holds[at].answered => Want::Renew,
-            (_, 15..50) => Want::Renew,
-            (_, 50..88) => Want::Put(self.puts.len() as Mark),
-            _ => Want::GiveBack,
+        let held = self.clients[index].held;
+        let lock = held.map_or_else(|| world.rng.below(LOCKS), |at| self.holds[at].lock);
+        let op = match (held, world.rng.below(100)) {
+            (None, 0..70) => LockOp::Acquire,
+            (None, _) | (_, 0..15) => LockOp::Read,
+            // The client may have waited for the lock longer than the lease's TTL.
+            (Some(at), _) if self.holds[at].until <= self.holds[at].answered => LockOp::Renew,
+            (_, 15..50) => LockOp::Renew,
+            (_, 50..88) => LockOp::Put(self.puts.len() as ValueId),
+            _ => LockOp::Release,
         };
-        let lease = has.map_or(Revision::default(), |at| self.holds[at].lease);
-        let (call, wait) = self.call(world, (lock, lease), want);
-        world.tell(|| format!("client {index} asks {node}: {want:?} {lock}, has {lease:?}"));
-        let asked = Asked::new(world, node, call, PATIENCE + wait);
-        if let (Want::GiveBack, Some(at)) = (want, has) {
+        let lease = held.map_or(Revision::default(), |at| self.holds[at].lease);
+        let (call, wait) = self.build_call(world, (lock, lease), op);
+        world.log(|| format!("client {index} asks {node}: {op:?} {lock}, has {lease:?}"));
+        let pending = PendingCall::new(world, node, call, REQUEST_TIMEOUT + wait);
+        if let (LockOp::Release, Some(at)) = (op, held) {
             self.holds[at].until = self.holds[at].until.min(world.now);
-            self.clients[index].has = None;
+            self.clients[index].held = None;
         }
-        self.clients[index].wish = Some(Wish { asked, lock, want });
-        self.deeds += 1;
+        self.clients[index].request = Some(Request { pending, lock, op });
+        self.operations += 1;
     }
 
-    /// The call, and how long it may wait for the lock.
-    fn call(
+    /// Builds the call, and returns it with the time that it may wait for the lock.
+    fn build_call(
         &mut self,
         world: &mut World,
         (lock, lease): (usize, Revision),
-        want: Want,
+        op: LockOp,
     ) -> (Call, Duration) {
         let write = |step| StrongCall::Write {
             conditions: match world.mutant {
@@ -123,33 +123,33 @@ impl Lockers {
             step,
         };
         let mut wait = Duration::ZERO;
-        let call = match want {
-            Want::Look => {
+        let call = match op {
+            LockOp::Read => {
                 let (key, consistency) = (guarded_key(lock), Consistency::Quorum);
                 return (Call::Get { key, consistency }, wait);
             }
-            Want::Take => {
-                if world.dice.coin() {
-                    wait = world.dice.duration((Duration::ZERO, WAIT_MAX));
+            LockOp::Acquire => {
+                if world.rng.coin() {
+                    wait = world.rng.duration((Duration::ZERO, WAIT_MAX));
                 }
                 StrongCall::Lock {
                     key: lock_key(lock),
                     value: value(0),
-                    ttl_s: world.dice.between(TTL_S.0, TTL_S.1) as u32,
+                    ttl_s: world.rng.between(TTL_S.0, TTL_S.1) as u32,
                     wait,
                 }
             }
-            Want::Renew => StrongCall::Renew(lease),
-            Want::Put(mark) => {
-                self.puts.insert(mark, (lock, lease));
-                // Some values go with the lease.
-                let tie = match world.dice.below(4) {
-                    0 => Tie::Lease(lease),
-                    _ => Tie::Free,
+            LockOp::Renew => StrongCall::Renew(lease),
+            LockOp::Put(value_id) => {
+                self.puts.insert(value_id, (lock, lease));
+                // Some values are bound to the lease.
+                let binding = match world.rng.below(4) {
+                    0 => LeaseBinding::Lease(lease),
+                    _ => LeaseBinding::Free,
                 };
-                write(Step::Put(guarded_key(lock), value(mark), tie))
+                write(Step::Put(guarded_key(lock), value(value_id), binding))
             }
-            Want::GiveBack => match world.dice.below(3) {
+            LockOp::Release => match world.rng.below(3) {
                 0 => write(Step::Remove(lock_key(lock))),
                 _ => StrongCall::End(lease),
             },
@@ -157,78 +157,89 @@ impl Lockers {
         (Call::Strong(call), wait)
     }
 
-    fn hear(&mut self, world: &mut World, index: usize) {
-        let Some(wish) = &self.clients[index].wish else {
+    fn poll_reply(&mut self, world: &mut World, index: usize) {
+        let Some(request) = &self.clients[index].request else {
             return;
         };
-        let heard = wish.asked.hear(world);
-        if matches!(heard, Heard::Nothing) {
+        let status = request.pending.poll(world);
+        if matches!(status, CallStatus::Pending) {
             return;
         }
-        world.tell(|| format!("client {index} hears {heard:?}"));
+        world.log(|| format!("client {index} hears {status:?}"));
         let client = &mut self.clients[index];
-        let wish = client.wish.take().expect("it has asked");
-        let rest = match world.dice.below(20) {
-            // It sleeps, and does not know.
+        let request = client.request.take().expect("it has asked");
+        let rest = match world.rng.below(20) {
+            // The client sleeps, unaware that its lease may expire.
             0 => SLEEP,
-            _ => REST,
+            _ => PAUSE,
         };
-        client.rests_until = world.now + world.dice.duration(rest);
-        // It is started again, and does not know what it had.
-        if client.has.is_some() && world.dice.below(40) == 0 {
-            client.has = None;
+        client.idle_until = world.now + world.rng.duration(rest);
+        // The client restarts and forgets its lock.
+        if client.held.is_some() && world.rng.below(40) == 0 {
+            client.held = None;
         }
-        if let Heard::Answer(answer) = heard {
-            self.told(world.now, index, &wish, answer);
+        if let CallStatus::Replied(answer) = status {
+            self.on_reply(world.now, index, &request, answer);
         }
     }
 
-    fn told(&mut self, now: Time, index: usize, wish: &Wish, answer: Result<Reply, CallError>) {
-        let lock = wish.lock;
-        let has = self.clients[index].has;
-        match (wish.want, answer) {
+    fn on_reply(
+        &mut self,
+        now: Time,
+        index: usize,
+        request: &Request,
+        answer: Result<Reply, CallError>,
+    ) {
+        let lock = request.lock;
+        let held = self.clients[index].held;
+        match (request.op, answer) {
             (_, Err(CallError::Unavailable { .. } | CallError::NotServed { .. })) => {}
-            (Want::Take, Ok(Reply::Strong(StrongReply::Lease { lease, ttl_s }))) => {
-                self.taken[lock] = now;
-                self.clients[index].has = Some(self.holds.len());
+            (LockOp::Acquire, Ok(Reply::Strong(StrongReply::Lease { lease, ttl_s }))) => {
+                self.acquired[lock] = now;
+                self.clients[index].held = Some(self.holds.len());
                 self.holds.push(Hold {
                     lock,
                     lease,
-                    asked: wish.asked.called,
+                    requested: request.pending.called,
                     answered: now,
-                    until: wish.asked.called + Duration::from_secs(ttl_s.into()),
+                    until: request.pending.called + Duration::from_secs(ttl_s.into()),
                 });
             }
-            (Want::Renew, Ok(Reply::Strong(StrongReply::Lease { ttl_s, .. }))) => {
-                if let Some(at) = has {
-                    let until = wish.asked.called + Duration::from_secs(ttl_s.into());
+            (LockOp::Renew, Ok(Reply::Strong(StrongReply::Lease { ttl_s, .. }))) => {
+                if let Some(at) = held {
+                    let until = request.pending.called + Duration::from_secs(ttl_s.into());
                     self.holds[at].until = self.holds[at].until.max(until);
                 }
             }
-            // Without its condition a put still goes with no lease that is over.
-            (Want::Renew | Want::Put(_), Err(CallError::Over(_)))
-            | (Want::Put(_), Err(CallError::Unmet { .. })) => {
-                if let Some(at) = has {
+            // Even without its condition, a put cannot bind a value to an expired lease.
+            (LockOp::Renew | LockOp::Put(_), Err(CallError::Over(_)))
+            | (LockOp::Put(_), Err(CallError::Unmet { .. })) => {
+                if let Some(at) = held {
                     let lease = self.holds[at].lease;
-                    self.over.push(Over { lease, told: now });
-                    self.clients[index].has = None;
+                    self.expired.push(Expiry {
+                        lease,
+                        reported: now,
+                    });
+                    self.clients[index].held = None;
                 }
             }
-            (Want::Put(mark), Ok(Reply::Written { version, .. })) => self.land(mark, version),
-            (Want::Look, Ok(Reply::Value { value, version, .. })) => {
-                self.land(mark_of(&value), version);
+            (LockOp::Put(value_id), Ok(Reply::Written { version, .. })) => {
+                self.record_put(value_id, version)
             }
-            (Want::Take, Err(CallError::Unmet { .. }))
-            | (Want::Look, Err(CallError::NotFound))
-            | (Want::GiveBack, _) => {}
-            (want, answer) => panic!("{want:?} is answered by {answer:?}"),
+            (LockOp::Read, Ok(Reply::Value { value, version, .. })) => {
+                self.record_put(value_id_of(&value), version);
+            }
+            (LockOp::Acquire, Err(CallError::Unmet { .. }))
+            | (LockOp::Read, Err(CallError::NotFound))
+            | (LockOp::Release, _) => {}
+            (op, answer) => panic!("{op:?} is answered by {answer:?}"),
         }
     }
 
-    /// A value was put, as somebody was told or has seen.
-    fn land(&mut self, mark: Mark, version: Version) {
-        let (lock, lease) = self.puts[&mark];
-        self.landed.push(Landed {
+    /// Records a committed put, known from its reply or from a read.
+    fn record_put(&mut self, value_id: ValueId, version: Version) {
+        let (lock, lease) = self.puts[&value_id];
+        self.committed.push(GuardedPut {
             lock,
             lease,
             revision: version.into(),
@@ -236,33 +247,33 @@ impl Lockers {
     }
 }
 
-impl Clients for Lockers {
-    fn go_on(&mut self, world: &mut World) {
+impl Clients for LockClients {
+    fn step(&mut self, world: &mut World) {
         for index in 0..CLIENTS {
-            self.hear(world, index);
+            self.poll_reply(world, index);
             let client = &self.clients[index];
-            if client.wish.is_none() && client.rests_until <= world.now {
-                self.ask(world, index);
+            if client.request.is_none() && client.idle_until <= world.now {
+                self.send_request(world, index);
             }
         }
-        self.haste.end_leases(world, &self.holds);
-        // For the others nobody waits any longer.
-        let wishes = self.clients.iter().filter_map(|it| it.wish.as_ref());
-        let asked: Vec<CallId> = wishes.map(|wish| wish.asked.call).collect();
-        world.replies.retain(|(call, _)| asked.contains(call));
+        self.early_expiry.end_leases(world, &self.holds);
+        // Drop the replies that no client waits for.
+        let requests = self.clients.iter().filter_map(|it| it.request.as_ref());
+        let pending: Vec<CallId> = requests.map(|request| request.pending.call).collect();
+        world.replies.retain(|(call, _)| pending.contains(call));
     }
 
-    fn have_asked(&self) -> bool {
-        self.deeds >= DEEDS
+    fn are_done(&self) -> bool {
+        self.operations >= OPERATIONS
     }
 
-    /// Whoever had a lock has given it back, or lost it.
-    fn are_served(&self, since: Time) -> bool {
-        self.taken.iter().all(|taken| *taken > since)
+    /// Every lock was acquired again, so its earlier holder has released or lost it.
+    fn made_progress(&self, since: Time) -> bool {
+        self.acquired.iter().all(|acquired| *acquired > since)
     }
 
     fn check(&mut self) {
-        if let Err(why) = check(&self.holds, &self.over, &self.landed) {
+        if let Err(why) = check(&self.holds, &self.expired, &self.committed) {
             panic!("{why}");
         }
     }

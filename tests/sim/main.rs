@@ -1,35 +1,36 @@
-//! The seeded simulator: the machine of the daemon, five at a time, through 300 virtual seconds of
-//! loss, partitions, crashes, lying clocks and failing disks, all drawn from one number.
+//! The deterministic simulator. It runs five of the daemon's state machines through 300 virtual
+//! seconds of packet loss, partitions, crashes, wrong clocks and failing disks, all drawn from one
+//! seed.
 //!
-//! One seed tells its story (with `ROUNDEL_KEYED=1` as a seed that is kept as `keyed`, without what
-//! befalls keys):
+//! To replay a seed and print its events (add `ROUNDEL_KEYED=1` for a regression seed marked
+//! `keyed`, which runs without cluster key events):
 //!
 //! ```text
 //! ROUNDEL_SEED=N cargo test --release -p roundel-proto --test sim replay -- --nocapture
 //! ```
 //!
-//! `ROUNDEL_SEEDS` sets how many a campaign runs, `ROUNDEL_LONG=1` 30,000 of them; half are fixed,
-//! counted from `ROUNDEL_FIRST_SEED` (0), so that a long campaign can be run in parts.
+//! `ROUNDEL_SEEDS` sets the number of seeds in a campaign, and `ROUNDEL_LONG=1` runs 30,000. Half
+//! of them are fixed and count up from `ROUNDEL_FIRST_SEED` (default 0), so that a long campaign
+//! can be run in parts.
 //!
-//! Half of the worlds draw from dice of their own what keys do (`key`): boards that pair, an owner
-//! who confirms, rotates and lets in, deaths in the middle of a hello and of a keyring's write, a
-//! stolen card that lives on after it was revoked (`thief`), and traffic that is recorded and sent
-//! again (`replay`). A campaign of its own puts cards back from a copy (`copied`), which
-//! `ROUNDEL_COPIED=1` does in a replay.
+//! Half of the worlds also draw cluster key events from a separate generator (`key`): pairing; an
+//! owner who confirms, rotates and accepts boards; crashes during a hello or a keyring write; a
+//! stolen SD card that keeps running after its revocation (`thief`); and replayed traffic
+//! (`replay`). A separate campaign restores SD cards from a backup (`restore`); replay its seeds
+//! with `ROUNDEL_COPIED=1`.
 
 mod campaign;
 mod checker;
 mod claim;
 mod client;
-mod copied;
-mod dice;
 mod disk;
 mod driver;
+mod early_expiry;
 mod entry;
 mod fault;
 mod forge;
-mod haste;
 mod history;
+mod history_tests;
 mod key;
 mod key_file;
 mod key_owner;
@@ -37,17 +38,18 @@ mod lease;
 #[path = "../driver/listing.rs"]
 mod listing;
 mod lock;
-mod mischief;
 mod model;
 mod mutant;
+mod nemesis;
 mod network;
 mod node;
-mod order;
-mod planted;
 #[path = "../driver/process.rs"]
 mod process;
 mod program;
+mod read_write;
 mod replay;
+mod restore;
+mod rng;
 mod script;
 mod store;
 mod strong;
@@ -57,33 +59,33 @@ mod zave;
 
 use std::time::{Duration, Instant};
 
-use crate::dice::Dice;
 use crate::fault::Faults;
 use crate::mutant::Mutant;
+use crate::rng::SimRng;
 use crate::world::World;
 
-/// A tenth of a world's time is blocks that come and go.
+/// Allocation takes a tenth of a world's run time, so use a fast allocator.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// Seeds of a campaign; a debug build is slow.
+/// Number of seeds in a campaign; fewer in a debug build, which is slow.
 const SEEDS: usize = if cfg!(debug_assertions) { 16 } else { 1_000 };
 const SEEDS_LONG: usize = 30_000;
-/// Seeds within which a mutant is caught.
+/// A mutant must be caught within this many seeds.
 const MUTANT_SEEDS: u64 = 2_000;
-/// Seeds under which thirty boards form a ring, and the longest that may take.
+/// Number of seeds under which thirty boards form a ring, and the longest that may take.
 const FORMING_SEEDS: u64 = if cfg!(debug_assertions) { 1 } else { 20 };
 const FORMING_TIME_MAX: Duration = Duration::from_secs(10);
-/// Seeds each scenario is played under.
+/// Number of seeds under which each scenario is played.
 const SCENARIO_SEEDS: u64 = if cfg!(debug_assertions) { 1 } else { 5 };
-/// Fresh seeds that may fail in a run: one in several thousand finds something, which is printed to
-/// be looked into, and no change is to be refused by the luck of the draw. None may in a long
-/// campaign.
+/// Number of random seeds that may fail in a run. One in several thousand finds a bug, which is
+/// printed for investigation, and bad luck should not block an unrelated change. A long campaign
+/// allows no failure.
 const FRESH_FAILURES_MAX: usize = 1;
-/// Failures after which a campaign ends.
+/// A campaign stops after this many failures.
 const FAILURES_MAX: usize = 10;
 
-fn number(name: &str) -> Option<u64> {
+fn env_number(name: &str) -> Option<u64> {
     std::env::var(name).ok()?.parse().ok()
 }
 
@@ -92,16 +94,16 @@ fn campaign_seeds() -> usize {
         Some(_) => SEEDS_LONG,
         None => SEEDS,
     };
-    number("ROUNDEL_SEEDS").map_or(default, |seeds| seeds as usize)
+    env_number("ROUNDEL_SEEDS").map_or(default, |seeds| seeds as usize)
 }
 
 #[test]
-fn worlds_of_many_seeds_keep_every_promise() {
+fn invariants_hold_under_random_faults() {
     let count = campaign_seeds() as u64;
-    let mut fresh = Dice::new(std::time::UNIX_EPOCH.elapsed().unwrap().as_nanos() as u64);
-    let first = number("ROUNDEL_FIRST_SEED").unwrap_or(0);
+    let mut fresh = SimRng::new(std::time::UNIX_EPOCH.elapsed().unwrap().as_nanos() as u64);
+    let first = env_number("ROUNDEL_FIRST_SEED").unwrap_or(0);
     let fixed = first..first + count / 2;
-    let drawn = (count / 2..count).map(|_| fresh.draw());
+    let drawn = (count / 2..count).map(|_| fresh.next_u64());
     let seeds: Vec<u64> = fixed.clone().chain(drawn).collect();
     let start = Instant::now();
     let tally = campaign::run_many(&seeds, campaign::run, Mutant::None, FAILURES_MAX);
@@ -114,7 +116,7 @@ fn worlds_of_many_seeds_keep_every_promise() {
         tally.operations,
         tally.failures.len()
     );
-    println!("of keys: {:?}", tally.deeds);
+    println!("of keys: {:?}", tally.key_stats);
     let known = |(seed, _): &&(u64, String)| fixed.contains(seed);
     assert_eq!(
         tally.failures.iter().filter(known).count(),
@@ -132,16 +134,16 @@ fn worlds_of_many_seeds_keep_every_promise() {
     );
 }
 
-/// One in so many seeds of a campaign is run once more, with a card put back from a copy, and in a
-/// home of two boards.
-const SEEDS_PER_COPY: u64 = 5;
+/// One in this many seeds of a campaign is also run with a restored SD card, and in a ring of two
+/// boards.
+const SEEDS_PER_VARIANT: u64 = 5;
 
 #[test]
-fn a_card_put_back_from_a_copy_breaks_no_promise() {
-    let count = campaign_seeds() as u64 / SEEDS_PER_COPY;
-    let first = number("ROUNDEL_FIRST_SEED").unwrap_or(0);
+fn invariants_hold_with_a_restored_card() {
+    let count = campaign_seeds() as u64 / SEEDS_PER_VARIANT;
+    let first = env_number("ROUNDEL_FIRST_SEED").unwrap_or(0);
     let seeds: Vec<u64> = (first..first + count).collect();
-    let tally = campaign::run_many(&seeds, campaign::run_copied, Mutant::None, FAILURES_MAX);
+    let tally = campaign::run_many(&seeds, campaign::run_restored, Mutant::None, FAILURES_MAX);
     println!("{} seeds, {} failures", tally.runs, tally.failures.len());
     assert!(
         tally.failures.is_empty(),
@@ -150,9 +152,9 @@ fn a_card_put_back_from_a_copy_breaks_no_promise() {
 }
 
 #[test]
-fn a_home_of_two_boards_breaks_no_promise() {
-    let count = campaign_seeds() as u64 / SEEDS_PER_COPY;
-    let first = number("ROUNDEL_FIRST_SEED").unwrap_or(0);
+fn invariants_hold_in_a_ring_of_two() {
+    let count = campaign_seeds() as u64 / SEEDS_PER_VARIANT;
+    let first = env_number("ROUNDEL_FIRST_SEED").unwrap_or(0);
     let seeds: Vec<u64> = (first..first + count).collect();
     let tally = campaign::run_many(&seeds, campaign::run_pair, Mutant::None, FAILURES_MAX);
     println!("{} seeds, {} failures", tally.runs, tally.failures.len());
@@ -162,26 +164,26 @@ fn a_home_of_two_boards_breaks_no_promise() {
     );
 }
 
-/// What the clients of worlds with strong keys do, as `ROUNDEL_STRONG` names it in a replay, and
-/// how many such worlds there are for one that uses locks.
-const STRONG: [(&str, campaign::Run, u64); 4] = [
+/// The strong key workloads: the name in `ROUNDEL_STRONG`, the runner, and the share of seeds
+/// relative to `locks`.
+const STRONG_WORKLOADS: [(&str, campaign::Run, u64); 4] = [
     ("keys", strong::run, 2),
     ("transactions", strong::run_transactions, 1),
     ("locks", strong::run_locks, 1),
-    ("ruins", strong::run_ruins, 1),
+    ("ruins", strong::run_storage_faults, 1),
 ];
 
 fn strong_run(name: &str) -> campaign::Run {
-    let found = STRONG.iter().find(|(known, ..)| *known == name);
-    found.unwrap_or(&STRONG[0]).1
+    let found = STRONG_WORKLOADS.iter().find(|(known, ..)| *known == name);
+    found.unwrap_or(&STRONG_WORKLOADS[0]).1
 }
 
-/// An eighth of a campaign's worlds for each share.
-fn strong_worlds_keep_every_promise(name: &str) {
-    let share = STRONG.iter().find(|(known, ..)| *known == name);
+/// Runs the named workload on an eighth of a campaign's seeds per share.
+fn run_strong_campaign(name: &str) {
+    let share = STRONG_WORKLOADS.iter().find(|(known, ..)| *known == name);
     let (_, run, share) = share.expect("it is one of them");
     let count = campaign_seeds() as u64 * share / 8;
-    let first = number("ROUNDEL_FIRST_SEED").unwrap_or(0);
+    let first = env_number("ROUNDEL_FIRST_SEED").unwrap_or(0);
     let seeds: Vec<u64> = (first..first + count).collect();
     let start = Instant::now();
     let tally = campaign::run_many(&seeds, *run, Mutant::None, FAILURES_MAX);
@@ -198,9 +200,9 @@ fn strong_worlds_keep_every_promise(name: &str) {
 }
 
 #[test]
-fn all_boards_end_with_the_program_that_their_owner_defined() {
+fn programs_converge_under_random_faults() {
     let count = campaign_seeds() as u64 / 10;
-    let first = number("ROUNDEL_FIRST_SEED").unwrap_or(0);
+    let first = env_number("ROUNDEL_FIRST_SEED").unwrap_or(0);
     let seeds: Vec<u64> = (first..first + count).collect();
     let tally = campaign::run_many(&seeds, program::run, Mutant::None, FAILURES_MAX);
     println!("{} seeds, {} failures", tally.runs, tally.failures.len());
@@ -211,23 +213,23 @@ fn all_boards_end_with_the_program_that_their_owner_defined() {
 }
 
 #[test]
-fn strong_keys_have_one_order_under_every_fault() {
-    strong_worlds_keep_every_promise("keys");
+fn strong_keys_are_linearizable_under_random_faults() {
+    run_strong_campaign("keys");
 }
 
 #[test]
-fn transactions_have_one_order_under_every_fault() {
-    strong_worlds_keep_every_promise("transactions");
+fn transactions_are_linearizable_under_random_faults() {
+    run_strong_campaign("transactions");
 }
 
 #[test]
-fn locks_have_one_holder_under_every_fault() {
-    strong_worlds_keep_every_promise("locks");
+fn locks_are_exclusive_under_random_faults() {
+    run_strong_campaign("locks");
 }
 
 #[test]
-fn strong_keys_go_on_under_every_fault_of_cards() {
-    strong_worlds_keep_every_promise("ruins");
+fn strong_keys_recover_from_any_storage_faults() {
+    run_strong_campaign("ruins");
 }
 
 #[test]
@@ -246,12 +248,12 @@ fn the_same_seed_gives_the_same_trace() {
 /// Runs the seed `ROUNDEL_SEED` and prints every event, or runs seed 0 quietly.
 #[test]
 fn replay() {
-    let seed = number("ROUNDEL_SEED");
+    let seed = env_number("ROUNDEL_SEED");
     let (seed, verbose) = (seed.unwrap_or(0), seed.is_some());
     let is_set = |name| std::env::var_os(name).is_some();
     let outcome = match (is_set("ROUNDEL_KEYED"), is_set("ROUNDEL_COPIED")) {
         (true, _) => campaign::run_keyed(seed, verbose),
-        (_, true) => campaign::run_copied(seed, Mutant::None, verbose),
+        (_, true) => campaign::run_restored(seed, Mutant::None, verbose),
         _ if is_set("ROUNDEL_PAIR") => campaign::run_pair(seed, Mutant::None, verbose),
         _ if is_set("ROUNDEL_PROGRAM") => program::run(seed, Mutant::None, verbose),
         _ if is_set("ROUNDEL_STRONG") => {
@@ -264,14 +266,14 @@ fn replay() {
         "seed {seed}: {} steps, trace {:016x}",
         outcome.steps, outcome.trace
     );
-    if let Some(broken) = outcome.broken {
-        panic!("{broken}");
+    if let Some(violation) = outcome.violation {
+        panic!("{violation}");
     }
 }
 
-/// Every script of `scenario/`, under a few seeds each.
+/// Plays every script in `scenario/` under a few seeds.
 #[test]
-fn scenarios_come_out_as_written() {
+fn scenario_scripts_pass() {
     let mut scripts: Vec<_> = std::fs::read_dir(folder("scenario"))
         .unwrap()
         .map(|entry| entry.unwrap().path())
@@ -286,18 +288,19 @@ fn scenarios_come_out_as_written() {
         }
         let text = std::fs::read_to_string(&path).unwrap();
         for seed in 0..SCENARIO_SEEDS {
-            let verbose = number("ROUNDEL_SEED") == Some(seed);
+            let verbose = env_number("ROUNDEL_SEED") == Some(seed);
             println!("{name}, seed {seed}");
             script::play(&text, seed, verbose);
         }
     }
 }
 
-/// The power comes back for thirty boards at once, and discovery loses a third of what it sends.
+/// Power returns for thirty boards at once, and discovery loses a third of its messages.
 #[test]
 fn thirty_boards_that_start_at_once_form_one_ring() {
-    let count = number("ROUNDEL_SEEDS").unwrap_or(FORMING_SEEDS);
-    let mut took: Vec<(Duration, u64)> = (0..count).map(|seed| (forming(seed), seed)).collect();
+    let count = env_number("ROUNDEL_SEEDS").unwrap_or(FORMING_SEEDS);
+    let mut took: Vec<(Duration, u64)> =
+        (0..count).map(|seed| (time_to_form(seed), seed)).collect();
     took.sort();
     let slow: Vec<_> = took.iter().rev().take(5).collect();
     println!(
@@ -307,13 +310,13 @@ fn thirty_boards_that_start_at_once_form_one_ring() {
     assert!(took[took.len() - 1].0 <= FORMING_TIME_MAX, "{slow:?}");
 }
 
-fn forming(seed: u64) -> Duration {
+fn time_to_form(seed: u64) -> Duration {
     let mut faults = Faults::none(30);
     faults.start_spread = Duration::from_millis(50);
     faults.hint_loss = 330_000;
     faults.loss = 10_000;
     let mut world = World::new(seed, faults, Mutant::None);
-    world.verbose = number("ROUNDEL_SEED") == Some(seed);
+    world.verbose = env_number("ROUNDEL_SEED") == Some(seed);
     world.start_all();
     world.run_for(world.faults.start_spread);
     let until = world.now + FORMING_TIME_MAX * 2;
@@ -321,22 +324,24 @@ fn forming(seed: u64) -> Duration {
     Duration::from_micros(world.now.0)
 }
 
-/// Seeds that once found something; each file says what. One that is `keyed` was found before
-/// worlds drew what befalls keys, and is played without; a `pair` is a home of two boards, and in a
-/// `strong` one clients use strong keys, or `transactions` or `locks`.
+/// Replays the seeds that once found a bug; each file in `seed/` describes its bug. A seed marked
+/// `keyed` runs without cluster key events, `pair` in a ring of two boards, and `strong`,
+/// `transactions` or `locks` with that strong key workload.
 #[test]
 #[cfg_attr(debug_assertions, ignore = "slow in a debug build: ./tests/run sim")]
-fn kept_seeds_stay_found() {
+fn regression_seeds_pass() {
     let mut count = 0;
     for entry in std::fs::read_dir(folder("seed")).unwrap() {
         let path = entry.unwrap().path();
         let text = std::fs::read_to_string(&path).unwrap();
         for line in text.lines().filter(|line| !line.starts_with('#')) {
             let (seed, run): (&str, campaign::Run) = match line.trim().split_once(' ') {
-                Some((seed, "keyed")) => (seed, |seed, _, said| campaign::run_keyed(seed, said)),
+                Some((seed, "keyed")) => {
+                    (seed, |seed, _, verbose| campaign::run_keyed(seed, verbose))
+                }
                 Some((seed, "pair")) => (seed, campaign::run_pair),
                 Some((seed, "strong")) => (seed, strong::run),
-                Some((seed, name)) if STRONG.iter().any(|(known, ..)| *known == name) => {
+                Some((seed, name)) if STRONG_WORKLOADS.iter().any(|(known, ..)| *known == name) => {
                     (seed, strong_run(name))
                 }
                 other => (line.trim(), {
@@ -346,8 +351,12 @@ fn kept_seeds_stay_found() {
             };
             let seed: u64 = seed.parse().unwrap();
             let outcome = run(seed, Mutant::None, false);
-            if let Some(broken) = outcome.broken {
-                panic!("{}: {}", path.display(), campaign::failure(seed, &broken));
+            if let Some(violation) = outcome.violation {
+                panic!(
+                    "{}: {}",
+                    path.display(),
+                    campaign::failure_message(seed, &violation)
+                );
             }
             count += 1;
         }
@@ -355,26 +364,26 @@ fn kept_seeds_stay_found() {
     assert!(count > 0, "seeds are kept");
 }
 
-/// Each mutant breaks a promise under some seed under which the product keeps them all.
-fn catch(mutant: Mutant) {
-    catch_in(campaign::run, mutant);
+/// Asserts that the mutant violates an invariant under some seed that the real code passes.
+fn assert_caught(mutant: Mutant) {
+    assert_caught_in(campaign::run, mutant);
 }
 
-fn catch_in(run: campaign::Run, mutant: Mutant) {
+fn assert_caught_in(run: campaign::Run, mutant: Mutant) {
     let seeds: Vec<u64> = (0..MUTANT_SEEDS).collect();
     let tally = campaign::run_many(&seeds, run, mutant, 1);
-    let (seed, broken) = tally.failures.first().unwrap_or_else(|| {
+    let (seed, violation) = tally.failures.first().unwrap_or_else(|| {
         panic!("{mutant:?} was not caught within {} seeds", tally.runs);
     });
     println!(
-        "{mutant:?} caught after {} seeds: seed {seed} {broken}",
+        "{mutant:?} caught after {} seeds: seed {seed} {violation}",
         tally.runs
     );
-    assert_eq!(run(*seed, Mutant::None, false).broken, None);
+    assert_eq!(run(*seed, Mutant::None, false).violation, None);
 }
 
-/// What decides on strong keys has tests that break its rules one by one. These are the lies of a
-/// driver and a card.
+/// Consensus has its own tests that break its rules one by one. These mutants are faults of the
+/// driver and the storage.
 #[test]
 #[cfg_attr(debug_assertions, ignore = "slow in a debug build: ./tests/run sim")]
 fn mutants_of_strong_keys_are_caught() {
@@ -383,7 +392,7 @@ fn mutants_of_strong_keys_are_caught() {
         Mutant::QuorumSkipped,
         Mutant::Duplicates,
     ] {
-        catch_in(strong::run, mutant);
+        assert_caught_in(strong::run, mutant);
     }
 }
 
@@ -395,56 +404,56 @@ fn mutants_of_leases_are_caught() {
         Mutant::LeasesOfThePast,
         Mutant::HeldIgnored,
     ] {
-        catch_in(strong::run_locks, mutant);
+        assert_caught_in(strong::run_locks, mutant);
     }
 }
 
 #[test]
 #[cfg_attr(debug_assertions, ignore = "slow in a debug build: ./tests/run sim")]
 fn mutant_that_skips_the_sync_is_caught() {
-    catch(Mutant::SyncSkipped);
+    assert_caught(Mutant::SyncSkipped);
 }
 
 #[test]
 #[cfg_attr(debug_assertions, ignore = "slow in a debug build: ./tests/run sim")]
 fn mutant_that_skips_the_quorum_is_caught() {
-    catch(Mutant::QuorumSkipped);
+    assert_caught(Mutant::QuorumSkipped);
 }
 
 #[test]
 #[cfg_attr(debug_assertions, ignore = "slow in a debug build: ./tests/run sim")]
 fn mutant_that_orders_by_wall_clock_is_caught() {
-    catch(Mutant::WallClock);
+    assert_caught(Mutant::WallClock);
 }
 
 #[test]
 #[cfg_attr(debug_assertions, ignore = "slow in a debug build: ./tests/run sim")]
 fn mutant_that_runs_duplicates_is_caught() {
-    catch(Mutant::Duplicates);
+    assert_caught(Mutant::Duplicates);
 }
 
 #[test]
 #[cfg_attr(debug_assertions, ignore = "slow in a debug build: ./tests/run sim")]
 fn mutant_that_drops_tombstones_early_is_caught() {
-    catch(Mutant::TombstonesDropped);
+    assert_caught(Mutant::TombstonesDropped);
 }
 
 #[test]
 #[cfg_attr(debug_assertions, ignore = "slow in a debug build: ./tests/run sim")]
 fn mutant_that_skips_the_keyring_is_caught() {
-    catch(Mutant::KeyringSkipped);
+    assert_caught(Mutant::KeyringSkipped);
 }
 
 #[test]
 #[cfg_attr(debug_assertions, ignore = "slow in a debug build: ./tests/run sim")]
 fn mutant_that_forgets_revocations_is_caught() {
-    catch(Mutant::RevocationsForgotten);
+    assert_caught(Mutant::RevocationsForgotten);
 }
 
 #[test]
 #[cfg_attr(debug_assertions, ignore = "slow in a debug build: ./tests/run sim")]
 fn mutant_that_places_by_liveness_is_caught() {
-    catch(Mutant::PlacementByLiveness);
+    assert_caught(Mutant::PlacementByLiveness);
 }
 
 fn folder(name: &str) -> std::path::PathBuf {

@@ -1,10 +1,10 @@
-//! The reference model: what clients asked and were told, and therefore what they may be told.
+//! The reference model: records the clients' operations and checks each reply against them.
 //!
-//! Each put has a value of its own, so that a value found names the put it came from. Within one
-//! cluster, quorum operations that were not degraded behave like one register a key: no read goes
-//! back behind a write that was acknowledged, or a read that was answered, before it was asked.
-//! A write whose outcome is unknown may show or not, at any time. *Not found* is said only where
-//! no acknowledged value can be. What is refused as not written never shows.
+//! Each put writes a unique value, so a read identifies its put. Within one cluster, quorum
+//! operations that were not degraded behave like one register per key: a read never returns
+//! anything older than a write or read that completed before it began. A write with an unknown
+//! outcome may appear at any time, or never. *Not found* is valid only where no acknowledged value
+//! must exist. A write that was refused as not written never appears.
 
 use bytes::Bytes;
 use roundel_base::call::{Call, CallError, Consistency, Coverage, Reply, WriteOutcome};
@@ -13,10 +13,10 @@ use roundel_base::member::ClusterId;
 use roundel_base::time::Time;
 use roundel_base::version::Version;
 
-/// A stamp that is so far ahead was drawn by a clock that was wrong.
+/// A timestamp this far in the future came from a wrong clock.
 const AHEAD_MS: u64 = 3_600_000;
 
-/// Names one operation.
+/// Index into `Model::operations`.
 pub type OperationId = usize;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,11 +27,11 @@ pub enum Kind {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Fate {
+pub enum OpStatus {
     Pending,
     /// A write with this version, or a read that found one.
     Done(Version),
-    /// Nothing was there to remove or to get.
+    /// There was no value to remove or to get.
     Nothing,
     NotWritten,
     Unknown,
@@ -43,58 +43,60 @@ pub struct Operation {
     pub key: usize,
     pub kind: Kind,
     pub consistency: Consistency,
-    /// The cluster its board belonged to when it was asked, and still when it answered.
+    /// The board's cluster, if it was the same at the request and at the reply.
     pub cluster: Option<ClusterId>,
-    pub asked: Time,
+    pub requested: Time,
     pub answered: Option<Time>,
-    pub fate: Fate,
-    /// Every copy that counted was a copy of the roster.
+    pub status: OpStatus,
+    /// Only replicas according to the roster counted towards the quorum.
     pub strict: bool,
-    /// Of a remove: a ring that has formed apart held the value when it was answered. What it had
-    /// is there again if the two meet after the tombstone was collected.
-    pub held_apart: bool,
-    /// It is stamped years ahead, and was judged by boards whose clocks are right: it is stamped
-    /// anew, and comes before whatever is written from here on.
+    /// For a remove: a separately formed ring stored the value at the time of the reply. The value
+    /// returns if the rings merge after the tombstone was collected.
+    pub in_other_ring: bool,
+    /// The timestamp is years in the future, and boards with correct clocks have checked it. The
+    /// write gets a new timestamp, and precedes all later writes.
     pub ahead: bool,
-    /// Another ring's write of the same key was kept instead, and that was told; or it was ahead,
-    /// and something was written since. A remove may stand all the same: copies can judge apart.
+    /// A reported conflict kept another ring's write instead, or this write had a future timestamp
+    /// and a later write followed. A remove may still take effect, since replicas can decide
+    /// differently.
     pub overruled: bool,
 }
 
-/// Everything clients know.
+/// The history of all client operations.
 #[derive(Clone, Debug, Default)]
 pub struct Model {
     pub operations: Vec<Operation>,
     by_key: Vec<Vec<OperationId>>,
-    /// Of each key, kept: the world asks a thousand times between two answers.
-    demands: Vec<Option<Demand>>,
+    /// Cached for each key, because the world reads it a thousand times between two replies.
+    expectations: Vec<Option<Expectation>>,
 }
 
-/// What an acknowledged history demands of a key.
+/// The state that acknowledged writes require of a key.
 #[derive(Clone, Copy, Debug)]
-pub struct Demand {
-    /// The newest version that was acknowledged.
+pub struct Expectation {
+    /// The newest acknowledged version.
     pub version: Version,
-    /// Whether it is a value.
+    /// Whether that version is a value rather than a tombstone.
     pub is_put: bool,
-    /// A remove may have taken it since.
+    /// A remove may have deleted the value since.
     pub may_be_removed: bool,
-    /// It was removed while a ring that has formed apart held the value, or put there later.
+    /// A value may reappear: a separately formed ring stored it during the remove, or put it later.
     pub may_return: bool,
-    /// It may be held under a newer, lower version, as may what was put since: the value tells.
+    /// The write, if it has a future timestamp. It and later puts may be stored under a lower
+    /// version, so the value identifies them.
     ahead: Option<OperationId>,
 }
 
-impl Demand {
-    /// It was stamped ahead, and is to be stamped anew.
+impl Expectation {
+    /// Whether the write has a future timestamp that will be replaced.
     pub fn is_ahead(&self) -> bool {
         self.ahead.is_some()
     }
 
-    /// This record is what is demanded, or newer.
+    /// Whether a record is the expected one or newer.
     pub fn is_met_by(&self, version: Version, value: Option<&Value>) -> bool {
-        let is_renewed = || self.is_ahead() && value.and_then(put_of) >= self.ahead;
-        version >= self.version || is_renewed()
+        let is_restamped = || self.is_ahead() && value.and_then(put_of) >= self.ahead;
+        version >= self.version || is_restamped()
     }
 }
 
@@ -103,12 +105,12 @@ impl Model {
         Model {
             operations: Vec::new(),
             by_key: vec![Vec::new(); keys],
-            demands: vec![None; keys],
+            expectations: vec![None; keys],
         }
     }
 
-    /// What clients know at this moment; of what they wait for they will never hear.
-    pub fn as_of_now(&self) -> Model {
+    /// A copy of the model in which all pending operations have an unknown outcome.
+    pub fn snapshot(&self) -> Model {
         let mut model = self.clone();
         for id in 0..model.operations.len() {
             model.abandon(id);
@@ -124,8 +126,8 @@ impl Model {
         Key::new(&format!("key{index}")).expect("it is short")
     }
 
-    /// The call of an operation about to be asked; its number is returned with it.
-    pub fn ask(&mut self, operation: Operation, length: usize) -> (OperationId, Call) {
+    /// Records a new operation, and returns its id and its call.
+    pub fn begin(&mut self, operation: Operation, length: usize) -> (OperationId, Call) {
         let id = self.operations.len();
         let key = Model::key(operation.key);
         let consistency = operation.consistency;
@@ -140,60 +142,67 @@ impl Model {
         };
         self.by_key[operation.key].push(id);
         self.operations.push(operation);
-        self.renew_demand(id);
+        self.update_expectation(id);
         (id, call)
     }
 
-    /// What a remove that was acknowledged has removed, and under which version.
+    /// The key and version of an acknowledged remove.
     pub fn removed(&self, id: OperationId) -> Option<(Key, Version)> {
         let operation = &self.operations[id];
-        match operation.fate {
-            Fate::Done(version) if operation.kind == Kind::Remove => {
+        match operation.status {
+            OpStatus::Done(version) if operation.kind == Kind::Remove => {
                 Some((Model::key(operation.key), version))
             }
             _ => None,
         }
     }
 
-    /// A ring that has formed apart holds the value that this operation has removed.
-    pub fn note_held_apart(&mut self, id: OperationId) {
-        self.operations[id].held_apart = true;
-        self.renew_demand(id);
+    /// Records that a separately formed ring stores the value that this operation removed.
+    pub fn note_in_other_ring(&mut self, id: OperationId) {
+        self.operations[id].in_other_ring = true;
+        self.update_expectation(id);
     }
 
-    fn overrule_where(&mut self, key: usize, wanted: impl Fn(&Operation) -> bool) {
+    fn overrule_where(&mut self, key: usize, filter: impl Fn(&Operation) -> bool) {
         for id in &self.by_key[key] {
             let operation = &mut self.operations[*id];
-            if wanted(operation) {
+            if filter(operation) {
                 operation.overruled = true;
                 operation.strict = false;
             }
         }
     }
 
-    /// A board has told that of two rings' writes one was kept: what led to the other goes with it.
+    /// Records a reported conflict between two rings' writes. The writes that preceded the losing
+    /// one are overruled with it.
     pub fn note_conflict(&mut self, key: &Key, kept: Version, lost: Version) {
         let Some(index) = (0..self.keys()).find(|index| Model::key(*index) == *key) else {
             return;
         };
-        let is_of = |fate: &Fate, version| matches!(fate, Fate::Done(it) if *it == version);
+        let is_of =
+            |status: &OpStatus, version| matches!(status, OpStatus::Done(it) if *it == version);
         let ids = &self.by_key[index];
-        let is_renewed = !ids.iter().any(|id| is_of(&self.operations[*id].fate, lost));
-        // By stamp the later one stands, and nothing is demanded of the other in any case. What was
-        // stamped anew has a version that no client was told.
-        self.overrule_where(index, |other| match other.fate {
-            Fate::Done(version) => kept < version && version <= lost || is_renewed && other.ahead,
+        let is_restamped = !ids
+            .iter()
+            .any(|id| is_of(&self.operations[*id].status, lost));
+        // If the later timestamp wins, nothing is expected of the other write anyway. A restamped
+        // write has a version that no client has seen.
+        self.overrule_where(index, |other| match other.status {
+            OpStatus::Done(version) => {
+                kept < version && version <= lost || is_restamped && other.ahead
+            }
             _ => false,
         });
-        self.demands[index] = self.work_out_demand(index);
+        self.expectations[index] = self.compute_expectation(index);
     }
 
-    /// Two rings are one now, or a board has started and remembers nobody who took its stamps, at
-    /// this time of the day: what is stamped years ahead is judged by the others' clocks.
-    pub fn note_judged(&mut self, wall_ms: u64) {
+    /// Marks the writes whose timestamp is far ahead of `wall_ms`. Called when other boards' clocks
+    /// will check them: after two rings merge, or after a board restarts and forgets who accepted
+    /// its timestamps.
+    pub fn note_future_stamps(&mut self, wall_ms: u64) {
         let mut any = false;
         for operation in &mut self.operations {
-            if let Fate::Done(version) = operation.fate
+            if let OpStatus::Done(version) = operation.status
                 && version.stamp.wall_ms() > wall_ms + AHEAD_MS
                 && !operation.ahead
             {
@@ -204,41 +213,41 @@ impl Model {
         }
         if any {
             for key in 0..self.keys() {
-                self.demands[key] = self.work_out_demand(key);
+                self.expectations[key] = self.compute_expectation(key);
             }
         }
     }
 
-    /// The board that was asked is gone: nobody will say what became of it.
+    /// Marks the outcome of a pending operation as unknown, because its board has stopped.
     pub fn abandon(&mut self, id: OperationId) {
         let operation = &mut self.operations[id];
-        if operation.fate == Fate::Pending {
-            operation.fate = Fate::Unknown;
-            self.renew_demand(id);
+        if operation.status == OpStatus::Pending {
+            operation.status = OpStatus::Unknown;
+            self.update_expectation(id);
         }
     }
 
-    /// Takes an answer; an error says what the client should never have been told.
-    pub fn answer(
+    /// Records a reply. An error describes why the reply is invalid.
+    pub fn complete(
         &mut self,
         id: OperationId,
         now: Time,
         cluster: Option<ClusterId>,
         result: &Result<Reply, CallError>,
     ) -> Result<(), String> {
-        let told = self.judge(id, now, cluster, result);
+        let checked = self.check_reply(id, now, cluster, result);
         let mine = &self.operations[id];
-        if mine.kind != Kind::Get && matches!(mine.fate, Fate::Done(_)) {
-            let (key, asked) = (mine.key, mine.asked);
+        if mine.kind != Kind::Get && matches!(mine.status, OpStatus::Done(_)) {
+            let (key, requested) = (mine.key, mine.requested);
             self.overrule_where(key, |other| {
-                other.ahead && other.answered.is_some_and(|at| at < asked)
+                other.ahead && other.answered.is_some_and(|at| at < requested)
             });
         }
-        self.renew_demand(id);
-        told
+        self.update_expectation(id);
+        checked
     }
 
-    fn judge(
+    fn check_reply(
         &mut self,
         id: OperationId,
         now: Time,
@@ -246,7 +255,7 @@ impl Model {
         result: &Result<Reply, CallError>,
     ) -> Result<(), String> {
         let operation = &mut self.operations[id];
-        if operation.fate != Fate::Pending {
+        if operation.status != OpStatus::Pending {
             return Ok(());
         }
         operation.answered = Some(now);
@@ -263,12 +272,12 @@ impl Model {
                 ..
             }) if operation.kind != Kind::Get => {
                 operation.strict = strict(coverage) && operation.cluster.is_some();
-                operation.fate = match operation.kind == Kind::Remove && !existed {
-                    true => Fate::Nothing,
-                    false => Fate::Done(*version),
+                operation.status = match operation.kind == Kind::Remove && !existed {
+                    true => OpStatus::Nothing,
+                    false => OpStatus::Done(*version),
                 };
-                match operation.fate {
-                    Fate::Nothing => self.check_nothing(id),
+                match operation.status {
+                    OpStatus::Nothing => self.check_not_found(id),
                     _ => self.check_written(id),
                 }
             }
@@ -278,18 +287,18 @@ impl Model {
                 coverage,
             }) => {
                 operation.strict = strict(coverage) && operation.cluster.is_some();
-                operation.fate = Fate::Done(*version);
+                operation.status = OpStatus::Done(*version);
                 self.check_found(id, value)
             }
             Err(CallError::NotFound) => {
                 operation.strict = quorum && operation.cluster.is_some();
-                operation.fate = Fate::Nothing;
-                self.check_nothing(id)
+                operation.status = OpStatus::Nothing;
+                self.check_not_found(id)
             }
             Err(CallError::Unavailable { outcome, .. } | CallError::NotServed { outcome, .. }) => {
-                operation.fate = match outcome {
-                    Some(WriteOutcome::Unknown) => Fate::Unknown,
-                    Some(WriteOutcome::NotWritten) | None => Fate::NotWritten,
+                operation.status = match outcome {
+                    Some(WriteOutcome::Unknown) => OpStatus::Unknown,
+                    Some(WriteOutcome::NotWritten) | None => OpStatus::NotWritten,
                 };
                 Ok(())
             }
@@ -297,15 +306,16 @@ impl Model {
         }
     }
 
-    /// Operations on the same key whose version was known, for certain, before `id` was asked.
-    fn before(&self, id: OperationId) -> impl Iterator<Item = (&Operation, Version)> {
+    /// Strict operations on the same key and cluster that completed with a version before `id`
+    /// began.
+    fn completed_before(&self, id: OperationId) -> impl Iterator<Item = (&Operation, Version)> {
         let mine = &self.operations[id];
-        let (asked, cluster) = (mine.asked, mine.cluster);
+        let (requested, cluster) = (mine.requested, mine.cluster);
         self.by_key[mine.key].iter().filter_map(move |other| {
             let other = &self.operations[*other];
-            let earlier = other.answered.is_some_and(|at| at < asked);
-            match other.fate {
-                Fate::Done(version) if earlier && other.strict && other.cluster == cluster => {
+            let earlier = other.answered.is_some_and(|at| at < requested);
+            match other.status {
+                OpStatus::Done(version) if earlier && other.strict && other.cluster == cluster => {
                     Some((other, version))
                 }
                 _ => None,
@@ -314,12 +324,13 @@ impl Model {
     }
 
     fn floor(&self, id: OperationId) -> Option<(&Operation, Version)> {
-        self.before(id).max_by_key(|(_, version)| *version)
+        self.completed_before(id)
+            .max_by_key(|(_, version)| *version)
     }
 
     fn check_written(&self, id: OperationId) -> Result<(), String> {
         let mine = &self.operations[id];
-        let Fate::Done(version) = mine.fate else {
+        let OpStatus::Done(version) = mine.status else {
             return Ok(());
         };
         match self.floor(id).filter(|_| mine.strict) {
@@ -340,7 +351,7 @@ impl Model {
             return Err(format!("a value that nobody put: {value:?} to {mine:?}"));
         };
         let put = &self.operations[put];
-        if put.fate == Fate::NotWritten {
+        if put.status == OpStatus::NotWritten {
             return Err(format!(
                 "a put that was refused as not written shows: {put:?} in {mine:?}"
             ));
@@ -348,24 +359,24 @@ impl Model {
         if !mine.strict {
             return Ok(());
         }
-        let Fate::Done(version) = mine.fate else {
+        let OpStatus::Done(version) = mine.status else {
             return Ok(());
         };
         if let Some((earlier, floor)) = self.floor(id)
             && version < floor
-            && !(earlier.held_apart && put.cluster != earlier.cluster)
+            && !(earlier.in_other_ring && put.cluster != earlier.cluster)
         {
             return Err(format!(
                 "a read went back: {version:?} of {put:?} in {mine:?} after {floor:?} of \
                  {earlier:?}"
             ));
         }
-        // A put to one copy, or in a ring that was another then, is unknown to whoever writes next:
-        // the later by stamp stands.
-        let superseded = self.before(id).find(|(other, _)| {
-            let after = put.answered.is_some_and(|at| at < other.asked);
+        // The next writer may not know a put to a single replica, or one made in another ring. The
+        // later timestamp then wins.
+        let superseded = self.completed_before(id).find(|(other, _)| {
+            let after = put.answered.is_some_and(|at| at < other.requested);
             let known = put.strict && put.cluster == other.cluster;
-            after && known && other.kind != Kind::Get && matches!(put.fate, Fate::Done(_))
+            after && known && other.kind != Kind::Get && matches!(put.status, OpStatus::Done(_))
         });
         match superseded {
             Some((other, _)) => Err(format!(
@@ -375,7 +386,7 @@ impl Model {
         }
     }
 
-    fn check_nothing(&self, id: OperationId) -> Result<(), String> {
+    fn check_not_found(&self, id: OperationId) -> Result<(), String> {
         let mine = &self.operations[id];
         let Some((top, version)) = self.floor(id).filter(|_| mine.strict) else {
             return Ok(());
@@ -388,33 +399,34 @@ impl Model {
         ))
     }
 
-    /// Whether a remove other than `but` may have taken the value with this version.
-    fn may_be_removed(&self, key: usize, version: Version, but: Option<OperationId>) -> bool {
+    /// Whether a remove other than `except` may have deleted the value with this version.
+    fn may_be_removed(&self, key: usize, version: Version, except: Option<OperationId>) -> bool {
         self.by_key[key].iter().any(|id| {
             let other = &self.operations[*id];
-            let could = match other.fate {
-                Fate::Pending | Fate::Unknown => true,
-                Fate::Done(removed) => removed > version,
-                Fate::Nothing | Fate::NotWritten => false,
+            let could = match other.status {
+                OpStatus::Pending | OpStatus::Unknown => true,
+                OpStatus::Done(removed) => removed > version,
+                OpStatus::Nothing | OpStatus::NotWritten => false,
             };
-            Some(*id) != but && other.kind == Kind::Remove && could
+            Some(*id) != except && other.kind == Kind::Remove && could
         })
     }
 
-    /// A remove that nobody confirmed may have taken what was newer, in another ring than the one
-    /// this value was put in: it stands if the two meet after the tombstone was collected.
-    fn may_be_back_from_apart(&self, key: usize, value: &Value) -> bool {
+    /// Whether a remove with an unknown outcome may have deleted the newer value in another ring.
+    /// This value then wins if the rings merge after the tombstone was collected.
+    fn may_return_from_other_ring(&self, key: usize, value: &Value) -> bool {
         let put = put_of(value).and_then(|put| self.operations.get(put));
         let removes = self.by_key[key].iter().map(|id| &self.operations[*id]);
         let mut unsure = removes.filter(|other| {
-            other.kind == Kind::Remove && matches!(other.fate, Fate::Pending | Fate::Unknown)
+            other.kind == Kind::Remove
+                && matches!(other.status, OpStatus::Pending | OpStatus::Unknown)
         });
         put.is_some_and(|put| unsure.any(|other| other.cluster != put.cluster))
     }
 
-    /// A put was asked after this was answered, or was under way in another ring. Where it has a
-    /// lower stamp it was made apart, by a slower clock or a board that slept, and stands if the
-    /// two rings meet after a tombstone was collected.
+    /// Whether a put began after this operation completed, or was still pending in another ring. If
+    /// that put has a lower timestamp, a slower clock or a paused board made it in isolation, and
+    /// it wins if the rings merge after the tombstone was collected.
     fn is_put_since(&self, id: OperationId) -> bool {
         let this = &self.operations[id];
         let Some(answered) = this.answered else {
@@ -422,76 +434,78 @@ impl Model {
         };
         self.by_key[self.operations[id].key].iter().any(|other| {
             let other = &self.operations[*other];
-            let made = !matches!(other.fate, Fate::NotWritten | Fate::Nothing);
+            let made = !matches!(other.status, OpStatus::NotWritten | OpStatus::Nothing);
             let was_under_way = other.answered.is_none_or(|at| at > answered);
             let is_apart = other.cluster != this.cluster && was_under_way;
-            other.kind == Kind::Put && made && (is_apart || other.asked > answered)
+            other.kind == Kind::Put && made && (is_apart || other.requested > answered)
         })
     }
 
-    /// What acknowledged writes demand of a key, whatever cluster they were made in.
-    pub fn demand(&self, key: usize) -> Option<Demand> {
-        self.demands[key]
+    /// The state that acknowledged writes from any cluster require of a key.
+    pub fn expected(&self, key: usize) -> Option<Expectation> {
+        self.expectations[key]
     }
 
-    /// This operation was asked, or something is known of it.
-    fn renew_demand(&mut self, id: OperationId) {
+    /// Recomputes the expectation for the key of an operation that began or changed.
+    fn update_expectation(&mut self, id: OperationId) {
         let operation = &self.operations[id];
         if operation.kind != Kind::Get {
-            self.demands[operation.key] = self.work_out_demand(operation.key);
+            self.expectations[operation.key] = self.compute_expectation(operation.key);
         }
     }
 
-    fn work_out_demand(&self, key: usize) -> Option<Demand> {
+    fn compute_expectation(&self, key: usize) -> Option<Expectation> {
         let writes = self.by_key[key].iter().filter_map(|id| {
             let operation = &self.operations[*id];
             let counts = operation.kind != Kind::Get && !operation.overruled;
-            match operation.fate {
-                Fate::Done(version) if counts => Some((version, *id)),
+            match operation.status {
+                OpStatus::Done(version) if counts => Some((version, *id)),
                 _ => None,
             }
         });
         let (version, id) = writes.max_by_key(|(version, _)| *version)?;
         let top = &self.operations[id];
-        Some(Demand {
+        Some(Expectation {
             version,
             is_put: top.kind == Kind::Put,
-            may_return: top.held_apart || self.is_put_since(id),
+            may_return: top.in_other_ring || self.is_put_since(id),
             ahead: top.ahead.then_some(id),
             may_be_removed: self.may_be_removed(key, version, None),
         })
     }
 
-    /// What a key reads at rest: everything acknowledged counts.
-    pub fn check_at_rest(
+    /// Checks a read at quiescence, when every acknowledged write counts.
+    pub fn check_final_read(
         &self,
         key: usize,
         result: &Result<Reply, CallError>,
     ) -> Result<(), String> {
-        let Some(demand) = self.demand(key) else {
+        let Some(expected) = self.expected(key) else {
             return Ok(());
         };
         match result {
-            Ok(Reply::Value { version, value, .. }) if demand.is_met_by(*version, Some(value)) => {
+            Ok(Reply::Value { version, value, .. })
+                if expected.is_met_by(*version, Some(value)) =>
+            {
                 Ok(())
             }
             Ok(Reply::Value { value, .. })
-                if demand.may_return || self.may_be_back_from_apart(key, value) =>
+                if expected.may_return || self.may_return_from_other_ring(key, value) =>
             {
                 Ok(())
             }
             Ok(Reply::Value { version, .. }) => Err(format!(
-                "key{key} went back at rest: {version:?}, acknowledged was {demand:?}"
+                "key{key} went back at rest: {version:?}, acknowledged was {expected:?}"
             )),
-            Err(CallError::NotFound) if !demand.is_put || demand.may_be_removed => Ok(()),
+            Err(CallError::NotFound) if !expected.is_put || expected.may_be_removed => Ok(()),
             other => Err(format!(
-                "key{key} is lost at rest: {other:?}, acknowledged was {demand:?}"
+                "key{key} is lost at rest: {other:?}, acknowledged was {expected:?}"
             )),
         }
     }
 }
 
-/// A JSON string that begins with the put's number.
+/// A JSON string that begins with the put's id.
 fn value(id: OperationId, length: usize) -> Value {
     let mut text = format!("\"{id}.");
     text.extend(std::iter::repeat_n('x', length));

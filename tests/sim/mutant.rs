@@ -1,55 +1,55 @@
-//! The planted mutants: what a broken product would do, done by a lying driver, clock or store.
-//! Nothing of this is in the product; each must be caught by the checks of this world.
+//! Mutants: bugs that a faulty driver, clock or store simulates. None of this code is in the
+//! product, and the simulator's checks must catch each mutant.
 
 use std::collections::BTreeMap;
 
 use roundel_base::id::Id;
 use roundel_base::version::{Stamp, Version};
-use roundel_proto::keyring::Kept;
+use roundel_proto::keyring::StoredKeyring;
 
-/// What lies.
+/// The bug to simulate.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Mutant {
-    /// Nothing: the product as it is.
+    /// No bug: the product as it is.
     #[default]
     None,
-    /// The store says durable before it has synced.
+    /// The store reports a write as durable before it has synced.
     SyncSkipped,
-    /// The driver answers for the copies: writes are acknowledged that never left the board.
+    /// The driver forges the replicas' replies, so writes that never left the board are
+    /// acknowledged.
     QuorumSkipped,
-    /// Stamps are the wall clock's, and stores keep whatever comes last.
+    /// Timestamps come from the wall clock, and stores keep whichever write arrives last.
     WallClock,
     /// A request that arrives twice is run twice.
     Duplicates,
-    /// Stores forget tombstones as soon as they have written them.
+    /// Stores drop tombstones as soon as they are written.
     TombstonesDropped,
-    /// The driver says that a keyring is in its file, which it never wrote.
+    /// The driver reports a keyring as persisted without writing it.
     KeyringSkipped,
-    /// A start reads a keyring without the boards that were revoked.
+    /// A start reads the keyring without its revoked boards.
     RevocationsForgotten,
-    /// A board strikes whoever seems dead from the roster.
+    /// A board removes every peer that seems offline from the roster.
     PlacementByLiveness,
-    /// A leader that has just begun takes every lease to be over.
+    /// A new leader treats every lease as expired.
     LeasesForgotten,
-    /// A leader that was replaced has leases ended by its own time, as if nobody had renewed them
-    /// since.
+    /// A deposed leader ends leases by its own timers, ignoring later renewals.
     LeasesOfThePast,
-    /// A value is put whether its lease runs or not.
+    /// A put ignores the condition that its lease is live.
     HeldIgnored,
 }
 
 impl Mutant {
-    /// What a start reads of a keyring.
-    pub fn read(self, kept: Option<Kept>) -> Option<Kept> {
-        let mut kept = kept?;
+    /// The keyring as a start reads it under this mutant.
+    pub fn read_keyring(self, stored: Option<StoredKeyring>) -> Option<StoredKeyring> {
+        let mut stored = stored?;
         if self == Mutant::RevocationsForgotten {
-            kept.revoked.clear();
+            stored.revoked.clear();
         }
-        Some(kept)
+        Some(stored)
     }
 }
 
-/// The stamps of a board's own writes, changed to its wall clock's.
+/// Maps the timestamps of a board's own writes to its wall-clock time.
 #[derive(Clone, Debug)]
 pub struct Restamps {
     me: Id,

@@ -1,7 +1,7 @@
-//! The network: which paths work, how long things take, and streams that keep their order.
+//! The simulated network: cut paths, latencies and ordered streams.
 //!
-//! A frame on a path that is cut waits, as TCP would send it again: it arrives some time after
-//! the path is back, everything after it behind it. Nothing here knows what a frame means.
+//! A frame on a cut path waits, as if TCP retransmitted it. It arrives some time after the path
+//! heals, followed by the later frames. The network does not interpret frames.
 
 use std::time::Duration;
 
@@ -9,19 +9,19 @@ use roundel_base::limit;
 use roundel_base::time::Time;
 use roundel_proto::board::{LinkEvent, LinkId};
 
-use crate::dice::Dice;
 use crate::fault::Faults;
+use crate::rng::SimRng;
 
 /// One end of a stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct End {
     pub node: usize,
-    /// Which life of the node.
-    pub life: u64,
+    /// The incarnation of the node that has this end.
+    pub incarnation: u64,
     pub link: LinkId,
 }
 
-/// What waits on one direction of a stream.
+/// The state of one direction of a stream.
 #[derive(Debug, Default)]
 struct Flow {
     last: Time,
@@ -37,10 +37,10 @@ struct Stream {
     flows: [Flow; 2],
 }
 
-/// Names a stream; never used twice.
+/// Identifies a stream; never reused.
 pub type StreamId = usize;
 
-/// What is to be handed to one end of a stream, and when.
+/// An event to deliver to one end of a stream, and its time.
 #[derive(Debug)]
 pub struct Arrival {
     pub at: Time,
@@ -49,7 +49,7 @@ pub struct Arrival {
     pub event: LinkEvent,
 }
 
-/// Every path and stream.
+/// The state of all paths and streams.
 #[derive(Debug)]
 pub struct Network {
     nodes: usize,
@@ -78,40 +78,43 @@ impl Network {
         self.streams[stream].ends[side]
     }
 
-    /// When the copies of one datagram arrive; none when it is lost.
+    /// Draws the latencies of a datagram and of its duplicate. `None` means no delivery.
     pub fn datagram(
         &self,
         faults: &Faults,
-        dice: &mut Dice,
+        rng: &mut SimRng,
         (from, to): (usize, usize),
     ) -> [Option<Duration>; 2] {
-        if self.is_cut(from, to) || dice.chance(faults.loss) {
+        if self.is_cut(from, to) || rng.chance(faults.loss) {
             return [None, None];
         }
-        let way = |dice: &mut Dice| {
-            let held_up = match dice.chance(faults.reordering) {
-                true => dice.duration(faults.held_up),
+        let latency = |rng: &mut SimRng| {
+            let extra = match rng.chance(faults.reordering) {
+                true => rng.duration(faults.reordering_delay),
                 false => Duration::ZERO,
             };
-            Some(dice.duration(faults.delay) + held_up)
+            Some(rng.duration(faults.delay) + extra)
         };
-        let first = way(dice);
-        let second = dice.chance(faults.duplication).then(|| way(dice)).flatten();
+        let first = latency(rng);
+        let second = rng
+            .chance(faults.duplication)
+            .then(|| latency(rng))
+            .flatten();
         [first, second]
     }
 
-    /// A stream between two ends.
+    /// Opens a stream between two ends.
     pub fn open(&mut self, ends: [End; 2]) -> StreamId {
         let flows = [Flow::default(), Flow::default()];
         self.streams.push(Stream { ends, flows });
         self.streams.len() - 1
     }
 
-    /// Sends an event (a frame, or the end) towards `side`, behind what was sent before.
+    /// Sends a frame or a close towards `side`, after everything sent before.
     pub fn send(
         &mut self,
         faults: &Faults,
-        dice: &mut Dice,
+        rng: &mut SimRng,
         now: Time,
         (stream, side): (StreamId, usize),
         event: LinkEvent,
@@ -130,11 +133,11 @@ impl Network {
             flow.parked.push(event);
             return None;
         }
-        let stall = match dice.chance(faults.stall) {
-            true => Duration::from_millis(200 << dice.below(3)),
+        let stall = match rng.chance(faults.stall) {
+            true => Duration::from_millis(200 << rng.below(3)),
             false => Duration::ZERO,
         };
-        let at = (now + dice.duration(faults.delay) + stall).max(flow.last);
+        let at = (now + rng.duration(faults.delay) + stall).max(flow.last);
         flow.last = at;
         Some(Arrival {
             at,
@@ -144,25 +147,26 @@ impl Network {
         })
     }
 
-    /// Every path works again: what waited arrives when TCP tries again, which it does the later
-    /// the longer it has been waiting. By then it may have given the stream up.
-    pub fn heal(&mut self, dice: &mut Dice, now: Time) -> Vec<Arrival> {
+    /// Restores every path. Parked events arrive at TCP's next retransmission, which backs off with
+    /// the length of the outage. A stream that stalled for too long is closed instead.
+    pub fn heal(&mut self, rng: &mut SimRng, now: Time) -> Vec<Arrival> {
         self.cut.fill(false);
         let mut arrivals = Vec::new();
         for (stream, open) in self.streams.iter_mut().enumerate() {
-            let mut given_up = false;
+            let mut timed_out = false;
             for flow in &mut open.flows {
                 if flow.parked.is_empty() {
                     continue;
                 }
                 let waited = now.since(flow.parked_since);
-                let wait = dice.duration((Duration::from_millis(5), waited.max(WAIT_MIN)));
+                let wait =
+                    rng.duration((Duration::from_millis(5), waited.max(RETRANSMIT_TIME_MIN)));
                 flow.last = flow.last.max(now + wait);
-                given_up |= flow.last.since(flow.parked_since) > limit::LINK_UNTAKEN_TIME_MAX;
+                timed_out |= flow.last.since(flow.parked_since) > limit::LINK_STALL_TIME_MAX;
             }
             for (side, flow) in open.flows.iter_mut().enumerate() {
                 let mut events = std::mem::take(&mut flow.parked);
-                if given_up {
+                if timed_out {
                     flow.closing = true;
                     events = vec![LinkEvent::Closed];
                 }
@@ -177,12 +181,12 @@ impl Network {
         arrivals
     }
 
-    /// Streams of this life of a node, and the side it is at.
-    pub fn streams_of(&self, node: usize, life: u64) -> Vec<(StreamId, usize)> {
+    /// The streams of one incarnation of a node, each with the node's side.
+    pub fn streams_of(&self, node: usize, incarnation: u64) -> Vec<(StreamId, usize)> {
         let mut found = Vec::new();
         for (stream, open) in self.streams.iter().enumerate() {
             for (side, end) in open.ends.iter().enumerate() {
-                if (end.node, end.life) == (node, life) {
+                if (end.node, end.incarnation) == (node, incarnation) {
                     found.push((stream, side));
                 }
             }
@@ -191,5 +195,5 @@ impl Network {
     }
 }
 
-/// TCP waits at least this long before it tries again.
-const WAIT_MIN: Duration = Duration::from_millis(200);
+/// TCP's minimum retransmission timeout.
+const RETRANSMIT_TIME_MIN: Duration = Duration::from_millis(200);

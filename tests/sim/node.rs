@@ -1,5 +1,5 @@
-//! One node: a card (identity, counter, disk), and while it runs the machine of the daemon with
-//! what its driver keeps for it.
+//! One node: an SD card (identity, boot count, disk) and, while it runs, the daemon's state machine
+//! and the driver's state for it.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, OnceLock};
@@ -9,7 +9,7 @@ use roundel_base::call::CallId;
 use roundel_base::endpoint::SocketAddr;
 use roundel_base::id::Id;
 use roundel_base::item::Key;
-use roundel_base::member::{ClusterId, Life, RingMode};
+use roundel_base::member::{ClusterId, IncarnationId, RingMode};
 use roundel_base::program::Program;
 use roundel_base::rng::seeded;
 use roundel_base::store::{Batch, Load, Loaded, META_ROSTER, StoreError, StoreId};
@@ -17,30 +17,30 @@ use roundel_base::strong::Election;
 use roundel_base::time::{Now, Time};
 use roundel_base::version::Version;
 use roundel_proto::board::{Board, Settings};
-use roundel_proto::keyring::{Kept, Origin};
+use roundel_proto::keyring::{Origin, StoredKeyring};
 use roundel_proto::roster::Roster;
 use roundel_security::identity::{Identity, Signer};
 use roundel_security::key::ClusterKey;
 
-use crate::dice::Dice;
 use crate::disk::Disk;
 use crate::key::IMAGE_KEY;
 use crate::key_file::KeyFile;
-use crate::model::{Demand, OperationId};
+use crate::model::{Expectation, OperationId};
 use crate::mutant::{Mutant, Restamps};
 use crate::network::StreamId;
 use crate::process::{Process, settings};
+use crate::rng::SimRng;
 use crate::store::{Opened, Store};
 
-/// Tombstones are collected within a run.
+/// Short enough that tombstones are collected within a run.
 const TOMBSTONE_AGE: Duration = Duration::from_secs(30);
 
-/// The identities of all worlds, in PKCS#8, one a line.
-static KEYS: OnceLock<Vec<Arc<Identity>>> = OnceLock::new();
+/// The identities for all worlds, parsed from one PKCS#8 document per line.
+static IDENTITIES: OnceLock<Vec<Arc<Identity>>> = OnceLock::new();
 
-/// The fixed identities; worlds differ in who gets which.
+/// The fixed identities. Worlds differ in which board gets which.
 pub fn identities() -> &'static [Arc<Identity>] {
-    KEYS.get_or_init(|| {
+    IDENTITIES.get_or_init(|| {
         let lines = include_str!("identity.txt").lines();
         lines.map(|line| Arc::new(identity(line))).collect()
     })
@@ -58,10 +58,10 @@ fn identity(line: &str) -> Identity {
     Identity::from_pkcs8(&document).expect("the file holds keys")
 }
 
-/// Reading a key takes longer than a board's start, so that all lives of a board share one.
-struct Shared(Arc<Identity>);
+/// Parsing a key takes longer than starting a board, so all incarnations of a board share one.
+struct SharedIdentity(Arc<Identity>);
 
-impl Signer for Shared {
+impl Signer for SharedIdentity {
     fn id(&self) -> Id {
         self.0.id()
     }
@@ -75,27 +75,27 @@ impl Signer for Shared {
     }
 }
 
-/// What a board keeps when it stops.
+/// A board's SD card: the state that survives a stop.
 #[derive(Clone)]
 pub struct Card {
     identity: Arc<Identity>,
     pub disk: Disk,
     pub keyring: KeyFile,
-    /// The key file on its image.
+    /// The key file in the card's image.
     pub given: Option<ClusterKey>,
-    /// The pairing window is open until then; only until the next boot.
+    /// End of the pairing window. A reboot also closes it.
     pub window_until: Option<Time>,
-    /// It came for a card that was lost, or its board has left: it may have missed a rotation and
-    /// be in no roster.
+    /// The card replaced a lost one, or its board has left. It may be in no roster and have missed
+    /// a key rotation.
     pub may_lack_key: bool,
-    /// The password of its page, and the intruders' passwords that it must never take.
+    /// The password of the web page, and the intruders' passwords that the board must never accept.
     pub owner: Option<roundel_base::owner::Credential>,
     pub forbidden: Vec<String>,
     boot: u64,
 }
 
 impl Card {
-    /// A fresh one.
+    /// A blank card with the preinstalled cluster key.
     pub fn new(identity: Arc<Identity>) -> Card {
         Card {
             identity,
@@ -115,34 +115,35 @@ impl Card {
     }
 }
 
-/// What runs: the machine and what its driver keeps.
+/// A running process: the state machine and the driver's state.
 pub struct Running {
     /// Each of its links is one side of a stream.
     pub process: Process<(StreamId, usize)>,
     pub batches: VecDeque<(StoreId, Batch)>,
-    /// Keyrings that wait to be written, and the one being written with how many it stands for.
-    pub keyrings: Vec<Kept>,
-    /// The generation of the board's authority that the card has followed.
+    /// Keyrings queued for writing. `keyring_in_flight` has the one being written, and how many
+    /// requests it completes.
+    pub keyrings: Vec<StoredKeyring>,
+    /// The generation of the board's keys that the card last saw. A change clears the owner's
+    /// credential.
     pub generation: u64,
-    pub keyring_under_way: Option<(Kept, usize)>,
+    pub keyring_in_flight: Option<(StoredKeyring, usize)>,
     pub waiting: BTreeMap<CallId, OperationId>,
-    /// When the machine wants to be woken, and when it will be.
+    /// The machine's next deadline, and the time at which it will be woken, with timer lag.
     pub due: Option<Time>,
     pub wake: Option<Time>,
     pub cluster: Option<ClusterId>,
     pub departed: bool,
-    /// As the machine last told it.
+    /// The program that the machine last published.
     pub program: Arc<Program>,
 }
 
-/// Whether a node's system runs.
+/// Whether a node's operating system is up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Power {
     On,
     Off,
 }
 
-/// One node.
 pub struct Node {
     pub card: Card,
     pub store: Result<Store, StoreError>,
@@ -150,18 +151,18 @@ pub struct Node {
     pub endpoint: SocketAddr,
     pub power: Power,
     pub running: Option<Running>,
-    /// Counts starts and stops: what was on its way to an older life is lost.
-    pub life: u64,
+    /// Incremented at each start and stop. Events for an older incarnation are dropped.
+    pub incarnation: u64,
     pub clock_off_ms: i64,
     pub paused_until: Time,
-    /// It yielded to a clone, or is a clone's empty place: it is not started again.
+    /// The node is not started: it yielded to a clone, or is the unused slot for a clone.
     pub retired: bool,
-    /// It runs with a stolen card: whatever it does is not the ring's.
+    /// The node runs a stolen card, and does not count as part of the ring.
     pub thief: bool,
-    /// Datagrams that came while it was stopped.
+    /// Number of datagrams that arrived while the process was paused.
     pub backlog: usize,
-    /// Of use to the mutant of the wall clock only.
-    pub lies: Restamps,
+    /// Used only by the mutant `WallClock`.
+    pub restamps: Restamps,
 }
 
 impl Node {
@@ -174,13 +175,13 @@ impl Node {
             endpoint,
             power: Power::On,
             running: None,
-            life: 0,
+            incarnation: 0,
             clock_off_ms: 0,
             paused_until: Time::ZERO,
             retired,
             thief: false,
             backlog: 0,
-            lies: Restamps::new(id),
+            restamps: Restamps::new(id),
         }
     }
 
@@ -188,15 +189,15 @@ impl Node {
         self.running.is_some()
     }
 
-    /// Puts another card in; the node must be down.
-    pub fn insert(&mut self, card: Card, mutant: Mutant) {
+    /// Inserts another SD card. The node must be down.
+    pub fn insert_card(&mut self, card: Card, mutant: Mutant) {
         assert!(self.running.is_none(), "a running board keeps its card");
-        self.lies = Restamps::new(card.id());
+        self.restamps = Restamps::new(card.id());
         self.card = card;
         self.open(mutant);
     }
 
-    /// Reads the disk.
+    /// Opens the store on the disk.
     fn open(&mut self, mutant: Mutant) {
         match Store::open(&mut self.card.disk, mutant) {
             Ok((store, opened)) => {
@@ -215,34 +216,34 @@ impl Node {
         &mut self,
         (index, ring_mode, election): (usize, RingMode, Election),
         now: Now,
-        dice: &mut Dice,
+        rng: &mut SimRng,
         mutant: Mutant,
     ) {
         self.power = Power::On;
-        self.life += 1;
+        self.incarnation += 1;
         self.card.boot += 1;
         if self.opened.is_none() {
             self.open(mutant);
         }
         let window = self.card.window_until;
         let mut life = [0; 16];
-        life.copy_from_slice(&dice.seed()[..16]);
+        life.copy_from_slice(&rng.seed()[..16]);
         let settings = Settings {
             boot: self.card.boot,
-            life: Life(life),
+            life: IncarnationId(life),
             ring_mode,
             election,
             tombstone_age: TOMBSTONE_AGE,
             keys: Origin {
-                kept: mutant.read(self.card.keyring.kept.clone()),
+                kept: mutant.read_keyring(self.card.keyring.stored.clone()),
                 given: self.card.given.clone(),
                 window: window.map_or(Duration::ZERO, |until| until.since(now.time)),
                 ..Origin::default()
             },
             ..settings(index, self.endpoint)
         };
-        let signer = Box::new(Shared(self.card.identity.clone()));
-        let mut board = Board::new(settings, signer, now, seeded(dice.seed(), 0));
+        let signer = Box::new(SharedIdentity(self.card.identity.clone()));
+        let mut board = Board::new(settings, signer, now, seeded(rng.seed(), 0));
         match (self.opened.take(), &self.store) {
             (Some(opened), _) => {
                 board.handle_opened(now, opened.metas, opened.high_water);
@@ -261,7 +262,7 @@ impl Node {
             batches: VecDeque::new(),
             keyrings: Vec::new(),
             generation,
-            keyring_under_way: None,
+            keyring_in_flight: None,
             waiting: BTreeMap::new(),
             due: None,
             wake: None,
@@ -271,29 +272,29 @@ impl Node {
         });
     }
 
-    /// The process ends; what it was asked and had not answered is returned.
-    pub fn stop(&mut self, power: Power, dice: &mut Dice, mutant: Mutant) -> Vec<OperationId> {
+    /// Stops the process and returns its unanswered operations.
+    pub fn stop(&mut self, power: Power, rng: &mut SimRng, mutant: Mutant) -> Vec<OperationId> {
         let running = self.running.take();
-        self.life += 1;
+        self.incarnation += 1;
         self.paused_until = Time::ZERO;
         self.power = power;
         if power == Power::Off {
-            self.card.disk.cut_power(dice);
+            self.card.disk.cut_power(rng);
         }
         self.open(mutant);
         let waiting = running.map(|running| running.waiting);
         waiting.unwrap_or_default().into_values().collect()
     }
 
-    /// The roster on its disk.
+    /// The roster stored on disk.
     pub fn roster(&self) -> Option<Roster> {
         let store = self.store.as_ref().ok()?;
         let read = Roster::from_bytes(store.meta(META_ROSTER)?).ok();
         read.map(|(roster, _)| roster)
     }
 
-    /// Its disk holds durably what is demanded of a key, or something newer.
-    pub fn meets(&self, key: &Key, demand: &Demand) -> bool {
+    /// Whether the disk durably stores the expected version of a key, or a newer one.
+    pub fn satisfies(&self, key: &Key, expected: &Expectation) -> bool {
         let Some(version) = self.version(key) else {
             return false;
         };
@@ -301,19 +302,19 @@ impl Node {
             let store = self.store.as_ref().expect("it has a version");
             let loaded = store.load(&self.card.disk, &Load::Item(key.clone()));
             matches!(loaded, Ok(Loaded::Item(Some(it)))
-                if demand.is_met_by(version, it.value.as_ref()))
+                if expected.is_met_by(version, it.value.as_ref()))
         };
-        demand.is_met_by(version, None) || demand.is_ahead() && by_value()
+        expected.is_met_by(version, None) || expected.is_ahead() && by_value()
     }
 
-    /// The version its disk holds durably under a key.
+    /// The durable, readable version of a key.
     pub fn version(&self, key: &Key) -> Option<Version> {
         let store = self.store.as_ref().ok()?;
         store.version(&self.card.disk, key)
     }
 
-    /// The version its store says it holds under a key, readable or not.
-    pub fn claimed(&self, key: &Key) -> Option<Version> {
-        self.store.as_ref().ok()?.claimed(key)
+    /// The version of a key in the store's index, readable or not.
+    pub fn indexed(&self, key: &Key) -> Option<Version> {
+        self.store.as_ref().ok()?.indexed(key)
     }
 }

@@ -1,124 +1,128 @@
-//! The program under every fault: an owner defines and removes at whatever board runs. All boards
-//! end with the same program, and nothing that was removed returns.
+//! The program workload: under random faults, the owner defines and removes methods at any running
+//! board. All boards must end with the same program, and no removed definition may return.
 
 use std::time::Duration;
 
 use roundel_base::call::{Call, Reply};
-use roundel_base::program::{Author, By, Definition, Kind, Shelf, Slot};
+use roundel_base::program::{Author, Authority, Definition, Kind, Namespace, Slot};
 use roundel_base::time::Time;
 
-use crate::campaign::{Outcome, calm, run_life, wait};
-use crate::dice::Dice;
+use crate::campaign::{Outcome, end_faults, run_workload, wait};
 use crate::fault::Faults;
 use crate::mutant::Mutant;
-use crate::world::{Happening, World};
+use crate::rng::SimRng;
+use crate::world::{SimEvent, World};
 
 const NAMES: usize = 12;
-/// Faults go on until then.
-const MISCHIEF_UNTIL: Time = Time(150 * 1_000_000);
-/// The owner waits so long for an answer.
-const PATIENCE: Duration = Duration::from_secs(8);
-/// Between two changes.
+/// Time at which the faults end.
+const NEMESIS_UNTIL: Time = Time(150 * 1_000_000);
+/// Time that the owner waits for a reply.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(8);
+/// Pause between two changes.
 const PAUSE: (Duration, Duration) = (Duration::from_millis(10), Duration::from_secs(4));
-/// Once every fault has ended, the boards agree within this.
+/// Time allowed from the end of the faults until all programs are equal.
 const EQUAL_WITHIN: Duration = Duration::from_secs(90);
 
-/// What the owner knows of a name.
+/// The owner's expectation for one name.
 #[derive(Clone, Copy)]
-struct Known {
-    /// What was last defined there; none: nothing, or it was removed.
+struct Expected {
+    /// The last definition, or `None` if the name was never defined or was removed.
     text: Option<u64>,
-    /// Each change was answered, and was made where the one before was known.
-    is_sure: bool,
+    /// Every change was acknowledged, and was made at a board that knew the previous one.
+    is_certain: bool,
 }
 
 /// Runs one seed.
 pub fn run(seed: u64, mutant: Mutant, verbose: bool) -> Outcome {
-    let mut faults = Faults::draw(&mut Dice::new(seed.rotate_left(32)));
-    // What one card alone had nobody can keep.
+    let mut faults = Faults::draw(&mut SimRng::new(seed.rotate_left(32)));
+    // A definition stored on only one SD card would be lost with it.
     faults.weights.damage = 0;
-    run_life(seed, faults, mutant, verbose, live)
+    run_workload(seed, faults, mutant, verbose, workload)
 }
 
-fn live(world: &mut World) {
-    let mut names = [Known {
+fn workload(world: &mut World) {
+    let mut names = [Expected {
         text: None,
-        is_sure: true,
+        is_certain: true,
     }; NAMES];
     world.start_all();
     world.run_until(Time(8_000_000));
-    world.mischief = true;
-    world.schedule(Duration::ZERO, Happening::Mischief);
+    world.nemesis_on = true;
+    world.schedule(Duration::ZERO, SimEvent::Nemesis);
     for number in 0.. {
-        let pause = world.dice.duration(PAUSE);
+        let pause = world.rng.duration(PAUSE);
         world.run_for(pause);
-        if world.now >= MISCHIEF_UNTIL {
+        if world.now >= NEMESIS_UNTIL {
             break;
         }
         change(world, &mut names, number);
     }
-    calm(world);
-    // Boards are asked back at whole seconds.
+    end_faults(world);
+    // Boards are asked to rejoin at whole seconds.
     world.run_until(Time(world.now.0.next_multiple_of(1_000_000)));
     let until = Time(world.now.0 + EQUAL_WITHIN.as_micros() as u64);
     wait(world, until, |world| {
         if world.now.0.is_multiple_of(1_000_000) {
-            // Whoever has left hears of no program.
+            // A board that has left receives no program.
             world.rejoin();
         }
-        agree(world)
+        check_programs_equal(world)
     });
-    for (index, known) in names.iter().enumerate() {
-        let stands = shown(world, 0, index);
+    for (index, expected) in names.iter().enumerate() {
+        let actual = definition_at(world, 0, index);
         assert!(
-            !known.is_sure || stands == known.text,
-            "n{index} is {stands:?} and should be {:?}",
-            known.text
+            !expected.is_certain || actual == expected.text,
+            "n{index} is {actual:?} and should be {:?}",
+            expected.text
         );
     }
 }
 
-fn change(world: &mut World, names: &mut [Known; NAMES], number: u64) {
+fn change(world: &mut World, names: &mut [Expected; NAMES], number: u64) {
     let up = world.up();
-    let Some(node) = world.dice.pick(&up) else {
+    let Some(node) = world.rng.pick(&up) else {
         return;
     };
-    let index = world.dice.below(NAMES);
+    let index = world.rng.below(NAMES);
     let before = names[index];
-    let is_known = shown(world, node, index) == before.text;
-    let text = (before.text.is_none() || world.dice.below(2) == 0).then_some(number);
+    let is_known = definition_at(world, node, index) == before.text;
+    let text = (before.text.is_none() || world.rng.below(2) == 0).then_some(number);
     let slot = Slot {
-        shelf: Shelf::Named,
+        shelf: Namespace::Named,
         name: format!("n{index}"),
     };
     let definition = text.map(|text| Definition {
         kind: Kind::Method,
         author: Author {
-            by: By::Key,
+            by: Authority::Key,
             key: [0; 8],
             board: world.nodes[node].card.id(),
         },
         text: text.to_string(),
         duty: None,
     });
-    world.tell(|| format!("the owner makes n{index} {text:?} at {node}"));
-    let answer = world.ask(node, Call::Define(vec![(slot, definition)]), PATIENCE);
+    world.log(|| format!("the owner makes n{index} {text:?} at {node}"));
+    let answer = world.request(
+        node,
+        Call::Define(vec![(slot, definition)]),
+        REQUEST_TIMEOUT,
+    );
     let is_done = matches!(answer, Some(Ok(Reply::Done)));
-    names[index] = Known {
+    names[index] = Expected {
         text,
-        is_sure: before.is_sure && is_known && is_done,
+        is_certain: before.is_certain && is_known && is_done,
     };
 }
 
-/// What a board says that a name is.
-fn shown(world: &World, node: usize, index: usize) -> Option<u64> {
+/// The definition of a name at a board.
+fn definition_at(world: &World, node: usize, index: usize) -> Option<u64> {
     let running = world.nodes[node].running.as_ref()?;
     let name = format!("n{index}");
-    let (definition, _) = running.program.get(Shelf::Named, &name)?;
+    let (definition, _) = running.program.get(Namespace::Named, &name)?;
     definition.text.parse().ok()
 }
 
-fn agree(world: &mut World) -> Result<(), String> {
+fn check_programs_equal(world: &mut World) -> Result<(), String> {
     let running = world.nodes.iter().filter_map(|node| node.running.as_ref());
     let mut programs = running.map(|running| &running.program.entries);
     let first = programs.next().ok_or("nobody runs")?;

@@ -1,7 +1,7 @@
-//! Somebody who records what passes and sends it again, later, also to boards that started anew.
+//! A replay attacker, who records traffic and sends it again later, also to restarted boards.
 //!
-//! Whatever is sent again must count as refused: a datagram is dropped, a frame within a link ends
-//! that link, and the frames that once began a link begin none.
+//! Every replay must be rejected: a datagram is dropped, a frame closes its link, and the frames of
+//! an earlier handshake establish no link.
 
 use bytes::Bytes;
 use roundel_base::endpoint::SocketAddr;
@@ -10,47 +10,47 @@ use roundel_wire::frame::Frame;
 
 use crate::key::Step;
 use crate::network::End;
-use crate::world::{Happening, World};
+use crate::world::{SimEvent, World};
 
-/// Things of each kind that are remembered.
-const KEPT_MAX: usize = 48;
-/// One in so many is recorded.
+/// Number of recordings stored of each kind.
+const RECORDINGS_MAX: usize = 48;
+/// Probability that a message is recorded.
 const RECORDED_PER_MILLION: u32 = 20_000;
-/// Frames of a link from its beginning.
-const BEGINNING_FRAMES: usize = 4;
+/// Number of frames recorded from the start of a link.
+const HANDSHAKE_FRAMES: usize = 4;
 
-/// What was recorded: to which board it went.
+/// Recorded traffic, with the board that received it.
 #[derive(Debug, Default)]
 pub struct Recorded {
     datagrams: Vec<(usize, Bytes)>,
     frames: Vec<(usize, Frame)>,
-    beginnings: Vec<Beginning>,
+    handshakes: Vec<Handshake>,
 }
 
-/// The first frames that a board heard on a link.
+/// The first frames that a board received on a link.
 #[derive(Clone, Debug)]
-struct Beginning {
+struct Handshake {
     end: End,
     remote: SocketAddr,
     frames: Vec<Frame>,
 }
 
 impl World {
-    fn records(&mut self) -> bool {
+    fn should_record(&mut self) -> bool {
         let active = self
             .keying
             .plan
             .as_ref()
             .is_some_and(|plan| plan.replay.is_some());
-        active && self.keying.dice.chance(RECORDED_PER_MILLION)
+        active && self.keying.rng.chance(RECORDED_PER_MILLION)
     }
 
-    fn place<T>(&mut self, kept: impl Fn(&mut Recorded) -> &mut Vec<T>, what: T) {
-        let at = self.keying.dice.below(KEPT_MAX);
-        let kept = kept(&mut self.keying.recorded);
-        match kept.get_mut(at) {
-            Some(place) => *place = what,
-            None => kept.push(what),
+    fn store_recording<T>(&mut self, list: impl Fn(&mut Recorded) -> &mut Vec<T>, recording: T) {
+        let at = self.keying.rng.below(RECORDINGS_MAX);
+        let list = list(&mut self.keying.recorded);
+        match list.get_mut(at) {
+            Some(slot) => *slot = recording,
+            None => list.push(recording),
         }
     }
 
@@ -61,10 +61,10 @@ impl World {
         found.map_or(0, |(_, count)| count)
     }
 
-    /// Hands a datagram to a board; some that are believed are recorded.
-    pub fn hand_datagram(&mut self, node: usize, bytes: &Bytes) {
+    /// Delivers a datagram to a board, and records some of those that it accepts.
+    pub fn deliver_datagram(&mut self, node: usize, bytes: &Bytes) {
         let now = self.clock_of(node);
-        let before = self.records().then(|| self.dropped(node));
+        let before = self.should_record().then(|| self.dropped(node));
         let running = self.nodes[node].running.as_mut();
         running
             .expect("it runs")
@@ -74,11 +74,11 @@ impl World {
         if let Some(before) = before
             && self.dropped(node) == before
         {
-            self.place(|recorded| &mut recorded.datagrams, (node, bytes.clone()));
+            self.store_recording(|recorded| &mut recorded.datagrams, (node, bytes.clone()));
         }
     }
 
-    /// A frame reaches a board.
+    /// May record a frame that reaches a board.
     pub fn record_frame(&mut self, end: End, frame: &Frame) {
         if self
             .keying
@@ -88,65 +88,65 @@ impl World {
         {
             return;
         }
-        if let Some(begun) = self
+        if let Some(handshake) = self
             .keying
             .recorded
-            .beginnings
+            .handshakes
             .iter_mut()
             .find(|it| it.end == end)
-            && begun.frames.len() < BEGINNING_FRAMES
+            && handshake.frames.len() < HANDSHAKE_FRAMES
         {
-            begun.frames.push(frame.clone());
+            handshake.frames.push(frame.clone());
         }
-        if self.records() {
-            self.place(|recorded| &mut recorded.frames, (end.node, frame.clone()));
+        if self.should_record() {
+            self.store_recording(|recorded| &mut recorded.frames, (end.node, frame.clone()));
         }
     }
 
-    /// Another board has connected to this one.
-    pub fn record_beginning(&mut self, end: End, remote: SocketAddr) {
+    /// May start to record the handshake of an incoming link.
+    pub fn record_handshake(&mut self, end: End, remote: SocketAddr) {
         let active = self
             .keying
             .plan
             .as_ref()
             .is_some_and(|plan| plan.replay.is_some());
-        if active && self.keying.dice.below(8) == 0 {
+        if active && self.keying.rng.below(8) == 0 {
             let frames = Vec::new();
-            let begun = Beginning {
+            let handshake = Handshake {
                 end,
                 remote,
                 frames,
             };
-            self.place(|recorded| &mut recorded.beginnings, begun);
+            self.store_recording(|recorded| &mut recorded.handshakes, handshake);
         }
     }
 
-    /// Something recorded is sent again.
+    /// Replays a random recording, and schedules the next replay.
     ///
     /// # Panics
-    /// When it is believed.
+    /// If the board accepts it.
     pub fn replay(&mut self) {
         let interval = self.keying.plan.as_ref().and_then(|plan| plan.replay);
         let wait = interval.expect("a plan says when");
-        let wait = self.keying.dice.duration(wait);
-        self.schedule(wait, Happening::Key(Step::Replay));
-        match self.keying.dice.below(4) {
+        let wait = self.keying.rng.duration(wait);
+        self.schedule(wait, SimEvent::Key(Step::Replay));
+        match self.keying.rng.below(4) {
             0 | 1 => self.replay_datagram(),
-            2 => self.replay_beginning(),
+            2 => self.replay_handshake(),
             _ => self.replay_frame(),
         }
     }
 
-    fn takes_now(&self, node: usize) -> bool {
+    fn can_receive(&self, node: usize) -> bool {
         self.nodes[node].is_up() && self.nodes[node].paused_until <= self.now
     }
 
     fn replay_datagram(&mut self) {
-        let Keyed { dice, recorded } = self.keyed();
-        let Some((node, bytes)) = dice.pick(&recorded.datagrams) else {
+        let Picker { rng, recorded } = self.picker();
+        let Some((node, bytes)) = rng.pick(&recorded.datagrams) else {
             return;
         };
-        if !self.takes_now(node) {
+        if !self.can_receive(node) {
             return;
         }
         let before = self.dropped(node);
@@ -158,21 +158,21 @@ impl World {
             .board
             .handle_datagram(now, &bytes);
         let refused = self.dropped(node) - before;
-        self.keying.deeds.replayed += 1;
+        self.keying.stats.replayed += 1;
         assert_eq!(
             refused, 1,
             "board {node} believes a datagram that was sent again"
         );
-        self.touched(node);
+        self.after_input(node);
     }
 
-    /// Slipped into a link that is up, as by somebody on its path.
+    /// Injects a recorded frame into an established link, as an on-path attacker would.
     fn replay_frame(&mut self) {
-        let Keyed { dice, recorded } = self.keyed();
-        let Some((node, frame)) = dice.pick(&recorded.frames) else {
+        let Picker { rng, recorded } = self.picker();
+        let Some((node, frame)) = rng.pick(&recorded.frames) else {
             return;
         };
-        if !self.takes_now(node) {
+        if !self.can_receive(node) {
             return;
         }
         let running = self.nodes[node].running.as_ref().expect("it runs");
@@ -182,58 +182,58 @@ impl World {
             .keys()
             .filter(|link| running.process.board.is_proved(**link));
         let links: Vec<LinkId> = links.copied().collect();
-        let Some(link) = self.keying.dice.pick(&links) else {
+        let Some(link) = self.keying.rng.pick(&links) else {
             return;
         };
-        self.play(node, link, LinkEvent::Frame(frame));
-        self.keying.deeds.replayed += 1;
+        self.inject(node, link, LinkEvent::Frame(frame));
+        self.keying.stats.replayed += 1;
         let running = self.nodes[node].running.as_ref();
         let proved = running.is_some_and(|running| running.process.board.is_proved(link));
         assert!(!proved, "board {node} believes a frame that was sent again");
-        self.touched(node);
+        self.after_input(node);
     }
 
-    fn replay_beginning(&mut self) {
-        let Keyed { dice, recorded } = self.keyed();
-        let Some(begun) = dice.pick(&recorded.beginnings) else {
+    fn replay_handshake(&mut self) {
+        let Picker { rng, recorded } = self.picker();
+        let Some(handshake) = rng.pick(&recorded.handshakes) else {
             return;
         };
-        let node = begun.end.node;
-        if !self.takes_now(node) || begun.frames.is_empty() {
+        let node = handshake.end.node;
+        if !self.can_receive(node) || handshake.frames.is_empty() {
             return;
         }
-        let link = self.draw_incoming();
-        let remote = begun.remote;
-        self.play(node, link, LinkEvent::Accepted { remote });
-        for frame in begun.frames {
-            self.play(node, link, LinkEvent::Frame(frame));
+        let link = self.next_incoming_link();
+        let remote = handshake.remote;
+        self.inject(node, link, LinkEvent::Accepted { remote });
+        for frame in handshake.frames {
+            self.inject(node, link, LinkEvent::Frame(frame));
             let running = self.nodes[node].running.as_ref();
             let proved = running.is_some_and(|running| running.process.board.is_proved(link));
             assert!(!proved, "board {node} begins a link that was begun before");
         }
-        self.keying.deeds.replayed += 1;
-        self.play(node, link, LinkEvent::Closed);
-        self.touched(node);
+        self.keying.stats.replayed += 1;
+        self.inject(node, link, LinkEvent::Closed);
+        self.after_input(node);
     }
 
-    fn play(&mut self, node: usize, link: LinkId, event: LinkEvent) {
+    fn inject(&mut self, node: usize, link: LinkId, event: LinkEvent) {
         let now = self.clock_of(node);
-        self.note(link.0);
+        self.trace_word(link.0);
         if let Some(running) = &mut self.nodes[node].running {
             running.process.board.handle_link(now, link, event);
         }
     }
 
-    fn keyed(&mut self) -> Keyed<'_> {
-        Keyed {
-            dice: &mut self.keying.dice,
+    fn picker(&mut self) -> Picker<'_> {
+        Picker {
+            rng: &mut self.keying.rng,
             recorded: &self.keying.recorded,
         }
     }
 }
 
-/// Dice beside what they choose from.
-struct Keyed<'a> {
-    dice: &'a mut crate::dice::Dice,
+/// Borrows the generator together with the recordings that it picks from.
+struct Picker<'a> {
+    rng: &'a mut crate::rng::SimRng,
     recorded: &'a Recorded,
 }

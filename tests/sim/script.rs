@@ -1,4 +1,4 @@
-//! Scenarios one can read: a line a step, played in a world without other faults.
+//! Interpreter of scenario scripts: one step per line, played in a world without other faults.
 //!
 //! ```text
 //! nodes 5                       how many boards; first
@@ -26,20 +26,20 @@ use roundel_base::member::RingMode;
 use crate::campaign;
 use crate::checker;
 use crate::fault::{Fault, Faults, TO_1970_MS, TO_2038_MS};
-use crate::model::{Fate, Kind};
+use crate::model::{Kind, OpStatus};
 use crate::mutant::Mutant;
 use crate::world::World;
 use crate::zave;
 
-/// Keys a script may use.
+/// Number of keys that a script may use.
 const KEYS: usize = 32;
-/// A call is answered within this, or the board is not there.
-const ANSWER_TIME_MAX: Duration = Duration::from_secs(8);
+/// A call without a reply after this time counts as unanswered.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// Plays a script under one seed.
 ///
 /// # Panics
-/// With the line at fault, when the world does not come out as the script says.
+/// If a step fails. The message names its line.
 pub fn play(text: &str, seed: u64, verbose: bool) -> World {
     let mut faults = Faults::none(0);
     faults.keys = KEYS;
@@ -85,7 +85,7 @@ fn step(world: &mut World, verb: &str, rest: &[&str]) -> Result<(), String> {
                 world.apply(Fault::Start(node));
             }
         }
-        "watch" if rest == ["ring"] => world.watches_ring = true,
+        "watch" if rest == ["ring"] => world.checks_zave = true,
         "run" => world.run_for(time_of(rest, 0)?),
         "put" => return operate(world, Kind::Put, rest),
         "remove" => return operate(world, Kind::Remove, rest),
@@ -94,18 +94,18 @@ fn step(world: &mut World, verb: &str, rest: &[&str]) -> Result<(), String> {
         "forget-lost" => {
             for id in std::mem::take(&mut world.lost) {
                 let node = world.up().first().copied().ok_or("nobody runs")?;
-                world.ask(node, Call::Forget { id }, ANSWER_TIME_MAX);
+                world.request(node, Call::Forget { id }, REQUEST_TIMEOUT);
             }
         }
         _ => {
-            let fault = fault(verb, rest)?;
+            let fault = parse_fault(verb, rest)?;
             world.apply(fault);
         }
     }
     Ok(())
 }
 
-fn fault(verb: &str, rest: &[&str]) -> Result<Fault, String> {
+fn parse_fault(verb: &str, rest: &[&str]) -> Result<Fault, String> {
     let node = |at| number_of(rest, at);
     Ok(match verb {
         "kill" => Fault::Kill(node(0)?),
@@ -150,23 +150,23 @@ fn operate(world: &mut World, kind: Kind, rest: &[&str]) -> Result<(), String> {
     if !world.nodes[node].is_up() {
         return Err("that board does not run".into());
     }
-    world.operate(node, key, kind, Consistency::Quorum);
-    let until = world.now + ANSWER_TIME_MAX;
-    while world.model.operations[id].fate == Fate::Pending && world.now < until {
+    world.send_operation(node, key, kind, Consistency::Quorum);
+    let until = world.now + REQUEST_TIMEOUT;
+    while world.model.operations[id].status == OpStatus::Pending && world.now < until {
         world.run_for(Duration::from_millis(1));
     }
     let operation = &world.model.operations[id];
-    let came = match (&operation.fate, operation.strict) {
-        (Fate::Done(_), true) => "ok",
-        (Fate::Done(_), false) => "degraded",
-        (Fate::Nothing, _) => "nothing",
-        (Fate::NotWritten | Fate::Unknown, _) => "refused",
-        (Fate::Pending, _) => "unanswered",
+    let outcome = match (&operation.status, operation.strict) {
+        (OpStatus::Done(_), true) => "ok",
+        (OpStatus::Done(_), false) => "degraded",
+        (OpStatus::Nothing, _) => "nothing",
+        (OpStatus::NotWritten | OpStatus::Unknown, _) => "refused",
+        (OpStatus::Pending, _) => "unanswered",
     };
-    let wanted = rest.get(2).copied().unwrap_or("ok");
-    match came == wanted || (wanted == "ok" && came == "degraded") {
+    let expected = rest.get(2).copied().unwrap_or("ok");
+    match outcome == expected || (expected == "ok" && outcome == "degraded") {
         true => Ok(()),
-        false => Err(format!("it was {came}: {operation:?}")),
+        false => Err(format!("it was {outcome}: {operation:?}")),
     }
 }
 
@@ -175,19 +175,19 @@ fn expect(world: &mut World, rest: &[&str]) -> Result<(), String> {
         ["ring", "within", _] => {
             let from = world.now;
             campaign::wait(world, from + time_of(rest, 2)?, checker::check_one_ring);
-            world.tell(|| format!("one ring after {:?}", world.now.since(from)));
+            world.log(|| format!("one ring after {:?}", world.now.since(from)));
         }
         ["ideal", "ring", "within", _] => {
             let from = world.now;
             campaign::wait(world, from + time_of(rest, 3)?, zave::check_ideal);
-            world.tell(|| format!("an ideal ring after {:?}", world.now.since(from)));
+            world.log(|| format!("an ideal ring after {:?}", world.now.since(from)));
         }
         ["equal", "within", _] => {
             let until = world.now + time_of(rest, 2)?;
             campaign::wait(world, until, checker::check_placed);
             for key in 0..world.model.keys() {
                 let answer = read_all(world, key)?;
-                world.model.check_at_rest(key, &answer)?;
+                world.model.check_final_read(key, &answer)?;
             }
             checker::check_equal(world)?;
         }
@@ -198,15 +198,15 @@ fn expect(world: &mut World, rest: &[&str]) -> Result<(), String> {
     Ok(())
 }
 
-/// What all copies of a key say.
+/// Reads a key from all of its replicas.
 pub fn read_all(world: &mut World, key: usize) -> Result<Result<Reply, CallError>, String> {
     let up = world.up();
-    let node = world.dice.pick(&up).ok_or("nobody runs")?;
+    let node = world.rng.pick(&up).ok_or("nobody runs")?;
     let call = Call::Get {
         key: crate::model::Model::key(key),
         consistency: Consistency::All,
     };
-    let answer = world.ask(node, call, ANSWER_TIME_MAX);
+    let answer = world.request(node, call, REQUEST_TIMEOUT);
     answer.ok_or_else(|| "a get at rest is not answered".into())
 }
 

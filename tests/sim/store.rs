@@ -1,13 +1,15 @@
-//! A small log-structured store on a simulated disk: the store contract of `base/store.rs`.
+//! A small log-structured store on a simulated disk. It implements the contract of `base/store.rs`.
 //!
-//! A group of batches becomes one entry of the log, which starts on a fresh sector: a head (magic,
-//! sequence, length, sum, then keys, versions and where the values are) and from the next sector
-//! on the values, each with a sum of its own. One flush makes the group durable, and only then is
-//! anybody answered or any reader shown it. Opening walks the log up to the first head that does
-//! not check; a last group whose values are torn is cut off. A head that checks behind that point
-//! says that the log is damaged, not torn, and sets the mark of it. A value that fails its sum is
-//! never served; whoever meets it has the process start anew, which gives it up and sets the mark
-//! of a store that lacks something. Nothing is compacted: a run is short.
+//! A group of batches becomes one log entry, which starts on a new sector. Its header has the
+//! magic, sequence number, lengths and checksum, then the keys, versions and value extents. The
+//! values follow from the next sector, each with its own checksum. One flush makes the group
+//! durable; only then is it acknowledged or visible to reads.
+//!
+//! Opening scans the log up to the first invalid header, and cuts off a last group whose values are
+//! torn. A valid header beyond that point means that the log is damaged rather than torn, and sets
+//! the damage mark. A value that fails its checksum is never served: reading it restarts the
+//! process, which discards the value and marks the store as incomplete. There is no compaction,
+//! since a run is short.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
@@ -15,65 +17,65 @@ use std::ops::Bound;
 use bytes::Bytes;
 use roundel_base::item::{Item, Key};
 use roundel_base::store::{
-    Batch, Change, DAMAGE_EMPTIED, Load, Loaded, META_DAMAGE, META_OTHERS, Outcome, StoreError,
-    StoreId, Which,
+    Batch, Change, DAMAGE_EMPTIED, ItemFilter, Load, Loaded, META_DAMAGE, META_OTHERS, Outcome,
+    StoreError, StoreId,
 };
 use roundel_base::version::{Stamp, Version};
 
-use crate::dice::{Dice, mix_bytes};
 use crate::disk::{Disk, SECTOR_BYTES};
 use crate::entry::{
-    Entry, Extent, HEAD_BYTES, Head, Held, MAGIC, head, head_at, read, readable, record,
+    Entry, Extent, HEAD_BYTES, Head, MAGIC, StoredItem, head, head_at, read, read_or_mark, record,
 };
 use crate::listing;
 use crate::mutant::Mutant;
+use crate::rng::{SimRng, mix_bytes};
 
-/// Batches of one group commit.
+/// Maximum number of batches in one group commit.
 pub const GROUP_BATCHES_MAX: usize = 64;
 
-/// What opening finds, beside the items.
+/// The state that opening finds, apart from the items.
 #[derive(Debug)]
 pub struct Opened {
     pub metas: BTreeMap<String, Bytes>,
     pub high_water: Option<Stamp>,
 }
 
-/// The answers to one group.
-pub type Answers = Vec<(StoreId, Result<Vec<Outcome>, StoreError>)>;
+/// The results of the batches in one group.
+pub type Results = Vec<(StoreId, Result<Vec<Outcome>, StoreError>)>;
 
-/// A group on its way to the medium.
+/// A group commit in progress.
 #[derive(Debug, Default)]
 struct Group {
     head: Head,
-    staged: BTreeMap<Key, Option<Held>>,
+    staged: BTreeMap<Key, Option<StoredItem>>,
     metas: BTreeMap<String, Option<Bytes>>,
     rows: BTreeMap<Bytes, Option<Bytes>>,
     others: Option<bool>,
     body: Vec<u8>,
-    answers: Answers,
+    results: Results,
 }
 
 /// An open store.
 #[derive(Debug)]
 pub struct Store {
-    index: BTreeMap<Key, Held>,
+    index: BTreeMap<Key, StoredItem>,
     metas: BTreeMap<String, Bytes>,
     rows: BTreeMap<Bytes, Extent>,
     high_water: Option<Stamp>,
     sequence: u64,
-    /// The sum of the last head; part of the next one's, so that what an older life left behind
-    /// on the disk is never taken for what follows.
+    /// Checksum of the last header. The next header's checksum covers it, so that leftovers of an
+    /// earlier incarnation are never taken for the continuation of the log.
     chain: u64,
     next_sector: usize,
-    underway: Option<Group>,
-    /// Opened anew after an error, it no longer had what it had flushed: the process must start
-    /// anew as well.
-    pub fell_back: bool,
+    in_flight: Option<Group>,
+    /// When reopened after an error, the store had lost flushed data, so the process must restart
+    /// as well.
+    pub rolled_back: bool,
     mutant: Mutant,
 }
 
 impl Store {
-    /// Reads what is on the disk.
+    /// Recovers the store from the disk.
     ///
     /// # Errors
     /// [`StoreError::Corrupt`] when a meta value cannot be read.
@@ -86,12 +88,12 @@ impl Store {
             sequence: 0,
             chain: 0,
             next_sector: 0,
-            underway: None,
-            fell_back: false,
+            in_flight: None,
+            rolled_back: false,
             mutant,
         };
         let mut metas = BTreeMap::new();
-        let gives_up = disk.is_unreadable.take();
+        let discards = disk.is_unreadable.take();
         let (mut lost, mut lost_rows) = (BTreeSet::new(), BTreeSet::new());
         while let Some((head, end, chain)) = store.next_head(disk) {
             let is_last = end >= disk.sectors();
@@ -101,8 +103,8 @@ impl Store {
             }
             for entry in head.entries {
                 match entry {
-                    Entry::Item(key, held) => {
-                        match store.take_item(disk, key.clone(), held, gives_up) {
+                    Entry::Item(key, stored) => {
+                        match store.recover_item(disk, key.clone(), stored, discards) {
                             true => lost.insert(key),
                             false => lost.remove(&key),
                         };
@@ -113,7 +115,7 @@ impl Store {
                     }
                     Entry::Meta(name, extent) => drop(metas.insert(name, extent)),
                     Entry::Row(name, extent) => {
-                        match store.take_row(disk, name.clone(), extent, gives_up) {
+                        match store.recover_row(disk, name.clone(), extent, discards) {
                             true => lost_rows.insert(name),
                             false => lost_rows.remove(&name),
                         };
@@ -139,7 +141,7 @@ impl Store {
                 store.metas.insert(name, Bytes::copy_from_slice(bytes));
             }
         }
-        store.metas.extend(disk.notes());
+        store.metas.extend(disk.marks());
         let opened = Opened {
             metas: store.metas.clone(),
             high_water: store.high_water,
@@ -147,33 +149,39 @@ impl Store {
         Ok((store, opened))
     }
 
-    /// Takes an item of the log, unless it was given up. True: it is given up now, for it cannot be
-    /// read.
-    fn take_item(&mut self, disk: &mut Disk, key: Key, held: Held, gives_up: bool) -> bool {
-        let extent = held.value.as_ref();
-        let bad = extent.filter(|extent| gives_up && read(disk, extent).is_none());
-        disk.given_up.extend(bad.map(|extent| extent.at));
+    /// Indexes an item of the log, unless it was discarded. Returns true if it is discarded now,
+    /// because it is unreadable.
+    fn recover_item(
+        &mut self,
+        disk: &mut Disk,
+        key: Key,
+        stored: StoredItem,
+        discards: bool,
+    ) -> bool {
+        let extent = stored.value.as_ref();
+        let bad = extent.filter(|extent| discards && read(disk, extent).is_none());
+        disk.discarded.extend(bad.map(|extent| extent.at));
         let is_lost = bad.is_some();
-        match extent.is_some_and(|extent| disk.given_up.contains(&extent.at)) {
-            // Nothing older takes its place.
+        match extent.is_some_and(|extent| disk.discarded.contains(&extent.at)) {
+            // An older version must not take its place.
             true => drop(self.index.remove(&key)),
-            false => drop(self.index.insert(key, held)),
+            false => drop(self.index.insert(key, stored)),
         }
         is_lost
     }
 
-    /// The same of a row.
-    fn take_row(
+    /// Like `recover_item`, for a row.
+    fn recover_row(
         &mut self,
         disk: &mut Disk,
         name: Vec<u8>,
         extent: Option<Extent>,
-        gives_up: bool,
+        discards: bool,
     ) -> bool {
-        let is_bad = |extent: &&Extent| gives_up && read(disk, extent).is_none();
+        let is_bad = |extent: &&Extent| discards && read(disk, extent).is_none();
         let bad = extent.as_ref().filter(is_bad).map(|extent| extent.at);
-        disk.given_up.extend(bad);
-        let kept = extent.filter(|extent| !disk.given_up.contains(&extent.at));
+        disk.discarded.extend(bad);
+        let kept = extent.filter(|extent| !disk.discarded.contains(&extent.at));
         self.set_row(name, kept);
         bad.is_some()
     }
@@ -187,47 +195,48 @@ impl Store {
 
     fn next_head(&self, disk: &Disk) -> Option<(Head, usize, u64)> {
         let found = head_at(disk, self.next_sector)?;
-        if found.sequence != self.sequence + 1 || found.before != self.chain {
+        if found.sequence != self.sequence + 1 || found.previous_sum != self.chain {
             return None;
         }
         let head = postcard::from_bytes(found.bytes).ok()?;
         Some((head, found.end, found.sum))
     }
 
-    /// A whole head lies behind the end of the log.
+    /// Whether a valid, later header lies beyond the end of the log.
     fn is_damaged(&self, disk: &Disk) -> bool {
         let behind = self.next_sector + 1..disk.sectors();
         let mut found = behind.filter_map(|sector| head_at(disk, sector));
         found.any(|head| head.sequence > self.sequence + 1)
     }
 
-    /// Answers a read.
+    /// Executes a load.
     ///
     /// # Errors
     /// [`StoreError::Corrupt`].
     pub fn load(&self, disk: &Disk, load: &Load) -> Result<Loaded, StoreError> {
         match load {
             Load::Item(key) => {
-                let held = self.index.get(key);
-                held.map(|held| record(disk, held))
+                let stored = self.index.get(key);
+                stored
+                    .map(|stored| record(disk, stored))
                     .transpose()
                     .map(Loaded::Item)
             }
             Load::Head(key) => {
-                let held = self.index.get(key);
-                Ok(Loaded::Head(held.map(|held| head(disk, held, 0))))
+                let stored = self.index.get(key);
+                Ok(Loaded::Head(stored.map(|stored| head(disk, stored, 0))))
             }
             Load::Page {
                 after,
                 prefix,
-                which,
+                which: filter,
                 items_max,
                 bytes_max,
             } => {
-                // The process is about to start anew where one cannot be read.
-                let wanted = self.wanted(after.as_ref(), prefix, which);
-                let items = wanted.filter_map(|(key, held)| {
-                    let record = record(disk, held).ok()?;
+                // Skip unreadable values: the process is about to restart anyway.
+                let matching = self.matching(after.as_ref(), prefix, filter);
+                let items = matching.filter_map(|(key, stored)| {
+                    let record = record(disk, stored).ok()?;
                     let key = key.clone();
                     Some(Item { key, record })
                 });
@@ -236,55 +245,57 @@ impl Store {
             Load::Heads {
                 after,
                 prefix,
-                which,
+                which: filter,
                 items_max,
                 whole_max,
             } => {
-                let wanted = self.wanted(after.as_ref(), prefix, which);
-                let all = wanted.map(|(key, held)| (key.clone(), head(disk, held, *whole_max)));
+                let matching = self.matching(after.as_ref(), prefix, filter);
+                let all =
+                    matching.map(|(key, stored)| (key.clone(), head(disk, stored, *whole_max)));
                 Ok(listing::heads(all, *items_max))
             }
             Load::Tree => {
-                let held = self.index.iter();
-                let keys = held.map(|(key, held)| (key, held.version, held.value.is_none()));
+                let stored = self.index.iter();
+                let keys =
+                    stored.map(|(key, stored)| (key, stored.version, stored.value.is_none()));
                 Ok(listing::tree(keys))
             }
             Load::Rows { after, bytes_max } => {
-                let held = self.rows.iter().map(|(name, extent)| {
-                    let bytes = readable(disk, extent)?;
+                let stored = self.rows.iter().map(|(name, extent)| {
+                    let bytes = read_or_mark(disk, extent)?;
                     Ok((name.clone(), Bytes::copy_from_slice(bytes)))
                 });
-                let held = held.collect::<Result<_, StoreError>>()?;
-                Ok(listing::rows(&held, after.clone(), *bytes_max))
+                let stored = stored.collect::<Result<_, StoreError>>()?;
+                Ok(listing::rows(&stored, after.clone(), *bytes_max))
             }
         }
     }
 
-    fn wanted<'a>(
+    fn matching<'a>(
         &'a self,
         after: Option<&Key>,
         prefix: &'a str,
-        which: &'a Which,
-    ) -> impl Iterator<Item = (&'a Key, &'a Held)> {
+        filter: &'a ItemFilter,
+    ) -> impl Iterator<Item = (&'a Key, &'a StoredItem)> {
         let start = after.map_or(Bound::Unbounded, Bound::Excluded);
         let range = self.index.range::<Key, _>((start, Bound::Unbounded));
-        range.filter(move |(key, held)| {
-            key.as_str().starts_with(prefix) && which.wants(key, held.value.is_none())
+        range.filter(move |(key, stored)| {
+            key.as_str().starts_with(prefix) && filter.wants(key, stored.value.is_none())
         })
     }
 
-    /// The version under a key, as far as it is durable and can be read.
+    /// The durable, readable version of a key.
     pub fn version(&self, disk: &Disk, key: &Key) -> Option<Version> {
-        let held = self.index.get(key)?;
-        held.is_readable(disk).then_some(held.version)
+        let stored = self.index.get(key)?;
+        stored.is_readable(disk).then_some(stored.version)
     }
 
-    /// The version the index has under a key, whether the medium kept it or not.
-    pub fn claimed(&self, key: &Key) -> Option<Version> {
-        self.index.get(key).map(|held| held.version)
+    /// The version of a key in the index, whether or not the disk still has its value.
+    pub fn indexed(&self, key: &Key) -> Option<Version> {
+        self.index.get(key).map(|stored| stored.version)
     }
 
-    /// Keys that are held, tombstones included.
+    /// All stored keys, including tombstones.
     pub fn keys(&self) -> impl Iterator<Item = &Key> {
         self.index.keys()
     }
@@ -294,10 +305,10 @@ impl Store {
     }
 
     pub fn is_busy(&self) -> bool {
-        self.underway.is_some()
+        self.in_flight.is_some()
     }
 
-    /// Writes a group into the disk's cache; [`Store::finish`] flushes and answers.
+    /// Writes a group into the disk's cache. [`Store::finish`] flushes it and returns the results.
     pub fn begin(&mut self, disk: &mut Disk, batches: Vec<(StoreId, Batch)>) {
         let mut group = Group::default();
         for (id, batch) in batches {
@@ -308,12 +319,12 @@ impl Store {
                 }),
                 false => Ok(self.stage(disk, &mut group, batch)),
             };
-            group.answers.push((id, answer));
+            group.results.push((id, answer));
         }
         group.head.high_water = group.head.high_water.max(self.high_water);
         self.lay_out(&mut group);
         self.write(disk, &group);
-        self.underway = Some(group);
+        self.in_flight = Some(group);
     }
 
     fn stage(&self, disk: &Disk, group: &mut Group, batch: Batch) -> Vec<Outcome> {
@@ -323,9 +334,9 @@ impl Store {
             outcomes.push(match change {
                 Change::Merge(item) => self.stage_item(disk, group, item),
                 Change::Drop { key, version } => {
-                    let held = group.staged.get(&key).cloned();
-                    let held = held.unwrap_or_else(|| self.index.get(&key).cloned());
-                    if held.is_some_and(|held| held.version == version) {
+                    let stored = group.staged.get(&key).cloned();
+                    let stored = stored.unwrap_or_else(|| self.index.get(&key).cloned());
+                    if stored.is_some_and(|stored| stored.version == version) {
                         group.staged.insert(key, None);
                     }
                     Outcome::Stored
@@ -343,8 +354,8 @@ impl Store {
                     Outcome::Stored
                 }
                 Change::ClearRows => {
-                    let held = self.rows.keys().map(|name| (name.clone(), None));
-                    group.rows.extend(held);
+                    let stored = self.rows.keys().map(|name| (name.clone(), None));
+                    group.rows.extend(stored);
                     group.rows.values_mut().for_each(|value| *value = None);
                     Outcome::Stored
                 }
@@ -356,13 +367,13 @@ impl Store {
     fn stage_item(&self, disk: &Disk, group: &mut Group, item: Item) -> Outcome {
         let Item { key, record } = item;
         let staged = group.staged.get(&key);
-        let held = staged.map_or_else(|| self.index.get(&key), Option::as_ref);
-        if let Some(held) = held {
-            let readable = staged.is_some() || held.is_readable(disk);
-            if held.version > record.version && readable && self.mutant != Mutant::WallClock {
-                return Outcome::Newer(held.version);
+        let stored = staged.map_or_else(|| self.index.get(&key), Option::as_ref);
+        if let Some(stored) = stored {
+            let readable = staged.is_some() || stored.is_readable(disk);
+            if stored.version > record.version && readable && self.mutant != Mutant::WallClock {
+                return Outcome::Newer(stored.version);
             }
-            if held.version == record.version && readable {
+            if stored.version == record.version && readable {
                 return Outcome::Stored;
             }
         }
@@ -381,12 +392,14 @@ impl Store {
             extent
         });
         let version = record.version;
-        group.staged.insert(key, Some(Held { version, value }));
+        group
+            .staged
+            .insert(key, Some(StoredItem { version, value }));
         Outcome::Stored
     }
 
-    /// Turns what was staged into the entries of a head. Where values lie is only known once the
-    /// head's length is, so the head is sized with the widest positions first.
+    /// Turns the staged changes into header entries, with offsets relative to the body. `write`
+    /// makes them absolute once it knows the header's length.
     fn lay_out(&mut self, group: &mut Group) {
         let body = &mut group.body;
         let mut place = |value: &Option<Bytes>| {
@@ -407,8 +420,8 @@ impl Store {
         for (name, value) in &group.rows {
             notes.push(Entry::Row(name.to_vec(), place(value)));
         }
-        let items = group.staged.iter().map(|(key, held)| match held {
-            Some(held) => Entry::Item(key.clone(), held.clone()),
+        let items = group.staged.iter().map(|(key, stored)| match stored {
+            Some(stored) => Entry::Item(key.clone(), stored.clone()),
             None => Entry::Drop(key.clone()),
         });
         group.head.entries = items.chain(notes).collect();
@@ -419,13 +432,13 @@ impl Store {
             return;
         }
         let sized = postcard::to_allocvec(&group.head).expect("a head has a layout");
-        // A position takes at most five bytes more than it does now.
+        // An absolute offset takes at most five bytes more than a relative one.
         let room = HEAD_BYTES + sized.len() + 5 * group.head.entries.len();
         let body_sector = self.next_sector + room.div_ceil(SECTOR_BYTES);
         let base = body_sector * SECTOR_BYTES;
         let placed = Head {
             high_water: group.head.high_water,
-            entries: group.head.entries.iter().map(|e| e.placed(base)).collect(),
+            entries: group.head.entries.iter().map(|e| e.rebased(base)).collect(),
         };
         let mut head = postcard::to_allocvec(&placed).expect("a head has a layout");
         head.resize(room - HEAD_BYTES, 0);
@@ -440,20 +453,20 @@ impl Store {
         disk.write(body_sector, &group.body);
     }
 
-    /// Flushes the group under way and answers it. After an error the store has been opened
-    /// anew, as on flash: whether the group is there is not known.
-    pub fn finish(&mut self, disk: &mut Disk, dice: &mut Dice) -> Answers {
-        let Some(mut group) = self.underway.take() else {
+    /// Flushes the group in progress and returns its results. After an error the store is reopened,
+    /// like the real one, and it is unknown whether the group is durable.
+    pub fn finish(&mut self, disk: &mut Disk, rng: &mut SimRng) -> Results {
+        let Some(mut group) = self.in_flight.take() else {
             return Vec::new();
         };
-        if disk.flush(dice).is_err() {
-            if let Ok((mut again, _)) = Store::open(disk, self.mutant) {
-                again.fell_back = again.sequence < self.sequence;
-                *self = again;
+        if disk.flush(rng).is_err() {
+            if let Ok((mut reopened, _)) = Store::open(disk, self.mutant) {
+                reopened.rolled_back = reopened.sequence < self.sequence;
+                *self = reopened;
             }
             let unknown = |_| Err(StoreError::Indeterminate("EIO".into()));
             return group
-                .answers
+                .results
                 .into_iter()
                 .map(|(id, answer)| (id, answer.and_then(unknown)))
                 .collect();
@@ -462,7 +475,7 @@ impl Store {
         if let Some((head, end, chain)) = self.next_head(disk) {
             for entry in head.entries {
                 match entry {
-                    Entry::Item(key, held) => drop(self.index.insert(key, held)),
+                    Entry::Item(key, stored) => drop(self.index.insert(key, stored)),
                     Entry::Drop(key) => drop(self.index.remove(&key)),
                     Entry::Row(name, extent) => self.set_row(name, extent),
                     Entry::Meta(..) => {}
@@ -484,7 +497,7 @@ impl Store {
                 None => drop(self.metas.remove(&name)),
             }
         }
-        group.answers
+        group.results
     }
 }
 

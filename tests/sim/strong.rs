@@ -1,199 +1,205 @@
-//! Strong keys under every fault: five clients, each asking one thing after the other. What they
-//! were told has to have one order (`order`), and no lock has two holders (`lock`).
+//! Strong keys under random faults, with five sequential clients. Their history must be
+//! linearizable (`read_write`), and no lock may have two holders (`lock`).
 
 use std::time::Duration;
 
-use roundel_base::call::{Call, CallError, CallId, Rejection, Reply, Trouble, Unavailability};
+use roundel_base::call::{
+    Call, CallError, CallId, HealthProblem, Rejection, Reply, Unavailability,
+};
 use roundel_base::item::Key;
 use roundel_base::strong::Election::{Paxos, Raft};
 use roundel_base::time::Time;
 
-use crate::campaign::{Outcome, calm, run_life};
-use crate::dice::Dice;
+use crate::campaign::{Outcome, end_faults, run_workload};
 use crate::fault::Faults;
-use crate::lock::Lockers;
+use crate::lock::LockClients;
 use crate::mutant::Mutant;
-use crate::order::Writers;
-use crate::world::{Happening, World};
+use crate::read_write::ReadWriteClients;
+use crate::rng::SimRng;
+use crate::world::{SimEvent, World};
 
 pub const CLIENTS: usize = 5;
-/// A client that has heard nothing goes on after this.
-pub const PATIENCE: Duration = Duration::from_secs(12);
-/// The world is looked at this often.
+/// Time after which a client stops waiting for a reply.
+pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(12);
+/// Interval at which clients are polled.
 pub const TICK: Duration = Duration::from_millis(5);
-/// Faults go on at most until then.
-const MISCHIEF_UNTIL: Time = Time(240 * 1_000_000);
-/// All boards are in one ring by then.
+/// Latest time at which the faults end.
+const NEMESIS_UNTIL: Time = Time(240 * 1_000_000);
+/// Deadline for all boards to form one ring.
 const FORMED_BY: Time = Time(60 * 1_000_000);
-/// Once every fault has ended, clients get what they want within this.
+/// Time allowed from the end of the faults until clients make progress.
 const HEALED_WITHIN: Duration = Duration::from_secs(15);
 
-/// The owner of strong keys that stand still looks at a board this often.
-const LOOK_TIME: Duration = Duration::from_secs(6);
+/// Interval at which the owner checks a board while strong keys are unavailable.
+const OWNER_INTERVAL: Duration = Duration::from_secs(6);
 
-/// The grace time, and a minute.
-const DOUBT_TIME_MAX: Duration = Duration::from_secs(660);
+/// Longest quarantine: the grace time plus a minute.
+const QUARANTINE_TIME_MAX: Duration = Duration::from_secs(660);
 
-/// The clients of a world.
+/// A workload of strong key clients.
 pub trait Clients {
-    /// Every client that has its answer asks something else.
-    fn go_on(&mut self, world: &mut World);
-    /// They have asked enough.
-    fn have_asked(&self) -> bool;
-    /// They get what they want, and have since then.
-    fn are_served(&self, since: Time) -> bool;
+    /// Collects replies, and lets each idle client send its next request.
+    fn step(&mut self, world: &mut World);
+    /// Whether the clients have sent enough requests.
+    fn are_done(&self) -> bool;
+    /// Whether the clients have made progress after `since`.
+    fn made_progress(&self, since: Time) -> bool;
     /// # Panics
-    /// When they were told what cannot be.
+    /// If the observed history is invalid.
     fn check(&mut self);
 }
 
 /// A call that a client waits for.
 #[derive(Debug)]
-pub struct Asked {
+pub struct PendingCall {
     pub call: CallId,
     pub called: Time,
     node: usize,
-    life: u64,
-    patience: Duration,
+    incarnation: u64,
+    timeout: Duration,
 }
 
-/// What has become of it.
+/// The status of a pending call.
 #[derive(Debug)]
-pub enum Heard {
-    /// It may still be answered.
-    Nothing,
-    /// Nobody will answer.
-    Silence,
-    Answer(Result<Reply, CallError>),
+pub enum CallStatus {
+    /// A reply may still arrive.
+    Pending,
+    /// The call timed out, or its board has stopped.
+    Abandoned,
+    Replied(Result<Reply, CallError>),
 }
 
-impl Asked {
-    pub fn new(world: &mut World, node: usize, call: Call, patience: Duration) -> Asked {
-        world.repeat(node, &call);
-        Asked {
+impl PendingCall {
+    pub fn new(world: &mut World, node: usize, call: Call, timeout: Duration) -> PendingCall {
+        world.maybe_duplicate(node, &call);
+        PendingCall {
             called: world.now,
             call: world.call(node, call, None),
             node,
-            life: world.life_of(node),
-            patience,
+            incarnation: world.incarnation_of(node),
+            timeout,
         }
     }
 
-    pub fn hear(&self, world: &mut World) -> Heard {
+    pub fn poll(&self, world: &mut World) -> CallStatus {
         let mut replies = world.replies.iter();
-        if let Some(place) = replies.position(|(call, _)| *call == self.call) {
-            return Heard::Answer(world.replies.swap_remove(place).1);
+        if let Some(position) = replies.position(|(call, _)| *call == self.call) {
+            return CallStatus::Replied(world.replies.swap_remove(position).1);
         }
-        let is_gone = world.life_of(self.node) != self.life || !world.nodes[self.node].is_up();
-        match is_gone || world.now.since(self.called) > self.patience {
-            true => Heard::Silence,
-            false => Heard::Nothing,
+        let is_gone =
+            world.incarnation_of(self.node) != self.incarnation || !world.nodes[self.node].is_up();
+        match is_gone || world.now.since(self.called) > self.timeout {
+            true => CallStatus::Abandoned,
+            false => CallStatus::Pending,
         }
     }
 }
 
 /// Runs one seed whose clients use single keys.
 pub fn run(seed: u64, mutant: Mutant, verbose: bool) -> Outcome {
-    run_with(seed, mutant, verbose, Writers::of_keys())
+    run_with(seed, mutant, verbose, ReadWriteClients::of_keys())
 }
 
-/// Runs one seed whose clients use three keys together.
+/// Runs one seed whose clients use transactions over three keys.
 pub fn run_transactions(seed: u64, mutant: Mutant, verbose: bool) -> Outcome {
-    run_with(seed, mutant, verbose, Writers::of_transactions())
+    run_with(seed, mutant, verbose, ReadWriteClients::of_transactions())
 }
 
 /// Runs one seed whose clients use locks.
 pub fn run_locks(seed: u64, mutant: Mutant, verbose: bool) -> Outcome {
-    run_with(seed, mutant, verbose, Lockers::default())
+    run_with(seed, mutant, verbose, LockClients::default())
 }
 
-/// Runs one seed in which any cards die. Writes may be lost with them, but strong keys go on.
-pub fn run_ruins(seed: u64, mutant: Mutant, verbose: bool) -> Outcome {
-    let mut faults = draw(seed);
+/// Runs one seed in which any SD cards may fail. Writes may be lost with them, but strong keys must
+/// become available again.
+pub fn run_storage_faults(seed: u64, mutant: Mutant, verbose: bool) -> Outcome {
+    let mut faults = draw_faults(seed);
     faults.nodes = 2 + (seed % 4) as usize;
-    (faults.is_ruinous, faults.weights.damage) = (true, 4);
-    run_life(seed, faults, mutant, verbose, |world| {
-        live(world, &mut Writers::of_keys());
+    (faults.damages_any, faults.weights.damage) = (true, 4);
+    run_workload(seed, faults, mutant, verbose, |world| {
+        workload(world, &mut ReadWriteClients::of_keys());
     })
 }
 
-fn draw(seed: u64) -> Faults {
-    let mut faults = Faults::draw(&mut Dice::new(seed.rotate_left(32)));
+fn draw_faults(seed: u64) -> Faults {
+    let mut faults = Faults::draw(&mut SimRng::new(seed.rotate_left(32)));
     faults.nodes = 1 + (seed % 5) as usize;
     faults.elections = [[Paxos, Paxos], [Paxos, Raft], [Raft, Raft]][(seed % 3) as usize];
     faults
 }
 
 fn run_with(seed: u64, mutant: Mutant, verbose: bool, mut clients: impl Clients) -> Outcome {
-    let mut faults = draw(seed);
-    // What one card alone had nobody can keep, and a card of a small home may have been the one.
+    let mut faults = draw_faults(seed);
+    // Damage storage only in rings of five: in a smaller one, the card may have held the only
+    // replica.
     faults.weights.damage *= u32::from(faults.nodes == 5);
-    run_life(seed, faults, mutant, verbose, |world| {
-        live(world, &mut clients);
+    run_workload(seed, faults, mutant, verbose, |world| {
+        workload(world, &mut clients);
         clients.check();
     })
 }
 
-/// The life of a world whose clients use strong keys alone.
-fn live(world: &mut World, clients: &mut impl Clients) {
+/// Runs a world whose clients use only strong keys.
+fn workload(world: &mut World, clients: &mut impl Clients) {
     world.start_all();
     world.run_until(Time(8_000_000));
     while !world.is_one_ring() {
         assert!(world.now < FORMED_BY, "the boards do not find each other");
         world.run_for(Duration::from_secs(1));
     }
-    world.mischief = true;
-    world.schedule(Duration::ZERO, Happening::Mischief);
+    world.nemesis_on = true;
+    world.schedule(Duration::ZERO, SimEvent::Nemesis);
     world.second_ring = None;
-    while !clients.have_asked() && world.now < MISCHIEF_UNTIL {
+    while !clients.are_done() && world.now < NEMESIS_UNTIL {
         world.run_for(TICK);
-        clients.go_on(world);
-        // A board whose card was lost has found nobody and begun a ring. That has an order of its
-        // own, and of what both wrote one is left when they meet.
+        clients.step(world);
+        // A board with a replaced SD card found no peer and founded a second ring. That ring has
+        // its own order, and only one ring's writes survive the merge.
         if world.second_ring.is_some() {
             return;
         }
     }
-    let is_ruinous = world.faults.is_ruinous;
-    calm(world);
-    if is_ruinous {
-        outwait_doubt(world);
+    let damages_any = world.faults.damages_any;
+    end_faults(world);
+    if damages_any {
+        wait_out_quarantine(world);
     }
     let healed = world.now;
-    let mut are_served = false;
-    let mut until = healed + HEALED_WITHIN + PATIENCE;
-    let mut looks = healed + LOOK_TIME;
-    while !are_served || world.now.since(healed) < Duration::from_secs(5) {
+    let mut made_progress = false;
+    let mut until = healed + HEALED_WITHIN + REQUEST_TIMEOUT;
+    let mut next_check = healed + OWNER_INTERVAL;
+    while !made_progress || world.now.since(healed) < Duration::from_secs(5) {
         world.run_for(TICK);
-        clients.go_on(world);
+        clients.step(world);
         if world.second_ring.is_some() {
             break;
         }
-        if !are_served && world.now >= looks {
+        if !made_progress && world.now >= next_check {
             let began = world.now;
             if !follow_advice(world) {
                 break;
             }
-            // Clients have asked nothing meanwhile.
+            // The clients sent nothing in the meantime, so extend their deadline.
             until = until + world.now.since(began);
-            looks = world.now + LOOK_TIME;
+            next_check = world.now + OWNER_INTERVAL;
         }
-        are_served |= clients.are_served(healed);
+        made_progress |= clients.made_progress(healed);
         assert!(
-            are_served || world.now <= until,
+            made_progress || world.now <= until,
             "strong keys stand still after all faults have ended"
         );
     }
 }
 
-/// A damaged board that meets nobody of its ring is in none until the grace time is over.
-fn outwait_doubt(world: &mut World) {
-    let until = world.now + DOUBT_TIME_MAX;
+/// Waits for quarantines to end. A damaged board that finds no peer of its ring is in no ring until
+/// the grace time is over.
+fn wait_out_quarantine(world: &mut World) {
+    let until = world.now + QUARANTINE_TIME_MAX;
     world.run_for(Duration::from_secs(1));
     for node in world.up() {
         while world
             .overview(node)
-            .is_some_and(|it| it.health.troubles.contains(&Trouble::InDoubt))
+            .is_some_and(|it| it.health.troubles.contains(&HealthProblem::InDoubt))
         {
             assert!(world.now < until, "board {node} stays in doubt");
             world.run_for(Duration::from_secs(1));
@@ -201,11 +207,12 @@ fn outwait_doubt(world: &mut World) {
     }
 }
 
-/// The owner tries a key, and does what the error says about boards that will not be back. False:
-/// every card that had the ring's data is lost, and the advice is to begin a new ring.
+/// Reads a strong key as the owner would, and follows the error's advice to remove lost boards.
+/// Returns false if every SD card with the ring's data is lost, and the advice is to found a new
+/// ring.
 fn follow_advice(world: &mut World) -> bool {
     let up = world.up();
-    let Some(node) = world.dice.pick(&up) else {
+    let Some(node) = world.rng.pick(&up) else {
         return true;
     };
     let get = Call::Get {
@@ -215,7 +222,7 @@ fn follow_advice(world: &mut World) -> bool {
     let Some(Err(CallError::NotServed {
         reason: Unavailability::NoQuorum(timeout),
         ..
-    })) = world.ask(node, get, PATIENCE)
+    })) = world.request(node, get, REQUEST_TIMEOUT)
     else {
         return true;
     };
@@ -223,8 +230,8 @@ fn follow_advice(world: &mut World) -> bool {
     for id in timeout.offline.into_iter().filter(|_| advises_removal) {
         let boards = world.nodes.iter().filter(|it| it.card.id() == id);
         if boards.flat_map(|it| &it.running).all(|it| it.departed) {
-            let answer = world.ask(node, Call::Forget { id }, PATIENCE);
-            world.tell(|| format!("{node} is told to forget {id:?}: {answer:?}"));
+            let answer = world.request(node, Call::Forget { id }, REQUEST_TIMEOUT);
+            world.log(|| format!("{node} is told to forget {id:?}: {answer:?}"));
             if let Some(Err(CallError::Rejected(Rejection::LastReplica(_)))) = answer {
                 return false;
             }

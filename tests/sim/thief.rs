@@ -1,11 +1,13 @@
-//! A stolen card: the board is gone and revoked, and a copy of its card goes on living elsewhere,
-//! on the machine's own code, with the old key. It asks, announces, writes and strikes as it likes.
+//! A stolen SD card. The board is revoked, and a copy of its card keeps running the unmodified
+//! state machine with the old cluster key. It connects, announces itself, writes and removes boards
+//! at will.
 //!
-//! Two kinds: the card itself, or its keys under an identity nobody knows. An early theft is over
-//! before the faults begin, so that the thief lives through all of them; a late one is at rest.
-//! The thief starts once every board that is the owner's knows, as one that does not would take it
-//! for the board it was. In some worlds a board sleeps meanwhile, and wakes beside the thief: it
-//! may go with it, and comes home alone.
+//! The thief uses either the card itself or its keys under an unknown identity. An early theft
+//! completes before the faults begin, so that the thief runs through all of them; a late theft
+//! happens at quiescence. The thief starts only when all of the owner's boards know of the
+//! revocation, since any other would accept it as the original board. In some worlds one board, the
+//! *sleeper*, is offline meanwhile and restarts next to the thief. It may follow the thief, but
+//! must rejoin without it.
 
 use std::time::Duration;
 
@@ -21,7 +23,7 @@ use crate::fault::Fault;
 use crate::key::{self, Step};
 use crate::model::Model;
 use crate::node::{Card, Power};
-use crate::world::{Happening, World};
+use crate::world::{SimEvent, World};
 
 /// When a card is stolen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -30,56 +32,56 @@ pub enum Theft {
     Late,
 }
 
-/// How far it is.
+/// The progress of a theft.
 #[derive(Default)]
 pub enum Thief {
     /// Nothing is stolen.
     #[default]
     None,
-    /// The card is gone, and not everybody knows.
+    /// The card is stolen, and not every board knows of the revocation yet.
     Stolen(Box<Card>),
-    /// It lives.
-    Loose,
+    /// The thief's board has started.
+    Running,
 }
 
-/// Between two steps of a theft, and of a thief.
+/// Interval between the steps of a theft, and between the thief's actions.
 const STEP: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(4));
-/// A revoked board is out of every roster within this.
-const OUT_WITHIN: Duration = Duration::from_secs(60);
-/// Every copy that is due is there within this.
-const COPIED_WITHIN: Duration = Duration::from_secs(60);
-/// A board that sleeps through a revocation is with the thief for so long.
+/// Time allowed until a revoked board is out of every roster.
+const REMOVED_WITHIN: Duration = Duration::from_secs(60);
+/// Time allowed until all values are fully replicated.
+const REPLICATED_WITHIN: Duration = Duration::from_secs(60);
+/// Time that the thief runs before the sleeper restarts, and that the two then spend together.
 const WITH_THIEF: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(30));
-/// What no client ever puts.
-const LOOT: &str = "\"stolen\"";
+/// A value that no client ever puts.
+const THIEF_VALUE: &str = "\"stolen\"";
 
 impl World {
-    /// The next step of an early theft, or of a thief.
+    /// Performs the next step of an early theft, or the thief's next action.
     pub fn thief_step(&mut self) {
         match std::mem::take(&mut self.keying.thief) {
             Thief::None => self.try_steal(),
-            Thief::Stolen(card) => match self.knows_everybody(&card) {
-                true => self.let_loose(*card),
+            Thief::Stolen(card) => match self.all_have_revoked(&card) {
+                true => self.start_thief(*card),
                 false => {
                     let id = card.id();
                     self.keying.thief = Thief::Stolen(card);
                     self.revoke(id);
                 }
             },
-            Thief::Loose => {
-                self.keying.thief = Thief::Loose;
+            Thief::Running => {
+                self.keying.thief = Thief::Running;
                 self.thief_acts();
             }
         }
-        let wait = self.keying.dice.duration(STEP);
-        self.schedule(wait, Happening::Key(Step::Thief));
+        let wait = self.keying.rng.duration(STEP);
+        self.schedule(wait, SimEvent::Key(Step::Thief));
     }
 
-    /// A card is taken from one ring of all; not where another board may lose its copies as well,
-    /// nor from a board that is alone and has the only ones.
+    /// Steals a card if all boards are in one ring. It does not if another board may lose its
+    /// replicas too, or if the board is alone and has the only ones.
     fn try_steal(&mut self) {
-        if let Some((_, gone)) = self.damaged
-            && gone
+        if let Some((_, is_permanent)) = self.damaged
+            && is_permanent
         {
             return;
         }
@@ -96,54 +98,54 @@ impl World {
     }
 
     fn steal(&mut self, victim: usize) {
-        self.tell(|| format!("the card of {victim} is stolen"));
+        self.log(|| format!("the card of {victim} is stolen"));
         self.stop(victim, Power::Off);
         self.damaged = Some((victim, true));
         let node = &mut self.nodes[victim];
         node.retired = true;
         let mut card = node.card.clone();
-        card.keyring = card.keyring.unbound();
+        card.keyring = card.keyring.without_acks();
         self.keying.thief = Thief::Stolen(Box::new(card));
     }
 
     fn revoke(&mut self, id: Id) {
         if let Some(node) = self.any_up() {
-            self.keying.deeds.revoked += 1;
-            self.ask_keys(node, Call::Rotate { without: Some(id) });
+            self.keying.stats.revoked += 1;
+            self.send_key_call(node, Call::Rotate { without: Some(id) });
         }
     }
 
-    /// Every board of the owner's that was ever on keeps that this one is revoked, and signs with
-    /// another key than it has.
-    fn knows_everybody(&self, stolen: &Card) -> bool {
+    /// Whether all of the owner's boards that ever ran have persisted the revocation, and sign with
+    /// a key that the stolen card lacks.
+    fn all_have_revoked(&self, stolen: &Card) -> bool {
         let id = stolen.id();
         let own = self.nodes.iter().enumerate().filter(|(index, node)| {
             !node.retired && !node.thief && self.keying.sleeper != Some(*index)
         });
         let mut files = own.map(|(_, node)| &node.card.keyring);
         files.all(|file| {
-            let replaced = !file.signs_as_one_of(&stolen.keyring);
-            file.kept.is_none() || (file.has_revoked(&id) && replaced)
+            let replaced = !file.current_key_is_in(&stolen.keyring);
+            file.stored.is_none() || (file.has_revoked(&id) && replaced)
         })
     }
 
-    fn let_loose(&mut self, mut card: Card) {
-        if self.keying.dice.coin() {
-            // The card's keys under another identity: nothing says who it was.
+    fn start_thief(&mut self, mut card: Card) {
+        if self.keying.rng.coin() {
+            // Use the card's keys under a new identity, which is not revoked.
             let keyring = std::mem::take(&mut card.keyring);
             card = self.fresh_card();
             card.given = None;
             card.keyring = keyring;
         }
-        self.tell(|| format!("the thief is {}", card.id()));
-        self.keying.deeds.thieves += 1;
+        self.log(|| format!("the thief is {}", card.id()));
+        self.keying.stats.thieves += 1;
         let spare = self.nodes.len() - 1;
         card.window_until = None;
-        self.nodes[spare].insert(card, self.mutant);
+        self.nodes[spare].insert_card(card, self.mutant);
         self.nodes[spare].retired = false;
         self.nodes[spare].thief = true;
         self.start(spare);
-        self.keying.thief = Thief::Loose;
+        self.keying.thief = Thief::Running;
     }
 
     fn thief_acts(&mut self) {
@@ -153,17 +155,17 @@ impl World {
         }
         self.thief_claims(spare);
         if self.keying.sleeper.is_some() {
-            // What it does to items would be the sleeper's as well.
+            // Leave the items alone: the sleeper would replicate the thief's writes.
             self.call(spare, Call::Rotate { without: None }, None);
             return;
         }
-        let key = Model::key(self.keying.dice.below(self.model.keys()));
+        let key = Model::key(self.keying.rng.below(self.model.keys()));
         let consistency = Consistency::One;
         let other = self.any_up().map(|node| self.nodes[node].card.id());
-        let call = match (self.keying.dice.below(10), other) {
+        let call = match (self.keying.rng.below(10), other) {
             (0..5, _) => Call::Put {
                 key,
-                value: Value::Json(Bytes::from_static(LOOT.as_bytes())),
+                value: Value::Json(Bytes::from_static(THIEF_VALUE.as_bytes())),
                 consistency,
             },
             (5..7, _) => Call::Remove { key, consistency },
@@ -171,21 +173,22 @@ impl World {
             (8, without) => Call::Rotate { without },
             _ => return self.stop(spare, Power::On),
         };
-        self.tell(|| format!("the thief asks itself: {call:?}"));
+        self.log(|| format!("the thief asks itself: {call:?}"));
         self.call(spare, call, None);
     }
 
-    /// A theft at rest: the board is revoked, out within a minute, and comes to haunt.
+    /// A theft at quiescence: the board is revoked, is out of the rosters within a minute, and then
+    /// starts as the thief.
     pub fn steal_late(&mut self) {
         let plan = self.keying.plan.as_ref();
         if plan.and_then(|plan| plan.theft) != Some(Theft::Late) {
             return;
         }
-        // Rings that have just merged hold single copies.
-        let asked = self.now;
-        campaign::wait(self, asked + COPIED_WITHIN, |world| {
+        // Rings that have just merged have values with a single replica.
+        let start = self.now;
+        campaign::wait(self, start + REPLICATED_WITHIN, |world| {
             checker::check_placed(world)?;
-            checker::check_claimed(world)
+            checker::check_indexed(world)
         });
         self.try_steal();
         let Thief::Stolen(card) = &self.keying.thief else {
@@ -195,11 +198,11 @@ impl World {
         let id = card.id();
         self.put_to_sleep();
         self.revoke(id);
-        let asked = self.now;
-        campaign::wait(self, asked + OUT_WITHIN, |world| {
-            check_out(world, &id)?;
+        let start = self.now;
+        campaign::wait(self, start + REMOVED_WITHIN, |world| {
+            check_removed(world, &id)?;
             checker::check_one_ring(world)?;
-            match world.knows_everybody(&card) {
+            match world.all_have_revoked(&card) {
                 true => Ok(()),
                 false => Err("not everybody keeps that the board is revoked".into()),
             }
@@ -210,35 +213,35 @@ impl World {
         }
     }
 
-    /// One board may be off while another is revoked.
+    /// May stop one board, so that it misses the revocation.
     fn put_to_sleep(&mut self) {
         let up = self.up();
         let is_full = self.faults.ring_mode == RingMode::Full;
-        if !is_full || up.len() < 3 || self.keying.dice.coin() {
+        if !is_full || up.len() < 3 || self.keying.rng.coin() {
             return;
         }
-        let sleeper = self.keying.dice.pick(&up);
+        let sleeper = self.keying.rng.pick(&up);
         if let Some(sleeper) = sleeper {
-            self.tell(|| format!("{sleeper} sleeps"));
-            self.keying.deeds.sleepers += 1;
+            self.log(|| format!("{sleeper} sleeps"));
+            self.keying.stats.sleepers += 1;
             self.stop(sleeper, Power::On);
             self.keying.sleeper = Some(sleeper);
         }
     }
 
-    /// The board that was off meets the thief first, and then the others.
+    /// Restarts the sleeper in a partition with the thief, then heals the network.
     fn wake_beside_thief(&mut self, sleeper: usize) {
         let spare = self.nodes.len() - 1;
         let others = (0..spare).filter(|node| *node != sleeper).collect();
         self.apply(Fault::Partition(vec![others, vec![sleeper, spare]]));
-        let alone = self.keying.dice.duration(WITH_THIEF);
+        let alone = self.keying.rng.duration(WITH_THIEF);
         self.run_for(alone);
         self.apply(Fault::Start(sleeper));
-        let together = self.keying.dice.duration(WITH_THIEF);
+        let together = self.keying.rng.duration(WITH_THIEF);
         self.run_for(together);
         self.apply(Fault::Heal);
-        // Of two rings one ends, and the thief's may be the one that stays: then the board has
-        // forgotten the others, and its owner throws it away.
+        // When two rings merge, the thief's may be the one that survives. The sleeper has then
+        // forgotten the other boards, and the owner discards it.
         let up = self.up().into_iter();
         let own: Vec<Id> = up.map(|node| self.nodes[node].card.id()).collect();
         let id = self.nodes[sleeper].card.id();
@@ -248,12 +251,12 @@ impl World {
             self.stop(sleeper, Power::Off);
             self.nodes[sleeper].retired = true;
             if let Some(node) = self.any_up() {
-                self.ask(node, Call::Forget { id }, OUT_WITHIN);
+                self.request(node, Call::Forget { id }, REMOVED_WITHIN);
             }
         }
         let healed = self.now;
-        campaign::wait(self, healed + OUT_WITHIN, |world| {
-            check_outside(world)?;
+        campaign::wait(self, healed + REMOVED_WITHIN, |world| {
+            check_thief_removed(world)?;
             checker::check_one_ring(world)?;
             world.check_no_thief_password()?;
             key::check_keys(world)
@@ -262,16 +265,16 @@ impl World {
     }
 }
 
-/// At rest the thief is no member anywhere.
-pub fn check_outside(world: &World) -> Result<(), String> {
+/// Checks at quiescence that the thief is in no roster.
+pub fn check_thief_removed(world: &World) -> Result<(), String> {
     match world.keying.thief {
-        Thief::Loose => check_out(world, &world.nodes[world.nodes.len() - 1].card.id()),
+        Thief::Running => check_removed(world, &world.nodes[world.nodes.len() - 1].card.id()),
         _ => Ok(()),
     }
 }
 
-/// No board of the owner's has this one in its roster.
-pub fn check_out(world: &World, id: &Id) -> Result<(), String> {
+/// Checks that none of the owner's boards has `id` in its roster.
+pub fn check_removed(world: &World, id: &Id) -> Result<(), String> {
     for node in world.up() {
         if world.nodes[node]
             .roster()
@@ -283,10 +286,10 @@ pub fn check_out(world: &World, id: &Id) -> Result<(), String> {
     Ok(())
 }
 
-/// Nobody speaks with the thief but one that cannot know; a board that was away may still have it
-/// in its roster.
+/// Checks that no board but the sleeper has an authenticated link with the thief. A board that was
+/// offline may still have the thief in its roster.
 pub fn check_thief(world: &World) -> Result<(), String> {
-    if !matches!(world.keying.thief, Thief::Loose) {
+    if !matches!(world.keying.thief, Thief::Running) {
         return Ok(());
     }
     let spare = world.nodes.len() - 1;

@@ -1,8 +1,8 @@
-//! The world: nodes, a network and a clock, stepped one happening at a time.
+//! The simulated world: nodes, a network and a clock, advanced one event at a time.
 //!
-//! Everything is drawn from one seed, so that the same seed gives the same world; the sum over
-//! everything that happened (`trace`) shows it. Only signatures are left out of the sum: ECDSA
-//! draws from the system. Broken invariants panic; the campaign catches that and prints the seed.
+//! Everything is drawn from one seed, so the same seed gives the same run; `trace`, a hash over all
+//! events, verifies that. Only signatures are left out of the hash, because ECDSA uses system
+//! randomness. A violated invariant panics, and the campaign catches the panic and prints the seed.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeSet, BinaryHeap};
@@ -17,35 +17,36 @@ use roundel_base::time::{Now, Time, WallTime};
 use roundel_proto::board::{LinkEvent, LinkId};
 
 use crate::checker::{self, Placements};
-use crate::copied::Backup;
-use crate::dice::{Dice, mix, mix_bytes};
 use crate::fault::{Fault, Faults};
-use crate::forge::Votes;
+use crate::forge::Voters;
 use crate::key::{Keying, Step};
 use crate::model::{Model, OperationId};
 use crate::mutant::Mutant;
 use crate::network::{Arrival, End, Network};
 use crate::node::{Card, Node, Power, identities};
+use crate::restore::Backup;
+use crate::rng::{SimRng, mix, mix_bytes};
 
-/// The true wall clock when a world begins.
+/// The true wall-clock time at the start of a world.
 const WALL_START_MS: u64 = 1_790_000_000_000;
-/// The world is looked at as a whole after so many steps.
-const STEPS_PER_LOOK: u64 = 100;
-/// Datagrams a stopped process has room for; more are dropped by its system.
+/// Number of steps between two checks of the global invariants.
+const STEPS_PER_CHECK: u64 = 100;
+/// Number of datagrams that the system buffers for a paused process. It drops the rest.
 const BACKLOG_MAX: usize = 128;
 
-/// What is going to happen.
+/// A scheduled event.
 #[derive(Debug)]
-pub enum Happening {
+pub enum SimEvent {
     Datagram {
         to: End,
         bytes: Bytes,
     },
     Stream(Arrival),
-    /// Something the driver itself has for one link: opened, refused, or a lie.
+    /// A link event that bypasses the stream's queue: a refused or timed-out connection, or a
+    /// reset.
     Link(End, LinkEvent),
     Loaded(usize, u64, LoadId, Load),
-    /// The flush under way on a node is done.
+    /// A node's flush completes.
     Flushed(usize, u64),
     Hint {
         about: usize,
@@ -53,17 +54,17 @@ pub enum Happening {
     },
     Search(usize, u64),
     Fault(Fault),
-    /// What follows from a mischief; nothing does once all is calm.
-    Consequence(Fault),
-    /// The next fault is to be drawn.
-    Mischief,
-    /// A client asks something.
+    /// The follow-up of an injected fault, such as a restart. Ignored once the faults have ended.
+    FollowUp(Fault),
+    /// The nemesis injects the next fault.
+    Nemesis,
+    /// A client sends an operation.
     Client,
-    /// A request arrives once more.
-    Again(usize, Call),
-    /// Something happens to keys.
+    /// The duplicate of a request arrives.
+    Duplicate(usize, Call),
+    /// A cluster key event.
     Key(Step),
-    /// The write of a keyring under way on a node is done.
+    /// A node's keyring write completes.
     KeyringWritten(usize, u64),
 }
 
@@ -71,8 +72,8 @@ pub enum Happening {
 struct Scheduled {
     at: Time,
     sequence: u64,
-    /// Boxed: the queue moves what it sorts.
-    happening: Box<Happening>,
+    /// Boxed, because the heap moves its elements.
+    sim_event: Box<SimEvent>,
 }
 
 impl PartialEq for Scheduled {
@@ -95,51 +96,51 @@ impl Ord for Scheduled {
     }
 }
 
-/// One world.
+/// The complete state of one simulation.
 pub struct World {
     pub now: Time,
-    pub dice: Dice,
+    pub rng: SimRng,
     pub faults: Faults,
     pub network: Network,
     pub nodes: Vec<Node>,
     pub model: Model,
     pub mutant: Mutant,
-    /// When a board last founded a ring although there was one.
+    /// Time at which a board last founded a ring although one existed.
     pub second_ring: Option<Time>,
-    /// What the mutant needs that answers in the names of others.
-    pub votes: Votes,
-    /// Identities whose cards are lost for good.
+    /// Voter identities, for the mutant that forges replies.
+    pub voters: Voters,
+    /// Ids of the boards whose SD cards are permanently lost.
     pub lost: Vec<Id>,
-    /// Zave's invariants hold from here on.
-    pub watches_ring: bool,
-    /// A board that was left of two has taken a write.
+    /// Whether Zave's invariants are checked.
+    pub checks_zave: bool,
+    /// Whether a write was acknowledged by a single board, the remaining one of two.
     pub wrote_alone: bool,
-    /// The board that suffered damage to what it held, and whether that was for good.
+    /// The board whose storage was damaged, and whether the loss is permanent.
     pub damaged: Option<(usize, bool)>,
-    /// Boards are asked whether they can be unplugged; which one is drawn apart.
-    pub judges_safety: bool,
-    pub dice_of_checks: Dice,
-    /// When a board last lost what it held.
-    pub harmed: Time,
-    /// The card that was copied, and whose it is.
-    pub copy: Option<(usize, Card)>,
-    /// All cards as they were once.
+    /// Whether "safe to unplug" is checked. A separate generator picks the board.
+    pub checks_unplug: bool,
+    pub check_rng: SimRng,
+    /// Time at which a board last lost stored data.
+    pub last_data_loss: Time,
+    /// The backup of one SD card, with the index of its board.
+    pub card_backup: Option<(usize, Card)>,
+    /// The backup of all SD cards.
     pub backup: Option<Backup>,
-    /// Clients ask, and faults are drawn.
-    pub clients: bool,
-    pub mischief: bool,
-    /// What keys do, and dice of their own.
+    /// Whether the clients and the nemesis are active.
+    pub clients_on: bool,
+    pub nemesis_on: bool,
+    /// The cluster key events, with their own generator.
     pub keying: Keying,
-    /// What rosters have been seen to place where.
+    /// The placements seen so far.
     pub placements: Placements,
     pub trace: u64,
     pub steps: u64,
-    /// Prints what happens.
+    /// Whether events are printed.
     pub verbose: bool,
-    /// The last answer to a call of the world's own.
+    /// Replies to calls that the model does not track, until the caller takes them.
     pub replies: Vec<(CallId, Result<Reply, roundel_base::call::CallError>)>,
-    /// Identities used so far, in this world's order.
-    deck: Vec<usize>,
+    /// Indexes of the unused identities, shuffled for this world.
+    unused_ids: Vec<usize>,
     queue: BinaryHeap<Reverse<Scheduled>>,
     sequence: u64,
     next_call: u64,
@@ -147,58 +148,57 @@ pub struct World {
 }
 
 impl World {
-    /// A world in which nothing has started yet. One more place than there are nodes is kept, for
-    /// the clone of a card.
+    /// Creates a world in which no board runs yet. It has one spare node, for a cloned SD card.
     pub fn new(seed: u64, faults: Faults, mutant: Mutant) -> World {
-        let mut dice = Dice::new(seed);
-        let places = faults.nodes + 1;
-        let mut deck: Vec<usize> = (0..identities().len()).collect();
-        dice.shuffle(&mut deck);
+        let mut rng = SimRng::new(seed);
+        let slots = faults.nodes + 1;
+        let mut unused_ids: Vec<usize> = (0..identities().len()).collect();
+        rng.shuffle(&mut unused_ids);
         let mut world = World {
             now: Time::ZERO,
-            network: Network::new(places),
+            network: Network::new(slots),
             nodes: Vec::new(),
             model: Model::new(faults.keys),
             mutant,
             second_ring: None,
-            votes: Votes::new(),
+            voters: Voters::new(),
             lost: Vec::new(),
-            watches_ring: false,
+            checks_zave: false,
             wrote_alone: false,
             damaged: None,
-            judges_safety: false,
-            dice_of_checks: Dice::new(seed),
-            harmed: Time::ZERO,
-            copy: None,
+            checks_unplug: false,
+            check_rng: SimRng::new(seed),
+            last_data_loss: Time::ZERO,
+            card_backup: None,
             backup: None,
-            clients: false,
-            mischief: false,
+            clients_on: false,
+            nemesis_on: false,
             keying: Keying::new(seed),
             placements: Placements::default(),
             trace: seed,
             steps: 0,
             verbose: false,
             replies: Vec::new(),
-            deck,
+            unused_ids,
             queue: BinaryHeap::new(),
             sequence: 0,
             next_call: 0,
             next_incoming: 0,
-            dice,
+            rng,
             faults,
         };
-        for index in 0..places {
+        for index in 0..slots {
             let card = world.fresh_card();
             let retired = index == world.faults.nodes;
             let mut node = Node::new(card, World::address(index, 0), retired);
-            // Boards have no clock of their own: each is off by a little.
-            node.clock_off_ms = world.dice.between(0, 4_000) as i64 - 2_000;
+            // Boards have no real-time clock, so each is slightly off.
+            node.clock_off_ms = world.rng.between(0, 4_000) as i64 - 2_000;
             world.nodes.push(node);
         }
         world
     }
 
-    /// The address of a place, and its next ones when it moves.
+    /// The address of a node after `moves` address changes.
     pub fn address(index: usize, moves: u8) -> SocketAddr {
         SocketAddr::from((
             [10, moves, (index / 250) as u8, (index % 250) as u8 + 1],
@@ -206,47 +206,50 @@ impl World {
         ))
     }
 
-    /// A card with an identity nobody has had.
+    /// A blank SD card with an unused identity.
     pub fn fresh_card(&mut self) -> Card {
-        let index = self.deck.pop().expect("there are identities for a run");
+        let index = self
+            .unused_ids
+            .pop()
+            .expect("there are identities for a run");
         Card::new(identities()[index].clone())
     }
 
-    /// Everything starts within the spread of the options.
+    /// Schedules the start of every board within `start_spread`.
     pub fn start_all(&mut self) {
         for index in 0..self.faults.nodes {
             let spread = (Duration::ZERO, self.faults.start_spread);
-            let wait = self.dice.duration(spread);
-            self.schedule(wait, Happening::Fault(Fault::Start(index)));
+            let wait = self.rng.duration(spread);
+            self.schedule(wait, SimEvent::Fault(Fault::Start(index)));
         }
     }
 
-    pub fn schedule(&mut self, after: Duration, happening: Happening) {
-        self.schedule_at(self.now + after, happening);
+    pub fn schedule(&mut self, after: Duration, sim_event: SimEvent) {
+        self.schedule_at(self.now + after, sim_event);
     }
 
-    pub fn schedule_at(&mut self, at: Time, happening: Happening) {
+    pub fn schedule_at(&mut self, at: Time, sim_event: SimEvent) {
         self.sequence += 1;
         self.queue.push(Reverse(Scheduled {
             at,
             sequence: self.sequence,
-            happening: Box::new(happening),
+            sim_event: Box::new(sim_event),
         }));
     }
 
-    /// Boards that run and are the owner's.
+    /// The running boards, without the thief.
     pub fn up(&self) -> Vec<usize> {
         (0..self.nodes.len())
             .filter(|index| self.nodes[*index].is_up() && !self.nodes[*index].thief)
             .collect()
     }
 
-    /// The time of the day as a right clock shows it.
+    /// The true wall-clock time.
     pub fn true_wall_ms(&self) -> u64 {
         WALL_START_MS + self.now.0 / 1_000
     }
 
-    /// Both clocks as a node reads them.
+    /// The monotonic and wall-clock time as a node reads them.
     pub fn clock_of(&self, index: usize) -> Now {
         let wall = self.true_wall_ms();
         Now {
@@ -255,48 +258,48 @@ impl World {
         }
     }
 
-    /// The node that is reached at an address.
-    pub fn at(&self, endpoint: &SocketAddr) -> Option<usize> {
+    /// The node at an address.
+    pub fn node_at(&self, endpoint: &SocketAddr) -> Option<usize> {
         self.nodes
             .iter()
             .position(|node| node.endpoint == *endpoint)
     }
 
-    pub fn life_of(&self, index: usize) -> u64 {
-        self.nodes[index].life
+    pub fn incarnation_of(&self, index: usize) -> u64 {
+        self.nodes[index].incarnation
     }
 
-    pub fn draw_call(&mut self) -> CallId {
+    pub fn next_call_id(&mut self) -> CallId {
         self.next_call += 1;
         CallId(self.next_call)
     }
 
-    /// The name the next call will have.
-    pub fn coming_call(&self) -> CallId {
+    /// The id that the next call will get.
+    pub fn peek_call_id(&self) -> CallId {
         CallId(self.next_call + 1)
     }
 
-    pub fn draw_incoming(&mut self) -> LinkId {
+    pub fn next_incoming_link(&mut self) -> LinkId {
         self.next_incoming += 1;
         LinkId(LinkId::INCOMING | self.next_incoming)
     }
 
-    /// Adds to the sum over everything.
-    pub fn note(&mut self, what: u64) {
+    /// Mixes a word into the trace hash.
+    pub fn trace_word(&mut self, what: u64) {
         self.trace = mix(self.trace, what);
     }
 
-    pub fn note_bytes(&mut self, bytes: &[u8]) {
+    pub fn trace_bytes(&mut self, bytes: &[u8]) {
         self.trace = mix_bytes(self.trace, bytes);
     }
 
-    pub fn tell(&self, what: impl FnOnce() -> String) {
+    pub fn log(&self, what: impl FnOnce() -> String) {
         if self.verbose {
             println!("{:>12.6} {}", self.now.0 as f64 / 1e6, what());
         }
     }
 
-    /// A stopped process goes on before its time; what waited for it comes now.
+    /// Resumes a paused process early, and delivers the events that waited for it.
     pub fn resume(&mut self, node: usize) {
         let paused = self.nodes[node].paused_until;
         if paused <= self.now {
@@ -316,7 +319,7 @@ impl World {
             .collect();
     }
 
-    /// All boards that run are in one ring.
+    /// Whether all running boards are in one ring.
     pub fn is_one_ring(&self) -> bool {
         let running = self.nodes.iter().filter_map(|node| node.running.as_ref());
         let rings: BTreeSet<_> = running.map(|it| it.cluster).collect();
@@ -333,7 +336,7 @@ impl World {
         self.run_until(self.now + time);
     }
 
-    /// One happening; false when none is due by `until`.
+    /// Processes one event. Returns false if none is due by `until`.
     fn step(&mut self, until: Time) -> bool {
         let queued = self.queue.peek().map(|Reverse(next)| next.at);
         let mut waking: Option<(Time, usize)> = None;
@@ -359,22 +362,22 @@ impl World {
             Some((at, index)) if queued.is_none_or(|queued| at < queued) => self.wake(index),
             _ => {
                 if let Some(Reverse(scheduled)) = self.queue.pop() {
-                    self.happen(*scheduled.happening);
+                    self.dispatch(*scheduled.sim_event);
                 }
             }
         }
         self.steps += 1;
-        if self.steps.is_multiple_of(STEPS_PER_LOOK)
-            && let Err(broken) = checker::check_world(self)
+        if self.steps.is_multiple_of(STEPS_PER_CHECK)
+            && let Err(violation) = checker::check_world(self)
         {
-            panic!("{broken}");
+            panic!("{violation}");
         }
         true
     }
 
     fn wake(&mut self, index: usize) {
         let now = self.clock_of(index);
-        self.note(index as u64);
+        self.trace_word(index as u64);
         let Some(running) = &mut self.nodes[index].running else {
             return;
         };
@@ -383,72 +386,75 @@ impl World {
             running.process.board.handle_lag(now, now.time.since(due));
         }
         running.process.board.handle_timeout(now);
-        self.touched(index);
+        self.after_input(index);
     }
 
-    /// A machine was given something: its invariants hold, and what it asks is carried out.
-    pub fn touched(&mut self, index: usize) {
+    /// Checks a machine's invariants after an input, and processes its outputs.
+    pub fn after_input(&mut self, index: usize) {
         if let Some(running) = &self.nodes[index].running {
             running.process.board.check_invariants();
         }
-        self.carry_out(index);
+        self.drain_outputs(index);
     }
 
-    /// Whether what is on its way to a life of a node still arrives; a stopped process takes it
-    /// later.
-    fn arrives(&mut self, node: usize, life: u64) -> bool {
-        self.nodes[node].life == life && self.nodes[node].is_up()
+    /// Whether this incarnation of a node still runs. A paused process counts as running.
+    fn is_current(&mut self, node: usize, incarnation: u64) -> bool {
+        self.nodes[node].incarnation == incarnation && self.nodes[node].is_up()
     }
 
-    fn happen(&mut self, happening: Happening) {
-        let stopped = match &happening {
-            Happening::Datagram { to, .. } => Some(to.node),
-            Happening::Stream(arrival) => Some(self.network.end(arrival.stream, arrival.side).node),
-            Happening::Link(end, _) => Some(end.node),
-            Happening::Loaded(node, ..)
-            | Happening::Flushed(node, _)
-            | Happening::KeyringWritten(node, _) => Some(*node),
-            Happening::Hint { to, .. } => Some(*to),
-            Happening::Again(node, _) | Happening::Search(node, _) => Some(*node),
-            Happening::Fault(_)
-            | Happening::Consequence(_)
-            | Happening::Mischief
-            | Happening::Key(_)
-            | Happening::Client => None,
+    fn dispatch(&mut self, sim_event: SimEvent) {
+        let stopped = match &sim_event {
+            SimEvent::Datagram { to, .. } => Some(to.node),
+            SimEvent::Stream(arrival) => Some(self.network.end(arrival.stream, arrival.side).node),
+            SimEvent::Link(end, _) => Some(end.node),
+            SimEvent::Loaded(node, ..)
+            | SimEvent::Flushed(node, _)
+            | SimEvent::KeyringWritten(node, _) => Some(*node),
+            SimEvent::Hint { to, .. } => Some(*to),
+            SimEvent::Duplicate(node, _) | SimEvent::Search(node, _) => Some(*node),
+            SimEvent::Fault(_)
+            | SimEvent::FollowUp(_)
+            | SimEvent::Nemesis
+            | SimEvent::Key(_)
+            | SimEvent::Client => None,
         };
         let until = stopped.map_or(Time::ZERO, |node| self.nodes[node].paused_until);
         if until > self.now {
-            if let (Happening::Datagram { .. }, Some(node)) = (&happening, stopped) {
+            if let (SimEvent::Datagram { .. }, Some(node)) = (&sim_event, stopped) {
                 self.nodes[node].backlog += 1;
                 if self.nodes[node].backlog > BACKLOG_MAX {
                     return;
                 }
             }
-            self.schedule_at(until, happening);
+            self.schedule_at(until, sim_event);
             return;
         }
-        match happening {
-            Happening::Datagram { to, bytes } => {
-                if self.arrives(to.node, to.life) {
-                    self.note_bytes(&bytes);
-                    self.hand_datagram(to.node, &bytes);
-                    self.touched(to.node);
+        match sim_event {
+            SimEvent::Datagram { to, bytes } => {
+                if self.is_current(to.node, to.incarnation) {
+                    self.trace_bytes(&bytes);
+                    self.deliver_datagram(to.node, &bytes);
+                    self.after_input(to.node);
                 }
             }
-            Happening::Stream(arrival) => self.stream_arrived(arrival),
-            Happening::Link(end, event) => self.link_event(end, event),
-            Happening::Loaded(node, life, id, load) => self.loaded(node, life, id, &load),
-            Happening::Flushed(node, life) => self.flushed(node, life),
-            Happening::Hint { about, to } => self.hinted(about, to),
-            Happening::Search(node, life) => self.search(node, life),
-            Happening::Fault(fault) => self.apply(fault),
-            Happening::Consequence(fault) if self.mischief => self.apply(fault),
-            Happening::Consequence(_) => {}
-            Happening::Mischief => self.mischief(),
-            Happening::Client => self.client(),
-            Happening::Key(step) => self.key_step(&step),
-            Happening::KeyringWritten(node, life) => self.keyring_written(node, life),
-            Happening::Again(node, call) => {
+            SimEvent::Stream(arrival) => self.on_stream_arrival(arrival),
+            SimEvent::Link(end, event) => self.on_link_event(end, event),
+            SimEvent::Loaded(node, incarnation, id, load) => {
+                self.on_loaded(node, incarnation, id, &load)
+            }
+            SimEvent::Flushed(node, incarnation) => self.on_flushed(node, incarnation),
+            SimEvent::Hint { about, to } => self.deliver_hint(about, to),
+            SimEvent::Search(node, incarnation) => self.search(node, incarnation),
+            SimEvent::Fault(fault) => self.apply(fault),
+            SimEvent::FollowUp(fault) if self.nemesis_on => self.apply(fault),
+            SimEvent::FollowUp(_) => {}
+            SimEvent::Nemesis => self.nemesis_step(),
+            SimEvent::Client => self.client_step(),
+            SimEvent::Key(step) => self.key_step(&step),
+            SimEvent::KeyringWritten(node, incarnation) => {
+                self.on_keyring_written(node, incarnation)
+            }
+            SimEvent::Duplicate(node, call) => {
                 if self.nodes[node].is_up() {
                     self.call(node, call, None);
                 }
@@ -456,11 +462,12 @@ impl World {
         }
     }
 
-    /// Hands a call to a board; its answer goes to the model, or to `replies`.
+    /// Sends a call to a board. The reply goes to the model if `operation` is set, and otherwise to
+    /// `replies`.
     pub fn call(&mut self, index: usize, call: Call, operation: Option<OperationId>) -> CallId {
-        let id = self.draw_call();
+        let id = self.next_call_id();
         let now = self.clock_of(index);
-        self.note(id.0);
+        self.trace_word(id.0);
         let running = self.nodes[index]
             .running
             .as_mut()
@@ -469,12 +476,12 @@ impl World {
             running.waiting.insert(id, operation);
         }
         running.process.board.handle_call(now, id, call);
-        self.touched(index);
+        self.after_input(index);
         id
     }
 
-    /// Calls and waits for the answer; none if there is none in time.
-    pub fn ask(
+    /// Sends a call and waits for the reply. Returns `None` after `time_max`.
+    pub fn request(
         &mut self,
         index: usize,
         call: Call,
@@ -502,9 +509,9 @@ impl World {
         }
     }
 
-    /// Discovery: the board tells that it is there, and hears who else is.
-    fn search(&mut self, index: usize, life: u64) {
-        if !self.arrives(index, life) {
+    /// Simulates discovery: the board exchanges hints with every reachable board.
+    fn search(&mut self, index: usize, incarnation: u64) {
+        if !self.is_current(index, incarnation) {
             return;
         }
         for other in 0..self.nodes.len() {
@@ -512,57 +519,59 @@ impl World {
                 continue;
             }
             for (about, to) in [(index, other), (other, index)] {
-                if !self.network.is_cut(about, to) && !self.dice.chance(self.faults.hint_loss) {
-                    let wait = self.dice.duration(self.faults.hint_delay);
-                    self.schedule(wait, Happening::Hint { about, to });
+                if !self.network.is_cut(about, to) && !self.rng.chance(self.faults.hint_loss) {
+                    let wait = self.rng.duration(self.faults.hint_delay);
+                    self.schedule(wait, SimEvent::Hint { about, to });
                 }
             }
         }
-        let wait = self.dice.duration(self.faults.search);
-        self.schedule(wait, Happening::Search(index, life));
+        let wait = self.rng.duration(self.faults.search);
+        self.schedule(wait, SimEvent::Search(index, incarnation));
     }
 
-    fn hinted(&mut self, about: usize, to: usize) {
+    fn deliver_hint(&mut self, about: usize, to: usize) {
         let (Some(running), true) = (&self.nodes[about].running, self.nodes[to].is_up()) else {
             return;
         };
         let hint = running.process.hint(self.nodes[about].endpoint);
         let now = self.clock_of(to);
-        self.note((about << 8 | to) as u64);
+        self.trace_word((about << 8 | to) as u64);
         if let Some(running) = &mut self.nodes[to].running {
             running.process.board.handle_hint(now, &hint);
         }
-        self.touched(to);
+        self.after_input(to);
     }
 
-    /// A process starts, tells so three times, and searches from then on.
+    /// Starts a process, which announces itself three times and then searches periodically.
     pub fn start(&mut self, index: usize) {
         if self.nodes[index].is_up() || self.nodes[index].retired {
             return;
         }
-        self.check_promised(index);
+        self.check_acknowledged_keyring(index);
         let now = self.clock_of(index);
         let kind = (
             index,
             self.faults.ring_mode,
             self.faults.elections[index % 2],
         );
-        self.nodes[index].start(kind, now, &mut self.dice, self.mutant);
-        self.model.note_judged(self.true_wall_ms());
+        self.nodes[index].start(kind, now, &mut self.rng, self.mutant);
+        self.model.note_future_stamps(self.true_wall_ms());
         self.nodes[index].card.disk.lies |= self.mutant == Mutant::SyncSkipped;
-        let life = self.nodes[index].life;
+        let incarnation = self.nodes[index].incarnation;
         for wait_ms in [0, 200, 700] {
-            let wait = Duration::from_millis(wait_ms + self.dice.between(0, 100));
-            self.schedule(wait, Happening::Search(index, life));
+            let wait = Duration::from_millis(wait_ms + self.rng.between(0, 100));
+            self.schedule(wait, SimEvent::Search(index, incarnation));
         }
-        self.touched(index);
+        self.after_input(index);
     }
 
-    /// A process ends. Its system closes its streams unless the power went.
+    /// Stops a process. Its system closes the streams, unless the power was cut.
     pub fn stop(&mut self, index: usize, power: Power) {
-        let streams = self.network.streams_of(index, self.nodes[index].life);
-        self.break_off_keyring(index, power);
-        for operation in self.nodes[index].stop(power, &mut self.dice, self.mutant) {
+        let streams = self
+            .network
+            .streams_of(index, self.nodes[index].incarnation);
+        self.interrupt_keyring_write(index, power);
+        for operation in self.nodes[index].stop(power, &mut self.rng, self.mutant) {
             self.model.abandon(operation);
         }
         if power == Power::On {
@@ -575,9 +584,9 @@ impl World {
     pub fn send_stream(&mut self, to: (usize, usize), event: LinkEvent) {
         let arrival = self
             .network
-            .send(&self.faults, &mut self.dice, self.now, to, event);
+            .send(&self.faults, &mut self.rng, self.now, to, event);
         if let Some(arrival) = arrival {
-            self.schedule_at(arrival.at, Happening::Stream(arrival));
+            self.schedule_at(arrival.at, SimEvent::Stream(arrival));
         }
     }
 }

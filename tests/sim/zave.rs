@@ -1,5 +1,6 @@
-//! The ring of mode `partial`: Zave's invariants ("Reasoning about Identifier Spaces: How to Make
-//! Chord Correct", 2017) at any moment while nobody is cut off, and the ideal ring at rest.
+//! Checks of a ring in mode `partial`: Zave's invariants ("Reasoning about Identifier Spaces: How
+//! to Make Chord Correct", 2017) at any moment without a partition, and the ideal ring at
+//! quiescence.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,8 +10,8 @@ use roundel_base::limit;
 
 use crate::world::World;
 
-/// What a member says of its place.
-struct Place {
+/// The ring pointers that a member reports.
+struct RingPointers {
     board: usize,
     successors: Vec<Id>,
     predecessor: Id,
@@ -18,42 +19,45 @@ struct Place {
     neighbours: usize,
 }
 
-fn places(world: &mut World) -> BTreeMap<Id, Place> {
-    let mut places = BTreeMap::new();
+fn collect_pointers(world: &mut World) -> BTreeMap<Id, RingPointers> {
+    let mut members = BTreeMap::new();
     for board in world.up() {
         let Some(overview) = world.overview(board) else {
             continue;
         };
         if overview.state == NodeState::Active {
-            let place = Place {
+            let pointers = RingPointers {
                 board,
                 successors: overview.successors,
                 predecessor: overview.predecessor,
                 settled: overview.settled,
                 neighbours: overview.members.len(),
             };
-            places.insert(overview.id, place);
+            members.insert(overview.id, pointers);
         }
     }
-    places
+    members
 }
 
-/// At least one ring, at most one, ordered, and every member's way leads to it.
+/// There is exactly one ring, it is ordered, and every member's successors lead to it.
 pub fn check_one_ring(world: &mut World) -> Result<(), String> {
-    let places = places(world);
-    let Some(first) = places.keys().next().copied() else {
+    let members = collect_pointers(world);
+    let Some(first) = members.keys().next().copied() else {
         return Ok(());
     };
     let mut next = BTreeMap::new();
-    for (id, place) in &places {
-        let live = place.successors.iter().find(|id| places.contains_key(id));
+    for (id, pointers) in &members {
+        let live = pointers
+            .successors
+            .iter()
+            .find(|id| members.contains_key(id));
         let Some(live) = live else {
-            return Err(format!("no successor of board {} lives", place.board));
+            return Err(format!("no successor of board {} lives", pointers.board));
         };
         next.insert(*id, *live);
     }
     let mut at = first;
-    (0..places.len()).for_each(|_| at = next[&at]);
+    (0..members.len()).for_each(|_| at = next[&at]);
     let (mut ring, mut wraps) = (BTreeSet::new(), 0);
     while ring.insert(at) {
         wraps += u32::from(next[&at] <= at);
@@ -62,46 +66,50 @@ pub fn check_one_ring(world: &mut World) -> Result<(), String> {
     if wraps != 1 {
         return Err(format!("the ring wraps {wraps} times"));
     }
-    for (id, place) in &places {
+    for (id, pointers) in &members {
         let mut at = *id;
-        let steps = (0..places.len()).find(|_| {
+        let steps = (0..members.len()).find(|_| {
             let reached = ring.contains(&at);
             at = next[&at];
             reached
         });
         if steps.is_none() {
-            return Err(format!("board {} leads to another ring", place.board));
+            return Err(format!("board {} leads to another ring", pointers.board));
         }
     }
     Ok(())
 }
 
-/// Every board that runs is a member, and knows the neighbours that it has in the whole ring.
+/// Every running board is a member and knows its true neighbours.
 pub fn check_ideal(world: &mut World) -> Result<(), String> {
-    let places = places(world);
-    let ids: Vec<Id> = places.keys().copied().collect();
+    let members = collect_pointers(world);
+    let ids: Vec<Id> = members.keys().copied().collect();
     let (up, count) = (world.up().len(), ids.len());
     if count != up {
         return Err(format!("{count} of {up} boards are members"));
     }
     let known = (2 * limit::NEIGHBOURS_PER_SIDE + 1).min(count);
-    for (at, (id, place)) in places.iter().enumerate() {
+    for (at, (id, pointers)) in members.iter().enumerate() {
         let after = (1..count).take(limit::SUCCESSORS_MAX);
         let after: Vec<Id> = after.map(|k| ids[(at + k) % count]).collect();
         let before = ids[(at + count - 1) % count];
-        if place.successors != after || place.predecessor != before || !place.settled {
-            let right = place.successors.iter().zip(&after).filter(|(a, b)| a == b);
+        if pointers.successors != after || pointers.predecessor != before || !pointers.settled {
+            let right = pointers
+                .successors
+                .iter()
+                .zip(&after)
+                .filter(|(a, b)| a == b);
             return Err(format!(
                 "board {} ({}) has {} of {} successors right, settled {}",
-                place.board,
+                pointers.board,
                 id.short(),
                 right.count(),
                 after.len(),
-                place.settled
+                pointers.settled
             ));
         }
-        if place.neighbours != known {
-            let (board, neighbours) = (place.board, place.neighbours);
+        if pointers.neighbours != known {
+            let (board, neighbours) = (pointers.board, pointers.neighbours);
             return Err(format!(
                 "board {board} knows {neighbours} boards, not {known}"
             ));

@@ -62,20 +62,20 @@ impl Client {
     ///
     /// # Errors
     /// As for [`Client::exchange`], and `InvalidData` if the answer is not HTTP.
-    pub fn request(&self, line: &str, fields: &[&str], body: &[u8]) -> io::Result<Answer> {
+    pub fn request(&self, line: &str, fields: &[&str], body: &[u8]) -> io::Result<Response> {
         let mut head = format!("{line} HTTP/1.1\r\nConnection: close\r\n");
         for field in fields {
             head += &format!("{field}\r\n");
         }
         head += &format!("Content-Length: {}\r\n\r\n", body.len());
-        Answer::parse(&self.exchange(&[head.as_bytes(), body].concat())?)
+        Response::parse(&self.exchange(&[head.as_bytes(), body].concat())?)
     }
 
     /// Sends a GET request.
     ///
     /// # Errors
     /// As for [`Client::request`].
-    pub fn get(&self, path: &str) -> io::Result<Answer> {
+    pub fn get(&self, path: &str) -> io::Result<Response> {
         let host = format!("Host: {}", self.to);
         self.request(&format!("GET {path}"), &[&host], b"")
     }
@@ -84,7 +84,7 @@ impl Client {
     ///
     /// # Errors
     /// As for [`Client::request`].
-    pub fn send_json(&self, method: &str, path: &str, body: &[u8]) -> io::Result<Answer> {
+    pub fn send_json(&self, method: &str, path: &str, body: &[u8]) -> io::Result<Response> {
         let host = format!("Host: {}", self.to);
         let fields = [&host, "Content-Type: application/json"];
         self.request(&format!("{method} {path}"), &fields, body)
@@ -94,9 +94,9 @@ impl Client {
     ///
     /// # Panics
     /// If there is no HTTP answer.
-    pub fn post(&self, body: &[u8]) -> Answer {
-        let answer = self.send_json("POST", "/rpc", body);
-        answer.unwrap_or_else(|error| panic!("{} does not answer: {error}", self.to))
+    pub fn post(&self, body: &[u8]) -> Response {
+        let response = self.send_json("POST", "/rpc", body);
+        response.unwrap_or_else(|error| panic!("{} does not answer: {error}", self.to))
     }
 
     /// Calls a method on a board that may be offline. The inner result is that of [`Client::call`].
@@ -105,12 +105,12 @@ impl Client {
     /// There is no complete JSON-RPC answer.
     pub fn try_call(&self, method: &str, params: Value) -> io::Result<Result<Value, Value>> {
         let body = request(method, params).to_string();
-        let answer = self.send_json("POST", "/rpc", body.as_bytes())?;
-        let mut answer: Value = serde_json::from_str(&answer.body)
-            .map_err(|error| invalid(format!("{error}: {:?}", answer.body)))?;
-        Ok(match answer.get("error") {
+        let response = self.send_json("POST", "/rpc", body.as_bytes())?;
+        let mut response: Value = serde_json::from_str(&response.body)
+            .map_err(|error| invalid(format!("{error}: {:?}", response.body)))?;
+        Ok(match response.get("error") {
             Some(error) => Err(error.clone()),
-            None => Ok(answer["result"].take()),
+            None => Ok(response["result"].take()),
         })
     }
 
@@ -122,35 +122,35 @@ impl Client {
     /// # Panics
     /// If there is no complete JSON-RPC answer.
     pub fn call(&self, method: &str, params: Value) -> Result<Value, Value> {
-        let answer = self.try_call(method, params);
-        answer.unwrap_or_else(|error| panic!("{} does not answer {method}: {error}", self.to))
+        let response = self.try_call(method, params);
+        response.unwrap_or_else(|error| panic!("{} does not answer {method}: {error}", self.to))
     }
 }
 
 /// An HTTP response.
 #[derive(Debug)]
-pub struct Answer {
+pub struct Response {
     /// The status code.
     pub status: u16,
     /// The body, with invalid UTF-8 replaced.
     pub body: String,
 }
 
-impl Answer {
+impl Response {
     /// Parses a complete response.
     ///
     /// # Errors
     /// `InvalidData` if the bytes are not an HTTP response.
     pub fn parse(bytes: &[u8]) -> io::Result<Self> {
         let text = String::from_utf8_lossy(bytes);
-        let answer = text.split_once("\r\n\r\n").and_then(|(head, body)| {
+        let response = text.split_once("\r\n\r\n").and_then(|(head, body)| {
             let status = head.strip_prefix("HTTP/1.")?.split(' ').nth(1)?;
-            Some(Answer {
+            Some(Response {
                 status: status.parse().ok()?,
                 body: body.to_owned(),
             })
         });
-        answer.ok_or_else(|| {
+        response.ok_or_else(|| {
             let start: String = text.chars().take(200).collect();
             invalid(format!("not an HTTP answer: {start:?}"))
         })
@@ -209,8 +209,8 @@ fn invalid(reason: String) -> io::Error {
 }
 
 #[test]
-fn answer_is_read_and_rubbish_is_refused() {
-    let answer = Answer::parse(b"HTTP/1.1 503 Busy\r\nContent-Length: 2\r\n\r\nhi").unwrap();
-    assert_eq!((answer.status, answer.body.as_str()), (503, "hi"));
-    assert!(Answer::parse(b"SSH-2.0\r\n\r\n").is_err());
+fn response_is_parsed_and_garbage_is_rejected() {
+    let response = Response::parse(b"HTTP/1.1 503 Busy\r\nContent-Length: 2\r\n\r\nhi").unwrap();
+    assert_eq!((response.status, response.body.as_str()), (503, "hi"));
+    assert!(Response::parse(b"SSH-2.0\r\n\r\n").is_err());
 }

@@ -127,7 +127,7 @@ pub struct Daemon {
     process: Process,
     timeout: Duration,
     /// The HTTP address from the `ready` line. Its port is 0 before the board is ready.
-    pub at: SocketAddr,
+    pub address: SocketAddr,
 }
 
 impl Daemon {
@@ -137,7 +137,7 @@ impl Daemon {
         Daemon {
             process,
             timeout,
-            at: ([127, 0, 0, 1], 0).into(),
+            address: ([127, 0, 0, 1], 0).into(),
         }
     }
 
@@ -165,7 +165,7 @@ impl Daemon {
             }
         });
         let Ok(line) = line else {
-            let (printed, log) = (self.printed(), self.log());
+            let (printed, log) = (self.stdout(), self.log());
             panic!("the board is not ready within {timeout:?}: {printed:?}: {log}");
         };
         let Some(line) = line else {
@@ -174,13 +174,13 @@ impl Daemon {
         let url = self.ready_field("http").unwrap_or_default();
         let at = url.strip_prefix("http://");
         let at = at.and_then(|at| at.trim_end_matches('/').parse().ok());
-        self.at = at.unwrap_or_else(|| panic!("{line:?} has no address"));
+        self.address = at.unwrap_or_else(|| panic!("{line:?} has no address"));
         true
     }
 
     /// The `ready` line, once the board has printed all of it.
     pub fn ready_line(&self) -> Option<String> {
-        let text = self.printed();
+        let text = self.stdout();
         let mut lines = text.strip_suffix('\n')?.lines();
         let line = lines.find(|line| line.starts_with("ready "));
         line.map(str::to_owned)
@@ -196,7 +196,7 @@ impl Daemon {
 
     /// A client of the board.
     pub fn client(&self) -> Client {
-        Client::new(self.at, self.timeout)
+        Client::new(self.address, self.timeout)
     }
 
     /// Calls a method with [`Client::call`].
@@ -211,13 +211,13 @@ impl Daemon {
     ///
     /// # Panics
     /// At the timeout.
-    pub fn logs(&self, text: &str) {
+    pub fn wait_for_log(&self, text: &str) {
         let what = format!("{text:?} is logged");
         wait::until_true(&what, self.timeout, || self.log().contains(text));
     }
 
     /// Counts the occurrences of `text` in the log.
-    pub fn logged(&self, text: &str) -> usize {
+    pub fn log_count(&self, text: &str) -> usize {
         self.log().matches(text).count()
     }
 }

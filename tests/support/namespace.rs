@@ -12,10 +12,10 @@ use std::thread::{self, JoinHandle};
 
 use nix::sched::{CloneFlags, setns, unshare};
 
-static LANS: AtomicU32 = AtomicU32::new(0);
+static LAN_COUNT: AtomicU32 = AtomicU32::new(0);
 static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
 
-/// Runs `work` where nothing leaves and no mount stays; what it starts belongs there too.
+/// Runs `work` in isolated network and mount namespaces, which its child processes inherit.
 ///
 /// # Panics
 /// Without root, and when `work` does.
@@ -61,10 +61,10 @@ pub struct Lan {
 }
 
 impl Lan {
-    /// Makes the namespaces.
+    /// Creates the namespaces and connects the hosts to the bridge.
     pub fn new(hosts: usize) -> Self {
         assert_root();
-        let count = LANS.fetch_add(1, Ordering::Relaxed);
+        let count = LAN_COUNT.fetch_add(1, Ordering::Relaxed);
         let name = format!("rdt{}-{count}", std::process::id());
         let lan = Lan { name, hosts };
         let bridge = lan.bridge();
@@ -110,7 +110,7 @@ impl Lan {
         format!("{}-sw", self.name)
     }
 
-    /// Switches a host's port of the bridge `up` or `down`: its cable.
+    /// Sets a host's bridge port `up` or `down`, as if plugging or pulling its cable.
     pub fn set_port(&self, host: usize, state: &str) {
         let port = format!("p{host}");
         ip(&["-n", &self.bridge(), "link", "set", &port, state]);
@@ -127,7 +127,7 @@ impl Drop for Lan {
     fn drop(&mut self) {
         let hosts = (0..self.hosts).map(|host| self.host(host));
         for name in hosts.chain([self.bridge()]) {
-            // A namespace that was never made is no loss.
+            // Ignore errors: the namespace may never have been created.
             let _ = Command::new("ip").args(["netns", "del", &name]).output();
         }
     }
@@ -150,14 +150,14 @@ pub fn enter<T: Send + 'static>(
     })
 }
 
-/// A program inside a namespace, not yet started.
+/// Builds a command that runs `program` inside a namespace.
 pub fn command(namespace: &str, program: &str) -> Command {
     let mut command = Command::new("ip");
     command.args(["netns", "exec", namespace, program]);
     command
 }
 
-/// What a finished program said.
+/// The stdout and stderr of a finished program.
 pub fn text(output: &Output) -> String {
     let parts = [&output.stdout, &output.stderr];
     parts.map(|part| String::from_utf8_lossy(part)).concat()

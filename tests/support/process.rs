@@ -91,7 +91,7 @@ impl Process {
     }
 
     /// The standard output so far.
-    pub fn printed(&self) -> String {
+    pub fn stdout(&self) -> String {
         fs::read_to_string(&self.output).unwrap_or_default()
     }
 
@@ -166,16 +166,17 @@ impl Drop for Process {
     }
 }
 
-/// What a process has used.
+/// Resource usage of a process.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Usage {
-    /// Resident, bytes.
+    /// Resident set size.
     pub rss_bytes: u64,
-    /// What of it is no part of a file: how much of the program the system maps is its own choice.
+    /// The anonymous part of the resident set. The rest depends on how much of the executable the
+    /// kernel chooses to map.
     pub anon_bytes: u64,
-    /// Of one core, since its start.
+    /// CPU time since the process started.
     pub cpu: Duration,
-    /// Written to a medium, bytes (`/proc/PID/io`).
+    /// Bytes written to storage (`/proc/PID/io`).
     pub write_bytes: u64,
 }
 
@@ -211,6 +212,6 @@ fn cpu_time(pid: Pid) -> io::Result<Duration> {
         Some(next()? + next()?)
     });
     let ticks = ticks.ok_or_else(|| io::Error::other(format!("/proc/{pid}/stat is malformed")))?;
-    // Linux shows ticks of 10 ms on every machine.
+    // Linux reports ticks of 10 ms on every machine.
     Ok(Duration::from_millis(10 * ticks))
 }

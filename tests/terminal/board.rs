@@ -11,12 +11,12 @@ use tempfile::TempDir;
 
 use crate::ROUNDEL;
 
-/// Everything here happens within this, even on a busy machine.
+/// Timeout for every wait, long enough for a busy machine.
 pub const DEADLINE: Duration = Duration::from_secs(30);
-/// The board that is asked listens here.
-pub const ASKED: &str = "127.0.0.1:38400";
+/// Address of the board that the commands connect to.
+pub const NODE_ADDRESS: &str = "127.0.0.1:38400";
 
-/// A board that runs; killed when this goes out of scope.
+/// A running board, killed on drop.
 pub struct Board {
     daemon: Daemon,
     launch: Launch,
@@ -39,22 +39,22 @@ impl Board {
         }
     }
 
-    /// Ends it as a power cut does.
+    /// Kills the process, as a power cut would.
     pub fn kill(&mut self) {
         self.daemon.kill();
     }
 
-    /// Starts it again with what it had.
+    /// Starts the board again on the same data directory.
     pub fn restart(&mut self) {
         self.daemon = self.launch.start(DEADLINE);
     }
 }
 
-/// Runs a verb without a terminal: exit code, standard output, standard error.
+/// Runs a subcommand without a terminal. Returns the exit code, standard output and standard error.
 pub fn roundel(args: &[&str]) -> (i32, String, String) {
     let output = process::command(ROUNDEL)
         .args(args)
-        .env("ROUNDEL_NODE", ASKED)
+        .env("ROUNDEL_NODE", NODE_ADDRESS)
         .stdin(Stdio::null())
         .output()
         .expect("the program runs");
@@ -63,7 +63,7 @@ pub fn roundel(args: &[&str]) -> (i32, String, String) {
     (code, text(output.stdout), text(output.stderr))
 }
 
-/// Three boards that have become one ring: attic (which is asked), cellar and roof.
+/// Starts attic (at `NODE_ADDRESS`), cellar and roof, and waits until they form one ring.
 pub fn ring() -> [Board; 3] {
     let boards = [
         Board::start("attic", 38_400),

@@ -6,86 +6,88 @@ use crate::ROUNDEL;
 use crate::board::Board;
 use crate::pty::Pty;
 
-/// Says a word, reads a line from the terminal and says that. No answer is in what was typed.
-const ASK: &str = "sh -c 'echo in-$((6*7)) >/dev/tty; read a </dev/tty; echo got-$a >/dev/tty'";
+/// Prints a marker, then reads a line from the terminal and echoes it. The expected outputs do not
+/// occur in the command's text, which the terminal also shows.
+const PROMPT: &str = "sh -c 'echo in-$((6*7)) >/dev/tty; read a </dev/tty; echo got-$a >/dev/tty'";
 
-/// Types a line into a shell with job control, and waits until its command is in.
-fn typed(line: &str, test: impl FnOnce(&mut Pty) + Send) {
+/// Types `line` into a shell with job control and runs `test` once the command has started. Then
+/// checks that the lock is free.
+fn with_job(line: &str, test: impl FnOnce(&mut Pty) + Send) {
     alone(|| {
         let _board = Board::start("attic", 38_400);
         let variables = [("R", ROUNDEL), ("HISTFILE", "")];
         let mut shell = Pty::start_program("bash", &["--norc", "-i"], (200, 30), &variables);
-        shell.types(&format!("{line}\n"));
-        shell.shows(&["in-42"]);
+        shell.type_text(&format!("{line}\n"));
+        shell.wait_for_output(&["in-42"]);
         test(&mut shell);
-        shell.types("$R lock a -- echo free-$((2+3))\n");
-        shell.shows(&["free-5"]);
+        shell.type_text("$R lock a -- echo free-$((2+3))\n");
+        shell.wait_for_output(&["free-5"]);
     });
 }
 
-fn answer(shell: &mut Pty) {
-    shell.types("hello\n");
-    shell.shows(&["got-hello"]);
+fn answer_prompt(shell: &mut Pty) {
+    shell.type_text("hello\n");
+    shell.wait_for_output(&["got-hello"]);
 }
 
 fn suspend(shell: &mut Pty) {
-    shell.types("\x1a");
-    shell.shows(&["is not suspended"]);
+    shell.type_text("\x1a");
+    shell.wait_for_output(&["is not suspended"]);
 }
 
 #[test]
-fn ctrl_z_leaves_no_lock_with_a_command_that_stands_still() {
-    typed(&format!("$R lock a -- {ASK}"), |shell| {
+fn ctrl_z_does_not_suspend_command_holding_lock() {
+    with_job(&format!("$R lock a -- {PROMPT}"), |shell| {
         suspend(shell);
-        answer(shell);
+        answer_prompt(shell);
     });
 }
 
 #[test]
-fn ctrl_z_leaves_no_command_without_somebody_who_renews_its_lock() {
+fn ctrl_z_does_not_suspend_lock_renewal_in_pipeline() {
     let line = "true | $R lock a -- sh -c 'echo in-$((6*7)); exec sleep 60'; echo ended-$?";
-    typed(line, |shell| {
+    with_job(line, |shell| {
         suspend(shell);
-        shell.types("\x03");
-        shell.shows(&["ended-130"]);
+        shell.type_text("\x03");
+        shell.wait_for_output(&["ended-130"]);
     });
 }
 
 #[test]
-fn a_command_in_a_pipeline_gets_the_terminal_when_it_asks() {
-    typed(&format!("true | $R lock a -- {ASK}"), answer);
+fn command_in_pipeline_can_read_terminal() {
+    with_job(&format!("true | $R lock a -- {PROMPT}"), answer_prompt);
 }
 
 #[test]
-fn a_job_in_the_background_leaves_the_terminal_to_the_shell() {
-    typed(&format!("$R lock a -- {ASK} &"), |shell| {
-        shell.shows(&["type `fg`"]);
-        shell.types("echo mine-$((1+1)); fg\n");
-        shell.shows(&["mine-2"]);
-        answer(shell);
+fn background_job_leaves_terminal_to_shell() {
+    with_job(&format!("$R lock a -- {PROMPT} &"), |shell| {
+        shell.wait_for_output(&["type `fg`"]);
+        shell.type_text("echo mine-$((1+1)); fg\n");
+        shell.wait_for_output(&["mine-2"]);
+        answer_prompt(shell);
     });
 }
 
 #[test]
-fn ctrl_c_ends_a_detached_process_although_the_command_exits_by_itself() {
+fn ctrl_c_kills_detached_process_when_command_exits() {
     let trap = r#"trap \"echo gone-\$((4+4)); exit\" TERM"#;
     let detached = format!(r#"setsid sh -c "{trap}; echo in-\$((6*7)); sleep 60 & wait""#);
     let line =
         format!("$R lock a -- sh -c 'trap \"exit 1\" INT; {detached} & wait'; echo ended-$?");
-    typed(&line, |shell| {
-        shell.types("\x03");
-        shell.shows(&["gone-8", "ended-1"]);
+    with_job(&line, |shell| {
+        shell.type_text("\x03");
+        shell.wait_for_output(&["gone-8", "ended-1"]);
     });
 }
 
 #[test]
-fn the_command_of_a_watch_reads_the_terminal_and_ctrl_c_ends_the_watch() {
-    let line = format!("$R put strong/a 1; $R watch strong/ -- {ASK}");
-    typed(&line, |shell| {
-        answer(shell);
-        shell.types("\x03");
-        shell.shows(&["^C"]);
-        shell.types("echo ended-$?\n");
-        shell.shows(&["ended-130"]);
+fn watch_command_reads_terminal_and_ctrl_c_ends_watch() {
+    let line = format!("$R put strong/a 1; $R watch strong/ -- {PROMPT}");
+    with_job(&line, |shell| {
+        answer_prompt(shell);
+        shell.type_text("\x03");
+        shell.wait_for_output(&["^C"]);
+        shell.type_text("echo ended-$?\n");
+        shell.wait_for_output(&["ended-130"]);
     });
 }

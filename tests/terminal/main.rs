@@ -1,7 +1,7 @@
 //! `roundel top`, `roundel shell` and `roundel lock` on a terminal, with real boards.
 //!
-//! The tests hold the other end of a pseudo-terminal. Each runs in a network namespace of its own
-//! with only `lo`, which needs root and says so.
+//! The tests control the master side of a pseudo-terminal. Each runs in its own network namespace
+//! with only `lo`. That needs root, and the tests fail with a message otherwise.
 
 mod board;
 mod lock;

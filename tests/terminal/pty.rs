@@ -1,4 +1,5 @@
-//! A program on a pseudo-terminal: what it shows, what it is typed, how it leaves the terminal.
+//! Runs a program on a pseudo-terminal: types input, reads output and checks the terminal settings
+//! afterwards.
 
 use std::fs::File;
 use std::io::{Read, Write};
@@ -15,26 +16,26 @@ use roundel_test_support::process::bound_command;
 use roundel_test_support::wait::until;
 
 use crate::ROUNDEL;
-use crate::board::{ASKED, DEADLINE};
+use crate::board::{DEADLINE, NODE_ADDRESS};
 
-/// See the module.
+/// A child process attached to a pseudo-terminal.
 pub struct Pty {
     child: Child,
-    /// Ours; what is written here is typed.
+    /// The test's side. Bytes written here are the program's input.
     master: File,
-    /// The program's; kept open so that its settings can be read afterwards.
+    /// The program's side, kept open so that its settings can be read after the program exits.
     slave: OwnedFd,
     before: Termios,
-    shown: Arc<Mutex<Vec<u8>>>,
+    output: Arc<Mutex<Vec<u8>>>,
 }
 
 impl Pty {
-    /// Starts a verb on a terminal of that size.
+    /// Starts a roundel subcommand on a terminal of `size` (columns, rows).
     pub fn start(args: &[&str], size: (u16, u16), variables: &[(&str, &str)]) -> Self {
         Pty::start_program(ROUNDEL, args, size, variables)
     }
 
-    /// Starts any program on one.
+    /// Like [`Pty::start`], for any program.
     pub fn start_program(
         program: &str,
         args: &[&str],
@@ -54,7 +55,7 @@ impl Pty {
         command
             .args(["--ctty", program])
             .args(args)
-            .env("ROUNDEL_NODE", ASKED)
+            .env("ROUNDEL_NODE", NODE_ADDRESS)
             .env("TERM", "xterm-256color")
             .env_remove("NO_COLOR")
             .env_remove("COLUMNS")
@@ -66,14 +67,14 @@ impl Pty {
             .spawn()
             .expect("setpriv and setsid run (util-linux)");
         let master = File::from(pty.master);
-        let shown = Arc::new(Mutex::new(Vec::new()));
+        let output = Arc::new(Mutex::new(Vec::new()));
         let (mut from, into) = (
             master.try_clone().expect("there are descriptors"),
-            shown.clone(),
+            output.clone(),
         );
         std::thread::spawn(move || {
             let mut bytes = [0; 4_096];
-            // The far end is closed with the test; that ends the reading.
+            // The read fails once the test closes the slave side.
             while let Ok(read @ 1..) = from.read(&mut bytes) {
                 into.lock()
                     .expect("no reader panics")
@@ -85,26 +86,26 @@ impl Pty {
             master,
             slave: pty.slave,
             before,
-            shown,
+            output,
         }
     }
 
-    /// What was shown so far, with the sequences that place and colour it.
-    pub fn shown(&self) -> String {
-        let bytes = self.shown.lock().expect("no reader panics");
+    /// Returns all output so far, including escape sequences.
+    pub fn output(&self) -> String {
+        let bytes = self.output.lock().expect("no reader panics");
         String::from_utf8_lossy(&bytes).into_owned()
     }
 
-    /// Waits until all of this is shown.
-    pub fn shows(&self, texts: &[&str]) {
-        self.shows_after(0, texts);
+    /// Waits until the output contains all of `texts`.
+    pub fn wait_for_output(&self, texts: &[&str]) {
+        self.wait_for_output_after(0, texts);
     }
 
-    /// Waits until all of this is shown behind the first bytes.
-    pub fn shows_after(&self, bytes: usize, texts: &[&str]) {
+    /// Waits until the output after its first `bytes` bytes contains all of `texts`.
+    pub fn wait_for_output_after(&self, bytes: usize, texts: &[&str]) {
         until("it is shown", DEADLINE, || {
-            let shown = self.shown();
-            let new = &shown[bytes..];
+            let output = self.output();
+            let new = &output[bytes..];
             match texts.iter().find(|text| !new.contains(**text)) {
                 None => Ok(()),
                 Some(text) => Err(format!("{text:?} is not in {new:?}")),
@@ -112,13 +113,13 @@ impl Pty {
         });
     }
 
-    /// The screen as it stands.
+    /// Returns the current contents of the screen.
     pub fn screen(&self) -> String {
-        screen(&self.shown())
+        screen(&self.output())
     }
 
-    /// Waits until all of this stands on the screen.
-    pub fn displays(&self, texts: &[&str]) {
+    /// Waits until all of `texts` are on the screen.
+    pub fn wait_for_screen(&self, texts: &[&str]) {
         until("it is on the screen", DEADLINE, || {
             let screen = self.screen();
             match texts.iter().find(|text| !screen.contains(**text)) {
@@ -128,21 +129,20 @@ impl Pty {
         });
     }
 
-    /// Types.
-    pub fn types(&mut self, text: &str) {
+    pub fn type_text(&mut self, text: &str) {
         self.master
             .write_all(text.as_bytes())
             .expect("the terminal takes it");
     }
 
-    /// Sends the program a signal.
     pub fn signal(&self, signal: Signal) {
         let pid = Pid::from_raw(i32::try_from(self.child.id()).expect("a process id"));
         kill(pid, signal).expect("it is our child");
     }
 
-    /// Waits for its end; the terminal is as it was before.
-    pub fn ends(mut self) -> (ExitStatus, String) {
+    /// Waits for the program to exit and asserts that it restored the terminal settings. Returns
+    /// its status and output.
+    pub fn wait_for_exit(mut self) -> (ExitStatus, String) {
         let mut status = None;
         until("it ends", DEADLINE, || {
             status = self.child.try_wait().expect("it is our child");
@@ -152,26 +152,25 @@ impl Pty {
         assert_eq!(after.local_flags, self.before.local_flags);
         assert_eq!(after.input_flags, self.before.input_flags);
         assert_eq!(after.output_flags, self.before.output_flags);
-        // What the program wrote last may still be on its way to the reader.
+        // The reader thread may not have received the last output yet.
         let mut length = usize::MAX;
         until("the reader is done", DEADLINE, || {
             std::thread::park_timeout(Duration::from_millis(50));
-            let before = std::mem::replace(&mut length, self.shown().len());
+            let before = std::mem::replace(&mut length, self.output().len());
             match before == length {
                 true => Ok(()),
                 false => Err("more came".to_owned()),
             }
         });
-        (status.expect("it ended"), self.shown())
+        (status.expect("it ended"), self.output())
     }
 }
 
-/// The screen that text and sequences make: those that place the cursor are followed, those that
-/// colour are not.
-fn screen(shown: &str) -> String {
+/// Renders output as a screen. Cursor positioning is applied, and colour sequences are ignored.
+fn screen(output: &str) -> String {
     let mut rows: Vec<Vec<char>> = Vec::new();
     let (mut row, mut column) = (0, 0);
-    let mut rest = shown.chars();
+    let mut rest = output.chars();
     while let Some(c) = rest.next() {
         if c != '\u{1b}' {
             if rows.len() <= row {
@@ -188,12 +187,16 @@ fn screen(shown: &str) -> String {
             .by_ref()
             .take_while(|c| !c.is_ascii_alphabetic())
             .collect();
-        // The final letter is eaten with the sequence; two numbers alone place the cursor.
-        let place = sequence
+        // `take_while` consumes the final letter. Only a sequence with exactly two numbers can
+        // position the cursor.
+        let position = sequence
             .strip_prefix('[')
             .and_then(|text| text.split_once(';'));
-        let place = place.and_then(|(r, c)| Some((r.parse::<usize>().ok()?, c.parse().ok()?)));
-        if let (Some((to_row, to_column)), true) = (place, places(shown, rest.as_str())) {
+        let position =
+            position.and_then(|(r, c)| Some((r.parse::<usize>().ok()?, c.parse().ok()?)));
+        if let (Some((to_row, to_column)), true) =
+            (position, is_cursor_position(output, rest.as_str()))
+        {
             let to_column: usize = to_column;
             (row, column) = (to_row.saturating_sub(1), to_column.saturating_sub(1));
         }
@@ -205,7 +208,7 @@ fn screen(shown: &str) -> String {
     lines.join("\n")
 }
 
-/// The sequence before the rest of the text ends with `H`.
-fn places(shown: &str, rest: &str) -> bool {
-    shown[..shown.len() - rest.len()].ends_with('H')
+/// Whether the escape sequence just before `rest` ends with `H` (cursor position).
+fn is_cursor_position(output: &str, rest: &str) -> bool {
+    output[..output.len() - rest.len()].ends_with('H')
 }

@@ -1,4 +1,4 @@
-//! `roundel top`: what it shows of a ring, and that it gives the terminal back.
+//! `roundel top`: its view of a ring, and restoring the terminal on exit.
 
 use nix::sys::signal::Signal;
 use roundel_test_support::namespace::alone;
@@ -8,14 +8,14 @@ use serde_json::Value;
 use crate::board::{DEADLINE, ring, roundel};
 use crate::pty::Pty;
 
-/// Leaves the screen that a full-screen program uses.
+/// Escape sequence that leaves the alternate screen.
 const SCREEN_LEFT: &str = "\u{1b}[?1049l";
-/// Shows the cursor.
+/// Escape sequence that shows the cursor.
 const CURSOR_SHOWN: &str = "\u{1b}[?25h";
-/// Green, which a board that is well is shown in.
+/// Green, the colour of a healthy board.
 const COLOUR: &str = "\u{1b}[0;32m";
 
-fn assert_given_back(shown: &str) {
+fn assert_terminal_restored(shown: &str) {
     let end = &shown[shown
         .rfind(SCREEN_LEFT)
         .unwrap_or_else(|| panic!("{shown:?}"))..];
@@ -23,11 +23,11 @@ fn assert_given_back(shown: &str) {
 }
 
 #[test]
-fn the_ring_is_shown_live_and_the_terminal_is_given_back() {
+fn top_shows_ring_live_and_restores_terminal() {
     alone(|| {
         let mut boards = ring();
         let mut top = Pty::start(&["top"], (110, 36), &[]);
-        top.displays(&[
+        top.wait_for_screen(&[
             "roundel  cluster terminal  seen from attic at 127.0.0.1:38400",
             "3 of 3 boards present",
             "@  attic",
@@ -37,32 +37,32 @@ fn the_ring_is_shown_live_and_the_terminal_is_given_back() {
             "q quit",
             "began to watch",
         ]);
-        top.types("h");
-        top.displays(&["PgUp, PgDn       scroll them by a page"]);
-        top.types("h");
+        top.type_text("h");
+        top.wait_for_screen(&["PgUp, PgDn       scroll them by a page"]);
+        top.type_text("h");
         boards[1].kill();
-        top.displays(&["cellar is absent", "2 of 3 boards present", "x  cellar"]);
+        top.wait_for_screen(&["cellar is absent", "2 of 3 boards present", "x  cellar"]);
         boards[2].kill();
-        top.displays(&["roof is absent", "1 of 3 boards present"]);
-        // Nobody else is there to be asked.
+        top.wait_for_screen(&["roof is absent", "1 of 3 boards present"]);
+        // Kill the last board too, so that there is none to fail over to.
         boards[0].kill();
-        top.displays(&["NO ANSWER for", "trying again"]);
+        top.wait_for_screen(&["NO ANSWER for", "trying again"]);
         boards[0].restart();
-        top.displays(&["the board answers again"]);
-        top.types("q");
-        let (status, shown) = top.ends();
+        top.wait_for_screen(&["the board answers again"]);
+        top.type_text("q");
+        let (status, shown) = top.wait_for_exit();
         assert!(status.success(), "{status}");
         assert!(shown.contains(COLOUR), "{shown:?}");
-        assert_given_back(&shown);
+        assert_terminal_restored(&shown);
     });
 }
 
 #[test]
-fn voters_are_named_and_so_is_what_to_do_when_too_few_are_there() {
+fn top_lists_voters_and_reports_lost_quorum() {
     alone(|| {
         let mut boards = ring();
-        let (code, _, said) = roundel(&["put", "strong/door", "1"]);
-        assert_eq!(code, 0, "{said}");
+        let (code, _, errors) = roundel(&["put", "strong/door", "1"]);
+        assert_eq!(code, 0, "{errors}");
         let mut top = Pty::start(&["top"], (260, 36), &[]);
         until("all three vote", DEADLINE, || {
             let screen = top.screen();
@@ -74,7 +74,7 @@ fn voters_are_named_and_so_is_what_to_do_when_too_few_are_there() {
         });
         boards[1].kill();
         boards[2].kill();
-        top.displays(&[
+        top.wait_for_screen(&[
             "too few of them are there",
             "Strong keys and locks stand still",
             "roundel nodes --forget ID",
@@ -84,61 +84,61 @@ fn voters_are_named_and_so_is_what_to_do_when_too_few_are_there() {
             state.contains(r#""reason":"Strong keys and locks stand still"#),
             "{state}"
         );
-        top.types("q");
-        assert!(top.ends().0.success());
+        top.type_text("q");
+        assert!(top.wait_for_exit().0.success());
     });
 }
 
 #[test]
-fn another_board_is_asked_when_the_one_asked_goes_away() {
+fn top_fails_over_to_another_board() {
     alone(|| {
         let mut boards = ring();
         let mut top = Pty::start(&["top"], (110, 36), &[]);
-        top.displays(&[
+        top.wait_for_screen(&[
             "seen from attic at 127.0.0.1:38400",
             "3 of 3 boards present",
         ]);
         boards[0].kill();
-        top.displays(&[
+        top.wait_for_screen(&[
             "no answer: ",
             "asking ",
             "attic is absent",
             "2 of 3 boards present",
         ]);
-        // Whichever of the two it is, the last one is found from there.
+        // Whichever of the two took over, top fails over from it to the last board.
         let cellar = top.screen().contains("seen from cellar at 127.0.0.1:38401");
-        let (gone, last) = match cellar {
+        let (victim, last) = match cellar {
             true => (1, "seen from roof at 127.0.0.1:38402"),
             false => (2, "seen from cellar at 127.0.0.1:38401"),
         };
-        boards[gone].kill();
-        top.displays(&[last, "1 of 3 boards present"]);
-        top.types("q");
-        assert!(top.ends().0.success());
+        boards[victim].kill();
+        top.wait_for_screen(&[last, "1 of 3 boards present"]);
+        top.type_text("q");
+        assert!(top.wait_for_exit().0.success());
     });
 }
 
 #[test]
-fn signals_small_screens_and_scripts_are_served() {
+fn top_handles_signals_small_screens_and_json() {
     alone(|| {
         let _boards = ring();
         for signal in [Signal::SIGTERM, Signal::SIGINT, Signal::SIGHUP] {
             let top = Pty::start(&["top"], (40, 12), &[("NO_COLOR", "1")]);
-            top.displays(&["@  attic", "o  cellar", "o  roof", "NAME", "q quit"]);
+            top.wait_for_screen(&["@  attic", "o  cellar", "o  roof", "NAME", "q quit"]);
             top.signal(signal);
-            let (status, shown) = top.ends();
+            let (status, shown) = top.wait_for_exit();
             assert!(status.success(), "{signal}: {status}");
             assert!(!shown.contains(COLOUR), "{shown:?}");
-            assert_given_back(&shown);
+            assert_terminal_restored(&shown);
         }
         let mut top = Pty::start(&["top", "--interval", "2"], (80, 24), &[]);
-        top.displays(&["@  attic", "o  cellar", "o  roof"]);
-        top.types("\u{3}");
-        let (status, shown) = top.ends();
+        top.wait_for_screen(&["@  attic", "o  cellar", "o  roof"]);
+        top.type_text("\u{3}");
+        let (status, shown) = top.wait_for_exit();
         assert!(status.success(), "{status}");
-        assert_given_back(&shown);
-        let (code, json, said) = roundel(&["top", "--json"]);
-        assert_eq!(code, 0, "{said}");
+        assert_terminal_restored(&shown);
+        let (code, json, errors) = roundel(&["top", "--json"]);
+        assert_eq!(code, 0, "{errors}");
         let json: Value = serde_json::from_str(&json).expect("one JSON object");
         assert_eq!(json["node"]["name"], "attic");
         let boards = json["boards"].as_array().expect("every board is asked");

@@ -1,10 +1,11 @@
-//! What may import what: layers point strictly downward, strangers stay strangers.
+//! Import rules: a layer imports only lower layers, and a state machine only the machines that are
+//! listed for it.
 
 use crate::Source;
 use crate::lexer;
-use crate::rule::at;
+use crate::rule::finding;
 
-/// A layer's height; equal height and another name: strangers.
+/// The height of each layer. Layers of equal height may not import each other.
 const LAYERS: [(&str, u32); 11] = [
     ("base", 0),
     ("wire", 10),
@@ -19,39 +20,39 @@ const LAYERS: [(&str, u32); 11] = [
     ("cli", 60),
 ];
 
-/// Begins the name of a layer's crate.
-const CRATE: &str = "roundel_";
+/// The prefix of the crate names of layers.
+const CRATE_PREFIX: &str = "roundel_";
 
-/// Which machine may name which other.
+/// For each module of `proto`, the other modules of `proto` that it may import.
 const MACHINES: [(&str, &[&str]); 6] = [
     ("ring", &["structure", "roster"]),
     ("placement", &["roster"]),
     ("replication", &["placement", "clock", "bucket"]),
     ("object", &["bucket"]),
     ("consensus", &["clock"]),
-    // It joins the others.
+    // `board` composes all the others.
     ("board", &["*"]),
 ];
 
-/// Imports that do not point downward.
+/// Finds imports that violate [`LAYERS`] or [`MACHINES`].
 pub fn imports(source: &Source) -> Vec<String> {
     let own = source.module();
     let Some(top) = own.first() else {
         return Vec::new();
     };
     let mut findings = Vec::new();
-    for (offset, path) in inner_paths(source, &own) {
+    for (offset, path) in internal_paths(source, &own) {
         let Some(target) = path.first() else {
             continue;
         };
         let line = lexer::line(&source.code, offset);
-        if let Some(what) = refuse_layer(top, target) {
-            findings.push(at(source, line, what));
+        if let Some(what) = layer_violation(top, target) {
+            findings.push(finding(source, line, what));
         } else if (top.as_str(), target.as_str()) == ("proto", "proto")
             && let (Some(from), Some(to)) = (own.get(1), path.get(1))
-            && !may_know(from, to)
+            && !may_import(from, to)
         {
-            findings.push(at(
+            findings.push(finding(
                 source,
                 line,
                 format!("proto/{from} does not know proto/{to}"),
@@ -61,7 +62,7 @@ pub fn imports(source: &Source) -> Vec<String> {
     findings
 }
 
-fn refuse_layer(from: &str, to: &str) -> Option<String> {
+fn layer_violation(from: &str, to: &str) -> Option<String> {
     let height = |name: &str| {
         let found = LAYERS.iter().find(|(layer, _)| *layer == name);
         found.map(|(_, height)| *height)
@@ -69,45 +70,46 @@ fn refuse_layer(from: &str, to: &str) -> Option<String> {
     let Some(from_height) = height(from) else {
         return Some(format!("{from}/ has no place in the table of layers"));
     };
-    // A name that is no layer is an item of the crate's root.
+    // A name that is not a layer is an item in the crate's root.
     let to_height = height(to)?;
     (from != to && to_height >= from_height)
         .then(|| format!("{from}/ imports {to}/: layers point strictly downward"))
 }
 
-fn may_know(from: &str, to: &str) -> bool {
-    let friends = MACHINES.iter().find(|(machine, _)| *machine == from);
-    from == to || friends.is_some_and(|(_, friends)| friends.contains(&to) || friends == &["*"])
+fn may_import(from: &str, to: &str) -> bool {
+    let allowed = MACHINES.iter().find(|(machine, _)| *machine == from);
+    from == to || allowed.is_some_and(|(_, allowed)| allowed.contains(&to) || allowed == &["*"])
 }
 
-/// A directory of `src/` that is a layer, and so a crate.
+/// Whether this directory of `src/` is a layer, and therefore a crate.
 pub fn is_crate(name: &str) -> bool {
     LAYERS.iter().any(|(layer, _)| *layer == name)
 }
 
-/// A path that begins so names something of this project.
-pub fn is_inner(name: &str) -> bool {
-    matches!(name, "crate" | "roundel" | "super") || name.starts_with(CRATE)
+/// Whether a path that starts with `name` refers to an item of this project.
+pub fn is_internal(name: &str) -> bool {
+    matches!(name, "crate" | "roundel" | "super") || name.starts_with(CRATE_PREFIX)
 }
 
-/// Every path that names something of this project, from its root, with where it is written.
-pub fn inner_paths(source: &Source, own: &[String]) -> Vec<(usize, Vec<String>)> {
+/// Returns every path to an item of this project, resolved from the project's root, with its offset
+/// in the file.
+pub fn internal_paths(source: &Source, own: &[String]) -> Vec<(usize, Vec<String>)> {
     let code = &source.code;
     let crates: Vec<_> = LAYERS
         .iter()
-        .map(|(layer, _)| format!("{CRATE}{layer}"))
+        .map(|(layer, _)| format!("{CRATE_PREFIX}{layer}"))
         .collect();
     let roots = ["crate", "roundel", "super"];
     let roots = roots
         .into_iter()
         .chain(crates.iter().map(String::as_str))
-        .map(|word| (word, word.strip_prefix(CRATE)));
+        .map(|word| (word, word.strip_prefix(CRATE_PREFIX)));
     let mut found = Vec::new();
     for (word, layer) in roots {
         for offset in lexer::words(code, word) {
             let before = code[..offset].trim_end();
-            let goes_on = code[offset + word.len()..].trim_start().starts_with("::");
-            if before.ends_with("::") || !goes_on && layer.is_none() {
+            let has_more_segments = code[offset + word.len()..].trim_start().starts_with("::");
+            if before.ends_with("::") || !has_more_segments && layer.is_none() {
                 continue;
             }
             let here = [own, &source.inline_modules(offset)[..]].concat();
@@ -119,13 +121,13 @@ pub fn inner_paths(source: &Source, own: &[String]) -> Vec<(usize, Vec<String>)>
     found
 }
 
-/// A path as it is written in module `here`, from the project's root.
+/// Resolves a path that is written in module `here` to a path from the project's root.
 pub fn resolve(here: &[String], path: &[String]) -> Vec<String> {
     let supers = path.iter().take_while(|name| *name == "super").count();
     if supers > 0 {
         return [&here[..here.len().saturating_sub(supers)], &path[supers..]].concat();
     }
-    if let Some(layer) = path[0].strip_prefix(CRATE) {
+    if let Some(layer) = path[0].strip_prefix(CRATE_PREFIX) {
         return [&[layer.to_owned()], &path[1..]].concat();
     }
     match here.first() {

@@ -1,7 +1,8 @@
-//! Just enough of Rust's lexer to tell code from comments and literals, and to find modules,
-//! functions and imports in it. It does not parse: what it cannot tell, `rustc` has refused.
+//! A minimal Rust lexer that separates code from comments and literals, and finds modules,
+//! functions and imports. It does not parse, and relies on `rustc` to refuse invalid code.
 
-/// The text with comments and the insides of literals blanked, line for line, byte for byte.
+/// Returns the text with comments and literals replaced by spaces. Lines and byte offsets are
+/// preserved.
 pub fn code(text: &str) -> String {
     let bytes = text.as_bytes();
     let mut out = bytes.to_vec();
@@ -9,13 +10,13 @@ pub fn code(text: &str) -> String {
     while at < bytes.len() {
         let end = match bytes[at] {
             b'/' if bytes.get(at + 1) == Some(&b'/') => find(bytes, at, b"\n"),
-            b'/' if bytes.get(at + 1) == Some(&b'*') => block_comment(bytes, at),
-            b'"' => string(bytes, at),
-            b'r' | b'b' | b'c' if !in_word(bytes, at) => match raw_string(bytes, at) {
+            b'/' if bytes.get(at + 1) == Some(&b'*') => block_comment_end(bytes, at),
+            b'"' => string_end(bytes, at),
+            b'r' | b'b' | b'c' if !in_word(bytes, at) => match raw_string_end(bytes, at) {
                 Some(end) => end,
                 None => at,
             },
-            b'\'' => character(bytes, at),
+            b'\'' => char_literal_end(bytes, at),
             _ => at,
         };
         for byte in &mut out[at..end] {
@@ -40,7 +41,7 @@ fn find(bytes: &[u8], from: usize, what: &[u8]) -> usize {
     found.map_or(bytes.len(), |position| from + position)
 }
 
-fn block_comment(bytes: &[u8], start: usize) -> usize {
+fn block_comment_end(bytes: &[u8], start: usize) -> usize {
     let (mut at, mut depth) = (start + 2, 1);
     while at < bytes.len() && depth > 0 {
         match &bytes[at..bytes.len().min(at + 2)] {
@@ -52,7 +53,7 @@ fn block_comment(bytes: &[u8], start: usize) -> usize {
     at
 }
 
-fn string(bytes: &[u8], start: usize) -> usize {
+fn string_end(bytes: &[u8], start: usize) -> usize {
     let mut at = start + 1;
     while at < bytes.len() && bytes[at] != b'"' {
         at += if bytes[at] == b'\\' { 2 } else { 1 };
@@ -60,7 +61,7 @@ fn string(bytes: &[u8], start: usize) -> usize {
     (at + 1).min(bytes.len())
 }
 
-fn raw_string(bytes: &[u8], start: usize) -> Option<usize> {
+fn raw_string_end(bytes: &[u8], start: usize) -> Option<usize> {
     let mut at = start;
     while matches!(bytes.get(at), Some(b'b' | b'c')) {
         at += 1;
@@ -80,8 +81,8 @@ fn raw_string(bytes: &[u8], start: usize) -> Option<usize> {
     Some((find(bytes, open + 1, &close) + close.len()).min(bytes.len()))
 }
 
-/// A character literal; a lifetime is left alone.
-fn character(bytes: &[u8], start: usize) -> usize {
+/// Returns the end of the character literal at `start`, or `start` itself for a lifetime.
+fn char_literal_end(bytes: &[u8], start: usize) -> usize {
     match bytes.get(start + 1) {
         Some(b'\\') => (find(bytes, start + 3, b"'") + 1).min(bytes.len()),
         Some(_) => {
@@ -96,8 +97,8 @@ fn character(bytes: &[u8], start: usize) -> usize {
     }
 }
 
-/// Where the brace that opens at `open` closes.
-pub fn closing(code: &str, open: usize) -> usize {
+/// The offset of the brace that closes the one at `open`.
+pub fn closing_brace(code: &str, open: usize) -> usize {
     let mut depth = 0usize;
     for (offset, byte) in code.bytes().enumerate().skip(open) {
         match byte {
@@ -110,12 +111,12 @@ pub fn closing(code: &str, open: usize) -> usize {
     code.len()
 }
 
-/// The line, from 1, a byte lies on.
+/// The 1-based line number of a byte offset.
 pub fn line(text: &str, at: usize) -> usize {
     text[..at].matches('\n').count() + 1
 }
 
-/// Offsets of a word that stands alone.
+/// The offsets at which `word` occurs as a whole word.
 pub fn words<'a>(code: &'a str, word: &'a str) -> impl Iterator<Item = usize> + 'a {
     let bytes = code.as_bytes();
     code.match_indices(word)
@@ -126,15 +127,14 @@ pub fn words<'a>(code: &'a str, word: &'a str) -> impl Iterator<Item = usize> + 
         })
 }
 
-/// A `mod` with a body or in a file of its own.
+/// A `mod` declaration, inline or for a separate file.
 pub struct Module {
-    /// Its name.
     pub name: String,
     /// From the keyword to the closing brace or semicolon.
     pub span: std::ops::Range<usize>,
-    /// It has a body here.
+    /// Whether the module has its body in this file.
     pub inline: bool,
-    /// It is compiled for tests alone.
+    /// Whether the module is `#[cfg(test)]`.
     pub test: bool,
 }
 
@@ -152,7 +152,11 @@ pub fn modules(code: &str) -> Vec<Module> {
             continue;
         };
         let inline = code.as_bytes()[end] == b'{';
-        let close = if inline { closing(code, end) } else { end };
+        let close = if inline {
+            closing_brace(code, end)
+        } else {
+            end
+        };
         let before = code[..at].trim_end();
         let before = before.strip_suffix("pub").unwrap_or(before).trim_end();
         found.push(Module {
@@ -169,22 +173,23 @@ fn is_word(c: char) -> bool {
     c.is_ascii_alphanumeric() || c == '_'
 }
 
-/// Every path that begins at `at`, use trees spelt out: `a::{b, c::d}` gives `a::b`, `a::c::d`.
+/// Returns every path that begins at `at`, with use trees expanded: `a::{b, c::d}` gives `a::b` and
+/// `a::c::d`.
 pub fn paths(code: &str, at: usize) -> Vec<Vec<String>> {
     let mut found = Vec::new();
     let mut rest = &code[at..];
-    tree(&mut rest, &mut Vec::new(), &mut found);
+    expand_use_tree(&mut rest, &mut Vec::new(), &mut found);
     found
 }
 
-fn tree(rest: &mut &str, stem: &mut Vec<String>, found: &mut Vec<Vec<String>>) {
+fn expand_use_tree(rest: &mut &str, stem: &mut Vec<String>, found: &mut Vec<Vec<String>>) {
     let depth = stem.len();
     loop {
         *rest = rest.trim_start();
         if let Some(inside) = rest.strip_prefix('{') {
             *rest = inside;
             while !rest.trim_start().starts_with('}') && !rest.is_empty() {
-                tree(rest, stem, found);
+                expand_use_tree(rest, stem, found);
                 let skip = rest.find([',', '}']).unwrap_or(rest.len());
                 *rest = &rest[skip..];
                 *rest = rest.strip_prefix(',').unwrap_or(rest);

@@ -1,8 +1,8 @@
-//! Keeps the sources in the shape the style guide asks for: layers, banned calls, headers,
-//! lengths, leftovers, dead files. It reads the tree as it lies there, needs no history, and each
-//! rule is shown to catch what it is for.
+//! Checks the sources against the style guide: layers, banned calls, file headers, lengths,
+//! leftovers and dead files. The checks read the working tree and need no Git history. `planted`
+//! shows that each rule catches its violation.
 
-mod circle;
+mod cycle;
 mod layer;
 mod layout;
 mod lexer;
@@ -15,17 +15,17 @@ mod wording;
 use std::fs;
 use std::path::Path;
 
-/// A file of the tree.
+/// A Rust source file of the repository.
 pub struct Source {
-    /// From the package's root, with slashes.
+    /// The path from the package's root, with forward slashes.
     pub path: String,
-    /// As it is.
+    /// The unmodified text.
     pub text: String,
-    /// Without comments and literals.
+    /// The text with comments and literals blanked.
     pub code: String,
-    /// Parts of it are compiled for tests alone.
-    tests: Vec<std::ops::Range<usize>>,
-    /// All of it is.
+    /// Byte ranges of the inline `#[cfg(test)]` modules.
+    test_spans: Vec<std::ops::Range<usize>>,
+    /// Whether the whole file is compiled only for tests.
     test_file: bool,
     modules: Vec<lexer::Module>,
 }
@@ -38,7 +38,7 @@ impl Source {
         Source {
             path: path.to_owned(),
             text: text.to_owned(),
-            tests: modules
+            test_spans: modules
                 .iter()
                 .filter(test)
                 .map(|module| module.span.clone())
@@ -49,7 +49,8 @@ impl Source {
         }
     }
 
-    /// The module the file is, from the crate's root; empty for the root itself and for tests.
+    /// The file's module path, starting with its layer. Empty for `lib.rs`, `main.rs` and files in
+    /// `tests/`.
     pub fn module(&self) -> Vec<String> {
         let Some(path) = self.path.strip_prefix("src/") else {
             return Vec::new();
@@ -68,7 +69,7 @@ impl Source {
         path.split(['/', '.']).next().unwrap_or("")
     }
 
-    /// Names of the inline modules around a place.
+    /// Names of the inline modules that enclose `offset`.
     pub fn inline_modules(&self, offset: usize) -> Vec<String> {
         let around = |module: &&lexer::Module| module.inline && module.span.contains(&offset);
         self.modules
@@ -78,13 +79,13 @@ impl Source {
             .collect()
     }
 
-    /// The place is compiled for tests alone.
+    /// Whether the code at `offset` is compiled only for tests.
     pub fn is_test(&self, offset: usize) -> bool {
-        self.test_file || self.tests.iter().any(|span| span.contains(&offset))
+        self.test_file || self.test_spans.iter().any(|span| span.contains(&offset))
     }
 }
 
-/// Marks files that a `#[cfg(test)] mod x;` leads to, and all below them.
+/// Marks the files that a `#[cfg(test)] mod x;` declares, and all files below them.
 fn mark_test_files(sources: &mut [Source]) {
     let mut stems = Vec::new();
     for source in &*sources {
@@ -115,7 +116,7 @@ fn mark_test_files(sources: &mut [Source]) {
     }
 }
 
-/// Everything that is wrong.
+/// Runs all rules and returns their findings.
 fn findings(mut sources: Vec<Source>) -> Vec<String> {
     mark_test_files(&mut sources);
     let rules = [
@@ -134,8 +135,8 @@ fn findings(mut sources: Vec<Source>) -> Vec<String> {
     found.extend(part::parts(&sources));
     found.extend(part::strong_components(&sources));
     found.extend(rule::dead_files(&sources));
-    found.extend(rule::unexplained_counters(&sources));
-    found.extend(circle::circles(&sources));
+    found.extend(rule::undocumented_counters(&sources));
+    found.extend(cycle::cycles(&sources));
     found
 }
 
@@ -156,7 +157,7 @@ fn read_tree(root: &Path, directory: &str, sources: &mut Vec<Source>) {
     }
 }
 
-/// Whoever looks something up finds it in `docs/`.
+/// The README stays short, because reference material belongs in `docs/`.
 const README_LINES_MAX: usize = 120;
 
 #[test]
@@ -168,7 +169,7 @@ fn sources_are_tidy() {
     assert!(sources.len() > 20, "only {} sources found", sources.len());
     for source in &sources {
         let lines = source.text.lines().count();
-        if lines > rule::FILE_LINES_LOOK {
+        if lines > rule::FILE_LINES_WARN {
             println!("{}: {lines} lines, worth another look", source.path);
         }
     }
@@ -190,7 +191,7 @@ fn sources_are_tidy() {
     );
 }
 
-/// Cargo runs only what a manifest names, since a test may belong to any crate.
+/// Cargo runs only the test targets that a manifest lists, since a test may belong to any crate.
 #[test]
 fn every_test_is_a_target() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));

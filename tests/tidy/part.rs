@@ -1,20 +1,21 @@
-//! Parts of the board: a part owns its state, names no other part, and adds no method to the board.
+//! Rules for the parts of the board: a part owns its state, imports no other part, and adds no
+//! method to `Board`.
 //!
-//! A part is a folder of `src/proto/board`, or `call.rs`. The context belongs to all of them.
+//! A part is a folder of `src/proto/board`, or `call.rs`. All parts share the context.
 
 use std::collections::BTreeSet;
 
 use crate::Source;
-use crate::layer::{inner_paths, resolve};
+use crate::layer::{internal_paths, resolve};
 use crate::lexer;
-use crate::rule::at;
+use crate::rule::finding;
 
 const BOARD: [&str; 2] = ["proto", "board"];
-/// Part of no part: what all are handed.
+/// The folder of the context, which is passed to every part and is not a part itself.
 const SHARED: &str = "context";
-/// A part that fits one file.
-const SMALL: &str = "call";
-/// Of the lines of all methods so many may be the board's own, in percent.
+/// The one part that is a single file.
+const SINGLE_FILE_PART: &str = "call";
+/// The largest share of all method lines that may be in `impl Board`, in percent.
 const OWN_PERCENT_MAX: usize = 40;
 /// The part for strong keys, whose type `Strong` only connects its components.
 const STRONG: [&str; 3] = ["proto", "board", "strong"];
@@ -23,7 +24,7 @@ const STRONG_COMPONENTS: [&str; 4] = ["client", "forward", "leader", "snapshot"]
 /// The largest share of that part's method lines that `Strong` may have, in percent.
 const STRONG_PERCENT_MAX: usize = 50;
 
-/// What breaks the cut of the board.
+/// Finds violations of the board's division into parts.
 pub fn parts(sources: &[Source]) -> Vec<String> {
     let of_board = |source: &&Source| {
         let module = source.module();
@@ -37,7 +38,7 @@ pub fn parts(sources: &[Source]) -> Vec<String> {
     };
     let mut parts: BTreeSet<String> = files.iter().filter_map(folder).collect();
     parts.remove(SHARED);
-    parts.insert(SMALL.to_owned());
+    parts.insert(SINGLE_FILE_PART.to_owned());
     let mut findings = Vec::new();
     let (mut own, mut all) = (0, 0);
     for source in files {
@@ -47,7 +48,7 @@ pub fn parts(sources: &[Source]) -> Vec<String> {
             all += lines;
             own += if name == "Board" { lines } else { 0 };
             if let Some(part) = part.filter(|_| name == "Board") {
-                findings.push(at(
+                findings.push(finding(
                     source,
                     line,
                     format!("{part} adds methods to the board"),
@@ -55,7 +56,7 @@ pub fn parts(sources: &[Source]) -> Vec<String> {
             }
         }
         if let Some(part) = part {
-            findings.extend(foreign(source, part, &parts));
+            findings.extend(imports_of_other_parts(source, part, &parts));
         }
     }
     if own * 100 > all * OWN_PERCENT_MAX {
@@ -85,7 +86,7 @@ pub fn strong_components(sources: &[Source]) -> Vec<String> {
                 continue;
             }
             own += lines;
-            let finding = |name| at(source, line, format!("{name} adds methods to Strong"));
+            let finding = |name| finding(source, line, format!("{name} adds methods to Strong"));
             findings.extend(component.map(finding));
         }
     }
@@ -99,7 +100,7 @@ pub fn strong_components(sources: &[Source]) -> Vec<String> {
     findings
 }
 
-/// The types that a file implements methods of, with the lines of each and where it begins.
+/// Returns the type name, line count and first line of each inherent `impl` in a file.
 fn impls(source: &Source) -> Vec<(String, usize, usize)> {
     let code = &source.code;
     let mut found = Vec::new();
@@ -119,17 +120,17 @@ fn impls(source: &Source) -> Vec<(String, usize, usize)> {
             continue;
         }
         let first = lexer::line(code, start);
-        let last = lexer::line(code, lexer::closing(code, open));
+        let last = lexer::line(code, lexer::closing_brace(code, open));
         found.push((name, last - first, first));
     }
     found
 }
 
-/// Other parts that a part names.
-fn foreign(source: &Source, part: &str, parts: &BTreeSet<String>) -> Vec<String> {
+/// Finds a part's imports of other parts.
+fn imports_of_other_parts(source: &Source, part: &str, parts: &BTreeSet<String>) -> Vec<String> {
     let module = source.module();
     let mut findings = Vec::new();
-    for (offset, path) in inner_paths(source, &module) {
+    for (offset, path) in internal_paths(source, &module) {
         let path = match path.first().is_some_and(|name| name == "super") {
             true => resolve(&module, &path),
             false => path,
@@ -139,7 +140,11 @@ fn foreign(source: &Source, part: &str, parts: &BTreeSet<String>) -> Vec<String>
         let other = other.filter(|name| *name != part && parts.contains(*name));
         if let Some(other) = other.filter(|_| !source.is_test(offset)) {
             let line = lexer::line(&source.code, offset);
-            findings.push(at(source, line, format!("{part} does not know {other}")));
+            findings.push(finding(
+                source,
+                line,
+                format!("{part} does not know {other}"),
+            ));
         }
     }
     findings

@@ -1,9 +1,9 @@
-//! Shows that each rule catches what it is for, and leaves alone what looks like it.
+//! Plants violations to show that each rule catches them, and accepts similar code that is valid.
 
 use crate::{Source, findings};
 
-/// Findings in a tree of these files, each under a correct header, beside a root that declares
-/// them. Paths are below src/.
+/// Returns the findings for a tree of these files. Each file gets a valid header, and a crate root
+/// declares them. Paths are relative to src/.
 fn plant(files: &[(&str, &str)]) -> Vec<String> {
     let mut root = "//! Root.\n".to_owned();
     let mut sources = Vec::new();
@@ -59,7 +59,7 @@ fn upward_import_is_caught_however_it_is_written() {
 }
 
 #[test]
-fn neighbours_of_one_height_are_strangers() {
+fn layers_of_equal_height_may_not_import_each_other() {
     assert_found(
         &[("wire/mod.rs", "use roundel_security::hmac;")],
         "wire/ imports security/",
@@ -97,7 +97,7 @@ fn downward_imports_and_a_layers_own_are_allowed() {
 }
 
 #[test]
-fn machines_know_only_their_friends() {
+fn machines_import_only_the_listed_machines() {
     let proto = (
         "proto/mod.rs",
         "mod ring; mod clock; mod board; mod roster;",
@@ -124,7 +124,7 @@ fn machines_know_only_their_friends() {
 }
 
 #[test]
-fn circles_of_imports_are_caught_among_siblings() {
+fn import_cycles_among_siblings_are_caught() {
     let planted = |parent: &'static str, files: [&'static str; 3]| {
         let [a, b, c] = files;
         let children = [("cli/a/mod.rs", a), ("cli/b.rs", b), ("cli/c.rs", c)];
@@ -146,7 +146,7 @@ fn circles_of_imports_are_caught_among_siblings() {
     ] {
         assert_found(&planted(parent, [a, b, ""]), what);
     }
-    // By way of a third, and of the parent's `pub use`.
+    // A cycle through a third module and the parent's `pub use`.
     let three = ["mod d; use super::b;", "use super::C;", "use crate::a::d;"];
     assert_found(&planted(parent, three), "b.rs:2: c → src/cli/c.rs:2: a");
     let tests = "#[cfg(test)]\nmod tests { use crate::a; }";
@@ -188,7 +188,7 @@ fn impure_calls_below_the_runtime_are_caught() {
 }
 
 #[test]
-fn pure_names_tests_and_upper_layers_are_left_alone() {
+fn pure_names_tests_and_upper_layers_are_allowed() {
     assert_clean(&[
         (
             "base.rs",
@@ -291,7 +291,7 @@ fn dead_file_is_caught() {
 }
 
 #[test]
-fn a_counter_that_nobody_explains_is_caught() {
+fn undocumented_counter_is_caught() {
     let table = "pub const ALL: [&str; 1] = [(\"syncs\", \"Comparisons.\").0];";
     let counts = |name| format!("pub fn f(w: &mut W) {{ w.count(\"{name}\"); }}");
     let found = plant(&[
@@ -313,7 +313,7 @@ fn a_counter_that_nobody_explains_is_caught() {
 }
 
 #[test]
-fn parts_of_the_board_own_their_state_and_know_no_other() {
+fn parts_of_the_board_own_their_state_and_import_no_other() {
     let board = ("proto/board/mod.rs", "mod call; mod one; mod two;\n");
     let call = (
         "proto/board/call.rs",

@@ -1,5 +1,5 @@
-//! The rules, one function each: from sources to findings. What they are for is the style guide's
-//! business; what is allowed to import what is in `layer`.
+//! The rules, each a function from sources to findings. The style guide gives their reasons. The
+//! import rules are in `layer`.
 
 use std::collections::BTreeMap;
 
@@ -7,17 +7,17 @@ use crate::Source;
 use crate::layer;
 use crate::lexer::{self, Module};
 
-/// Lines of a file, no exception.
+/// Most lines in a file, without exception.
 const FILE_LINES_MAX: usize = 1_000;
-/// Lines of a file above which it is worth another look.
-pub const FILE_LINES_LOOK: usize = 600;
-/// Lines of a function, unless it says why.
+/// A file with more lines is listed for review, but does not fail the test.
+pub const FILE_LINES_WARN: usize = 600;
+/// Most lines in a function, unless a comment gives a reason.
 const FUNCTION_LINES_MAX: usize = 70;
-/// Characters of a line.
+/// Most characters in a line.
 const COLUMNS_MAX: usize = 100;
-/// Allows a longer function; the reason follows on the line.
+/// The comment that allows a longer function. The reason follows on the same line.
 const LONG_FUNCTION_MARK: &str = "// Long function: ";
-/// Characters of a reason.
+/// Fewest characters in such a reason.
 const REASON_MIN: usize = 15;
 
 /// Layers that touch no clock, socket, file, thread, process, terminal or entropy.
@@ -31,7 +31,7 @@ const PURE: [&str; 8] = [
     "script",
     "service",
 ];
-/// What they may not name.
+/// The paths that pure layers may not use.
 const IMPURE: [&str; 17] = [
     "std::fs",
     "std::thread",
@@ -52,8 +52,8 @@ const IMPURE: [&str; 17] = [
     "fjall",
 ];
 
-/// A finding of one rule.
-pub fn at(source: &Source, line: usize, what: impl std::fmt::Display) -> String {
+/// Formats a finding as `path:line: what`.
+pub fn finding(source: &Source, line: usize, what: impl std::fmt::Display) -> String {
     format!("{}:{line}: {what}", source.path)
 }
 
@@ -61,7 +61,7 @@ pub fn header(source: &Source) -> Vec<String> {
     let first = source.text.lines().next().unwrap_or("");
     let text = first.strip_prefix("//! ").unwrap_or("");
     match text.is_empty() {
-        true => vec![at(source, 1, "opens with `//! ` and says what it is")],
+        true => vec![finding(source, 1, "opens with `//! ` and says what it is")],
         false => Vec::new(),
     }
 }
@@ -69,7 +69,7 @@ pub fn header(source: &Source) -> Vec<String> {
 pub fn file_length(source: &Source) -> Vec<String> {
     let lines = source.text.lines().count();
     match lines > FILE_LINES_MAX {
-        true => vec![at(
+        true => vec![finding(
             source,
             lines,
             format!("{lines} lines; split it by noun"),
@@ -84,7 +84,7 @@ pub fn columns(source: &Source) -> Vec<String> {
     lines
         .filter(|(_, line)| long(line))
         .map(|(index, _)| {
-            at(
+            finding(
                 source,
                 index + 1,
                 format!("longer than {COLUMNS_MAX} columns"),
@@ -97,24 +97,25 @@ pub fn function_length(source: &Source) -> Vec<String> {
     let code = &source.code;
     let mut findings = Vec::new();
     for start in lexer::words(code, "fn") {
-        let Some(open) = body(code, start) else {
+        let Some(open) = body_start(code, start) else {
             continue;
         };
         let (first, last) = (
             lexer::line(code, start),
-            lexer::line(code, lexer::closing(code, open)),
+            lexer::line(code, lexer::closing_brace(code, open)),
         );
         let lines = last - first + 1;
         if lines > FUNCTION_LINES_MAX && !has_reason(source, first) {
             let what = format!("a function of {lines} lines; at most {FUNCTION_LINES_MAX}");
-            findings.push(at(source, first, what));
+            findings.push(finding(source, first, what));
         }
     }
     findings
 }
 
-/// Where the body of the function at `start` opens; none for a declaration or a function type.
-fn body(code: &str, start: usize) -> Option<usize> {
+/// The offset of the opening brace of the function at `start`. `None` for a declaration or a
+/// function type.
+fn body_start(code: &str, start: usize) -> Option<usize> {
     let mut depth = 0i32;
     for (offset, byte) in code.bytes().enumerate().skip(start) {
         match byte {
@@ -122,7 +123,7 @@ fn body(code: &str, start: usize) -> Option<usize> {
             b')' | b']' if depth == 0 => return None,
             b')' | b']' => depth -= 1,
             b'{' if depth == 0 => return Some(offset),
-            // A comma or an equals sign may stand in a signature's generics.
+            // A comma or an equals sign does not end the search, since generics may contain them.
             b';' | b'}' if depth == 0 => return None,
             _ => {}
         }
@@ -144,13 +145,13 @@ pub fn leftovers(source: &Source) -> Vec<String> {
     let mut findings = Vec::new();
     for mark in [concat!("TO", "DO"), concat!("FIX", "ME")] {
         for offset in lexer::words(&source.text, mark) {
-            findings.push(at(source, lexer::line(&source.text, offset), mark));
+            findings.push(finding(source, lexer::line(&source.text, offset), mark));
         }
     }
     for mark in ["dbg!", "todo!", "unimplemented!"] {
         for (offset, _) in source.code.match_indices(mark) {
             if !lexer::in_word(source.code.as_bytes(), offset) {
-                findings.push(at(source, lexer::line(&source.code, offset), mark));
+                findings.push(finding(source, lexer::line(&source.code, offset), mark));
             }
         }
     }
@@ -159,8 +160,8 @@ pub fn leftovers(source: &Source) -> Vec<String> {
 
 pub fn unwrap(source: &Source) -> Vec<String> {
     let what = "unwrap() outside tests; `expect` states why it cannot fail";
-    product_matches(source, ".unwrap()")
-        .map(|offset| at(source, lexer::line(&source.code, offset), what))
+    non_test_matches(source, ".unwrap()")
+        .map(|offset| finding(source, lexer::line(&source.code, offset), what))
         .collect()
 }
 
@@ -170,11 +171,15 @@ pub fn purity(source: &Source) -> Vec<String> {
     }
     let mut findings = Vec::new();
     let what = |name: &str| format!("{name} belongs to runtime/ and what stands above it");
-    // Machines tell of what happens by events and counters; their logs are for whoever debugs them.
+    // Machines report through events and counters. They log only at debug and trace level.
     let loud = ["tracing::info!", "tracing::warn!", "tracing::error!"];
     for mark in ["println!", "print!"].into_iter().chain(loud) {
-        for offset in product_matches(source, mark) {
-            findings.push(at(source, lexer::line(&source.code, offset), what(mark)));
+        for offset in non_test_matches(source, mark) {
+            findings.push(finding(
+                source,
+                lexer::line(&source.code, offset),
+                what(mark),
+            ));
         }
     }
     for root in [
@@ -198,7 +203,11 @@ pub fn purity(source: &Source) -> Vec<String> {
                 let banned =
                     |name: &&&str| path == ***name || path.starts_with(&format!("{name}::"));
                 if let Some(name) = IMPURE.iter().find(banned) {
-                    findings.push(at(source, lexer::line(&source.code, offset), what(name)));
+                    findings.push(finding(
+                        source,
+                        lexer::line(&source.code, offset),
+                        what(name),
+                    ));
                 }
             }
         }
@@ -210,13 +219,13 @@ fn preceded_by_path(code: &str, offset: usize) -> bool {
     code[..offset].trim_end().ends_with("::")
 }
 
-fn product_matches<'a>(source: &'a Source, what: &'a str) -> impl Iterator<Item = usize> + 'a {
+fn non_test_matches<'a>(source: &'a Source, what: &'a str) -> impl Iterator<Item = usize> + 'a {
     let all = source.code.match_indices(what).map(|(offset, _)| offset);
     all.filter(|offset| !source.path.starts_with("tests/") && !source.is_test(*offset))
 }
 
-/// Counters of a board that `/metrics` neither explains nor shows.
-pub fn unexplained_counters(sources: &[Source]) -> Vec<String> {
+/// Finds counters of the board that `/metrics` neither documents nor exports.
+pub fn undocumented_counters(sources: &[Source]) -> Vec<String> {
     const TABLE: &str = "src/service/http/metrics.rs";
     let Some(table) = sources.iter().find(|source| source.path == TABLE) else {
         return Vec::new();
@@ -243,7 +252,7 @@ pub fn unexplained_counters(sources: &[Source]) -> Vec<String> {
     found
 }
 
-/// Files that no `mod` declaration leads to. The roots are what Cargo compiles by itself, and what
+/// Finds files that no `mod` declaration reaches. The roots are Cargo's targets, and the files that
 /// tests share by `#[path]`.
 pub fn dead_files(sources: &[Source]) -> Vec<String> {
     let by_path: BTreeMap<&str, &Source> = sources
@@ -263,7 +272,7 @@ pub fn dead_files(sources: &[Source]) -> Vec<String> {
                 | ["tests", "bench", "bench.rs"]
                 | ["tests", "driver", "mod.rs"]
                 | ["tests", "support", "lib.rs"]
-                // A package of its own, with what it shares with the replay of its corpora.
+                // The fuzz package, and the files that it shares with the corpus replay.
                 | ["tests", "fuzz", _]
                 | ["tests", "fuzz", "fuzz_targets", _]
         )
@@ -288,11 +297,11 @@ pub fn dead_files(sources: &[Source]) -> Vec<String> {
     let dead = sources
         .iter()
         .filter(|source| !reached.contains(&source.path.as_str()));
-    dead.map(|source| at(source, 1, "no `mod` leads here: a dead file"))
+    dead.map(|source| finding(source, 1, "no `mod` leads here: a dead file"))
         .collect()
 }
 
-/// Paths a file's `mod x;` declarations may stand for.
+/// The file paths to which a file's `mod x;` declarations may refer.
 fn declared(source: &Source, root: bool) -> Vec<String> {
     let (directory, name) = source
         .path

@@ -1,11 +1,11 @@
-//! Keeps SECURITY.md honest: every row of its tables ends with the tests that show it, the tests
-//! are there, and the constants that it names are bounds of the product.
+//! Checks the tables of SECURITY.md: every row names the tests that verify it, those tests exist,
+//! and so does every limit constant that it names.
 
 use std::collections::BTreeSet;
 
 use crate::Source;
 
-/// What is wrong with the tables of `document`, whose tests and bounds stand in `sources`.
+/// Checks the tables of `document` against the tests and constants in `sources`.
 pub fn tables(document: &str, sources: &[Source]) -> Vec<String> {
     let tests: BTreeSet<&str> = sources.iter().flat_map(tests).collect();
     let limits = sources
@@ -21,7 +21,7 @@ pub fn tables(document: &str, sources: &[Source]) -> Vec<String> {
             continue;
         };
         let Some(column) = column else {
-            // The head of a table.
+            // This is a table's header row.
             column = cells.iter().position(|cell| *cell == "Shown by");
             if column.is_none() {
                 found.push(at("the table has no column \"Shown by\"".into()));
@@ -41,7 +41,7 @@ pub fn tables(document: &str, sources: &[Source]) -> Vec<String> {
         let others = cells
             .iter()
             .enumerate()
-            .filter(|(place, _)| *place != column);
+            .filter(|(index, _)| *index != column);
         let bounds = others.flat_map(|(_, cell)| names(cell));
         let unknown = bounds.filter(|name| name.ends_with("_MAX") || name.ends_with("_MIN"));
         let unknown = unknown.filter(|name| !limits.contains(name));
@@ -50,13 +50,13 @@ pub fn tables(document: &str, sources: &[Source]) -> Vec<String> {
     found
 }
 
-/// The cells of a table's row; none: the line is none.
+/// The cells of a table row, or `None` if the line is not a row.
 fn cells(line: &str) -> Option<Vec<&str>> {
     let inner = line.trim().strip_prefix('|')?.strip_suffix('|')?;
     Some(inner.split('|').map(str::trim).collect())
 }
 
-/// What stands between backticks.
+/// The texts between backticks.
 fn names(cell: &str) -> impl Iterator<Item = &str> {
     cell.split('`').skip(1).step_by(2)
 }
@@ -66,8 +66,8 @@ fn tests(source: &Source) -> impl Iterator<Item = &str> {
     let marked = ["#[test]", "#[tokio::test"]
         .into_iter()
         .flat_map(|mark| source.code.match_indices(mark));
-    marked.filter_map(|(place, _)| {
-        let (_, after) = source.code[place..].split_once("fn ")?;
+    marked.filter_map(|(index, _)| {
+        let (_, after) = source.code[index..].split_once("fn ")?;
         after.split('(').next()
     })
 }
@@ -84,7 +84,7 @@ fn source(path: &str, text: &str) -> Source {
 }
 
 #[test]
-fn a_row_without_a_test_or_with_one_that_is_not_there_is_found() {
+fn row_without_a_test_or_with_an_unknown_one_is_caught() {
     let sources = [
         source(
             "tests/a.rs",

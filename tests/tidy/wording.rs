@@ -2,7 +2,7 @@
 
 use crate::Source;
 use crate::lexer;
-use crate::rule::at;
+use crate::rule::finding;
 
 /// Type names that do not say what the type holds.
 const VAGUE_TYPES: [&str; 10] = [
@@ -23,13 +23,13 @@ pub fn vague_items(source: &Source) -> Vec<String> {
             let name = first_word(&source.code[offset + keyword.len()..]);
             if VAGUE_TYPES.contains(&name) {
                 let problem = format!("the type {name} needs a noun with its subject");
-                findings.push(at(source, lexer::line(&source.code, offset), problem));
+                findings.push(finding(source, lexer::line(&source.code, offset), problem));
             }
         }
     }
     for (index, line) in source.text.lines().enumerate() {
         if doc_text(line).is_some_and(|text| text.contains("See the module.")) {
-            findings.push(at(source, index + 1, "say what the item is"));
+            findings.push(finding(source, index + 1, "say what the item is"));
         }
     }
     findings
@@ -45,7 +45,11 @@ pub fn vague_openings(sources: &[Source]) -> Vec<String> {
             if let Some(text) = text.filter(|_| !in_comment) {
                 comments += 1;
                 if VAGUE_OPENINGS.contains(&first_word(text)) {
-                    vague.push(at(source, index + 1, "begin with the subject or a verb"));
+                    vague.push(finding(
+                        source,
+                        index + 1,
+                        "begin with the subject or a verb",
+                    ));
                 }
             }
             in_comment = text.is_some();

@@ -1,22 +1,22 @@
-//! Parts of calls on items: consistency, pages, and the copies behind an answer.
+//! Types for calls on items: consistency levels, pages, and the replicas behind a result.
 
 use serde::{Deserialize, Serialize};
 
 use crate::item::Key;
 
-/// The number of copies that must agree.
+/// The number of replicas that must agree.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Consistency {
-    /// One copy.
+    /// One replica.
     One,
-    /// ⌊N/2⌋+1 of the roster's copies; an absent one may be replaced by a durable hint.
+    /// ⌊N/2⌋+1 of the replicas in the roster. A durable hint may substitute for an offline one.
     #[default]
     Quorum,
-    /// Every copy; hints do not count.
+    /// Every replica; hints do not count.
     All,
 }
 
-/// A page of items.
+/// A request for a page of items.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PageRequest {
     /// Keys start with this; may be empty.
@@ -27,14 +27,14 @@ pub struct PageRequest {
     pub limit: usize,
 }
 
-/// The copies behind the result of an operation.
+/// The replicas behind the result of an operation.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Coverage {
-    /// Copies that have the write on stable storage, or that answered a read.
+    /// Replicas that have the write on stable storage, or that replied to a read.
     pub acks: usize,
-    /// Durable hints held on other boards for absent copies.
+    /// Durable hints stored on other boards for offline replicas.
     pub hinted: usize,
-    /// At least one copy was absent.
+    /// At least one replica was offline.
     pub degraded: bool,
 }
 
@@ -43,6 +43,6 @@ pub struct Coverage {
 pub enum WriteOutcome {
     /// Nothing was written anywhere.
     NotWritten,
-    /// Some copy may have it, so that it may still take effect.
+    /// A replica may have stored the write, so it may still take effect.
     Unknown,
 }

@@ -6,7 +6,7 @@ use crate::item::Key;
 use crate::keys::Digits;
 use crate::member::{ClusterId, RingMode, Standing};
 use crate::owner::Credential;
-use crate::strong::Salvage;
+use crate::strong::RecoverySource;
 use crate::version::Version;
 
 /// An event that a person may want to know of.
@@ -14,20 +14,20 @@ use crate::version::Version;
 pub enum Event {
     /// This board founded a cluster.
     Founded(ClusterId),
-    /// This board joined one.
+    /// This board joined a cluster.
     Joined(ClusterId),
-    /// The ring this board joined runs in another mode than this board would found one in.
+    /// The ring that this board joined runs in a different mode than this board is configured for.
     ModeAdopted(RingMode),
-    /// Two rings became one.
+    /// Two rings merged.
     Merged {
-        /// The id that survives.
+        /// The id of the surviving cluster.
         survivor: ClusterId,
-        /// The one that ended.
+        /// The id of the cluster that ended.
         ended: ClusterId,
     },
-    /// A board came into the roster.
+    /// A board was added to the roster.
     NodeAdded(Id),
-    /// A board is out of the roster: it has left, or was forgotten.
+    /// A board has left or was removed from the roster.
     NodeRemoved(Id, Standing),
     /// The detector suspects a board.
     NodeSuspected(Id),
@@ -35,38 +35,37 @@ pub enum Event {
     NodeDown(Id),
     /// A board is back, or was seen for the first time.
     NodeUp(Id),
-    /// Another board runs with this board's card.
+    /// Another board runs with a clone of this board's SD card.
     ClonedCard {
-        /// Where it answers.
+        /// The other board's address.
         endpoint: SocketAddr,
-        /// This board has the lower life and must stop.
+        /// This board lost the tie-break and must stop.
         yields: bool,
     },
-    /// A key was written on both sides of a split: the later write stands. Of strong keys it is the
-    /// value of the ring that goes on.
+    /// A key was written on both sides of a partition. The later write wins; for strong keys, the
+    /// value of the surviving ring wins.
     Conflict {
-        /// The key.
+        /// The conflicting key.
         key: Key,
-        /// The version that stands.
+        /// The winning version.
         kept: Version,
         /// The version that was lost.
         lost: Version,
     },
-    /// The strong keys go on from this board's card, in a new epoch.
+    /// The strong keys were recovered from this board's log, in a new epoch.
     Recovered {
-        /// The log that the card had.
-        from: Salvage,
-        /// Strong keys in it.
+        /// The condition of the log that this board had.
+        from: RecoverySource,
+        /// The number of strong keys recovered.
         keys: usize,
     },
-    /// The owner's credential that counts in this ring has come from another board, and is to be
-    /// kept.
+    /// The ring's current owner credential was received from another board and must be stored.
     OwnerChanged(Credential),
-    /// All boards of a ring that paired by itself show these digits.
+    /// All boards of an automatically paired ring show this fingerprint.
     Fingerprint {
-        /// To be compared.
+        /// The digits that the owner should compare.
         digits: Digits,
-        /// Boards that show them.
+        /// The number of boards that show them.
         members: usize,
     },
     /// This board left; the process may end.

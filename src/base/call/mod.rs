@@ -1,18 +1,18 @@
-//! Calls on a board and their replies: the values between services and machines.
+//! Calls on a board and their replies: the values that services and state machines exchange.
 //!
-//! JSON-RPC, SOAP, the page and the command line all end in a [`Call`]. `service/` owns names and
-//! JSON shapes; this module owns the meaning. The parts of calls and replies lie with their
-//! subject: `bucket` (items), `ring` (boards), `health` (the state of a board), `event`, and keys
-//! in [`keys`](super::keys).
+//! JSON-RPC, SOAP, the web page and the command line all result in a [`Call`]. `service/` owns
+//! names and JSON shapes; this module owns the meaning. The component types are grouped by subject:
+//! `bucket` (items), `ring` (boards), `health` (the state of a board), `event`, and
+//! [`keys`](super::keys) (cluster keys).
 
 mod bucket;
 mod event;
 mod health;
+mod problem;
 mod quorum;
 mod refusal;
 mod ring;
 mod strong;
-mod trouble;
 
 use std::collections::BTreeMap;
 
@@ -21,11 +21,11 @@ use bytes::Bytes;
 pub use bucket::{Consistency, Coverage, PageRequest, WriteOutcome};
 pub use event::Event;
 pub use health::{EVERY_ITEM, Health, Overview};
+pub use problem::{HealthProblem, Risk};
 pub use quorum::{QuorumTimeout, QuorumTimeoutCause};
 pub use refusal::{JoinFailure, Rejection, Unavailability};
-pub use ring::{Finger, GivingUp, LeaveMode, MemberView, NodeRef, NodeState, Target};
+pub use ring::{Finger, LeaveMode, MemberView, NodeRef, NodeState, RemovalProgress, Target};
 pub use strong::{StrongCall, StrongReply, StrongView, VotersView};
-pub use trouble::{Risk, Trouble};
 
 use super::code::JoinCode;
 use super::endpoint::SocketAddr;
@@ -33,13 +33,13 @@ use super::id::Id;
 use super::item::{Item, Key, Value};
 use super::keys::{CodeView, Digits, KeyView};
 use super::program::delay::{Delay, DelayView};
-use super::program::occasion::{DutyView, Ended};
+use super::program::firing::{RunOutcome, ScheduleView};
 use super::program::{Definition, Slot};
 use super::strong::capacity::Limit;
-use super::strong::request::Tenure;
+use super::strong::request::LeaseInfo;
 use super::version::Version;
 
-/// Names a call until its reply has come.
+/// Identifies a call until its reply has arrived.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct CallId(pub u64);
 
@@ -48,48 +48,51 @@ pub struct CallId(pub u64);
 pub enum Call {
     /// Stores a value. Answered by [`Reply::Written`].
     Put {
-        /// The key.
+        /// The key to write.
         key: Key,
-        /// At most 512 KiB.
+        /// The value; at most 512 KiB.
         value: Value,
-        /// How many copies must have it on stable storage.
+        /// How many replicas must have the write on stable storage.
         consistency: Consistency,
     },
     /// Reads a value. Answered by [`Reply::Value`].
     Get {
-        /// The key.
+        /// The key to read.
         key: Key,
-        /// How many copies must answer.
+        /// How many replicas must reply.
         consistency: Consistency,
     },
     /// Removes a key (a tombstone is written). Answered by [`Reply::Written`].
     Remove {
-        /// The key.
+        /// The key to remove.
         key: Key,
-        /// As for a put.
+        /// How many replicas must have the tombstone on stable storage.
         consistency: Consistency,
     },
-    /// What only strong keys know. Answered by [`Reply::Strong`].
+    /// An operation that only strong keys support. Answered by [`Reply::Strong`].
     Strong(StrongCall),
-    /// This board's own bucket. Answered by [`Reply::Page`].
+    /// Lists the items stored on this board. Answered by [`Reply::Page`].
     ListItems(PageRequest),
-    /// The whole ring, in key order. Answered by [`Reply::Page`].
+    /// Lists the items of the whole ring in key order. Answered by [`Reply::Page`].
     ScanItems(PageRequest),
-    /// Chord's find_successor; none: this board's own successor. Answered by [`Reply::Lookup`].
+    /// Chord's find_successor; with `None`, this board's own successor. Answered by
+    /// [`Reply::Lookup`].
     FindSuccessor(Option<Target>),
-    /// Chord's find_predecessor; none: this board's own predecessor. Answered by [`Reply::Lookup`].
+    /// Chord's find_predecessor; with `None`, this board's own predecessor. Answered by
+    /// [`Reply::Lookup`].
     FindPredecessor(Option<Target>),
     /// Predecessor, successors and fingers. Answered by [`Reply::Fingers`].
     Fingers,
     /// Runs one round of stabilisation now. Answered by [`Reply::Stabilized`].
     Stabilize,
-    /// Computes every finger anew. Answered by [`Reply::FingersInitialized`].
+    /// Recomputes every finger. Answered by [`Reply::FingersInitialized`].
     InitFingers,
-    /// Computes the next finger anew. Answered by [`Reply::FingerFixed`].
+    /// Recomputes the next finger. Answered by [`Reply::FingerFixed`].
     FixFingers,
-    /// Somebody believes it is this board's predecessor. Answered by [`Reply::Notified`].
+    /// Chord's notify: another board believes that it is this board's predecessor. Answered by
+    /// [`Reply::Notified`].
     Notify {
-        /// Its address.
+        /// The other board's address.
         node: SocketAddr,
     },
     /// Joins the ring of the board at that address. Answered by [`Reply::Joined`].
@@ -99,73 +102,73 @@ pub enum Call {
     },
     /// Leaves the ring. Answered by [`Reply::Left`].
     Leave(LeaveMode),
-    /// The board stops in a moment and will be back: what others would wait for is passed on. No
-    /// client asks for this. Answered by [`Reply::Done`], within half a second.
+    /// Prepares for a short stop by handing over work that other boards would wait for. Clients
+    /// cannot make this call. Answered by [`Reply::Done`] within half a second.
     Pause,
-    /// Strikes an absent board from the roster for good. Answered by [`Reply::Done`].
+    /// Permanently removes an offline board from the roster. Answered by [`Reply::Done`].
     Forget {
-        /// The board.
+        /// The board to remove.
         id: Id,
     },
-    /// How this board stands with the cluster's keys. Answered by [`Reply::Keys`].
+    /// Requests the status of this board's cluster keys. Answered by [`Reply::Keys`].
     KeyState,
-    /// Lets a board in that holds no key of the cluster. Answered by [`Reply::Keys`].
+    /// Admits a board that has no cluster key of this ring. Answered by [`Reply::Keys`].
     Accept {
-        /// The board.
+        /// The board to admit.
         id: Id,
     },
-    /// Passes over a board that asks, until this one starts anew. Answered by [`Reply::Keys`].
+    /// Ignores a board's join requests until this board restarts. Answered by [`Reply::Keys`].
     Refuse {
-        /// The board.
+        /// The board to ignore.
         id: Id,
     },
-    /// Has a board that is alone in its ring ask others to let it in: theirs survives, with its
-    /// key. Answered by [`Reply::Keys`].
+    /// Makes a board that is alone in its ring request admission to another. The other ring and its
+    /// cluster key survive. Answered by [`Reply::Keys`].
     AskIn,
-    /// Makes a one-time code with which one board comes in. Answered by [`Reply::Code`].
+    /// Generates a one-time code that admits one board. Answered by [`Reply::Code`].
     MakeCode,
-    /// A person entered a one-time code here, of a ring that this board is to join. Answered by
-    /// [`Reply::Keys`] once it is in.
+    /// Joins another ring with a one-time code that a person entered on this board. Answered by
+    /// [`Reply::Keys`] once the board is admitted.
     EnterCode {
-        /// The code.
+        /// The code that was entered.
         code: JoinCode,
     },
-    /// The key that the boards agreed on is the cluster's: whoever has none is a stranger from
-    /// here on. Answered by [`Reply::Keys`].
+    /// Confirms the key that the boards agreed on as the cluster key. From then on, anyone without
+    /// it is an unauthenticated client. Answered by [`Reply::Keys`].
     Confirm {
-        /// The fingerprint that was compared; another by now is refused.
+        /// The fingerprint that the owner compared. The call is refused if it has changed since.
         seen: Option<Digits>,
     },
-    /// Replaces the cluster's key, once the members that are there hold the next. Answered by
+    /// Replaces the cluster key, once all online members have the next one. Answered by
     /// [`Reply::Keys`].
     Rotate {
-        /// A board that does not get it, and is struck from the roster.
+        /// A board that does not receive the new key and is removed from the roster.
         without: Option<Id>,
     },
     /// Makes the ring private, or public again. Answered by [`Reply::Keys`].
     SetPrivate(bool),
     /// Everything the board knows about itself and its ring. Answered by [`Reply::Overview`].
     Overview,
-    /// Changes the program of the ring, all or nothing; none: what stands there is removed.
-    /// Answered by [`Reply::Done`].
+    /// Changes the ring's program atomically. `None` removes the slot's definition. Answered by
+    /// [`Reply::Done`].
     Define(Vec<(Slot, Option<Definition>)>),
-    /// A client or a script has written or removed a key, and has not been answered yet: triggers
-    /// may want to know. Answered by [`Reply::Done`] once the boards that keep the key have heard.
+    /// Notifies triggers that a client or a script has written or removed a key, before that caller
+    /// gets its reply. Answered by [`Reply::Done`] once the key's replicas have been notified.
     Touched {
-        /// The key.
+        /// The changed key.
         key: Key,
-        /// Of the write.
+        /// The version of the write.
         version: Version,
-        /// It was removed.
+        /// Whether the key was removed.
         removed: bool,
-        /// So many runs have led to it.
+        /// The number of runs that led to the write.
         hops: u8,
     },
     /// Like [`Call::Touched`] for a put, with the value for triggers that run every change.
     Wrote {
-        /// The key.
+        /// The changed key.
         key: Key,
-        /// Of the write.
+        /// The version of the write.
         version: Version,
         /// The value that the put stored.
         value: Value,
@@ -175,41 +178,40 @@ pub enum Call {
     /// The method of this trigger is `parallel`, so several of its runs may be due at once.
     /// Answered by [`Reply::Done`].
     Parallel {
-        /// The trigger.
+        /// The trigger's name.
         name: String,
     },
-    /// Something has happened on this board that triggers may wait for. Answered by
-    /// [`Reply::Done`].
+    /// Raises an event on this board that triggers may be waiting for. Answered by [`Reply::Done`].
     Raised {
-        /// As the journal names it.
+        /// The event's name in the journal.
         event: String,
-        /// Whom it is about.
+        /// The board that the event concerns.
         board: Option<Id>,
-        /// So many runs have led to it.
+        /// The number of runs that led to the event.
         hops: u8,
     },
-    /// A run that was due here has ended. Answered by [`Reply::Done`].
+    /// Reports the end of a run that was due on this board. Answered by [`Reply::Done`].
     Ran {
-        /// As the occasion said.
+        /// The number of the firing.
         number: u64,
-        /// How.
-        ended: Ended,
+        /// The outcome of the run.
+        ended: RunOutcome,
     },
-    /// When timers and triggers run. Answered by [`Reply::Duties`].
+    /// Requests the scheduling status of timers and triggers. Answered by [`Reply::Duties`].
     Duties,
     /// Starts, restarts or cancels a named delay. Answered by [`Reply::Done`] once the other boards
     /// know.
     SetDelay {
-        /// Its name.
+        /// The delay's name.
         name: String,
-        /// None: it is cancelled.
+        /// The delay to start, or `None` to cancel it.
         delay: Option<Box<Delay>>,
     },
     /// The pending delays. Answered by [`Reply::Delays`].
     Delays,
-    /// Hands a JSON-RPC message to the service of another board. Answered by [`Reply::Relayed`].
+    /// Forwards a JSON-RPC message to the service of another board. Answered by [`Reply::Relayed`].
     Relay {
-        /// Which board.
+        /// The destination board.
         dest: Id,
         /// The JSON-RPC request, at most 1 MiB less an envelope.
         request: Bytes,
@@ -219,132 +221,132 @@ pub enum Call {
 /// The reply to a [`Call`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Reply {
-    /// To what has to do with keys.
+    /// The reply to calls about cluster keys.
     Keys(Box<KeyView>),
-    /// To make code.
+    /// The reply to [`Call::MakeCode`].
     Code {
-        /// The code.
+        /// The new code.
         code: JoinCode,
-        /// How long it holds, and for how many attempts.
+        /// The code's remaining lifetime and attempts.
         view: CodeView,
     },
-    /// To put and remove.
+    /// The reply to a put or a remove.
     Written {
-        /// The board that owns the key.
+        /// The key's primary.
         node: Id,
         /// The version written.
         version: Version,
-        /// For a remove: a value was there.
+        /// For a remove: whether the key had a value.
         existed: bool,
-        /// How well it is covered.
+        /// The replicas and hints that confirmed the write.
         coverage: Coverage,
     },
-    /// To get.
+    /// The reply to a get.
     Value {
-        /// As received.
+        /// The value, exactly as it was received.
         value: Value,
-        /// Its version.
+        /// The value's version.
         version: Version,
-        /// How well it is covered.
+        /// The replicas that replied.
         coverage: Coverage,
     },
-    /// To a call on strong keys.
+    /// The reply to a call on strong keys.
     Strong(StrongReply),
-    /// To list and scan; tombstones are left out.
+    /// The reply to a list or a scan. Tombstones are omitted.
     Page {
-        /// In key order.
+        /// The items in key order.
         items: Vec<Item>,
-        /// Pass this as `after` for the next page; none: that was all.
+        /// Pass this as `after` for the next page. `None` on the last page.
         next: Option<Key>,
-        /// For a scan: a board was absent, so that some items may be missing.
+        /// For a scan: a board was offline, so some items may be missing.
         degraded: bool,
-        /// Strong keys that go with a lease.
-        leased: BTreeMap<Key, Tenure>,
+        /// The listed strong keys that are attached to a lease.
+        leased: BTreeMap<Key, LeaseInfo>,
     },
-    /// To the two lookups.
+    /// The reply to the two lookups.
     Lookup {
-        /// The answer.
+        /// The board that was found.
         node: NodeRef,
-        /// Boards asked on the way, this one first.
+        /// The boards queried during the lookup, starting with this one.
         path: Vec<Id>,
         /// Steps of the path that left this board.
         hops: usize,
-        /// For a key: its copies, owner first.
+        /// For a key: its replicas, the primary first.
         copies: Vec<NodeRef>,
     },
-    /// To fingers.
+    /// The reply to [`Call::Fingers`].
     Fingers {
         /// The nearest live board before this one.
         predecessor: NodeRef,
         /// The nearest live boards after this one, at most 8.
         successors: Vec<NodeRef>,
-        /// 256 rows.
+        /// The 256 rows of the finger table.
         fingers: Vec<Finger>,
     },
-    /// To stabilise.
+    /// The reply to [`Call::Stabilize`].
     Stabilized {
         /// The nearest live boards after this one; this board itself when alone.
         successors: Vec<NodeRef>,
-        /// The list differs from the one before.
+        /// Whether the successor list has changed.
         changed: bool,
     },
-    /// To init fingers.
+    /// The reply to [`Call::InitFingers`].
     FingersInitialized {
-        /// Rows computed.
+        /// The number of rows computed.
         count: usize,
     },
-    /// To fix fingers.
+    /// The reply to [`Call::FixFingers`].
     FingerFixed(Finger),
-    /// To notify.
+    /// The reply to [`Call::Notify`].
     Notified {
-        /// It is the predecessor.
+        /// Whether the notifying board is the predecessor.
         accepted: bool,
-        /// The predecessor.
+        /// This board's predecessor.
         predecessor: NodeRef,
     },
-    /// To join.
+    /// The reply to [`Call::Join`].
     Joined {
-        /// This board.
+        /// This board's id.
         id: Id,
-        /// Its predecessor in the ring it joined.
+        /// This board's predecessor in the ring that it joined.
         predecessor: NodeRef,
-        /// Its successors.
+        /// This board's successors.
         successors: Vec<NodeRef>,
     },
-    /// To leave.
+    /// The reply to [`Call::Leave`].
     Left {
-        /// Items handed over.
+        /// The number of items handed off.
         transferred: u64,
-        /// The boards that took them.
+        /// The boards that received them.
         to: Vec<Id>,
     },
-    /// To what has no other answer.
+    /// The reply to calls that return no data.
     Done,
-    /// To duties, by their names.
-    Duties(Vec<DutyView>),
-    /// To [`Call::Delays`], ordered by name.
+    /// The reply to [`Call::Duties`], ordered by name.
+    Duties(Vec<ScheduleView>),
+    /// The reply to [`Call::Delays`], ordered by name.
     Delays(Vec<DelayView>),
-    /// To overview.
+    /// The reply to [`Call::Overview`].
     Overview(Box<Overview>),
-    /// To relay: the JSON-RPC answer; none for a notification.
+    /// The JSON-RPC response to a forwarded request; `None` for a notification.
     Relayed(Option<Bytes>),
 }
 
 /// Why a call failed. Services translate it to codes.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CallError {
-    /// Too few copies answered, there is no ring, or the board is too full or busy; retry later.
+    /// Too few replicas replied, there is no ring, or the board is too full or busy; retry later.
     #[error("{reason}")]
     Unavailable {
-        /// What was wrong and what to do, a full sentence or two.
+        /// The problem and its remedy, in one or two full sentences.
         reason: String,
-        /// For a write: what became of it.
+        /// For a write: whether it may have taken effect.
         outcome: Option<WriteOutcome>,
-        /// Copies that answered.
+        /// The number of replicas that replied.
         acks: usize,
-        /// Answers that were needed.
+        /// The number of replies that were needed.
         needed: usize,
-        /// Absent boards that were asked for.
+        /// The offline boards that the operation needed.
         absent: Vec<Id>,
     },
     /// The key has no value.
@@ -353,14 +355,14 @@ pub enum CallError {
     /// A condition on a strong key is not met.
     #[error("{reason}")]
     Unmet {
-        /// What stands there, and what to do.
+        /// The key's current state and the remedy.
         reason: String,
-        /// The key; none: the condition was on a lease.
+        /// The key, or `None` if the condition was on a lease.
         key: Option<Key>,
-        /// What is under it now; none: nothing.
+        /// The key's current version, or `None` if it does not exist.
         version: Option<Version>,
     },
-    /// A lease is over.
+    /// The lease has expired or was revoked.
     #[error("lease {0} is over: it ran out or was ended; take the lock anew")]
     Over(u64),
     /// The strong keys are full.
@@ -378,14 +380,14 @@ pub enum CallError {
     /// A key or a value is too large.
     #[error("{what} has {got} bytes; at most {max} fit")]
     TooLarge {
-        /// Which part.
+        /// The name of the part that is too large.
         what: &'static str,
-        /// Its bytes.
+        /// The part's size in bytes.
         got: usize,
         /// The limit.
         max: usize,
     },
-    /// An invariant of ours is broken.
+    /// An internal invariant is broken.
     #[error("{0}")]
     Internal(String),
     /// A write would exceed this limit of the strong keys.
@@ -418,7 +420,8 @@ impl CallError {
         )
     }
 
-    /// An [`CallError::Unavailable`] before anything was asked or written.
+    /// Creates a [`CallError::Unavailable`] for a call that failed before anything was sent or
+    /// written.
     pub fn unavailable(reason: impl Into<String>) -> Self {
         CallError::Unavailable {
             reason: reason.into(),
@@ -429,3 +432,9 @@ impl CallError {
         }
     }
 }
+
+// Released names, kept for programs that use them.
+#[doc(hidden)]
+pub use self::HealthProblem as Trouble;
+#[doc(hidden)]
+pub use self::RemovalProgress as GivingUp;

@@ -1,4 +1,4 @@
-//! Parts of calls on the ring: lookups, and boards as replies show them.
+//! Types for calls on the ring: lookups, and boards as replies show them.
 
 use std::time::Duration;
 
@@ -10,38 +10,38 @@ use crate::member::Standing;
 /// The way to leave a ring.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LeaveMode {
-    /// Hand all items over, then tell the others.
+    /// Hand off all items, then notify the other boards.
     Orderly,
-    /// Stop taking part at once, telling nobody.
+    /// Stop participating at once, without notifying any board.
     Immediate,
 }
 
 /// The target of a lookup.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Target {
-    /// A point. The ring of the boards' own ids tells which board follows it.
+    /// A point, resolved to its successor on the ring of the boards' own ids.
     Id(Id),
-    /// A key. The placement tells which board owns it.
+    /// A key, resolved to its primary by the placement.
     Key(Key),
 }
 
-/// A board as a lookup names it.
+/// A reference to a board in the result of a lookup.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeRef {
-    /// Its id.
+    /// The board's id.
     pub id: Id,
-    /// Its name; empty text is never shown.
+    /// The board's name, when known; never empty.
     pub name: Option<Name>,
-    /// Its address, when known.
+    /// The board's address, when known.
     pub endpoint: Option<SocketAddr>,
-    /// The detector takes it to be alive.
+    /// Whether the failure detector considers the board alive.
     pub alive: bool,
 }
 
 /// One row of the finger table.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Finger {
-    /// 0 to 255.
+    /// The row number, 0 to 255.
     pub index: u32,
     /// This board's id + 2^index.
     pub start: Id,
@@ -52,20 +52,20 @@ pub struct Finger {
 /// The node states of Round that a board can be in.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NodeState {
-    /// Not heard of.
+    /// Nothing is known about the board.
     Unknown,
-    /// Left, forgotten or absent.
+    /// The board has left, was removed or is offline.
     Stop,
     /// Starting, or fetching its ranges.
     Activating,
     /// In the ring.
     Active,
-    /// Handing over.
+    /// Handing off its ranges.
     Terminating,
 }
 
 impl NodeState {
-    /// Round's text.
+    /// The state's name in Round.
     pub fn as_str(self) -> &'static str {
         match self {
             NodeState::Unknown => "unknown",
@@ -80,45 +80,45 @@ impl NodeState {
 /// One board in an [`Overview`](super::Overview).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MemberView {
-    /// Its id.
+    /// The board's id.
     pub id: Id,
-    /// What people call it.
+    /// The board's name, when known.
     pub name: Option<Name>,
     /// Last known address.
     pub endpoint: Option<SocketAddr>,
-    /// Its software version, when known.
+    /// The board's software version, when known.
     pub version: Option<String>,
-    /// Its standing in the roster.
+    /// The board's membership state in the roster.
     pub standing: Standing,
-    /// The detector takes it to be alive. True for this board.
+    /// Whether the failure detector considers the board alive. True for this board.
     pub alive: bool,
-    /// The detector suspects it.
+    /// Whether the failure detector suspects the board.
     pub suspect: bool,
     /// How long `alive` has had its present value.
     pub for_time: Duration,
-    /// Its durable count of starts.
+    /// The persisted count of the board's starts.
     pub boot: u64,
-    /// For an absent board: how close it is to being given up.
-    pub giving_up: Option<GivingUp>,
-    /// For this board: the address of another one that ran with a clone of its card.
+    /// For an offline board: the progress of its automatic removal.
+    pub giving_up: Option<RemovalProgress>,
+    /// For this board: the address of another board that ran with a clone of its SD card.
     pub clone: Option<SocketAddr>,
 }
 
-/// How close an absent board is to being given up, as one board counts it.
+/// The progress of an offline board's automatic removal, as one board sees it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct GivingUp {
-    /// The rest of the grace time.
+pub struct RemovalProgress {
+    /// The remaining grace period.
     pub after: Duration,
-    /// Boards that vote to give it up.
+    /// The number of boards that vote for the removal.
     pub votes: usize,
-    /// Boards that are alive and hold copies. Only these may vote.
+    /// The number of storage members that are alive. Only these may vote.
     pub present: usize,
-    /// Votes that are needed: a majority of the boards that hold copies, absent ones included.
+    /// The votes needed: a majority of the storage members, including offline ones.
     pub needed: usize,
 }
 
 impl MemberView {
-    /// The state in Round's words.
+    /// Maps the member's state to Round's node states.
     pub fn state(&self) -> NodeState {
         match (self.alive, self.standing) {
             (false, _) | (_, Standing::Left | Standing::Forgotten) => NodeState::Stop,

@@ -1,106 +1,106 @@
-//! Parts of calls on strong keys.
+//! Types for calls on strong keys.
 
 use std::time::Duration;
 
 use crate::id::Id;
 use crate::item::{Key, Value};
-use crate::strong::request::{Answer, Condition, Revision, Seen, Step, Transaction};
+use crate::strong::request::{Answer, Condition, Revision, Step, Transaction, WatchPage};
 
 use super::Coverage;
-use super::Trouble;
+use super::HealthProblem;
 
-/// A call that only strong keys know.
+/// An operation that only strong keys support.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StrongCall {
-    /// Steps that run together, or not at all. Answered by [`StrongReply::Done`].
+    /// Runs a transaction atomically. Answered by [`StrongReply::Done`].
     Transact(Transaction),
-    /// One put or remove, if all of this is true. Answered by [`Reply::Written`](super::Reply).
+    /// One conditional put or remove. Answered by [`Reply::Written`](super::Reply).
     Write {
-        /// The conditions.
+        /// The conditions, all of which must hold.
         conditions: Vec<Condition>,
-        /// What is done.
+        /// The put or remove.
         step: Step,
     },
-    /// What changes below a prefix. Answered by [`StrongReply::Seen`].
+    /// Watches the keys below a prefix. Answered by [`StrongReply::Seen`].
     Watch {
-        /// The prefix.
+        /// The key prefix to watch.
         prefix: String,
-        /// Since then; none: what is there.
+        /// Return the changes after this revision, or the current keys if `None`.
         since: Option<Revision>,
-        /// Of what is there, only keys after this one.
+        /// When listing the current keys, start after this one.
         after: Option<Key>,
-        /// If nothing has changed, something may within this time.
+        /// The time to wait for a change if there is none yet.
         wait: Duration,
     },
-    /// Puts a value under a key that nobody has, with a new lease. Answered by
+    /// Acquires a lock: creates a key that does not exist, with a new lease. Answered by
     /// [`StrongReply::Lease`].
     Lock {
-        /// The key.
+        /// The key of the lock.
         key: Key,
-        /// Tells others who has it.
+        /// A value that identifies the holder to others.
         value: Value,
-        /// Seconds that the lease is granted for.
+        /// The lease's time to live in seconds.
         ttl_s: u32,
-        /// While another has it, it is waited for so long.
+        /// The time to wait while another client holds the lock.
         wait: Duration,
     },
-    /// Has a lease go on. Answered by [`StrongReply::Lease`].
+    /// Renews a lease. Answered by [`StrongReply::Lease`].
     Renew(Revision),
-    /// Ends a lease. Answered by [`StrongReply::Done`].
+    /// Revokes a lease. Answered by [`StrongReply::Done`].
     End(Revision),
-    /// Who votes, and how much there is. Answered by [`StrongReply::State`].
+    /// Requests the voters and the usage. Answered by [`StrongReply::State`].
     State,
 }
 
 /// The reply to a [`StrongCall`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StrongReply {
-    /// An entry was decided.
+    /// The log entry was committed.
     Done {
-        /// What it came to.
+        /// The result of applying the entry.
         answer: Answer,
-        /// Cards that have it.
+        /// The boards that have persisted the entry.
         coverage: Coverage,
     },
-    /// What was seen.
-    Seen(Seen),
-    /// This lease runs for so many seconds.
+    /// The result of a watch.
+    Seen(WatchPage),
+    /// A lease was granted or renewed.
     Lease {
-        /// Its name, which is higher than that of every earlier one.
+        /// The lease id, which is higher than that of every earlier lease.
         lease: Revision,
-        /// From here on.
+        /// The seconds from now until the lease expires.
         ttl_s: u32,
     },
     /// The state of the strong keys.
     State(Box<StrongView>),
 }
 
-/// Who decides on strong keys, as far as a board knows.
+/// The voters of the strong keys, as far as a board knows them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct VotersView {
-    /// The boards that vote; none: nobody has asked for a strong key yet.
+    /// The boards that vote. Empty until the first request for a strong key.
     pub voters: Vec<Id>,
-    /// Of these, who is not there. With `lacks_logs`: the boards that are waited for.
+    /// The voters that are offline. With `lacks_logs`: the boards that are waited for.
     pub absent: Vec<Id>,
-    /// Boards that would have to be there.
+    /// The number of boards that must be online.
     pub needed: usize,
-    /// Enough of them are there.
+    /// Whether enough voters are online to commit.
     pub can_decide: bool,
-    /// The logs that are there elect no leader, and absent voters alone do not explain that.
+    /// The available logs cannot elect a leader, and offline voters alone do not explain that.
     pub lacks_logs: bool,
-    /// The board that leads them.
+    /// The current leader.
     pub leader: Option<Id>,
-    /// Rises with each group that begins.
+    /// Incremented each time a new consensus group starts.
     pub epoch: u16,
 }
 
 impl VotersView {
-    /// The absence that keeps strong keys from being decided, if any does.
-    pub fn trouble(&self, name: impl Fn(&Id) -> String) -> Option<Trouble> {
+    /// Returns a problem if offline boards prevent the strong keys from committing.
+    pub fn trouble(&self, name: impl Fn(&Id) -> String) -> Option<HealthProblem> {
         let names = self.absent.iter().map(name).collect();
         let trouble = match self.lacks_logs {
-            true => Trouble::LogsAbsent(names),
-            false => Trouble::VotersAbsent {
+            true => HealthProblem::LogsAbsent(names),
+            false => HealthProblem::VotersAbsent {
                 names,
                 voters: self.voters.len(),
                 needed: self.needed,
@@ -113,16 +113,16 @@ impl VotersView {
 /// The state of the strong keys.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StrongView {
-    /// Who decides.
+    /// The voters and their leader.
     pub voters: VotersView,
-    /// What a candidate does that meets a better log.
+    /// The election mode, which decides what a candidate does when it meets a more up-to-date log.
     pub election: &'static str,
-    /// The last change.
+    /// The revision of the last change.
     pub revision: Revision,
-    /// Keys.
+    /// The number of keys.
     pub items: u64,
-    /// Bytes of their names and values.
+    /// The bytes of all keys and values.
     pub bytes: u64,
-    /// Leases.
+    /// The number of leases.
     pub leases: u64,
 }

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-/// Precedes the name of a delay in occasions and incidents. No definition has such a name.
+/// Precedes the name of a delay in firings and misfires. No definition has such a name.
 pub const PREFIX: &str = "delay:";
 /// Delays that are pending at a time: every board keeps all of them in memory.
 pub const PENDING_MAX: usize = 256;
@@ -22,7 +22,7 @@ pub struct Delay {
     pub duration_ms: u64,
     /// The method to call.
     pub method: String,
-    /// Its parameters, as JSON.
+    /// The method's parameters, as JSON.
     pub params: Option<String>,
 }
 
@@ -38,7 +38,7 @@ impl Delay {
 /// A pending delay, as one board knows it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DelayView {
-    /// Its name.
+    /// The delay's name.
     pub name: String,
     /// The delay's duration and call.
     pub delay: Delay,

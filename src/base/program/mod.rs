@@ -1,10 +1,10 @@
-//! The program of a ring: what its owner has defined in JavaScript, as all boards keep it.
+//! The program of a ring: the owner's JavaScript definitions, which every board stores.
 //!
-//! The text of a definition is read by the service alone. Here is what machines need of it: its
-//! place in the program, who defined it, and for timers and triggers when they run, and where.
+//! Only the service reads the text of a definition. This module has what the state machines need: a
+//! definition's slot, its author, and for timers and triggers the schedule.
 
 pub mod delay;
-pub mod occasion;
+pub mod firing;
 
 use std::collections::BTreeMap;
 
@@ -13,9 +13,9 @@ use serde::{Deserialize, Serialize};
 use super::id::Id;
 use super::version::Version;
 
-/// Each has names of its own.
+/// A namespace of definitions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub enum Shelf {
+pub enum Namespace {
     /// Methods, timers, triggers and aliases.
     Named,
     /// Routes.
@@ -26,113 +26,113 @@ pub enum Shelf {
     Setting,
 }
 
-/// The place of a definition.
+/// The address of a definition in the program.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Slot {
-    /// Where.
-    pub shelf: Shelf,
-    /// Its name there.
+    /// The namespace.
+    pub shelf: Namespace,
+    /// The name within the namespace.
     pub name: String,
 }
 
-/// What a definition defines.
+/// The kind of a definition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Kind {
     /// A method in JavaScript.
     Method,
-    /// What runs by the clock.
+    /// A rule that runs by the clock.
     Timer,
-    /// What runs when a key changes or something happens.
+    /// A rule that runs when a key changes or an event occurs.
     Trigger,
-    /// What runs after something else.
+    /// A call that runs after another one.
     Route,
     /// Another name of a method, with parameters.
     Alias,
-    /// A device that scripts may speak to.
+    /// A device that scripts may control.
     Device,
     /// The time zone in which scripts see `Date`.
     Zone,
 }
 
-/// By what right something was defined.
+/// The credential with which a definition was made.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub enum By {
-    /// The owner, at the page.
+pub enum Authority {
+    /// The owner's login on the web page.
     Owner,
     /// A token.
     Token,
-    /// The cluster's key.
+    /// The cluster key.
     Key,
     /// A process on the board.
     Loopback,
-    /// An administrator who asked another board.
+    /// An administrator's request, forwarded by another board.
     Relayed,
 }
 
-/// Who defined something.
+/// The author of a definition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Author {
-    /// By what right.
-    pub by: By,
-    /// The name of the cluster's key at that time.
+    /// The credential that the author used.
+    pub by: Authority,
+    /// The id of the cluster key at that time.
     pub key: [u8; 8],
-    /// The board that was asked.
+    /// The board that received the request.
     pub board: Id,
 }
 
-/// A definition.
+/// One definition of the program.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Definition {
-    /// What it defines.
+    /// The kind of the definition.
     pub kind: Kind,
-    /// Who defined it.
+    /// The author of the definition.
     pub author: Author,
-    /// Its members, as JSON.
+    /// The definition's members, as JSON.
     pub text: String,
-    /// When it runs; none: when it is called. Of one that is paused as well.
-    pub duty: Option<Duty>,
+    /// The schedule. `None` if the definition runs only when called, or is paused.
+    pub duty: Option<Schedule>,
 }
 
-/// When and where something runs by itself.
+/// When and where a timer or a trigger runs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Duty {
-    /// When.
+pub struct Schedule {
+    /// The time or event that starts a run.
     pub when: When,
-    /// On which boards.
+    /// The boards that run it.
     pub on: On,
-    /// A run that was interrupted begins again.
+    /// Whether an interrupted run is restarted.
     pub retry: bool,
-    /// What holds in a ring that is split.
+    /// The behaviour during a network partition.
     pub split: Split,
 }
 
-/// When something runs.
+/// The time or event that starts a run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum When {
-    /// After so many milliseconds.
+    /// After an interval.
     After {
-        /// Of a clock that only counts.
+        /// The interval in milliseconds of the monotonic clock.
         ms: u64,
-        /// And so on.
+        /// Whether the timer repeats.
         again: bool,
     },
     /// At a time of day.
     At {
         /// Minutes after midnight.
         minute: u16,
-        /// As POSIX writes time zones in `TZ`.
+        /// The time zone, in the format of POSIX `TZ`.
         zone: String,
-        /// Every day.
+        /// Whether the timer repeats every day.
         again: bool,
     },
     /// A client or a script has written or removed a key.
     Touched {
-        /// How its name begins.
+        /// The prefix of the keys.
         prefix: String,
-        /// Keys that are there count as well, once after each change of the boards.
+        /// Also run for existing keys, once after each change of the boards.
         sweep: bool,
     },
-    /// Something happened, as the journal names it.
+    /// An event with this name in the journal has occurred.
     Event(String),
     /// At a time of day that [`When::At`] cannot express: on some weekdays only, or in a zone that
     /// needs protocol 5.
@@ -205,61 +205,71 @@ impl When {
     }
 }
 
-/// On which boards something runs.
+/// The boards on which a timer or a trigger runs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum On {
-    /// On one of those that are there.
+    /// On one of the online boards.
     #[default]
     One,
-    /// On each.
+    /// On every board.
     Each,
-    /// On this one, while it is there.
+    /// On this board, while it is online.
     Board(Id),
 }
 
-/// What holds in a ring that is split.
+/// The behaviour of a timer or a trigger during a network partition.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Split {
     /// Each side runs it.
     #[default]
     Both,
-    /// A side with most boards of the roster does.
+    /// Only a side with a majority of the roster runs it.
     Majority,
-    /// Whoever has a strong key written for the occasion does.
+    /// Only the board that wrote a strong key for the firing runs it.
     Lock,
 }
 
-/// A definition with its version; none: the name was removed.
+/// A definition or a tombstone, with its version.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry {
-    /// Of two the newer one stands.
+    /// The version. The newer of two entries wins.
     pub version: Version,
-    /// What stands there.
+    /// The definition, or `None` if the name was removed.
     pub definition: Option<Definition>,
 }
 
-/// All that is defined.
+/// All definitions of a ring.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Program {
-    /// By their places; names that were removed are among them.
+    /// The entries by slot, including those of removed names.
     pub entries: BTreeMap<Slot, Entry>,
-    /// Definitions of a later release, which this one passes over.
+    /// The number of definitions from a later release, which this one skips.
     pub unreadable: usize,
-    /// Boards of an older release, by their ids: they know of no program.
+    /// Boards that run an older release without support for programs.
     pub older: Vec<Id>,
 }
 
 impl Program {
-    /// What stands in a place.
-    pub fn get(&self, shelf: Shelf, name: &str) -> Option<(&Definition, Version)> {
+    /// Returns the definition in a slot, with its version.
+    pub fn get(&self, shelf: Namespace, name: &str) -> Option<(&Definition, Version)> {
         let name = name.to_owned();
         let entry = self.entries.get(&Slot { shelf, name })?;
         Some((entry.definition.as_ref()?, entry.version))
     }
 
-    /// All definitions.
+    /// Iterates over all definitions that have not been removed.
     pub fn definitions(&self) -> impl Iterator<Item = (&Slot, &Definition, Version)> {
         let entries = self.entries.iter();
         entries.filter_map(|(slot, it)| Some((slot, it.definition.as_ref()?, it.version)))
     }
 }
+
+// Released names, kept for programs that use them.
+#[doc(hidden)]
+pub use self::Authority as By;
+#[doc(hidden)]
+pub use self::Namespace as Shelf;
+#[doc(hidden)]
+pub use self::Schedule as Duty;
+#[doc(hidden)]
+pub use self::firing as occasion;

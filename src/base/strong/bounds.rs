@@ -6,7 +6,7 @@
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use super::request::{Condition, Step, Tie, Transaction};
+use super::request::{Condition, LeaseBinding, Step, Transaction};
 use crate::limit;
 
 /// Steps of a transaction, conditions among them.
@@ -15,7 +15,7 @@ pub const STEPS_MAX: usize = 64;
 pub const TTL_S: RangeInclusive<u64> = 1..=30 * 86_400;
 /// Seconds that a lock is taken for.
 pub const LOCK_TTL_S: RangeInclusive<u64> = 5..=3_600;
-const LOCK_TTL_S_USUAL: u32 = 15;
+const LOCK_TTL_S_DEFAULT: u32 = 15;
 /// Seconds that a lock is waited for.
 pub const LOCK_WAIT_S: RangeInclusive<u64> = 0..=30;
 /// Seconds that a change is waited for.
@@ -81,13 +81,13 @@ impl Transaction {
     }
 }
 
-impl Tie {
+impl LeaseBinding {
     /// Binds a value to a new lease of `ttl_s` seconds.
     ///
     /// # Errors
     /// When `ttl_s` lies outside [`TTL_S`].
     pub fn with_ttl(ttl_s: u64) -> Result<Self, OutOfRange> {
-        check("ttl_s", ttl_s, TTL_S).map(|ttl_s| Tie::Granted(ttl_s as u32))
+        check("ttl_s", ttl_s, TTL_S).map(|ttl_s| LeaseBinding::Granted(ttl_s as u32))
     }
 }
 
@@ -96,7 +96,7 @@ impl Tie {
 /// # Errors
 /// When `ttl_s` lies outside [`LOCK_TTL_S`].
 pub fn lock_ttl_s(ttl_s: Option<u64>) -> Result<u32, OutOfRange> {
-    let ttl_s = ttl_s.unwrap_or(LOCK_TTL_S_USUAL.into());
+    let ttl_s = ttl_s.unwrap_or(LOCK_TTL_S_DEFAULT.into());
     check("ttl_s", ttl_s, LOCK_TTL_S).map(|ttl_s| ttl_s as u32)
 }
 
@@ -132,7 +132,7 @@ mod tests {
 
     fn put(bytes: usize) -> Step {
         let value = Value::Binary(vec![0; bytes].into());
-        Step::Put(Key::new("strong/a").unwrap(), value, Tie::Free)
+        Step::Put(Key::new("strong/a").unwrap(), value, LeaseBinding::Free)
     }
 
     #[test]
@@ -151,10 +151,13 @@ mod tests {
 
     #[test]
     fn times_are_checked_at_both_ends_and_have_defaults() {
-        assert_eq!(Tie::with_ttl(1), Ok(Tie::Granted(1)));
-        assert_eq!(Tie::with_ttl(2_592_000), Ok(Tie::Granted(2_592_000)));
+        assert_eq!(LeaseBinding::with_ttl(1), Ok(LeaseBinding::Granted(1)));
+        assert_eq!(
+            LeaseBinding::with_ttl(2_592_000),
+            Ok(LeaseBinding::Granted(2_592_000))
+        );
         for ttl_s in [0, 2_592_001, u64::MAX] {
-            let text = Tie::with_ttl(ttl_s).unwrap_err().to_string();
+            let text = LeaseBinding::with_ttl(ttl_s).unwrap_err().to_string();
             assert_eq!(
                 text,
                 "parameter 'ttl_s' is a whole number from 1 to 2592000"

@@ -1,4 +1,4 @@
-//! How much the strong keys can hold, and how much of that is in use.
+//! The capacity of the strong keys, and how much of it is in use.
 
 use std::fmt;
 
@@ -70,11 +70,11 @@ impl fmt::Display for Limit {
 /// An amount of each thing that is limited.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Usage {
-    /// Keys.
+    /// The number of keys.
     pub keys: u64,
     /// Bytes of names and values.
     pub bytes: u64,
-    /// Leases.
+    /// The number of leases.
     pub leases: u64,
 }
 

@@ -1,7 +1,7 @@
-//! Strong keys: the values that voters, the wire and flash share.
+//! Strong keys: the types that consensus, the wire format and storage share.
 //!
-//! A few boards, the voters, decide on strong keys in one order. Each of them keeps the log of that
-//! order. A place in the log is a number from 1 on.
+//! A few boards, the voters, agree on one order of changes to the strong keys. Each voter stores
+//! the log of that order. Log indexes start at 1.
 
 pub mod bounds;
 pub mod capacity;
@@ -13,28 +13,28 @@ use serde::{Deserialize, Serialize};
 use super::id::Id;
 use super::item::Key;
 
-/// How the names of strong keys begin.
+/// The prefix of all strong keys.
 pub const PREFIX: &str = "strong/";
-/// The name of a lock's key follows this.
+/// The prefix of the keys of locks.
 pub const LOCKS: &str = "strong/lock/";
 
-/// The key is a strong one, by its name alone.
+/// Whether a key is strong, judged only by its name.
 pub fn is_strong(key: &Key) -> bool {
     key.as_str().starts_with(PREFIX)
 }
 
-/// What a candidate does when another voter's log is better than its own.
+/// The behaviour of a candidate when another voter's log is more up to date than its own.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Election {
-    /// It takes that over.
+    /// The candidate adopts the other log.
     #[default]
     Paxos,
-    /// It gives up, and asks that voter to stand.
+    /// The candidate withdraws and asks that voter to campaign.
     Raft,
 }
 
 impl Election {
-    /// As it is written in configurations and shown to people.
+    /// The mode's name in configurations and output.
     pub fn as_str(self) -> &'static str {
         match self {
             Election::Paxos => "paxos",
@@ -42,7 +42,7 @@ impl Election {
         }
     }
 
-    /// Reads what [`Election::as_str`] writes.
+    /// Parses the name that [`Election::as_str`] returns.
     pub fn from_word(word: &str) -> Option<Self> {
         [Election::Paxos, Election::Raft]
             .into_iter()
@@ -50,10 +50,10 @@ impl Election {
     }
 }
 
-/// The best that the cards have, once too many logs are lost for the voters to decide.
+/// The best log available for recovery, once too many logs are lost for the voters to commit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Salvage {
-    /// A whole log, which may lack the latest writes.
+pub enum RecoverySource {
+    /// An intact log, which may lack the latest writes.
     Whole,
     /// A damaged log, which may lack writes of any age.
     Damaged,
@@ -61,21 +61,21 @@ pub enum Salvage {
     Nothing,
 }
 
-/// Names a log on a card. A log that was lost or damaged never comes back under its name.
+/// Identifies a stored log. The id of a lost or damaged log is never used again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct LogId(pub [u8; 8]);
 
-/// Numbers who leads. No two boards ever share one.
+/// Identifies a period of leadership, like a term in Raft. No two boards ever share a ballot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Ballot {
-    /// Higher ones displace lower ones.
+    /// The round. Higher rounds supersede lower ones.
     pub round: u64,
-    /// The board that leads by it.
+    /// The board that leads with this ballot.
     pub board: Id,
 }
 
 impl Default for Ballot {
-    /// Nobody's.
+    /// The lowest ballot, which belongs to no board.
     fn default() -> Self {
         Ballot {
             round: 0,
@@ -84,58 +84,66 @@ impl Default for Ballot {
     }
 }
 
-/// Where a log ends. Of two logs the one with the later end has everything that was decided.
+/// The position of a log entry, usually the last one. Of two logs, the one with the later last
+/// position has every committed entry.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct End {
-    /// The ballot of its last entry.
+pub struct LogPosition {
+    /// The ballot of the entry.
     pub ballot: Ballot,
-    /// The place of that; 0: the log is empty.
+    /// The log index of the entry; 0 for an empty log.
     pub place: u64,
 }
 
-/// A vote belongs to a log, not to a board: a board whose log was lost has none.
+/// A voter. The vote belongs to a log, not to a board, so a board whose log was lost has none.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Voter {
-    /// Where the log lies.
+    /// The board that stores the log.
     pub board: Id,
-    /// The log.
+    /// The id of the log.
     pub log: LogId,
 }
 
-/// Who votes, from a place in the log on.
+/// The voter configuration, in effect from its log entry on.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Voters {
-    /// Those of before, while they change: both have to agree then. Empty: no change is under way.
+    /// The previous voters during a change (joint consensus), when both sets must agree. Empty if
+    /// no change is in progress.
     pub before: Vec<Voter>,
-    /// The voters. Of two, the first has the casting vote.
+    /// The current voters. If there are two, the first has the casting vote.
     pub now: Vec<Voter>,
 }
 
-/// What an entry does.
+/// The payload of a log entry.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Command {
-    /// A leader begins.
+    /// The no-op with which a new leader starts.
     Begin,
-    /// Other voters.
+    /// A change of the voter configuration.
     Voters(Voters),
-    /// A change of the keys. Those who decide need not read it.
+    /// A proposed change of the keys, opaque to consensus.
     Act(Bytes),
 }
 
 /// An entry of the log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Entry {
-    /// Of the leader that made it.
+    /// The ballot of the leader that created the entry.
     pub ballot: Ballot,
-    /// What it does.
+    /// The entry's payload.
     pub command: Command,
 }
 
-/// What stands for the entries that are not kept any more.
+/// The metadata of a snapshot, which replaces compacted entries.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Snapshot {
-    /// The last of them.
-    pub end: End,
-    /// Who votes by them.
+    /// The position of the last compacted entry.
+    pub end: LogPosition,
+    /// The voter configuration at that position.
     pub voters: Voters,
 }
+
+// Released names, kept for programs that use them.
+#[doc(hidden)]
+pub use self::LogPosition as End;
+#[doc(hidden)]
+pub use self::RecoverySource as Salvage;

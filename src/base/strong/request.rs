@@ -1,33 +1,34 @@
-//! What is asked of the strong keys, and what becomes of it.
+//! Requests to the strong keys and their results.
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::End;
+use super::LogPosition;
 use crate::id::Id;
 use crate::item::{Key, Value};
 use crate::member::ClusterId;
 use crate::version::{Stamp, Version};
 
-/// Counts what was decided. It names a version of a key, and the lease that was granted with it.
+/// Numbers the committed entries. A revision identifies a version of a key, and the lease that was
+/// granted with it.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
 pub struct Revision(pub u64);
 
-/// Bits of a revision that count the places of a log.
-const PLACE_BITS: u32 = 40;
+/// The bits of a revision that hold the log index.
+const INDEX_BITS: u32 = 40;
 
 impl Revision {
-    /// That of a place in the log of an epoch.
-    pub fn new(epoch: u16, place: u64) -> Self {
-        Revision(u64::from(epoch) << PLACE_BITS | place)
+    /// Returns the revision of a log index in an epoch.
+    pub fn new(epoch: u16, index: u64) -> Self {
+        Revision(u64::from(epoch) << INDEX_BITS | index)
     }
 }
 
 impl From<Revision> for Version {
-    /// As people see it. No board has drawn it.
+    /// Converts a revision to the version that clients see. Its board id is zero.
     fn from(revision: Revision) -> Self {
         Version {
             stamp: Stamp(revision.0),
@@ -42,175 +43,193 @@ impl From<Version> for Revision {
     }
 }
 
-/// A call, as its board had it decided. It may be decided twice and runs once.
+/// A request as it is stored in a log entry. It may be committed twice, but is applied once.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Call {
-    /// The board that asks.
+    /// The board that sent the request.
     pub board: Id,
-    /// How often that has started. Calls of an earlier start are not run: nobody waits for them.
+    /// The boot count of that board. Calls from an earlier boot are not applied, since no client
+    /// waits for them.
     pub start: u64,
-    /// Which of its calls this is.
+    /// The sequence number of the call on that board.
     pub number: u64,
-    /// It has the answers to all calls up to this one.
+    /// The board has received the results of all calls up to this number.
     pub heard: u64,
-    /// What it wants.
+    /// The requested operation.
     pub request: Request,
 }
 
-/// What a call wants.
+/// An operation on the strong keys.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Request {
-    /// Steps that run together, or not at all.
+    /// Runs a transaction atomically.
     Transact(Transaction),
-    /// The leases are over: what goes with them is removed.
+    /// Revokes leases and removes their keys.
     End(Vec<Revision>),
-    /// Values that were kept as ordinary ones under such names. Those of keys that are there
-    /// already are passed over. After the last of them nobody looks for more.
+    /// Adopts values that were stored as ordinary items under the names of strong keys. Keys that
+    /// already exist are skipped. After the last batch, no board searches for more.
     Adopt {
-        /// The values.
+        /// The keys and values to adopt.
         items: Vec<(Key, Value)>,
-        /// These were all.
+        /// Whether this is the last batch.
         is_last: bool,
     },
-    /// Keys of a ring that has ended.
-    Inherit(Legacy),
-    /// So many quarters of these leases have passed since they were renewed last.
+    /// Imports keys of a ring that was merged into this one.
+    Inherit(MergeChunk),
+    /// Records how many quarters of each lease's time to live have elapsed since its last renewal.
     Pass(Vec<(Revision, u8)>),
 }
 
-/// A part of what a ring had that has ended. Each of its voters hands on what its own card has.
+/// A range of the strong keys of a ring that ended in a merge. Each of its voters sends what it has
+/// stored.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Legacy {
-    /// The ring.
+pub struct MergeChunk {
+    /// The ring that ended.
     pub ring: ClusterId,
-    /// Where the log ended that the keys are from. Of two voters the one that ended later knows
-    /// more.
-    pub end: LegacyEnd,
-    /// The part begins after this key; none: with the first one.
+    /// The last position of the log that the keys come from. The voter with the later position is
+    /// more up to date.
+    pub end: EpochPosition,
+    /// The range starts after this key, or at the first key if `None`.
     pub after: Option<Key>,
-    /// It ends with this key; none: there are no more.
+    /// The range ends with this key. `None` for the last chunk.
     pub until: Option<Key>,
-    /// All keys there were between the two.
+    /// All keys in the range, with their values.
     pub items: Vec<(Key, Value)>,
 }
 
-/// Where a log ended, with the epoch that it belongs to.
+/// A log position together with its epoch.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct LegacyEnd {
-    /// Later ones displace earlier ones.
+pub struct EpochPosition {
+    /// The epoch. Later epochs supersede earlier ones.
     pub epoch: u16,
-    /// The end.
-    pub end: End,
+    /// The position within the epoch's log.
+    pub end: LogPosition,
 }
 
-/// A key of a ring that has ended for which the ring that goes on had another value, which stands.
+/// A key of a merged ring for which the surviving ring had a different value, which wins.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Standing {
-    /// The key.
+pub struct MergeConflict {
+    /// The conflicting key.
     pub key: Key,
-    /// The version that stands.
+    /// The revision of the winning value.
     pub kept: Revision,
 }
 
-/// Steps that run together.
+/// Conditional steps that run atomically.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Transaction {
-    /// All of these have to hold for `then`.
+    /// The conditions, all of which must hold for `then` to run.
     pub conditions: Vec<Condition>,
-    /// What is done.
+    /// The steps that run if all conditions hold.
     pub then: Vec<Step>,
-    /// What is done if a condition does not hold.
+    /// The steps that run if a condition does not hold.
     pub otherwise: Vec<Step>,
 }
 
-/// A condition.
+/// A condition of a transaction.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Condition {
-    /// The key has this version; none: there is no such key.
+    /// The key has this revision, or with `None`, does not exist.
     Version(Key, Option<Revision>),
-    /// The lease is not over.
+    /// The lease is still active.
     Held(Revision),
 }
 
-/// What a value goes with.
+/// The lease, if any, to which a put attaches its key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Tie {
-    /// It stays until it is removed.
+pub enum LeaseBinding {
+    /// No lease: the key stays until it is removed.
     Free,
-    /// It goes with a new lease of so many seconds. All such puts of a transaction share that of
-    /// the first.
+    /// A new lease of this many seconds. All such puts of a transaction share the lease of the
+    /// first.
     Granted(u32),
-    /// It goes with a lease that was granted before.
+    /// An existing lease.
     Lease(Revision),
 }
 
-/// One step.
+/// One step of a transaction.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Step {
     /// Puts a value under a key.
-    Put(Key, Value, Tie),
+    Put(Key, Value, LeaseBinding),
     /// Reads a key.
     Get(Key),
     /// Removes a key.
     Remove(Key),
 }
 
-/// What became of a call.
+/// The result of a call.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Answer {
     /// The steps have run.
     Done {
-        /// The version of whatever was put, and the name of the lease that was granted.
+        /// The revision of all values that were put, and the id of the lease that was granted.
         revision: Revision,
-        /// The first condition that did not hold, with the version that stands there now.
-        /// `otherwise` has run then.
+        /// The first condition that did not hold, with the key's current revision. In that case
+        /// `otherwise` has run.
         unmet: Option<(Condition, Option<Revision>)>,
         /// A result for each step.
         results: Vec<Outcome>,
     },
-    /// Nothing has run: a step names a lease that is over.
+    /// Nothing has run, because a step refers to a lease that has ended.
     Over(Revision),
-    /// Nothing has run: what it puts does not fit.
+    /// Nothing has run, because the puts do not fit.
     Full,
-    /// So many of the leases were still running.
+    /// The number of revoked leases that were still active.
     Ended(usize),
-    /// The keys of a ring that has ended are here, but for these.
-    Inherited(Vec<Standing>),
+    /// The keys of a merged ring were imported, except for these conflicts.
+    Inherited(Vec<MergeConflict>),
 }
 
-/// What became of a step.
+/// The result of one step.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Outcome {
-    /// The value is there.
+    /// The value was stored.
     Put,
-    /// What is under the key.
+    /// The key's value and revision, if it exists.
     Found(Option<(Value, Revision)>),
-    /// Whether there was such a key.
+    /// Whether the key existed.
     Removed(bool),
 }
 
-/// How long a key stays that goes with a lease.
+/// The lease of a key, as listings show it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Tenure {
-    /// Seconds that the lease was granted for.
+pub struct LeaseInfo {
+    /// The lease's time to live in seconds, as granted.
     pub ttl_s: u32,
-    /// The lease is a lock's: the key means nothing without its holder.
+    /// The lease belongs to a lock, so the key is meaningless without its holder.
     pub is_locked: bool,
 }
 
-/// What somebody who watches is told.
+/// A page of changes or of current keys, sent to a watcher.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Seen {
+pub struct WatchPage {
     /// Each key with its value, if it has one, and the revision of its last change.
     pub items: Vec<(Key, Option<Value>, Revision)>,
-    /// For `whole`: names of keys among them that are ordinary ones: there was no room for them.
+    /// With `whole`: keys in the page's range that are still ordinary items, because there was no
+    /// room for them.
     pub ordinary: Vec<Key>,
-    /// For `whole`: those among them that go with a lease.
-    pub leased: BTreeMap<Key, Tenure>,
-    /// These are keys as they are, not changes: others that the watcher knows of are gone.
+    /// With `whole`: the listed keys that are attached to a lease.
+    pub leased: BTreeMap<Key, LeaseInfo>,
+    /// The page lists current keys, not changes. Other keys that the watcher knows of no longer
+    /// exist.
     pub whole: bool,
-    /// What to ask for next.
+    /// The revision to pass as `since` in the next request.
     pub since: Revision,
-    /// For `whole`: there are more keys after this one.
+    /// With `whole`: more keys follow this one.
     pub next: Option<Key>,
 }
+
+// Released names, kept for programs that use them.
+#[doc(hidden)]
+pub use self::EpochPosition as LegacyEnd;
+#[doc(hidden)]
+pub use self::LeaseBinding as Tie;
+#[doc(hidden)]
+pub use self::LeaseInfo as Tenure;
+#[doc(hidden)]
+pub use self::MergeChunk as Legacy;
+#[doc(hidden)]
+pub use self::MergeConflict as Standing;
+#[doc(hidden)]
+pub use self::WatchPage as Seen;

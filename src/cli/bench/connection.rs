@@ -1,7 +1,7 @@
 //! A kept connection to a board over which calls go that were written beforehand: what
 //! [`crate::client::rpc::Client`] does, without what costs a loader time.
 //!
-//! Whoever has the key signs each call and checks each answer, as that client does.
+//! With the cluster key, each request is signed and each response verified, as in that client.
 
 use std::io;
 use std::net::SocketAddr;
@@ -9,7 +9,7 @@ use std::net::SocketAddr;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
-use super::exchange::{self, Ask, Exchange};
+use super::exchange::{self, Exchange, HttpRequest};
 use crate::client::credential::{Credential, Session};
 use crate::client::rpc::{self, RpcError};
 use crate::client::tls::Tls;
@@ -17,26 +17,26 @@ use roundel_runtime::tls::Channel;
 use roundel_security::rnd1::client::Received;
 use roundel_service::exchange::Seal;
 
-/// How boards are reached.
+/// The settings for connecting to a board.
 #[derive(Clone, Debug)]
-pub struct Way {
-    /// Where.
+pub struct ConnectOptions {
+    /// The board's address.
     pub address: SocketAddr,
-    /// In the clear or not.
+    /// Clear text or TLS.
     pub tls: Tls,
-    /// With what to prove oneself.
+    /// The credential to authenticate with.
     pub credential: Credential,
 }
 
-/// A connection, opened by the first call and again after it broke.
+/// A connection that the first call opens, and that is reopened after an error.
 #[derive(Debug)]
 pub struct Connection {
-    way: Way,
-    opened: Option<Opened>,
+    options: ConnectOptions,
+    opened: Option<OpenConnection>,
 }
 
 #[derive(Debug)]
-struct Opened {
+struct OpenConnection {
     exchange: Exchange<Channel>,
     session: Option<Session>,
 }
@@ -49,22 +49,25 @@ struct Envelope<'a> {
 }
 
 impl Connection {
-    /// Remembers where to connect.
-    pub fn new(way: Way) -> Self {
-        Connection { way, opened: None }
+    /// Stores the settings, without connecting yet.
+    pub fn new(options: ConnectOptions) -> Self {
+        Connection {
+            options,
+            opened: None,
+        }
     }
 
-    /// Sends a document of JSON-RPC, a call, which must have a result.
+    /// Sends one serialized JSON-RPC request and checks that the response has a result.
     ///
     /// # Errors
-    /// [`RpcError`]; after `Broken` the call may have been carried out.
+    /// See [`RpcError`]. After `Broken` the call may have been executed.
     pub async fn call(&mut self, document: &[u8]) -> Result<(), RpcError> {
-        // Whoever drops this half-way finds the connection closed.
+        // Taken out, so that cancelling this future closes the connection.
         let mut opened = match self.opened.take() {
             Some(opened) => opened,
-            None => Opened::to(&self.way).await?,
+            None => OpenConnection::connect(&self.options).await?,
         };
-        let result = opened.call(&self.way, document).await;
+        let result = opened.call(&self.options, document).await;
         if matches!(result, Ok(()) | Err(RpcError::Answer(_))) {
             self.opened = Some(opened);
         }
@@ -72,66 +75,66 @@ impl Connection {
     }
 }
 
-impl Opened {
-    async fn to(way: &Way) -> Result<Self, RpcError> {
-        let address = way.address;
-        let channel = rpc::open(address, way.tls).await?;
+impl OpenConnection {
+    async fn connect(options: &ConnectOptions) -> Result<Self, RpcError> {
+        let address = options.address;
+        let channel = rpc::open(address, options.tls).await?;
         let mut exchange = Exchange::new(channel, address.to_string());
-        let session = match &way.credential {
+        let session = match &options.credential {
             Credential::Key(key) => {
-                let ask = Ask {
+                let request = HttpRequest {
                     method: "GET",
                     target: rpc::CHALLENGE,
                     shown: None,
                     body: b"",
                 };
-                let answer = exchange.ask(ask).await.map_err(broken(address))?;
-                let session = Session::begin(key, answer.body);
+                let response = exchange.send(request).await.map_err(broken(address))?;
+                let session = Session::begin(key, response.body);
                 Some(session.map_err(|source| RpcError::Challenge { address, source })?)
             }
             Credential::Token(_) | Credential::None => None,
         };
-        Ok(Opened { exchange, session })
+        Ok(OpenConnection { exchange, session })
     }
 
-    async fn call(&mut self, way: &Way, document: &[u8]) -> Result<(), RpcError> {
-        let address = way.address;
+    async fn call(&mut self, options: &ConnectOptions, document: &[u8]) -> Result<(), RpcError> {
+        let address = options.address;
         let signed = self.session.as_mut().map(|session| {
-            let (shown, seq) = session.sign(rpc::RPC, self.exchange.host(), document);
-            (shown, seq)
+            let (authorization, seq) = session.sign(rpc::RPC, self.exchange.host(), document);
+            (authorization, seq)
         });
-        let shown = match (&signed, &way.credential) {
-            (Some((shown, _)), _) => Some(shown.as_str()),
+        let authorization = match (&signed, &options.credential) {
+            (Some((authorization, _)), _) => Some(authorization.as_str()),
             (None, Credential::Token(token)) => token.to_str().ok(),
             (None, _) => None,
         };
-        let ask = Ask {
+        let request = HttpRequest {
             method: "POST",
             target: rpc::RPC,
-            shown,
+            shown: authorization,
             body: document,
         };
         let host = match &signed {
             Some(_) => self.exchange.host().to_owned(),
             None => String::new(),
         };
-        let answer = self.exchange.ask(ask).await.map_err(broken(address))?;
+        let response = self.exchange.send(request).await.map_err(broken(address))?;
         if let (Some((_, seq)), Some(session)) = (signed, &self.session)
-            && !proved(session, &host, seq, &answer)
+            && !is_authentic(session, &host, seq, &response)
         {
             return Err(RpcError::Unproved { address });
         }
-        match serde_json::from_slice::<Envelope>(answer.body) {
+        match serde_json::from_slice::<Envelope>(response.body) {
             Ok(Envelope {
                 error: Some(error), ..
             }) => Err(RpcError::Answer(error)),
             Ok(Envelope {
                 result: Some(_), ..
-            }) if answer.status == 200 => Ok(()),
+            }) if response.status == 200 => Ok(()),
             _ => Err(RpcError::Foreign {
                 address,
-                status: answer.status,
-                excerpt: String::from_utf8_lossy(answer.body)
+                status: response.status,
+                excerpt: String::from_utf8_lossy(response.body)
                     .chars()
                     .take(80)
                     .collect(),
@@ -140,15 +143,20 @@ impl Opened {
     }
 }
 
-/// The answer is the board's, or a refusal from before it has looked at the key.
-fn proved(session: &Session, host: &str, seq: u64, answer: &exchange::Answer<'_>) -> bool {
+/// Returns whether the board signed the response, or refused the request before it checked the key.
+fn is_authentic(
+    session: &Session,
+    host: &str,
+    seq: u64,
+    response: &exchange::HttpResponse<'_>,
+) -> bool {
     let received = Received {
-        status: answer.status,
-        content_type: answer.field("content-type"),
-        body: answer.body,
-        proof: answer.field(Seal::FIELD),
+        status: response.status,
+        content_type: response.field("content-type"),
+        body: response.body,
+        proof: response.field(Seal::FIELD),
     };
-    let refused = received.proof.is_empty() && rpc::UNPROVED.contains(&answer.status);
+    let refused = received.proof.is_empty() && rpc::UNSIGNED_STATUSES.contains(&response.status);
     refused || session.check(rpc::RPC, host, seq, &received)
 }
 
@@ -158,3 +166,7 @@ fn broken(address: SocketAddr) -> impl Fn(io::Error) -> RpcError {
         source: source.into(),
     }
 }
+
+// Released names, kept for programs that use them.
+#[doc(hidden)]
+pub use self::ConnectOptions as Way;

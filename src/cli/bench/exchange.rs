@@ -1,8 +1,9 @@
-//! HTTP/1.1 requests over one kept connection, as lean as they can be: the loader shares the
-//! machine with what it measures.
+//! A minimal HTTP/1.1 client for one persistent connection. It has to be cheap, because the load
+//! generator shares the machine with the server.
 //!
-//! One request at a time; an answer has a Content-Length. Redirects, chunks and anything else that
-//! boards do not send are refused. Source: RFC 9112 §§4, 5, 6.3.
+//! Only one request is in flight at a time, and each response must have a Content-Length.
+//! Redirects, chunked bodies and anything else that boards do not send are unsupported. Source: RFC
+//! 9112 §§4, 5, 6.3.
 
 use std::io::{self, Write};
 
@@ -11,14 +12,14 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 use roundel_base::limit;
 
-/// Fields of an answer's head.
+/// The maximum number of header fields in a response.
 const FIELDS_MAX: usize = 32;
-/// Bytes of an answer.
-const ANSWER_BYTES_MAX: usize = 2 * limit::MESSAGE_BYTES_MAX;
-/// Bytes read at once.
+/// The maximum size of a response.
+const RESPONSE_BYTES_MAX: usize = 2 * limit::MESSAGE_BYTES_MAX;
+/// The buffer space reserved for each read.
 const READ_BYTES: usize = 4_096;
 
-/// A connection and its buffers.
+/// An HTTP connection and its buffers.
 #[derive(Debug)]
 pub struct Exchange<S> {
     stream: S,
@@ -27,31 +28,31 @@ pub struct Exchange<S> {
     received: Vec<u8>,
 }
 
-/// What is asked.
+/// An HTTP request.
 #[derive(Clone, Copy, Debug)]
-pub struct Ask<'a> {
-    /// `GET`, `POST`, …
+pub struct HttpRequest<'a> {
+    /// The HTTP method, such as `GET` or `POST`.
     pub method: &'a str,
-    /// The path.
+    /// The request path.
     pub target: &'a str,
-    /// Authorization, if any.
+    /// The `Authorization` header, if any.
     pub shown: Option<&'a str>,
-    /// JSON.
+    /// The JSON body.
     pub body: &'a [u8],
 }
 
-/// An answer as it came.
+/// An HTTP response, borrowed from the receive buffer.
 #[derive(Clone, Copy, Debug)]
-pub struct Answer<'a> {
-    /// The status.
+pub struct HttpResponse<'a> {
+    /// The status code.
     pub status: u16,
-    /// What it carries.
+    /// The response body.
     pub body: &'a [u8],
     head: &'a [u8],
 }
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Exchange<S> {
-    /// Speaks to `host` over this.
+    /// Wraps a stream that is connected to `host`.
     pub fn new(stream: S, host: String) -> Self {
         Exchange {
             stream,
@@ -61,31 +62,31 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Exchange<S> {
         }
     }
 
-    /// The Host field of each request.
+    /// Returns the `Host` header of each request.
     pub fn host(&self) -> &str {
         &self.host
     }
 
-    /// Asks and waits for the answer.
+    /// Sends a request and waits for the response.
     ///
     /// # Errors
-    /// The system's; `InvalidData` for what is no answer, `UnexpectedEof` when the connection ended
-    /// in it. The connection is of no use afterwards.
-    pub async fn ask(&mut self, ask: Ask<'_>) -> io::Result<Answer<'_>> {
+    /// Any I/O error; `InvalidData` for a malformed response; `UnexpectedEof` if the connection
+    /// closes before it is complete. The connection is unusable afterwards.
+    pub async fn send(&mut self, request: HttpRequest<'_>) -> io::Result<HttpResponse<'_>> {
         self.sent.clear();
-        let Ask { method, target, .. } = ask;
+        let HttpRequest { method, target, .. } = request;
         write!(
             self.sent,
             "{method} {target} HTTP/1.1\r\nHost: {}\r\nContent-Type: application/json\r\n\
              Content-Length: {}\r\n",
             self.host,
-            ask.body.len()
+            request.body.len()
         )?;
-        if let Some(shown) = ask.shown {
+        if let Some(shown) = request.shown {
             write!(self.sent, "Authorization: {shown}\r\n")?;
         }
         self.sent.extend_from_slice(b"\r\n");
-        self.sent.extend_from_slice(ask.body);
+        self.sent.extend_from_slice(request.body);
         self.stream.write_all(&self.sent).await?;
         self.stream.flush().await?;
         self.received.clear();
@@ -99,28 +100,30 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Exchange<S> {
             self.read_some().await?;
         }
         if self.received.len() > end {
-            return Err(odd("more than one answer to one request"));
+            return Err(invalid_data("more than one answer to one request"));
         }
         let (head, body) = self.received.split_at(head_end);
-        Ok(Answer { status, body, head })
+        Ok(HttpResponse { status, body, head })
     }
 
     async fn read_some(&mut self) -> io::Result<()> {
         self.received.reserve(READ_BYTES);
         match self.stream.read_buf(&mut self.received).await? {
             0 => Err(io::ErrorKind::UnexpectedEof.into()),
-            _ if self.received.len() > ANSWER_BYTES_MAX => Err(odd("an answer without an end")),
+            _ if self.received.len() > RESPONSE_BYTES_MAX => {
+                Err(invalid_data("an answer without an end"))
+            }
             _ => Ok(()),
         }
     }
 }
 
-impl<'a> Answer<'a> {
-    /// A field of the head; empty when there is none.
+impl<'a> HttpResponse<'a> {
+    /// Returns the value of a header field, or an empty string if it is missing.
     pub fn field(&self, name: &str) -> &'a str {
         let mut fields = [EMPTY_HEADER; FIELDS_MAX];
         let mut response = Response::new(&mut fields);
-        // It was parsed before.
+        // Cannot fail: the header has been parsed once before.
         let _ = response.parse(self.head);
         let found = response
             .headers
@@ -130,13 +133,14 @@ impl<'a> Answer<'a> {
     }
 }
 
-/// Status, end of the head and end of the body; none: the head is not complete.
+/// Returns the status and the end offsets of header and body, or `None` if the header is
+/// incomplete.
 fn parse(received: &[u8]) -> io::Result<Option<(u16, usize, usize)>> {
     let mut fields = [EMPTY_HEADER; FIELDS_MAX];
     let mut response = Response::new(&mut fields);
     let parsed = response
         .parse(received)
-        .map_err(|_| odd("what answers speaks no HTTP"))?;
+        .map_err(|_| invalid_data("what answers speaks no HTTP"))?;
     let httparse::Status::Complete(head_end) = parsed else {
         return Ok(None);
     };
@@ -146,60 +150,73 @@ fn parse(received: &[u8]) -> io::Result<Option<(u16, usize, usize)>> {
         .iter()
         .find(|field| field.name.eq_ignore_ascii_case("content-length"));
     let length = length.and_then(|field| std::str::from_utf8(field.value).ok()?.parse().ok());
-    let length: usize = length.ok_or_else(|| odd("an answer without a Content-Length"))?;
-    match length <= ANSWER_BYTES_MAX {
+    let length: usize = length.ok_or_else(|| invalid_data("an answer without a Content-Length"))?;
+    match length <= RESPONSE_BYTES_MAX {
         true => Ok(Some((status, head_end, head_end + length))),
-        false => Err(odd("an answer too large")),
+        false => Err(invalid_data("an answer too large")),
     }
 }
 
-fn odd(what: &'static str) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, what)
+fn invalid_data(message: &'static str) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, message)
 }
+
+// Released names, kept for programs that use them.
+impl<S: AsyncRead + AsyncWrite + Unpin> Exchange<S> {
+    #[doc(hidden)]
+    pub async fn ask(&mut self, request: HttpRequest<'_>) -> io::Result<HttpResponse<'_>> {
+        self.send(request).await
+    }
+}
+
+#[doc(hidden)]
+pub use self::HttpRequest as Ask;
+#[doc(hidden)]
+pub use self::HttpResponse as Answer;
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn answered(pieces: &'static [&'static str]) -> io::Result<(u16, String, String)> {
+    fn receive(pieces: &'static [&'static str]) -> io::Result<(u16, String, String)> {
         let runtime = tokio::runtime::Builder::new_current_thread().build();
         runtime.expect("an event loop").block_on(async {
-            let (ours, mut theirs) = tokio::io::duplex(16);
+            let (client, mut server) = tokio::io::duplex(16);
             tokio::spawn(async move {
                 let mut request = Vec::new();
                 while !request.ends_with(b"\r\n\r\n{}") {
-                    theirs.read_buf(&mut request).await.unwrap();
+                    server.read_buf(&mut request).await.unwrap();
                 }
                 for piece in pieces {
-                    theirs.write_all(piece.as_bytes()).await.unwrap();
+                    server.write_all(piece.as_bytes()).await.unwrap();
                 }
             });
-            let mut exchange = Exchange::new(ours, "board".to_owned());
-            let ask = Ask {
+            let mut exchange = Exchange::new(client, "board".to_owned());
+            let ask = HttpRequest {
                 method: "POST",
                 target: "/rpc",
                 shown: None,
                 body: b"{}",
             };
-            let answer = exchange.ask(ask).await?;
-            let body = String::from_utf8_lossy(answer.body).into_owned();
-            Ok((answer.status, body, answer.field("X-Proof").to_owned()))
+            let response = exchange.send(ask).await?;
+            let body = String::from_utf8_lossy(response.body).into_owned();
+            Ok((response.status, body, response.field("X-Proof").to_owned()))
         })
     }
 
     #[test]
-    fn an_answer_may_come_in_pieces() {
+    fn response_may_arrive_in_pieces() {
         let pieces = &[
             "HTTP/1.1 200 OK\r\nx-pro",
             "of: p\r\ncontent-length: 3\r\n\r\na",
             "bc",
         ];
-        let (status, body, proof) = answered(pieces).unwrap();
+        let (status, body, proof) = receive(pieces).unwrap();
         assert_eq!((status, &*body, &*proof), (200, "abc", "p"));
     }
 
     #[test]
-    fn what_is_no_answer_is_refused() {
+    fn malformed_response_is_refused() {
         for (pieces, kind) in [
             (&["SSH-2.0-x\r\n"][..], io::ErrorKind::InvalidData),
             (&["HTTP/1.1 200 OK\r\n\r\n"], io::ErrorKind::InvalidData),
@@ -212,7 +229,7 @@ mod tests {
                 io::ErrorKind::UnexpectedEof,
             ),
         ] {
-            assert_eq!(answered(pieces).unwrap_err().kind(), kind, "{pieces:?}");
+            assert_eq!(receive(pieces).unwrap_err().kind(), kind, "{pieces:?}");
         }
     }
 }

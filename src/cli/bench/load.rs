@@ -1,12 +1,12 @@
-//! Load: many clients at once, and how long each operation took.
+//! The load generator: runs many clients concurrently and records each operation's latency.
 //!
-//! *Closed loop*: each client begins its next operation when its last has ended, so that what is
-//! measured is how much can be done. *Open loop*: operations are due at a fixed rate whatever the
-//! other side does, and a latency counts from the moment the operation was due: one that waits
-//! because earlier ones are slow is slow itself, and is not left out ("coordinated omission").
+//! In a *closed loop* each client starts its next operation when the previous one ends, which
+//! measures throughput. In an *open loop* operations are due at a fixed rate regardless of the
+//! server, and latency counts from the due time. An operation that queues behind slow ones thus
+//! counts as slow, which avoids coordinated omission.
 //!
-//! What an operation is, is its maker's business: [`super::workload`] has those of a board, the
-//! bench under `tests/bench` those of other servers. Nothing here knows HTTP.
+//! The caller defines the operations: [`super::workload`] has those for a board, and `tests/bench`
+//! those for other servers. This module knows nothing about HTTP.
 
 use std::future::Future;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -20,89 +20,89 @@ use tokio::task::JoinSet;
 
 use roundel_base::sync::lock;
 
-/// An operation that was begun ends within this of the end of the load, or counts as failed.
-const LAST_TIME_MAX: Duration = Duration::from_secs(20);
-/// A client whose operation failed waits this long: a server that is gone is not hammered.
-const FAILED_PAUSE: Duration = Duration::from_millis(10);
-/// The pacer looks at least so often whether it is to stop.
-const PACE_MAX: Duration = Duration::from_millis(50);
-/// Longer operations are counted as this long, ns.
+/// An operation that is still running this long after the end of the load counts as failed.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(20);
+/// A client waits this long after a failure, so as not to flood a server that is down.
+const FAILURE_BACKOFF: Duration = Duration::from_millis(10);
+/// The pacer checks the stop flag at least this often.
+const PACER_SLEEP_MAX: Duration = Duration::from_millis(50);
+/// Longer latencies are clamped to this, in nanoseconds.
 const LATENCY_NS_MAX: u64 = 600_000_000_000;
-/// Digits of a latency that count.
+/// The number of significant digits in the latency histogram.
 const LATENCY_DIGITS: u8 = 3;
 
-/// What an operation did.
+/// The kind of a completed operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// It read.
+    /// A read.
     Read,
-    /// It wrote.
+    /// A write.
     Write,
 }
 
-/// A client that can do one operation after the other.
+/// A client that performs operations one at a time.
 pub trait Operation: Send + 'static {
-    /// Why an operation failed.
+    /// The error of a failed operation.
     type Error: Send + 'static;
 
-    /// Does one; `number` is how many were begun before it in this load, by all clients.
+    /// Performs one operation. `number` counts the operations that all clients started before it.
     fn once(&mut self, number: u64) -> impl Future<Output = Result<Kind, Self::Error>> + Send;
 }
 
-/// When operations begin.
+/// The schedule on which operations start.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Pace {
-    /// As soon as a client is free.
+    /// Closed loop: as soon as a client is free.
     Closed,
-    /// So many a second, more than 0.
+    /// Open loop: this many operations per second, which must be positive.
     Open(f64),
 }
 
-/// How much.
+/// The pace and the limits of a load.
 #[derive(Clone, Copy, Debug)]
 pub struct Load {
-    /// When operations begin.
+    /// The schedule on which operations start.
     pub pace: Pace,
-    /// None begins later than this after the start.
+    /// The duration after which no more operations start.
     pub time: Duration,
-    /// No more than these are begun.
+    /// The maximum number of operations to start.
     pub count_max: u64,
 }
 
-/// Operations of one kind that succeeded.
+/// The latency histogram of the successful operations of one kind.
 #[derive(Clone, Debug)]
 pub struct Tally {
     latency_ns: Histogram<u64>,
 }
 
-/// What a load was answered with.
+/// The results of a load.
 #[derive(Debug)]
 pub struct Measured<E> {
-    /// Operations that read.
+    /// Successful reads.
     pub reads: Tally,
-    /// Operations that wrote.
+    /// Successful writes.
     pub writes: Tally,
-    /// Operations that failed.
+    /// The number of failed operations.
     pub failed: u64,
-    /// Why the first of them did.
+    /// The first error that an operation returned.
     pub first_error: Option<E>,
-    /// Operations that were due in an open loop and not begun: no client was free until the end.
+    /// In an open loop, the operations that were due but never started because no client was free.
     pub unserved: u64,
-    /// From the start to the end of the last operation.
+    /// The time from the start of the load to the end of the last operation.
     pub elapsed: Duration,
 }
 
-/// Ends a load early.
+/// A shared flag that stops a load early.
 #[derive(Clone, Debug, Default)]
 pub struct Stop(Arc<AtomicBool>);
 
 impl Stop {
-    /// No operation begins any more.
+    /// Prevents further operations from starting.
     pub fn now(&self) {
         self.0.store(true, Ordering::Relaxed);
     }
 
-    /// Somebody said so.
+    /// Returns whether a stop has been requested.
     pub fn is_now(&self) -> bool {
         self.0.load(Ordering::Relaxed)
     }
@@ -113,14 +113,14 @@ struct Shared<E> {
     stop: Stop,
     load: Load,
     start: Instant,
-    begun: AtomicU64,
+    started: AtomicU64,
     due: Semaphore,
 }
 
-/// Puts the load on; the clients come back with what was measured.
+/// Runs the load, and returns the clients with the results.
 ///
-/// Runs within an event loop. Operations under way when the time is up, or when `stop` is said,
-/// are waited for.
+/// Needs a Tokio runtime. When the time is up or `stop` is set, it waits for the operations in
+/// flight.
 pub async fn run<O: Operation>(
     clients: Vec<O>,
     load: Load,
@@ -131,12 +131,12 @@ pub async fn run<O: Operation>(
         stop: stop.clone(),
         load,
         start: Instant::now(),
-        begun: AtomicU64::new(0),
+        started: AtomicU64::new(0),
         due: Semaphore::new(0),
     });
     let pacer = match load.pace {
         Pace::Closed => None,
-        Pace::Open(rate) => Some(pace(shared.clone(), rate)),
+        Pace::Open(rate) => Some(spawn_pacer(shared.clone(), rate)),
     };
     let mut tasks = JoinSet::new();
     for client in clients {
@@ -148,17 +148,17 @@ pub async fn run<O: Operation>(
         Some(pacer) => pacer.join().expect("the pacer does not panic"),
     };
     let mut measured = std::mem::take(&mut *shared.measured());
-    let begun = shared.begun.load(Ordering::Relaxed);
-    measured.unserved = due.saturating_sub(begun);
+    let started = shared.started.load(Ordering::Relaxed);
+    measured.unserved = due.saturating_sub(started);
     (clients, measured)
 }
 
-/// One client's share.
+/// Runs one client's operations until the load ends.
 async fn drive<O: Operation>(mut client: O, shared: Arc<Shared<O::Error>>) -> O {
-    let last = shared.start + shared.load.time + LAST_TIME_MAX;
+    let deadline = shared.start + shared.load.time + DRAIN_TIMEOUT;
     while let Some((number, since)) = shared.next().await {
         let once = client.once(number);
-        let result = match tokio::time::timeout_at(last.into(), once).await {
+        let result = match tokio::time::timeout_at(deadline.into(), once).await {
             Ok(Ok(kind)) => Ok(kind),
             Ok(Err(error)) => Err(Some(error)),
             Err(_) => Err(None),
@@ -166,7 +166,7 @@ async fn drive<O: Operation>(mut client: O, shared: Arc<Shared<O::Error>>) -> O 
         let failed = result.is_err();
         shared.measured().add(result, since.elapsed(), shared.start);
         if failed {
-            tokio::time::sleep(FAILED_PAUSE).await;
+            tokio::time::sleep(FAILURE_BACKOFF).await;
         }
     }
     client
@@ -177,22 +177,23 @@ impl<E> Shared<E> {
         lock(&self.measured)
     }
 
-    fn over(&self) -> bool {
+    fn is_over(&self) -> bool {
         self.stop.is_now() || self.start.elapsed() >= self.load.time
     }
 
-    /// The number of the next operation and since when its latency counts; none: it is over.
+    /// Waits for the next operation, and returns its number and the instant from which its latency
+    /// counts. Returns `None` when the load has ended.
     async fn next(&self) -> Option<(u64, Instant)> {
-        if self.over() {
+        if self.is_over() {
             return None;
         }
         if let Pace::Open(_) = self.load.pace {
-            // Closed when the last is due.
+            // The pacer closes the semaphore when no more operations will be due.
             self.due.acquire().await.ok()?.forget();
         }
-        let number = self.begun.fetch_add(1, Ordering::Relaxed);
+        let number = self.started.fetch_add(1, Ordering::Relaxed);
         if number >= self.load.count_max {
-            self.begun.fetch_sub(1, Ordering::Relaxed);
+            self.started.fetch_sub(1, Ordering::Relaxed);
             return None;
         }
         let since = match self.load.pace {
@@ -207,12 +208,12 @@ fn due_after(number: u64, rate: f64) -> Duration {
     Duration::from_secs_f64(number as f64 / rate)
 }
 
-/// Says when operations are due, on a thread of its own: the timers of the event loop count whole
-/// milliseconds. Ends with how many were.
-fn pace<E: Send + 'static>(shared: Arc<Shared<E>>, rate: f64) -> JoinHandle<u64> {
+/// Releases a permit whenever an operation is due, and returns the total. Runs on its own thread,
+/// because Tokio's timers have only millisecond resolution.
+fn spawn_pacer<E: Send + 'static>(shared: Arc<Shared<E>>, rate: f64) -> JoinHandle<u64> {
     thread::spawn(move || {
         let mut due = 0;
-        while !shared.over() && due < shared.load.count_max {
+        while !shared.is_over() && due < shared.load.count_max {
             let elapsed = shared.start.elapsed();
             let by_now = (elapsed.as_secs_f64() * rate) as u64 + 1;
             let by_now = by_now.min(shared.load.count_max);
@@ -220,10 +221,10 @@ fn pace<E: Send + 'static>(shared: Arc<Shared<E>>, rate: f64) -> JoinHandle<u64>
             shared.due.add_permits(more.min(Semaphore::MAX_PERMITS / 2));
             due = by_now.max(due);
             let next = due_after(due, rate).saturating_sub(shared.start.elapsed());
-            thread::sleep(next.min(PACE_MAX));
+            thread::sleep(next.min(PACER_SLEEP_MAX));
         }
-        // With a count the last ones are still to be served.
-        while !shared.over() && shared.begun.load(Ordering::Relaxed) < due {
+        // If `count_max` ended the loop, the last permits have yet to be taken.
+        while !shared.is_over() && shared.started.load(Ordering::Relaxed) < due {
             thread::sleep(Duration::from_millis(1));
         }
         shared.due.close();
@@ -257,7 +258,7 @@ impl<E> Measured<E> {
         }
     }
 
-    /// Reads and writes together.
+    /// Returns the tally of reads and writes combined.
     pub fn all(&self) -> Tally {
         let mut all = self.reads.clone();
         let added = all.latency_ns.add(&self.writes.latency_ns);
@@ -265,7 +266,7 @@ impl<E> Measured<E> {
         all
     }
 
-    /// Operations a second, of those that succeeded.
+    /// Returns the successful operations per second in `tally`.
     pub fn per_second(&self, tally: &Tally) -> f64 {
         match self.elapsed.as_secs_f64() {
             0.0 => 0.0,
@@ -289,17 +290,18 @@ impl Tally {
         self.latency_ns.saturating_record(ns);
     }
 
-    /// How many.
+    /// Returns the number of recorded operations.
     pub fn count(&self) -> u64 {
         self.latency_ns.len()
     }
 
-    /// The latency that so many of a hundred do not exceed, in ms; 0 when there are none.
-    pub fn percentile_ms(&self, of_hundred: f64) -> f64 {
-        self.latency_ns.value_at_quantile(of_hundred / 100.0) as f64 / 1e6
+    /// Returns the latency at `percentile` (0 to 100) in milliseconds, or 0 if nothing was
+    /// recorded.
+    pub fn percentile_ms(&self, percentile: f64) -> f64 {
+        self.latency_ns.value_at_quantile(percentile / 100.0) as f64 / 1e6
     }
 
-    /// The longest, in ms.
+    /// Returns the highest latency in milliseconds.
     pub fn longest_ms(&self) -> f64 {
         self.latency_ns.max() as f64 / 1e6
     }
@@ -309,7 +311,7 @@ impl Tally {
 mod tests {
     use super::*;
 
-    /// Takes the same time each time, and fails where it is told to.
+    /// A client with constant latency that fails at one given operation.
     struct Steady {
         time: Duration,
         fails_at: Option<u64>,
@@ -327,7 +329,7 @@ mod tests {
         }
     }
 
-    fn put_on(clients: usize, time: Duration, load: Load) -> Measured<u64> {
+    fn run_load(clients: usize, time: Duration, load: Load) -> Measured<u64> {
         let runtime = tokio::runtime::Builder::new_current_thread();
         let runtime = { runtime }.enable_all().build().expect("an event loop");
         let steady = || Steady {
@@ -339,41 +341,41 @@ mod tests {
     }
 
     #[test]
-    fn a_closed_loop_ends_with_its_count_and_tells_failures_apart() {
+    fn closed_loop_stops_at_count_and_counts_failures() {
         let load = Load {
             pace: Pace::Closed,
             time: Duration::from_secs(60),
             count_max: 10,
         };
-        let measured = put_on(4, Duration::from_millis(1), load);
+        let measured = run_load(4, Duration::from_millis(1), load);
         assert_eq!((measured.writes.count(), measured.reads.count()), (9, 0));
         assert_eq!((measured.failed, measured.first_error), (1, Some(1)));
         assert_eq!(measured.all().count(), 9);
     }
 
     #[test]
-    fn an_operation_that_was_due_while_others_were_slow_is_slow() {
-        // One client that needs 20 ms, asked for 200 a second: the last of 10 is due at 45 ms and
-        // ends at 200 ms or later.
+    fn open_loop_latency_includes_queueing() {
+        // One client needs 20 ms for each operation, and the rate is 200 a second. The last of 10
+        // is due at 45 ms and ends at 200 ms or later.
         let load = Load {
             pace: Pace::Open(200.0),
             time: Duration::from_secs(60),
             count_max: 10,
         };
-        let measured = put_on(1, Duration::from_millis(20), load);
+        let measured = run_load(1, Duration::from_millis(20), load);
         assert_eq!(measured.writes.count(), 9);
         assert!(measured.writes.longest_ms() >= 150.0);
         assert_eq!(measured.unserved, 0);
     }
 
     #[test]
-    fn what_no_client_was_free_for_is_counted() {
+    fn open_loop_counts_unserved_operations() {
         let load = Load {
             pace: Pace::Open(1_000.0),
             time: Duration::from_millis(500),
             count_max: u64::MAX,
         };
-        let measured = put_on(1, Duration::from_millis(40), load);
+        let measured = run_load(1, Duration::from_millis(40), load);
         assert!(measured.unserved > 0);
     }
 
@@ -384,9 +386,9 @@ mod tests {
             tally.add(Duration::from_micros(us));
         }
         assert_eq!(tally.count(), 1_000);
-        for (of_hundred, ms) in [(50.0, 0.5), (99.0, 0.99), (100.0, 1.0)] {
-            let found = tally.percentile_ms(of_hundred);
-            assert!((found / ms - 1.0).abs() < 0.002, "{of_hundred}: {found}");
+        for (percentile, ms) in [(50.0, 0.5), (99.0, 0.99), (100.0, 1.0)] {
+            let found = tally.percentile_ms(percentile);
+            assert!((found / ms - 1.0).abs() < 0.002, "{percentile}: {found}");
         }
     }
 }

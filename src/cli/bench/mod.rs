@@ -1,10 +1,8 @@
-//! `roundel bench`: puts a load on a board of one's own ring, and says how much was done and how
-//! long it took.
+//! `roundel bench`: generates load on a board and reports throughput and latency.
 //!
-//! Everything is written under a prefix that no other run has, and removed at the end, also after
-//! Ctrl-C. The loader ([`load`]) is the one that the project's own bench measures with. It runs on
-//! one thread: on a board it shares the processor with what it measures, so its own processor time
-//! is part of the report.
+//! All keys are written under a prefix unique to the run, and removed at the end, also after
+//! Ctrl-C. The project's own benchmarks use the same load generator ([`load`]). It runs on one
+//! thread. On a board it shares the CPU with the server, so the report includes its own CPU time.
 
 use std::io::Write;
 use std::sync::Arc;
@@ -27,15 +25,15 @@ pub mod load;
 mod report;
 pub mod workload;
 
-use connection::Way;
+use connection::ConnectOptions;
 use load::{Load, Measured, Pace, Stop};
 use report::Report;
 use workload::{Client, Mix, Plan, Task};
 
-/// Digits of a key's number.
+/// The number of digits in a key's index.
 const KEY_DIGITS: usize = 6;
-/// Filling and removing may take so long.
-const SWEEP_TIME_MAX: Duration = Duration::from_secs(120);
+/// The time limit for filling the keys, and for removing them.
+const SWEEP_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Arguments of `roundel bench`.
 #[derive(Debug, clap::Args)]
@@ -82,49 +80,49 @@ pub struct Args {
     pub(super) client: ClientArgs,
 }
 
-/// Puts the load on and reports.
+/// Runs the load and prints the report.
 ///
 /// # Errors
-/// [`Failure`] of the target; of the first request that failed, after the report; of failure when
-/// keys were left.
+/// Fails if no board is found. After the report, fails with the error of the first failed request,
+/// or because keys were left behind.
 pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
-    let mut asked = target::connect(&args.client).await?;
-    // Says early, and once, what every client would.
-    asked
+    let mut probe = target::connect(&args.client).await?;
+    // Fail early and once, rather than in every client.
+    probe
         .call("get_node_state", &serde_json::Map::new())
         .await?;
-    let way = Way {
-        address: asked.address(),
-        tls: asked.tls(),
+    let options = ConnectOptions {
+        address: probe.address(),
+        tls: probe.tls(),
         credential: Credential::of(&args.client)?,
     };
     let plan = plan(&args)?;
     let seed = u64::from_be_bytes(random()?);
     let client = |index: u16| {
         let seed = seed.wrapping_add(index.into());
-        Client::new(way.clone(), plan.clone(), Task::Fill, seed)
+        Client::new(options.clone(), plan.clone(), Task::Fill, seed)
     };
     let clients: Vec<Client> = (0..args.clients).map(client).collect();
-    let (stop, give_up) = (Stop::default(), Stop::default());
-    tokio::spawn(listen(stop.clone(), give_up.clone()));
+    let (stop, stop_cleanup) = (Stop::default(), Stop::default());
+    tokio::spawn(stop_on_signals(stop.clone(), stop_cleanup.clone()));
     let (clients, filled) = match args.operation {
         Mix::Put => (clients, Ok(())),
         Mix::Get | Mix::Mixed => sweep("storing", clients, &plan, Task::Fill, &stop).await,
     };
-    let used = cpu()?;
+    let cpu_used = cpu_time()?;
     let time = match filled {
         Ok(()) => Duration::from_secs(args.seconds),
         Err(_) => Duration::ZERO,
     };
     let (clients, measured) = measure(clients, &args, time, &stop).await;
-    let used = cpu()?.saturating_sub(used);
+    let cpu_used = cpu_time()?.saturating_sub(cpu_used);
     let interrupted = stop.is_now();
-    let (_, removed) = sweep("removing", clients, &plan, Task::Remove, &give_up).await;
+    let (_, removed) = sweep("removing", clients, &plan, Task::Remove, &stop_cleanup).await;
     let report = Report {
         args: &args,
-        address: way.address,
+        address: options.address,
         measured: &measured,
-        cpu: used,
+        cpu: cpu_used,
         interrupted,
         left: plan.left(),
     };
@@ -169,9 +167,9 @@ async fn measure(
         .await
 }
 
-/// Does the same with every key once.
+/// Runs `task` once for every key.
 async fn sweep(
-    what: &'static str,
+    label: &'static str,
     clients: Vec<Client>,
     plan: &Plan,
     task: Task,
@@ -183,16 +181,16 @@ async fn sweep(
         .collect();
     let load = Load {
         pace: Pace::Closed,
-        time: SWEEP_TIME_MAX,
+        time: SWEEP_TIMEOUT,
         count_max: plan.keys(),
     };
-    let (clients, measured) = Progress::new(what, "", None)
+    let (clients, measured) = Progress::new(label, "", None)
         .during(load::run(clients, load, stop))
         .await;
     (clients, measured.first_error.map_or(Ok(()), Err))
 }
 
-/// What the verb ends with: what went wrong first is told first.
+/// Returns the verb's result: the error of the earliest phase that failed.
 fn outcome(
     filled: Result<(), RpcError>,
     measured: Measured<RpcError>,
@@ -221,17 +219,17 @@ fn outcome(
     }
 }
 
-/// The first Ctrl-C, or SIGTERM, ends the load, a second one the removal.
-async fn listen(stop: Stop, give_up: Stop) {
+/// The first Ctrl-C or SIGTERM stops the load; a second one stops the cleanup.
+async fn stop_on_signals(stop: Stop, stop_cleanup: Stop) {
     use tokio::signal::unix::{SignalKind, signal};
-    // Who cannot listen ends the usual way.
+    // Without handlers, the signals terminate the process as usual.
     let (Ok(mut interrupt), Ok(mut terminate)) = (
         signal(SignalKind::interrupt()),
         signal(SignalKind::terminate()),
     ) else {
         return;
     };
-    for stop in [stop, give_up] {
+    for stop in [stop, stop_cleanup] {
         tokio::select! {
             _ = interrupt.recv() => {}
             _ = terminate.recv() => {}
@@ -240,8 +238,8 @@ async fn listen(stop: Stop, give_up: Stop) {
     }
 }
 
-/// Processor time of this process.
-fn cpu() -> Result<Duration, Failure> {
+/// Returns the CPU time that this process has used.
+fn cpu_time() -> Result<Duration, Failure> {
     let usage = getrusage(UsageWho::RUSAGE_SELF)
         .map_err(|error| Failure::failed(format!("the processor time cannot be read: {error}")))?;
     let us = usage.user_time().num_microseconds() + usage.system_time().num_microseconds();

@@ -1,4 +1,4 @@
-//! What a load was answered with, for a person and for machines.
+//! Prints the results of a load, as text or JSON.
 
 use std::io::{self, Write};
 use std::net::SocketAddr;
@@ -9,9 +9,9 @@ use serde_json::{Value, json};
 use super::load::{Measured, Tally};
 use super::{Args, Mix};
 use crate::client::rpc::RpcError;
-use crate::output::out::{Out, shown, table};
+use crate::output::out::{Out, escaped, table};
 
-/// Percentiles that are told, with the names of their members.
+/// The reported percentiles, with their JSON member names.
 const PERCENTILES: [(f64, &str); 4] = [
     (50.0, "p50_ms"),
     (90.0, "p90_ms"),
@@ -19,23 +19,23 @@ const PERCENTILES: [(f64, &str); 4] = [
     (99.9, "p999_ms"),
 ];
 
-/// Everything there is to tell.
+/// The data of one report.
 pub(super) struct Report<'a> {
     pub(super) args: &'a Args,
     pub(super) address: SocketAddr,
     pub(super) measured: &'a Measured<RpcError>,
-    /// Processor time of the loader.
+    /// The CPU time of the load generator.
     pub(super) cpu: Duration,
     pub(super) interrupted: bool,
-    /// Keys that were not removed.
+    /// The number of keys that were not removed.
     pub(super) left: u64,
 }
 
 impl Report<'_> {
-    /// Writes it as the arguments have it.
+    /// Writes the report as text, or as JSON with `--json`.
     ///
     /// # Errors
-    /// The system's.
+    /// Any I/O error from the write.
     pub(super) fn write(&self, out: &mut Out) -> io::Result<()> {
         match self.args.client.json {
             true => writeln!(out, "{}", self.json()),
@@ -48,15 +48,15 @@ impl Report<'_> {
             ("put", &self.measured.writes),
             ("get", &self.measured.reads),
         ];
-        let asked = |name: &str| match self.args.operation {
+        let is_selected = |name: &str| match self.args.operation {
             Mix::Put => name == "put",
             Mix::Get => name == "get",
             Mix::Mixed => true,
         };
-        both.into_iter().filter(move |(name, _)| asked(name))
+        both.into_iter().filter(move |(name, _)| is_selected(name))
     }
 
-    fn cpu_ms_each(&self) -> f64 {
+    fn cpu_ms_per_operation(&self) -> f64 {
         match self.measured.all().count() {
             0 => 0.0,
             count => self.cpu.as_secs_f64() * 1e3 / count as f64,
@@ -78,20 +78,20 @@ impl Report<'_> {
             "failed": measured.failed,
             "first_error": measured.first_error.as_ref().map(ToString::to_string),
             "unserved": measured.unserved,
-            "loader_cpu_ms_each": self.cpu_ms_each(),
+            "loader_cpu_ms_each": self.cpu_ms_per_operation(),
             "interrupted": self.interrupted,
             "left": self.left,
         });
         for (name, tally) in self.tallies() {
-            let mut facts = json!({
+            let mut stats = json!({
                 "count": tally.count(),
                 "per_second": measured.per_second(tally),
                 "max_ms": tally.longest_ms(),
             });
             for (percentile, member) in PERCENTILES {
-                facts[member] = json!(tally.percentile_ms(percentile));
+                stats[member] = json!(tally.percentile_ms(percentile));
             }
-            report[name] = facts;
+            report[name] = stats;
         }
         report
     }
@@ -115,8 +115,8 @@ impl Report<'_> {
             args.keys,
             args.value_bytes,
         )?;
-        let head = ["", "COUNT", "/S", "P50", "P90", "P99", "P99.9", "MAX"];
-        let mut rows = vec![head.map(str::to_owned).to_vec()];
+        let header = ["", "COUNT", "/S", "P50", "P90", "P99", "P99.9", "MAX"];
+        let mut rows = vec![header.map(str::to_owned).to_vec()];
         for (name, tally) in self.tallies() {
             let mut row = vec![name.to_owned(), tally.count().to_string()];
             row.push(format!("{:.0}", measured.per_second(tally)));
@@ -129,7 +129,7 @@ impl Report<'_> {
         writeln!(
             out,
             "\nThis program took {:.3} ms of processor time for each.",
-            self.cpu_ms_each()
+            self.cpu_ms_per_operation()
         )?;
         if measured.unserved > 0 {
             let unserved = measured.unserved;
@@ -144,12 +144,12 @@ impl Report<'_> {
         }
         if measured.failed > 0 {
             let why = measured.first_error.as_ref().map(ToString::to_string);
-            let words = format!(
+            let message = format!(
                 "{} requests failed, the first with: {}",
                 measured.failed,
-                shown(&why.unwrap_or_else(|| "no answer".to_owned()))
+                escaped(&why.unwrap_or_else(|| "no answer".to_owned()))
             );
-            writeln!(out, "{}", out.paint.bad(&words))?;
+            writeln!(out, "{}", out.paint.bad(&message))?;
         }
         Ok(())
     }

@@ -1,4 +1,4 @@
-//! What the clients of a load do at a board: put, get or both, on keys of their own.
+//! The workload for a board: puts, gets or both, on keys that belong to the run.
 
 use std::io::Write;
 use std::sync::Arc;
@@ -7,16 +7,16 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
-use super::connection::{Connection, Way};
+use super::connection::{ConnectOptions, Connection};
 use super::load::{Kind, Operation};
 use crate::client::args::Consistency;
 use crate::client::rpc::RpcError;
 
-/// Characters of values: every value differs from the last under its key.
+/// The alphabet of values. Each put writes a different value than the previous one.
 const LETTERS: &[u8; 16] = b"abcdefghijklmnop";
-/// Letters of a value that change from one put to the next.
-const CHANGING: usize = 16;
-/// A board's code for a key that it does not have.
+/// The number of random letters in a value; the rest repeats them.
+const RANDOM_LETTERS: usize = 16;
+/// The JSON-RPC error code for a missing key.
 const CODE_NOT_FOUND: i64 = -32_004;
 
 /// What the operations are.
@@ -31,29 +31,29 @@ pub enum Mix {
     Mixed,
 }
 
-/// What all clients of a load have in common.
+/// The state that all clients of a load share.
 #[derive(Debug)]
 pub struct Plan {
     prefix: String,
     digits: usize,
     value_bytes: usize,
     consistency: Option<&'static str>,
-    /// Keys that were put, or may have been.
-    put: Vec<AtomicBool>,
+    /// For each key, whether it has been, or may have been, written.
+    written: Vec<AtomicBool>,
 }
 
-/// What a client does.
+/// The phase of the benchmark that a client runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Task {
-    /// Random keys.
+    /// Operations on random keys.
     Random(Mix),
-    /// Every key once, in order: the number of the operation is the key's.
+    /// Puts every key once, in order. The operation's number is the key's index.
     Fill,
-    /// The same, removed if it was put.
+    /// Visits every key once, in order, and removes it if it was written.
     Remove,
 }
 
-/// A client of a board.
+/// A benchmark client with its own connection to a board.
 pub struct Client {
     connection: Connection,
     plan: Arc<Plan>,
@@ -64,20 +64,20 @@ pub struct Client {
 }
 
 impl Plan {
-    /// Keys are `prefix` and a number of `digits` digits or more, `keys` of them.
+    /// Plans `keys` keys, each `prefix` followed by an index of at least `digits` digits.
     pub fn new(prefix: String, digits: usize, keys: usize, value_bytes: usize) -> Self {
         Plan {
             prefix,
             digits,
             value_bytes,
             consistency: None,
-            put: std::iter::repeat_with(AtomicBool::default)
+            written: std::iter::repeat_with(AtomicBool::default)
                 .take(keys)
                 .collect(),
         }
     }
 
-    /// Each call asks for so many copies.
+    /// Sets the consistency level of every call.
     pub fn with_consistency(mut self, consistency: Option<Consistency>) -> Self {
         self.consistency = consistency.map(|it| match it {
             Consistency::One => "one",
@@ -87,28 +87,28 @@ impl Plan {
         self
     }
 
-    /// How many keys.
+    /// Returns the number of keys.
     pub fn keys(&self) -> u64 {
-        self.put.len() as u64
+        self.written.len() as u64
     }
 
-    /// What all keys begin with.
+    /// Returns the prefix of all keys.
     pub fn prefix(&self) -> &str {
         &self.prefix
     }
 
-    /// How many keys were put, or may have been, and were not removed.
+    /// Returns the number of keys that may have been written and have not been removed.
     pub fn left(&self) -> u64 {
         let put = |key: &&AtomicBool| key.load(Ordering::Relaxed);
-        self.put.iter().filter(put).count() as u64
+        self.written.iter().filter(put).count() as u64
     }
 }
 
 impl Client {
-    /// A client that reaches the board this way; `seed` makes its choices.
-    pub fn new(way: Way, plan: Arc<Plan>, task: Task, seed: u64) -> Self {
+    /// Creates a client. `seed` determines its random choices.
+    pub fn new(options: ConnectOptions, plan: Arc<Plan>, task: Task, seed: u64) -> Self {
         Client {
-            connection: Connection::new(way),
+            connection: Connection::new(options),
             plan,
             task,
             random: StdRng::seed_from_u64(seed),
@@ -117,47 +117,47 @@ impl Client {
         }
     }
 
-    /// The same client and connection, for something else.
+    /// Switches the client to another task, and keeps its connection.
     pub fn for_task(mut self, task: Task) -> Self {
         self.task = task;
         self
     }
 
     async fn put(&mut self, key: usize) -> Result<Kind, RpcError> {
-        self.begin("put", key);
+        self.begin_request("put", key);
         self.document.extend_from_slice(b",\"value\":\"");
-        let (changing, letters) = (self.random.random::<u64>(), self.plan.value_bytes);
+        let (bits, letters) = (self.random.random::<u64>(), self.plan.value_bytes);
         let letter = |index: usize| {
-            let shift = 4 * (index % CHANGING);
-            LETTERS[(changing >> shift) as usize % LETTERS.len()]
+            let shift = 4 * (index % RANDOM_LETTERS);
+            LETTERS[(bits >> shift) as usize % LETTERS.len()]
         };
         self.document.extend((0..letters).map(letter));
         self.document.push(b'"');
-        self.plan.put[key].store(true, Ordering::Relaxed);
-        self.end().await?;
+        self.plan.written[key].store(true, Ordering::Relaxed);
+        self.send_request().await?;
         Ok(Kind::Write)
     }
 
     async fn get(&mut self, key: usize) -> Result<Kind, RpcError> {
-        self.begin("get", key);
-        self.end().await?;
+        self.begin_request("get", key);
+        self.send_request().await?;
         Ok(Kind::Read)
     }
 
     async fn remove(&mut self, key: usize) -> Result<Kind, RpcError> {
-        if self.plan.put[key].load(Ordering::Relaxed) {
-            self.begin("remove", key);
-            match self.end().await {
+        if self.plan.written[key].load(Ordering::Relaxed) {
+            self.begin_request("remove", key);
+            match self.send_request().await {
                 Err(RpcError::Answer(answer)) if answer.code == CODE_NOT_FOUND => {}
                 other => other?,
             }
-            self.plan.put[key].store(false, Ordering::Relaxed);
+            self.plan.written[key].store(false, Ordering::Relaxed);
         }
         Ok(Kind::Write)
     }
 
-    /// Begins the document of a call on a key.
-    fn begin(&mut self, method: &str, key: usize) {
+    /// Starts serializing a request for a key.
+    fn begin_request(&mut self, method: &str, key: usize) {
         self.calls += 1;
         self.document.clear();
         let Plan { prefix, digits, .. } = &*self.plan;
@@ -170,8 +170,8 @@ impl Client {
         .expect("memory takes all bytes");
     }
 
-    /// Ends and sends it.
-    async fn end(&mut self) -> Result<(), RpcError> {
+    /// Finishes the request and sends it.
+    async fn send_request(&mut self) -> Result<(), RpcError> {
         if let Some(consistency) = self.plan.consistency {
             write!(self.document, ",\"consistency\":\"{consistency}\"")
                 .expect("memory takes all bytes");
@@ -185,7 +185,7 @@ impl Operation for Client {
     type Error = RpcError;
 
     async fn once(&mut self, number: u64) -> Result<Kind, RpcError> {
-        let keys = self.plan.put.len();
+        let keys = self.plan.written.len();
         let in_order = usize::try_from(number).unwrap_or(usize::MAX) % keys;
         let mix = match self.task {
             Task::Fill => return self.put(in_order).await,

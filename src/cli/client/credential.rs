@@ -1,8 +1,8 @@
-//! What a verb proves itself with: the cluster's key (`--key`), a token (`--token`), or nothing.
+//! Client credentials: the cluster key (`--key`), a token (`--token`), or none.
 //!
-//! With the key every call is signed and every answer checked, by a session that is begun with the
-//! first call (RND1, `security::rnd1`). A token is shown as it is, so only to a process on this
-//! machine or within TLS.
+//! With the cluster key, the first call starts a session that signs every request and verifies
+//! every response (RND1, `security::rnd1`). A token is sent as it is, and therefore only to a
+//! process on this machine or over TLS.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -21,24 +21,24 @@ use roundel_security::key::ClusterKey;
 use roundel_security::rnd1::client::{ClientSession, Received, Sent};
 use roundel_security::rnd1::{CHALLENGE_BYTES, Carriage};
 
-/// What to prove oneself with.
+/// The credential that a client authenticates with.
 #[derive(Clone, Debug, Default)]
 pub enum Credential {
-    /// Nothing.
+    /// The client is unauthenticated.
     #[default]
     None,
-    /// The cluster's key.
+    /// The cluster key.
     Key(Arc<ClusterKey>),
-    /// A token.
+    /// A bearer token, as the value of an `Authorization` header.
     Token(HeaderValue),
 }
 
-/// A board's challenge.
+/// A board's RND1 challenge, from which a session is started.
 #[derive(Debug, Deserialize)]
 pub struct Challenge {
     to: Id,
     boot: u64,
-    /// None: the board has no key.
+    /// The id of the board's cluster key; `None` if it has no key.
     kid: Option<String>,
     nonce: String,
     /// The ring is private, and this challenge came in clear text.
@@ -46,32 +46,31 @@ pub struct Challenge {
     needs_tls: bool,
 }
 
-/// Returns the id that the board gave for itself, if its challenge says that it needs TLS.
+/// Returns the id that the board claims, if its challenge requires TLS.
 pub(super) fn board_that_needs_tls(challenge: &[u8]) -> Option<Id> {
     let challenge: Challenge = serde_json::from_slice(challenge).ok()?;
     challenge.needs_tls.then_some(challenge.to)
 }
 
-/// Why no session can begin.
+/// The reason why a session cannot be started.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ChallengeError {
-    /// It is none.
+    /// The response is not a valid challenge.
     #[error("it answers no challenge")]
     Form,
-    /// There is nothing to prove to it.
+    /// The board has no cluster key.
     #[error("it has no key")]
     Keyless,
-    /// The system gave no random bytes.
+    /// The system's random source failed.
     #[error("the system's random source failed")]
     NoEntropy,
 }
 
 impl Credential {
-    /// What the arguments name.
+    /// Loads the credential that the arguments name.
     ///
     /// # Errors
-    /// [`Failure`] of usage when both are named, for a file that is no key or text that is no
-    /// token.
+    /// A usage error if both a key and a token are given, or if either is invalid.
     pub fn of(args: &ClientArgs) -> Result<Self, Failure> {
         match (
             &args.key_file,
@@ -84,7 +83,7 @@ impl Credential {
             (Some(path), None) => Ok(Credential::Key(Arc::new(key(path)?))),
             (None, Some(token)) => {
                 let mut value = HeaderValue::try_from(format!("Bearer {token}")).map_err(|_| {
-                    Failure::usage("the token has characters that no token has", NEXT_OF_TOKEN)
+                    Failure::usage("the token has characters that no token has", TOKEN_REMEDY)
                 })?;
                 value.set_sensitive(true);
                 Ok(Credential::Token(value))
@@ -93,10 +92,11 @@ impl Credential {
         }
     }
 
-    /// Refuses to show a token where others could read it.
+    /// Checks that the credential may be sent to `address`. A token never leaves this machine in
+    /// clear text.
     ///
     /// # Errors
-    /// [`Failure`] of usage.
+    /// A usage error if others could read the token on the network.
     pub fn admit(&self, address: SocketAddr, tls: Tls) -> Result<(), Failure> {
         let in_the_clear = tls == Tls::Off && !address.ip().to_canonical().is_loopback();
         match self {
@@ -109,12 +109,12 @@ impl Credential {
     }
 }
 
-const NEXT_OF_TOKEN: &str = "copy it whole; `roundel key token` makes a new one";
+const TOKEN_REMEDY: &str = "copy it whole; `roundel key token` makes a new one";
 
-/// Reads a key file.
+/// Reads a cluster key file.
 ///
 /// # Errors
-/// [`Failure`] of usage.
+/// A usage error if the file cannot be read or holds no key.
 pub fn key(path: &Path) -> Result<ClusterKey, Failure> {
     read_key(path).map_err(|error| {
         Failure::usage(
@@ -124,46 +124,46 @@ pub fn key(path: &Path) -> Result<ClusterKey, Failure> {
     })
 }
 
-/// The session of a client with its board.
+/// A client's RND1 session with one board.
 #[derive(Debug)]
 pub struct Session(ClientSession);
 
 impl Session {
-    /// Begins one with the answer to a challenge.
+    /// Starts a session from the body of a board's challenge.
     ///
     /// # Errors
-    /// [`ChallengeError`].
+    /// See [`ChallengeError`].
     pub fn begin(key: &ClusterKey, challenge: &[u8]) -> Result<Self, ChallengeError> {
         let challenge: Challenge =
             serde_json::from_slice(challenge).map_err(|_| ChallengeError::Form)?;
         let nonce = hex::decode::<CHALLENGE_BYTES>(&challenge.nonce);
         let nonce = nonce.ok_or(ChallengeError::Form)?;
         challenge.kid.ok_or(ChallengeError::Keyless)?;
-        let mut own = [0; 16];
-        getrandom::fill(&mut own).map_err(|_| ChallengeError::NoEntropy)?;
+        let mut client_nonce = [0; 16];
+        getrandom::fill(&mut client_nonce).map_err(|_| ChallengeError::NoEntropy)?;
         let board = *challenge.to.as_bytes();
         Ok(Session(ClientSession::new(
             key,
             board,
             challenge.boot,
             nonce,
-            own,
+            client_nonce,
         )))
     }
 
-    /// The Authorization of the next request, and its number.
+    /// Signs the next request. Returns its `Authorization` header and its sequence number.
     pub fn sign(&mut self, target: &str, host: &str, body: &[u8]) -> (String, u64) {
-        let credentials = self.0.sign(&sent(target, host), body);
+        let credentials = self.0.sign(&signed_fields(target, host), body);
         (credentials.to_string(), credentials.seq)
     }
 
-    /// The answer is the board's, to the request of that number.
-    pub fn check(&self, target: &str, host: &str, seq: u64, answer: &Received<'_>) -> bool {
-        self.0.check(&sent(target, host), seq, answer)
+    /// Returns whether the board signed this response for request number `seq`.
+    pub fn check(&self, target: &str, host: &str, seq: u64, response: &Received<'_>) -> bool {
+        self.0.check(&signed_fields(target, host), seq, response)
     }
 }
 
-fn sent<'a>(target: &'a str, host: &'a str) -> Sent<'a> {
+fn signed_fields<'a>(target: &'a str, host: &'a str) -> Sent<'a> {
     Sent {
         carriage: Carriage::Http,
         method: "POST",

@@ -1,8 +1,8 @@
-//! A client that continues with another board of the ring when its own stops answering.
+//! A client that fails over to another board of the ring when its current board stops responding.
 //!
-//! A board that loses its cable or its power refuses nothing, and a board that is cut off from the
-//! voters answers late. So calls are hedged: when an answer is overdue, the other boards are asked
-//! too. The client moves only to a board that has answered.
+//! A board that loses its cable or power does not refuse connections, and a board that is cut off
+//! from the voters replies late. Calls are therefore hedged: when a reply is overdue, the request
+//! is sent to the other boards too. The client only moves to a board that has replied.
 
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
@@ -22,66 +22,69 @@ use crate::failure::{Failure, Kind};
 use crate::output::out::note;
 use roundel_wire::jsonrpc::Code;
 
-/// While an urgent call has no answer, one more board is asked after each such interval.
+/// While an urgent call has no reply, it is sent to one more board after each such interval.
 const HEDGE_INTERVAL: Duration = Duration::from_millis(300);
-/// A board answers a watch after this many seconds even if nothing has changed.
+/// A board replies to a watch after this many seconds even if nothing has changed.
 const POLL_S: u64 = 2;
-/// The answer to a watch is overdue this long after its wait has ended.
+/// The reply to a watch is overdue this long after its wait has ended.
 const POLL_MARGIN: Duration = Duration::from_secs(1);
 /// A call fails this long after its wait has ended. A busy board may delay a connection by 10 s.
-const ANSWER_MARGIN: Duration = Duration::from_secs(12);
+const REPLY_MARGIN: Duration = Duration::from_secs(12);
 /// The board of a waiting call is checked once the call has lasted this long.
 const PROBE_DELAY: Duration = Duration::from_millis(1_500);
-/// No key begins with this in practice, so watching it only shows that a board reaches the voters.
+/// No key has this prefix in practice, so watching it only tests whether a board reaches the
+/// voters.
 const PROBE_PREFIX: &str = "strong/\0";
-/// The pause between attempts while no board answers.
+/// The delay between attempts while no board responds.
 const RETRY_DELAY: Duration = Duration::from_millis(500);
-/// The list of boards is read again after this, or after each poll while it has only one.
+/// The list of boards is refreshed at this interval, or after each poll while it has only one
+/// board.
 const REFRESH_PERIOD: Duration = Duration::from_secs(10);
-/// The list is only a precaution, so it is not waited for any longer.
-const REFRESH_TIME_MAX: Duration = Duration::from_millis(700);
+/// Timeout for refreshing the list of boards. Short, because the list is only a precaution.
+const REFRESH_TIMEOUT: Duration = Duration::from_millis(700);
 
-/// See the module.
+/// A JSON-RPC client with hedged calls and failover between the boards of one ring.
 pub struct Fleet {
     args: ClientArgs,
     client: Client,
-    answer_time_max: Duration,
-    /// The board that the arguments led to, then the boards of its ring, online ones first.
+    reply_timeout: Duration,
+    /// The board that the arguments selected, then the other boards of its ring, online ones first.
     addresses: Vec<SocketAddr>,
-    /// The name of the ring's cluster.
+    /// The ring's cluster name.
     cluster: String,
     refresh_due: Instant,
-    /// The user has been told of the current outage.
+    /// Whether the user has been warned of the current outage.
     has_warned: bool,
 }
 
 impl Fleet {
-    /// Asks the board that the arguments name who else is there. Answers are waited for so long.
+    /// Connects to the board that the arguments name and fetches the list of boards.
+    /// `reply_timeout` applies to each call.
     ///
     /// # Errors
-    /// [`Failure`] of the target or the call.
-    pub async fn connect(args: &ClientArgs, answer_time_max: Duration) -> Result<Self, Failure> {
+    /// Fails if no board is found or the call fails.
+    pub async fn connect(args: &ClientArgs, reply_timeout: Duration) -> Result<Self, Failure> {
         let client = target::connect(args).await?;
         let mut fleet = Fleet {
             args: args.clone(),
             addresses: vec![client.address()],
-            client: client.with_answer_time_max(answer_time_max),
-            answer_time_max,
+            client: client.with_answer_time_max(reply_timeout),
+            reply_timeout,
             cluster: String::new(),
             refresh_due: Instant::now(),
             has_warned: false,
         };
-        fleet.learn().await?;
+        fleet.fetch_boards().await?;
         Ok(fleet)
     }
 
-    /// Connects, and retries until `give_up` (none: for ever) while no board can be reached.
+    /// Connects, and retries until `deadline` (`None`: forever) while no board can be reached.
     pub(crate) async fn connect_until(
         args: &ClientArgs,
-        give_up: Option<Instant>,
+        deadline: Option<Instant>,
     ) -> Result<Self, Failure> {
-        let connect = || Fleet::connect(args, Duration::from_secs(POLL_S) + ANSWER_MARGIN);
-        let is_waiting = give_up.is_none_or(|it| Instant::now() < it);
+        let connect = || Fleet::connect(args, Duration::from_secs(POLL_S) + REPLY_MARGIN);
+        let is_waiting = deadline.is_none_or(|it| Instant::now() < it);
         let mut failure = match connect().await {
             Err(failure) if is_waiting && failure.is_transient() => failure,
             result => return result,
@@ -96,19 +99,19 @@ impl Fleet {
                 }
             }
         };
-        match give_up {
-            Some(give_up) => timeout_at(give_up, retries).await.unwrap_or(Err(failure)),
+        match deadline {
+            Some(deadline) => timeout_at(deadline, retries).await.unwrap_or(Err(failure)),
             None => retries.await,
         }
     }
 
-    async fn learn(&mut self) -> Result<(), RpcError> {
-        let none = serde_json::Map::new();
-        let told: ClusterState = self.client.call_as("get_cluster_state", &none).await?;
-        let mut nodes = told.cluster.nodes;
-        self.cluster = told.cluster.name;
+    async fn fetch_boards(&mut self) -> Result<(), RpcError> {
+        let no_params = serde_json::Map::new();
+        let state: ClusterState = self.client.call_as("get_cluster_state", &no_params).await?;
+        let mut nodes = state.cluster.nodes;
+        self.cluster = state.cluster.name;
         self.refresh_due = Instant::now() + REFRESH_PERIOD;
-        // `--tls` names one board, and the others would be refused.
+        // `--tls` pins one board, so the certificates of the others would be refused.
         if self.args.tls != Tls::Off {
             return Ok(());
         }
@@ -127,16 +130,16 @@ impl Fleet {
         Ok(())
     }
 
-    /// Reads the list of boards again if it is old, to know those that have joined since.
+    /// Refreshes the list of boards if it is stale, to learn of boards that have joined.
     pub(crate) async fn refresh(&mut self) {
         if Instant::now() >= self.refresh_due {
             self.refresh_due = Instant::now() + REFRESH_PERIOD;
-            let _ = timeout(REFRESH_TIME_MAX, self.learn()).await;
+            let _ = timeout(REFRESH_TIMEOUT, self.fetch_boards()).await;
         }
     }
 
-    /// Prepares the next attempt after no known board could answer. The boards may have new
-    /// addresses, so the name is resolved, or the LAN searched, again.
+    /// Prepares the next attempt after all known boards have failed. The boards may have new
+    /// addresses, so the host name is resolved, or the LAN searched, again.
     pub(crate) async fn recover(&mut self, failure: &Failure) {
         if !std::mem::replace(&mut self.has_warned, true) {
             warn(failure);
@@ -148,7 +151,7 @@ impl Fleet {
             return;
         };
         if !self.addresses.contains(&client.address())
-            && let Ok(found) = Fleet::connect(&args, self.answer_time_max).await
+            && let Ok(found) = Fleet::connect(&args, self.reply_timeout).await
             && found.cluster == self.cluster
         {
             *self = Fleet {
@@ -158,18 +161,17 @@ impl Fleet {
         }
     }
 
-    /// Calls a method that is urgent and may be done twice. While no board has answered, more and
-    /// more are asked. The one that answers is asked first the next time.
+    /// Calls an urgent method that is safe to repeat. The request is sent to more and more boards
+    /// until one replies. That board becomes the current one.
     ///
     /// # Errors
-    /// That something is not there, from any board; else the [`Failure`] of the current board, once
-    /// all have failed.
+    /// "Not found" from any board. Otherwise the current board's [`Failure`], once all have failed.
     pub async fn call_any(&mut self, method: &'static str, params: &Value) -> Result<(), Failure> {
         self.call_hedged::<IgnoredAny>(method, params).await?;
         Ok(())
     }
 
-    /// As [`Fleet::call_any`], with the result.
+    /// Like [`Fleet::call_any`], but returns the result.
     pub(crate) async fn call_hedged<T: DeserializeOwned + Send + 'static>(
         &mut self,
         method: &'static str,
@@ -200,28 +202,28 @@ impl Fleet {
         overdue: Duration,
     ) -> Result<T, Failure> {
         let own = self.take_client();
-        let here = own.address();
-        let others = self.addresses.iter().filter(|it| **it != here);
+        let current = own.address();
+        let others = self.addresses.iter().filter(|it| **it != current);
         let others = others.filter_map(|it| target::client(&self.args, *it).ok());
         let others = others.map(|client| (client, params[1], HEDGE_INTERVAL));
         let mut attempts = std::iter::once((own, params[0], overdue)).chain(others);
-        let (mut asked, mut failed) = (JoinSet::new(), None);
+        let (mut calls, mut failed) = (JoinSet::new(), None);
         loop {
             let delay = attempts.next().map(|(client, params, delay)| {
-                let mut client = client.with_answer_time_max(self.answer_time_max);
+                let mut client = client.with_answer_time_max(self.reply_timeout);
                 let params = params.clone();
-                asked.spawn(async move { (client.call_as(method, &params).await, client) });
+                calls.spawn(async move { (client.call_as(method, &params).await, client) });
                 delay
             });
-            let ended = tokio::select! {
-                ended = asked.join_next() => ended,
+            let finished = tokio::select! {
+                finished = calls.join_next() => finished,
                 () = sleep(delay.unwrap_or_default()), if delay.is_some() => continue,
             };
-            let Some(ended) = ended else {
+            let Some(finished) = finished else {
                 return Err(failed.expect("a board was asked"));
             };
-            let (answer, client) = ended.expect("a call does not panic");
-            let is_own = client.address() == here;
+            let (answer, client) = finished.expect("a call does not panic");
+            let is_own = client.address() == current;
             let invalid = Code::InvalidParams.number();
             let is_invalid = matches!(&answer, Err(RpcError::Answer(it)) if it.code == invalid);
             match answer.map_err(Failure::from) {
@@ -241,8 +243,9 @@ impl Fleet {
         }
     }
 
-    /// Calls a method that waits for `wait_s()` seconds, and must not wait at two boards at once.
-    /// Polls check the board meanwhile. If another answers in its place, the call moves there.
+    /// Calls a method that blocks for `wait_s()` seconds and must not block on two boards at once.
+    /// Meanwhile polls check the board. If another board replies to a poll instead, the call moves
+    /// there.
     pub(crate) async fn call_waiting<T: DeserializeOwned>(
         &mut self,
         method: &str,
@@ -252,13 +255,13 @@ impl Fleet {
         let mut moves_left = self.addresses.len();
         loop {
             let wait_s = wait_s();
-            let (params, time_max) = (params(wait_s), Duration::from_secs(wait_s) + ANSWER_MARGIN);
+            let (params, time_max) = (params(wait_s), Duration::from_secs(wait_s) + REPLY_MARGIN);
             let mut own = self.take_client().with_answer_time_max(time_max);
-            let here = own.address();
+            let current = own.address();
             let answer = tokio::select! {
                 biased;
                 answer = own.call_as(method, &params) => answer,
-                () = self.until_replaced(here), if moves_left > 0 => {
+                () = self.until_replaced(current), if moves_left > 0 => {
                     moves_left -= 1;
                     continue;
                 }
@@ -267,15 +270,16 @@ impl Fleet {
             let answer = answer.map_err(Failure::from);
             let is_unavailable = answer.as_ref().is_err_and(Failure::is_transient);
             if is_answered && !is_unavailable {
-                self.client = own.with_answer_time_max(self.answer_time_max);
+                self.client = own.with_answer_time_max(self.reply_timeout);
                 return answer;
             }
-            // Without a wait, a board's own word that it cannot decide is final.
+            // For a call that does not wait, the board's own "unavailable" reply is final.
             if !is_unavailable || is_answered && wait_s == 0 || moves_left == 0 {
                 return answer;
             }
             let probe = json!({"prefix": PROBE_PREFIX});
-            if self.call_any("watch_items", &probe).await.is_err() || self.client.address() == here
+            if self.call_any("watch_items", &probe).await.is_err()
+                || self.client.address() == current
             {
                 return answer;
             }
@@ -283,9 +287,9 @@ impl Fleet {
         }
     }
 
-    /// Returns once another board has become the current one, or the board at `here` is back from
-    /// an outage that its connections may not have survived.
-    async fn until_replaced(&mut self, here: SocketAddr) {
+    /// Returns once another board has become the current one, or the board at `current` is back
+    /// from an outage that its connections may not have survived.
+    async fn until_replaced(&mut self, current: SocketAddr) {
         #[derive(serde::Deserialize)]
         struct Position {
             since: u64,
@@ -297,7 +301,7 @@ impl Fleet {
                 .poll(json!({"prefix": PROBE_PREFIX, "since": since}))
                 .await
             {
-                Ok(_) if has_failed || self.client.address() != here => return,
+                Ok(_) if has_failed || self.client.address() != current => return,
                 Ok(Position { since: next }) => since = Some(next),
                 Err(failure) if failure.is_transient() => {
                     (since, has_failed) = (None, true);
@@ -308,16 +312,17 @@ impl Fleet {
         }
     }
 
-    /// Takes the current client with its connection, and leaves one for the same board.
+    /// Takes the current client with its connection, and leaves a new client for the same board.
     fn take_client(&mut self) -> Client {
         let spare = self.client.another();
         std::mem::replace(&mut self.client, spare)
     }
 
-    /// Calls a method. A board that does not answer is passed over, each once.
+    /// Calls a method, and moves on to the next board when one does not respond. Each board is
+    /// tried once.
     ///
     /// # Errors
-    /// The last [`RpcError`]; after `Silent` and `Broken` the call may have been carried out.
+    /// The last [`RpcError`]. After `Silent` or `Broken` the call may have been executed.
     #[doc(hidden)]
     pub async fn call<T: DeserializeOwned>(
         &mut self,
@@ -335,15 +340,15 @@ impl Fleet {
         self.client.call_as(method, params).await
     }
 
-    /// Has the next board asked from now on.
+    /// Makes the next board of the list the current one.
     #[doc(hidden)]
     pub fn go_on(&mut self) {
-        let here = self.client.address();
-        let place = self.addresses.iter().position(|it| *it == here);
-        let next = place.map_or(0, |place| (place + 1) % self.addresses.len());
-        // The same arguments made a client before.
+        let current = self.client.address();
+        let position = self.addresses.iter().position(|it| *it == current);
+        let next = position.map_or(0, |position| (position + 1) % self.addresses.len());
+        // Not expected to fail: a client has been built from the same arguments before.
         if let Ok(client) = target::client(&self.args, self.addresses[next]) {
-            self.client = client.with_answer_time_max(self.answer_time_max);
+            self.client = client.with_answer_time_max(self.reply_timeout);
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Walks the pages of a list or a scan.
+//! Pagination over the results of `list_items` and `scan_items`.
 
 use serde::Serialize;
 
@@ -7,12 +7,12 @@ use super::shape::{Item, Page};
 use crate::failure::Failure;
 use roundel_base::limit;
 
-/// Whose items.
+/// Selects the items to page through.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Method {
-    /// The board's own bucket.
+    /// The items in the board's own bucket.
     List,
-    /// The whole ring.
+    /// The items of the whole ring.
     Scan,
 }
 
@@ -24,42 +24,42 @@ struct Params<'a> {
     after: Option<&'a str>,
 }
 
-/// What is left to read.
+/// A cursor over the pages of a list or a scan.
 #[derive(Debug)]
 pub struct Pages {
     method: Method,
     prefix: String,
-    left: usize,
+    remaining: usize,
     after: Option<String>,
     done: bool,
-    /// A board was absent during some page: items may be missing.
+    /// Whether a board was offline for any page, so that items may be missing.
     pub degraded: bool,
 }
 
 impl Pages {
-    /// All items whose key starts with `prefix`, at most `limit` of them.
+    /// Creates a cursor over at most `limit` items whose key starts with `prefix`.
     pub fn new(method: Method, prefix: String, limit: Option<usize>) -> Self {
         Pages {
             method,
             prefix,
-            left: limit.unwrap_or(usize::MAX),
+            remaining: limit.unwrap_or(usize::MAX),
             after: None,
             done: false,
             degraded: false,
         }
     }
 
-    /// The next page's items; none after the last page.
+    /// Fetches the items of the next page. Returns `None` after the last page.
     ///
     /// # Errors
-    /// [`Failure`] of the call; asking again repeats the page.
+    /// Fails if the call fails. Calling again retries the same page.
     pub async fn next(&mut self, client: &mut Client) -> Result<Option<Vec<Item>>, Failure> {
-        if self.done || self.left == 0 {
+        if self.done || self.remaining == 0 {
             return Ok(None);
         }
         let params = Params {
             prefix: &self.prefix,
-            limit: self.left.min(limit::PAGE_ITEMS_MAX),
+            limit: self.remaining.min(limit::PAGE_ITEMS_MAX),
             after: self.after.as_deref(),
         };
         let name = match self.method {
@@ -67,10 +67,10 @@ impl Pages {
             Method::Scan => "scan_items",
         };
         let mut page: Page = client.call_as(name, &params).await?;
-        page.items.truncate(self.left);
-        self.left -= page.items.len();
+        page.items.truncate(self.remaining);
+        self.remaining -= page.items.len();
         self.degraded |= page.degraded;
-        // A page that does not move on would be asked for without end.
+        // A cursor that does not advance would request the same page forever.
         self.done = page.next.is_none() || page.next == self.after;
         self.after = page.next;
         Ok(Some(page.items))

@@ -1,75 +1,75 @@
-//! The shapes of a board's answers, as far as the verbs look into them.
+//! Types for the JSON results of a board's methods, as far as the verbs use them.
 //!
-//! Members a verb does not need are not read, so that a newer board can say more.
+//! Members that no verb needs are ignored, so that a newer board can add more.
 
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::value::RawValue;
 
-/// A board as a lookup names it.
+/// A reference to a board in the result of a lookup.
 #[derive(Clone, Debug, Deserialize)]
 pub struct NodeRef {
-    /// 64 hex digits.
+    /// The board's id, as 64 hex digits.
     pub id: String,
-    /// What people call it.
+    /// The board's name.
     pub name: Option<String>,
-    /// `ip:port`.
+    /// The board's address, as `ip:port`.
     pub address: Option<String>,
 }
 
-/// `get_node_state`.
+/// The result of `get_node_state`.
 #[derive(Clone, Debug, Deserialize)]
 pub struct NodeState {
-    /// What people call it.
+    /// The board's name.
     pub name: Option<String>,
-    /// The cluster's name.
+    /// The cluster name.
     pub cluster: String,
-    /// Its id.
+    /// The board's id.
     pub hash: String,
-    /// Its address, without the port.
+    /// The board's address, without the port.
     pub addr: Option<String>,
-    /// Its port.
+    /// The board's port.
     pub port: Option<u16>,
-    /// In Round's words.
+    /// The board's state, in the terms of the Round API.
     pub state: String,
-    /// Boards of its ring, this one counted.
+    /// The number of boards in the ring, including this one.
     #[serde(default)]
     pub members: Option<usize>,
-    /// What all of them show, when they paired by themselves: `123 456`.
+    /// The digits that all boards show after automatic pairing, such as `123 456`.
     #[serde(default)]
     pub fingerprint: Option<String>,
-    /// Why they show nothing.
+    /// The reason why there is no fingerprint.
     #[serde(default)]
     pub fingerprint_note: Option<String>,
-    /// Of a board that was started from an image.
+    /// Set if the board was booted from an image.
     #[serde(default)]
     pub image: Option<ImageState>,
-    /// Where its store lies, when the board says so.
+    /// The location of the board's store, if reported.
     #[serde(default)]
     pub medium: Option<MediumState>,
-    /// Whether its clock tells the time, when the board says so.
+    /// Whether the board's wall clock has been set, if reported.
     #[serde(default)]
     pub clock_set: Option<bool>,
 }
 
-/// Where a board's store lies.
+/// The location of a board's store.
 #[derive(Clone, Debug, Deserialize)]
 pub struct MediumState {
-    /// The directory.
+    /// The store's directory.
     pub path: String,
-    /// What is mounted there.
+    /// The device that is mounted there.
     pub device: String,
-    /// Its kind.
+    /// The file system type.
     pub file_system: String,
 }
 
 impl MediumState {
-    /// It is gone when the power is.
+    /// Returns whether the store is in RAM, and so lost at a power cut.
     pub fn is_memory(&self) -> bool {
         matches!(self.file_system.as_str(), "tmpfs" | "ramfs")
     }
 
-    /// In words, after "the store is".
-    pub fn spoken(&self) -> String {
+    /// Describes the location, as a phrase to follow "the store is".
+    pub fn describe(&self) -> String {
         match self.is_memory() {
             true => format!("in memory, {}", self.path),
             false => format!("on {} ({}), {}", self.device, self.file_system, self.path),
@@ -77,93 +77,93 @@ impl MediumState {
     }
 }
 
-/// What a board says of its image.
+/// The state of a board's system image.
 #[derive(Clone, Debug, Deserialize)]
 pub struct ImageState {
-    /// The board's name, as `image/build.sh` takes it.
+    /// The hardware model, as `image/build.sh` names it.
     pub board: String,
     /// The image's version.
     pub version: String,
-    /// Its commit.
+    /// The commit that the image was built from.
     pub commit: String,
-    /// The slot it was started from.
+    /// The slot that the board booted from.
     pub slot: String,
-    /// It is tried, and not found good yet.
+    /// Whether the image is on trial and not yet confirmed as good.
     #[serde(default)]
     pub trial: bool,
-    /// How the last update went.
+    /// The outcome of the last update.
     #[serde(default)]
     pub last_update: Option<LastUpdate>,
 }
 
-/// How an update went.
+/// The outcome of an image update.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 pub struct LastUpdate {
-    /// `waiting`, `trying`, `good`, `back` or `refused`.
+    /// `waiting`, `trying`, `good`, `back` (rolled back) or `refused`.
     pub outcome: String,
-    /// Its version.
+    /// The version of the update.
     pub version: String,
-    /// Why it fell back or was refused.
+    /// The reason why the update was rolled back or refused.
     #[serde(default)]
     pub reason: Option<String>,
 }
 
-/// `get_cluster_state`.
+/// The result of `get_cluster_state`.
 #[derive(Clone, Debug, Deserialize)]
 pub struct ClusterState {
-    /// The only member.
+    /// The state of the ring; the result has no other member.
     pub cluster: Cluster,
 }
 
-/// Who decides on strong keys.
+/// The voters for strong keys.
 #[derive(Clone, Debug, Deserialize)]
 pub struct Voters {
-    /// Enough of them are there.
+    /// Whether a quorum of voters is online.
     pub deciding: bool,
-    /// Their ids.
+    /// The voters' ids.
     pub voters: Vec<String>,
 }
 
 impl Voters {
-    /// The voters by the names that these boards have, and whether they can decide.
-    pub fn spoken(&self, nodes: &[Node]) -> String {
+    /// Lists the voters by their names in `nodes`, and adds a note if they have no quorum.
+    pub fn describe(&self, nodes: &[Node]) -> String {
         let name = |id: &String| {
             let node = nodes.iter().find(|node| node.hash == *id);
-            node.map_or_else(|| short(id), Node::called)
+            node.map_or_else(|| short(id), Node::label)
         };
         let names: Vec<String> = self.voters.iter().map(name).collect();
-        let few = match self.deciding {
+        let no_quorum = match self.deciding {
             true => "",
             false => ": too few of them are there",
         };
-        format!("decided by {}{few}", names.join(", "))
+        format!("decided by {}{no_quorum}", names.join(", "))
     }
 }
 
-/// A cluster as one of its boards sees it.
+/// The ring as one of its boards sees it.
 #[derive(Clone, Debug, Deserialize)]
 pub struct Cluster {
-    /// Its name.
+    /// The cluster name.
     pub name: String,
-    /// Its id, once founded or joined.
+    /// The cluster id, once the board has founded or joined a ring.
     #[serde(default)]
     pub id: Option<String>,
-    /// Nobody is joining or leaving.
+    /// Whether no board is joining or leaving.
     #[serde(default)]
     pub settled: bool,
-    /// Copies of an item.
+    /// The number of replicas of each item.
     #[serde(default)]
     pub copies: Option<usize>,
-    /// Who decides on strong keys, once somebody has asked for one.
+    /// The voters for strong keys, once a strong key has been used.
     #[serde(default)]
     pub strong: Option<Voters>,
-    /// "full": `nodes` are all boards; "partial": the neighbourhood of the board asked.
+    /// "full": `nodes` lists all boards. "partial": only the neighbours of the queried board.
     #[serde(default)]
     pub mode: Option<String>,
-    /// How far strangers are kept out: "keyed", "provisional" or "open".
+    /// The access level, which limits unauthenticated clients: "keyed", "provisional" or "open".
     #[serde(default)]
     pub access: Option<String>,
-    /// The ring is private.
+    /// Whether the ring is private.
     #[serde(default)]
     pub private: bool,
     /// Every board of the roster.
@@ -171,7 +171,7 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// What is to be said below a list of the boards; none when it is the whole ring.
+    /// Returns a note to print below the list of boards, or `None` if it covers the whole ring.
     pub fn caveat(&self) -> Option<&'static str> {
         (self.mode.as_deref() == Some("partial")).then_some(
             "ring mode partial: these are the boards next to the one asked, not the whole ring",
@@ -182,107 +182,107 @@ impl Cluster {
 /// A board of the roster.
 #[derive(Clone, Debug, Deserialize)]
 pub struct Node {
-    /// What people call it.
+    /// The board's name.
     pub name: Option<String>,
-    /// Its software version.
+    /// The board's software version.
     #[serde(default)]
     pub version: Option<String>,
-    /// Its id.
+    /// The board's id.
     pub hash: String,
-    /// Its address, without the port.
+    /// The board's address, without the port.
     pub addr: Option<String>,
-    /// Its port.
+    /// The board's port.
     pub port: Option<u16>,
-    /// In Round's words.
+    /// The board's state, in the terms of the Round API.
     pub state: String,
-    /// `joining`, `member`, `leaving` or `diskless`.
+    /// The membership state: `joining`, `member`, `leaving` or `diskless`.
     #[serde(default)]
     pub standing: String,
-    /// The detector holds it to be alive.
+    /// Whether the failure detector considers the board online.
     pub alive: bool,
-    /// The detector suspects it.
+    /// Whether the failure detector suspects the board.
     #[serde(default)]
     pub suspect: bool,
-    /// Since when it is alive or not.
+    /// Milliseconds since `alive` last changed.
     #[serde(default)]
     pub for_ms: u64,
-    /// It is absent: what becomes of its place.
+    /// The progress of automatic removal, if the board is offline.
     #[serde(default)]
-    pub giving_up: Option<GivingUp>,
-    /// Where another board ran with a clone of its card.
+    pub giving_up: Option<RemovalProgress>,
+    /// The address at which another board ran with a clone of this board's SD card.
     #[serde(default)]
     pub clone: Option<String>,
 }
 
 impl Node {
-    /// It belongs, but has nothing to keep copies on.
+    /// Returns whether the board is in the ring but has no storage for replicas.
     pub fn is_diskless(&self) -> bool {
         self.standing == "diskless"
     }
 }
 
-/// How an absent board stands to being given up.
+/// The progress towards removing an offline board from the ring.
 #[derive(Clone, Copy, Debug, Deserialize)]
-pub struct GivingUp {
-    /// The grace time is over after this.
+pub struct RemovalProgress {
+    /// Milliseconds until the grace period ends.
     pub after_ms: u64,
-    /// Boards that are there.
+    /// The number of online boards.
     pub present: usize,
-    /// Votes that give it up.
+    /// The number of votes needed for the removal.
     pub needed: usize,
 }
 
-impl GivingUp {
-    /// In words, after "absent".
-    pub fn spoken(&self) -> String {
+impl RemovalProgress {
+    /// Describes the progress, as a phrase to follow "absent".
+    pub fn describe(&self) -> String {
         match (self.present < self.needed, self.after_ms) {
             (true, _) => format!("kept: {} of {} votes", self.present, self.needed),
             (false, 0) => "being given up".to_owned(),
-            (false, ms) => format!("given up in {}", crate::output::out::spoken_time(ms)),
+            (false, ms) => format!("given up in {}", crate::output::out::format_ms(ms)),
         }
     }
 }
 
-/// `get_node_stats`.
+/// The result of `get_node_stats`.
 #[derive(Clone, Debug, Deserialize)]
 pub struct NodeStats {
-    /// Since the start.
+    /// Milliseconds since the board started.
     pub uptime_ms: u64,
-    /// Live items in its store.
+    /// The number of live items in the board's store.
     pub items: u64,
-    /// Items that wait to be handed to their copies.
+    /// The number of items that await handoff to their replicas.
     #[serde(default)]
     pub handover_pending: u64,
-    /// Items of its store that lack a copy.
+    /// The number of items in the board's store that lack a replica.
     pub under_replicated: u64,
-    /// Boards that take their share at the moment.
+    /// The boards that are currently receiving their share of the data.
     #[serde(default)]
     pub filling: Vec<String>,
-    /// Every acknowledged write stays readable without it.
+    /// Whether every acknowledged write stays readable without this board.
     pub safe_to_unplug: bool,
-    /// Why not.
+    /// The reason why the board is not safe to unplug.
     #[serde(default)]
     pub unplug_reason: String,
-    /// The service that stops without it all the same.
+    /// The service that would stop without this board, even though the data is safe.
     #[serde(default)]
     pub unplug_caveat: Option<String>,
-    /// What is wrong and what to do.
+    /// The board's problems, each with its remedy.
     #[serde(default)]
     pub problems: Vec<String>,
-    /// `open`, `starting`, `read-only` or `closed`.
+    /// The state of the store, such as `open`, `starting`, `read-only` or `closed`.
     pub store: String,
-    /// Memory it takes, when the board says so.
+    /// Memory usage, if reported.
     #[serde(default)]
     pub memory_bytes: Option<u64>,
-    /// Bytes written to its medium since the start, when the board says so.
+    /// Bytes written to storage since the board started, if reported.
     #[serde(default)]
     pub written_bytes: Option<u64>,
-    /// What clients asked of it since the start, when the board says so.
+    /// Client operations since the board started, if reported.
     #[serde(default)]
     pub operations: Option<Operations>,
 }
 
-/// The operations clients asked of a board since its start.
+/// Counts of client operations since a board started.
 #[derive(Clone, Debug, Default, Deserialize)]
 pub struct Operations {
     /// Values stored.
@@ -294,120 +294,120 @@ pub struct Operations {
     /// Keys removed.
     #[serde(default)]
     pub remove: u64,
-    /// Those that ended with an error.
+    /// Operations that ended with an error.
     #[serde(default)]
     pub failed: u64,
-    /// Latency classes: upper bound in microseconds (none: no bound), operations.
+    /// Latency histogram: each bucket's upper bound in microseconds (`None`: unbounded) and count.
     #[serde(default)]
     pub latency_us: Vec<(Option<u64>, u64)>,
 }
 
-/// A board's part of a `get_node_stats` that asked every one.
+/// One board's entry in the result of a `get_node_stats` sent to all boards.
 #[derive(Clone, Debug, Deserialize)]
 pub struct BoardStats {
-    /// Its id.
+    /// The board's id.
     pub dest: String,
-    /// Its answer, if it gave one.
+    /// The board's result, if it replied.
     #[serde(default)]
     pub result: Option<NodeStats>,
 }
 
-/// `get`.
+/// The result of `get`.
 #[derive(Clone, Debug, Deserialize)]
-pub struct Got {
-    /// The value when it is JSON, as it was stored.
+pub struct GetResult {
+    /// The value exactly as stored, if it is JSON.
     #[serde(default, deserialize_with = "present")]
     pub value: Option<Box<RawValue>>,
-    /// The value when it is bytes.
+    /// The value in base64, if it is binary.
     #[serde(default)]
     pub value_base64: Option<String>,
-    /// A copy was absent.
+    /// Whether a replica was offline.
     #[serde(default)]
     pub degraded: bool,
 }
 
-/// `put`.
+/// The result of `put`.
 #[derive(Clone, Debug, Deserialize)]
 pub struct Written {
-    /// The board that owns the key.
+    /// The id of the key's primary.
     pub node: String,
-    /// Copies that have it on stable storage.
+    /// The number of replicas that have the value on stable storage.
     #[serde(default)]
     pub acks: usize,
-    /// Hints that stand in for absent copies.
+    /// The number of hinted writes that stand in for offline replicas.
     #[serde(default)]
     pub hinted: usize,
-    /// A copy was absent.
+    /// Whether a replica was offline.
     #[serde(default)]
     pub degraded: bool,
 }
 
-/// `remove`.
+/// The result of `remove`.
 #[derive(Clone, Debug, Deserialize)]
 pub struct Removed {
-    /// A value was there.
+    /// Whether the key had a value.
     pub removed: bool,
 }
 
-/// `list_items` and `scan_items`.
+/// The result of `list_items` and `scan_items`.
 #[derive(Clone, Debug, Deserialize)]
 pub struct Page {
-    /// In key order.
+    /// The items, in key order.
     pub items: Vec<Item>,
-    /// The key to go on after.
+    /// The key after which the next page starts.
     pub next: Option<String>,
-    /// A board was absent: items may be missing.
+    /// Whether a board was offline, so that items may be missing.
     #[serde(default)]
     pub degraded: bool,
 }
 
-/// An item of a page, and a line of an export.
+/// An item of a page, and also one line of an export.
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]
 pub struct Item {
     /// The key.
     pub key: String,
-    /// The value when it is JSON, as it was stored.
+    /// The value exactly as stored, if it is JSON.
     #[serde(
         default,
         deserialize_with = "present",
         skip_serializing_if = "Option::is_none"
     )]
     pub value: Option<Box<RawValue>>,
-    /// The value when it is bytes.
+    /// The value in base64, if it is binary.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub value_base64: Option<String>,
-    /// Its version.
+    /// The item's version.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub version: Option<String>,
-    /// Seconds of the lease that it goes with.
+    /// The time to live of the item's lease, in seconds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ttl_s: Option<u64>,
-    /// It is a lock, or goes with one.
+    /// Whether the item is a lock or is bound to one.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub locked: bool,
 }
 
-/// `join_ring`.
+/// The result of `join_ring`.
 #[derive(Clone, Debug, Deserialize)]
 pub struct Joined {
-    /// The board before it.
+    /// The board before the new one on the ring.
     pub predecessor: NodeRef,
-    /// The boards after it.
+    /// The boards after the new one on the ring.
     pub successors: Vec<NodeRef>,
 }
 
-/// `leave_ring`.
+/// The result of `leave_ring`.
 #[derive(Clone, Debug, Deserialize)]
 pub struct Left {
-    /// Items handed over.
+    /// The number of items handed off.
     pub transferred: u64,
-    /// The boards that took them.
+    /// The boards that received the items.
     pub to: Vec<String>,
 }
 
 impl Item {
-    /// The item on one line: JSON has line ends only between its tokens, where a blank is as
-    /// good.
+    /// Serializes the item on one line. JSON only has line breaks between tokens, where a space is
+    /// equivalent.
     pub fn to_line(&self) -> String {
         serde_json::to_string(self)
             .expect("an item is JSON")
@@ -416,25 +416,25 @@ impl Item {
 }
 
 impl Node {
-    /// `ip:port`, when both are known.
+    /// Returns `ip:port`, if both are known.
     pub fn address(&self) -> Option<String> {
         address(self.addr.as_deref(), self.port)
     }
 
-    /// Its name, else the start of its id.
-    pub fn called(&self) -> String {
+    /// Returns the board's name, or its shortened id if it has none.
+    pub fn label(&self) -> String {
         self.name.clone().unwrap_or_else(|| short(&self.hash))
     }
 }
 
 impl NodeRef {
-    /// Its name, else the start of its id.
-    pub fn called(&self) -> String {
+    /// Returns the board's name, or its shortened id if it has none.
+    pub fn label(&self) -> String {
         self.name.clone().unwrap_or_else(|| short(&self.id))
     }
 }
 
-/// `ip:port`, with brackets around an IPv6 address.
+/// Formats `ip:port`, with brackets around an IPv6 address.
 pub fn address(addr: Option<&str>, port: Option<u16>) -> Option<String> {
     let (addr, port) = (addr?, port?);
     Some(match addr.parse() {
@@ -443,15 +443,56 @@ pub fn address(addr: Option<&str>, port: Option<u16>) -> Option<String> {
     })
 }
 
-/// The start of an id, for people.
+/// Shortens an id to 8 characters for display.
 pub fn short(id: &str) -> String {
     id.chars().take(8).collect()
 }
 
-/// Reads a member that is there, `null` included.
+/// Deserializes a member that is present as `Some`, even if it is `null`.
 pub fn present<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Box<RawValue>>, D::Error> {
     Box::<RawValue>::deserialize(from).map(Some)
 }
+
+// Released names, kept for programs that use them.
+impl NodeRef {
+    #[doc(hidden)]
+    pub fn called(&self) -> String {
+        self.label()
+    }
+}
+
+impl RemovalProgress {
+    #[doc(hidden)]
+    pub fn spoken(&self) -> String {
+        self.describe()
+    }
+}
+
+impl MediumState {
+    #[doc(hidden)]
+    pub fn spoken(&self) -> String {
+        self.describe()
+    }
+}
+
+impl Voters {
+    #[doc(hidden)]
+    pub fn spoken(&self, nodes: &[Node]) -> String {
+        self.describe(nodes)
+    }
+}
+
+impl Node {
+    #[doc(hidden)]
+    pub fn called(&self) -> String {
+        self.label()
+    }
+}
+
+#[doc(hidden)]
+pub use self::GetResult as Got;
+#[doc(hidden)]
+pub use self::RemovalProgress as GivingUp;
 
 #[cfg(test)]
 mod tests {
@@ -459,14 +500,14 @@ mod tests {
 
     #[test]
     fn a_stored_null_is_a_value() {
-        let got: Got = serde_json::from_str("{\"key\":\"k\",\"value\":null}").unwrap();
+        let got: GetResult = serde_json::from_str("{\"key\":\"k\",\"value\":null}").unwrap();
         assert_eq!(got.value.unwrap().get(), "null");
-        let got: Got = serde_json::from_str("{\"value_base64\":\"\"}").unwrap();
+        let got: GetResult = serde_json::from_str("{\"value_base64\":\"\"}").unwrap();
         assert!(got.value.is_none());
     }
 
     #[test]
-    fn an_item_over_several_lines_becomes_one() {
+    fn multi_line_item_is_serialized_on_one_line() {
         let item: Item =
             serde_json::from_str("{\"key\":\"k\",\"value\":{\n \"a\": 1.50\r\n}}").unwrap();
         assert_eq!(

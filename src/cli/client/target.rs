@@ -1,8 +1,8 @@
-//! Which board a client verb asks: `--node`, `ROUNDEL_NODE`, the one on this machine, or one
-//! found over SSDP.
+//! Selects the board that a client verb calls: `--node`, `ROUNDEL_NODE`, the board on this machine,
+//! or one found over SSDP.
 //!
-//! Nothing is sent to the network unless nobody answers on this machine. Boards of two clusters
-//! are never chosen between by chance.
+//! The network is only searched if no board responds on this machine. If boards of several clusters
+//! reply, the user has to choose.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -21,34 +21,34 @@ use roundel_runtime::discovery::search;
 use roundel_wire::description::RING_NODE;
 use roundel_wire::ssdp::Target;
 
-/// A board of this machine takes a connection within this.
-const LOCAL_TIME_MAX: Duration = Duration::from_millis(500);
+/// Timeout for connecting to a board on this machine.
+const LOCAL_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// Answers to a search are collected for this: MX 1 and a slow network.
+/// How long replies to a search are collected: MX 1, plus a margin for a slow network.
 const SEARCH_TIME: Duration = Duration::from_secs(2);
 
-/// A board that answered a search.
+/// A board that replied to a search.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Found {
-    /// Its id.
+    /// The board's id.
     pub id: Id,
-    /// The name of its cluster.
+    /// The board's cluster name.
     pub cluster: String,
-    /// Where it answers.
+    /// The address on which the board serves.
     pub address: SocketAddr,
 }
 
-/// A client of the board that the arguments and the surroundings name.
+/// Returns a client for the board that the arguments and the environment select.
 ///
 /// # Errors
-/// [`Failure`] when a name does not resolve, or no board or those of several clusters answer.
+/// Fails if a host name does not resolve, no board replies, or boards of several clusters reply.
 pub async fn connect(args: &ClientArgs) -> Result<Client, Failure> {
     if let Some(node) = args.node.as_deref().filter(|node| !node.is_empty()) {
         return client(args, resolve(node).await?);
     }
     let local = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), PORT_DEFAULT);
-    let tried = tokio::time::timeout(LOCAL_TIME_MAX, TcpStream::connect(local)).await;
-    if let Ok(Ok(_)) = tried {
+    let attempt = tokio::time::timeout(LOCAL_TIMEOUT, TcpStream::connect(local)).await;
+    if let Ok(Ok(_)) = attempt {
         return client(args, local);
     }
     let cluster = args.cluster.as_ref().map(|name| name.as_str());
@@ -69,10 +69,11 @@ pub async fn connect(args: &ClientArgs) -> Result<Client, Failure> {
     client(args, address)
 }
 
-/// A client of the board at that address, as the arguments have it: TLS, key or token.
+/// Returns a client for the board at `address`, with the TLS mode and credential from the
+/// arguments.
 ///
 /// # Errors
-/// [`Failure`] of usage, of the key or the token.
+/// A usage error if the cluster key or the token cannot be used.
 pub fn client(args: &ClientArgs, address: SocketAddr) -> Result<Client, Failure> {
     let credential = Credential::of(args)?;
     credential.admit(address, args.tls)?;
@@ -80,10 +81,10 @@ pub fn client(args: &ClientArgs, address: SocketAddr) -> Result<Client, Failure>
     Ok(client.with_credential(credential))
 }
 
-/// The address a person wrote: an IP address or a host name, with or without a port.
+/// Resolves an IP address or a host name, with or without a port.
 ///
 /// # Errors
-/// [`Failure`] of usage for text that is no address, of failure for a name nobody knows.
+/// A usage error for invalid syntax; a general failure for a name that does not resolve.
 pub async fn resolve(text: &str) -> Result<SocketAddr, Failure> {
     let (host, port) = split(text)?;
     if let Ok(ip) = host.parse::<IpAddr>() {
@@ -103,7 +104,7 @@ pub async fn resolve(text: &str) -> Result<SocketAddr, Failure> {
     addresses.next().ok_or_else(|| unknown(String::new()))
 }
 
-/// Splits host and port; without a port it is the default one.
+/// Splits host and port. A missing port is the default port.
 fn split(text: &str) -> Result<(&str, u16), Failure> {
     let refused = || {
         Failure::usage(
@@ -133,10 +134,10 @@ fn split(text: &str) -> Result<(&str, u16), Failure> {
     Ok((host, port))
 }
 
-/// The board to ask among those that answered: any, if all are of one cluster.
+/// Chooses any of the discovered boards, provided that all belong to one cluster.
 ///
 /// # Errors
-/// [`Failure`] when nobody answered, or boards of several clusters did.
+/// Fails if no board replied, or boards of several clusters did.
 pub fn choose(found: &[Found]) -> Result<SocketAddr, Failure> {
     let mut clusters: BTreeMap<&str, SocketAddr> = BTreeMap::new();
     for board in found {
@@ -166,15 +167,15 @@ pub fn choose(found: &[Found]) -> Result<SocketAddr, Failure> {
     }
 }
 
-/// Looks for boards over SSDP: on these interfaces, or with none as the system routes.
+/// Searches for boards over SSDP on `interfaces`, or as the system routes if that is empty.
 ///
-/// The only place of the command line that searches the network; each board is listed once.
+/// All verbs that search for boards use this function. Each board is listed once.
 ///
 /// # Errors
-/// [`Failure`] when an interface cannot be used.
+/// Fails if an interface cannot be used.
 pub async fn discover(interfaces: &[String], cluster: Option<&str>) -> Result<Vec<Found>, Failure> {
-    let searched = search(interfaces, &Target::urn(RING_NODE), SEARCH_TIME).await;
-    let answers = searched.map_err(|error| {
+    let result = search(interfaces, &Target::urn(RING_NODE), SEARCH_TIME).await;
+    let replies = result.map_err(|error| {
         Failure::new(
             Kind::Failed,
             format!("the LAN cannot be searched: {error}"),
@@ -183,14 +184,14 @@ pub async fn discover(interfaces: &[String], cluster: Option<&str>) -> Result<Ve
         .transient()
     })?;
     let mut boards: BTreeMap<(String, Id), Found> = BTreeMap::new();
-    for answer in answers {
-        let (Some(cluster), Some(id)) = (answer.cluster, answer.node) else {
+    for reply in replies {
+        let (Some(cluster), Some(id)) = (reply.cluster, reply.node) else {
             continue;
         };
         let found = Found {
             id,
             cluster: cluster.to_string(),
-            address: answer.location.address(),
+            address: reply.location.address(),
         };
         boards.entry((found.cluster.clone(), id)).or_insert(found);
     }
@@ -211,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn boards_of_one_cluster_are_as_good_as_each_other() {
+    fn any_board_of_a_single_cluster_is_chosen() {
         let chosen = choose(&[found("home", 1), found("home", 2)]).unwrap();
         assert_eq!(chosen.to_string(), "10.0.0.1:38400");
     }
@@ -225,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_is_unavailable() {
+    fn no_board_found_is_unavailable() {
         assert_eq!(choose(&[]).unwrap_err().exit_code(), 4);
     }
 
@@ -239,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn text_that_is_no_address_is_a_usage_error() {
+    fn invalid_address_is_a_usage_error() {
         for text in [
             "",
             ":5",

@@ -1,30 +1,30 @@
-//! `--tls`: whether a verb speaks TLS, and to which board.
+//! `--tls`: whether a verb uses TLS, and which board it pins.
 //!
-//! There is no trust on first use: without an id the verb ends before it has sent anything, and
-//! says which id it met and how to check it.
+//! There is no trust on first use. Without an id, the verb exits before it sends a request, and
+//! prints the board's id and how to verify it.
 
 use std::str::FromStr;
 
 use roundel_base::id::Id;
 use roundel_runtime::tls::{Pin, PinError};
 
-/// Stands for `--tls` without an id.
+/// The value of `--tls` when no id is given.
 pub const UNPINNED: &str = "unpinned";
 
-/// How a verb speaks to its board.
+/// The TLS mode of a client.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Tls {
-    /// In the clear.
+    /// Clear text.
     #[default]
     Off,
-    /// With the board of that id alone.
+    /// TLS, only with the board that has this id.
     Pinned(Pin),
-    /// Not at all: it ends by saying which id it met.
+    /// Handshake only: the verb prints the board's id and exits.
     Unpinned,
 }
 
 impl Tls {
-    /// It is the board of that id that is meant.
+    /// Returns whether `id` is the pinned board.
     pub fn pins(self, id: &Id) -> bool {
         self == Tls::Pinned(Pin(*id))
     }
@@ -35,7 +35,7 @@ impl FromStr for Tls {
 
     fn from_str(text: &str) -> Result<Self, PinError> {
         match text {
-            // An empty ROUNDEL_TLS is none.
+            // An empty ROUNDEL_TLS counts as unset.
             "" => Ok(Tls::Off),
             UNPINNED => Ok(Tls::Unpinned),
             pin => pin.parse().map(Tls::Pinned),
@@ -55,7 +55,7 @@ mod tests {
     }
 
     #[test]
-    fn an_id_is_pinned_and_without_one_nothing_is_trusted() {
+    fn tls_flag_parses_as_pinned_unpinned_or_off() {
         let of = |args: &[&str]| {
             Verb::try_parse_from([&["verb"], args].concat()).map(|verb| verb.client.tls)
         };

@@ -1,4 +1,4 @@
-//! The boards of the demo: child processes, their directories, their key, their end.
+//! Starts and stops the demo's boards, and manages their directories and cluster key.
 
 use std::collections::VecDeque;
 use std::io::Write;
@@ -16,27 +16,27 @@ use crate::client::rpc::Client;
 use crate::failure::{Failure, Kind};
 use roundel_security::key::ClusterKey;
 
-/// A board serves within this of its start.
-const READY_TIME_MAX: Duration = Duration::from_secs(15);
-/// A board of the demo that is told to stop will be started again, or all of them end.
+/// Timeout for a board to become ready after its start.
+const READY_TIMEOUT: Duration = Duration::from_secs(15);
+/// Demo boards need no handoff on SIGTERM: a stopped board is restarted, or all of them exit.
 const CONFIG: &str = "on_terminate = \"stop\"\n";
-/// The key that the boards of one demo share; it goes with their directory.
+/// The file of the demo's cluster key. It is removed with the temporary directory.
 const KEY_FILE: &str = "cluster.key";
 
 /// A running board.
 pub struct Board {
-    /// What the demo calls it.
+    /// The board's name in the demo.
     pub name: String,
-    /// Its id.
+    /// The board's id.
     pub id: String,
-    /// Where it answers: `http://ADDR:PORT`.
+    /// The board's URL, `http://ADDR:PORT`.
     pub url: String,
-    /// Asks it.
+    /// A client for the board.
     pub client: Client,
     process: Child,
 }
 
-/// A process that has not said yet that it serves.
+/// A process that has not printed its `ready` line yet.
 struct Starting {
     index: usize,
     name: String,
@@ -46,19 +46,19 @@ struct Starting {
 }
 
 /// The temporary directory and every board that runs in it.
-pub struct Site {
+pub struct LocalRing {
     dir: PathBuf,
     cluster: String,
     starting: VecDeque<Starting>,
-    /// In order of their numbers; none: not running.
+    /// The boards by index; `None` for one that is not running.
     pub boards: Vec<Option<Board>>,
 }
 
-impl Site {
-    /// Makes the directory; no board runs yet.
+impl LocalRing {
+    /// Creates the directory, without starting any board.
     ///
     /// # Errors
-    /// [`Failure`] when there is no place for it.
+    /// Fails if the directory cannot be created.
     pub fn new() -> Result<Self, Failure> {
         use std::os::unix::fs::DirBuilderExt;
         use std::os::unix::fs::OpenOptionsExt;
@@ -83,7 +83,7 @@ impl Site {
                 "make room, or name another place with TMPDIR",
             )
         })?;
-        Ok(Site {
+        Ok(LocalRing {
             dir,
             cluster,
             starting: VecDeque::new(),
@@ -91,33 +91,33 @@ impl Site {
         })
     }
 
-    /// The temporary directory.
+    /// Returns the temporary directory.
     pub fn dir(&self) -> &Path {
         &self.dir
     }
 
-    /// The cluster's name, nobody else's.
+    /// Returns the cluster name, which is unique to this run.
     pub fn cluster(&self) -> &str {
         &self.cluster
     }
 
-    /// Starts the process of board number `index`, with the data of an earlier life if it had
-    /// one; [`Site::ready`] waits for it.
+    /// Spawns board number `index`, with its existing data if it has run before.
+    /// [`LocalRing::ready`] waits for it.
     ///
     /// # Errors
-    /// [`Failure`] when the system does not let us.
+    /// Fails if the process cannot be spawned.
     pub fn start(&mut self, index: usize) -> Result<(), Failure> {
         let name = format!("board-{}", index + 1);
         let log = self.dir.join(format!("{name}.log"));
-        let broken = |error: std::io::Error| not_started(&name, &error.to_string());
+        let spawn_failed = |error: std::io::Error| not_started(&name, &error.to_string());
         let stderr = std::fs::OpenOptions::new()
             .create(true)
             .append(true)
             .open(&log)
-            .map_err(broken)?;
-        // In a group of its own, so that Ctrl-C reaches us alone; a closed standard input tells
-        // it that we have gone, however we went.
-        let mut process = Command::new(std::env::current_exe().map_err(broken)?)
+            .map_err(spawn_failed)?;
+        // Its own process group keeps Ctrl-C from reaching the board. The board stops when its
+        // standard input closes, however the demo exits.
+        let mut process = Command::new(std::env::current_exe().map_err(spawn_failed)?)
             .args(["run", "--stop-with-stdin", "--interface", "lo", "--cluster"])
             .args([self.cluster.as_str(), "--name", &name, "--data"])
             .arg(self.dir.join(&name))
@@ -131,7 +131,7 @@ impl Site {
             .process_group(0)
             .kill_on_drop(true)
             .spawn()
-            .map_err(broken)?;
+            .map_err(spawn_failed)?;
         let stdout = process.stdout.take().expect("standard output is a pipe");
         self.starting.push_back(Starting {
             index,
@@ -143,16 +143,16 @@ impl Site {
         Ok(())
     }
 
-    /// Waits until the board that was started first, of those not ready, serves.
+    /// Waits until the earliest started of the pending boards is ready.
     ///
     /// # Errors
-    /// [`Failure`] when it ends or stays silent.
+    /// Fails if the board exits or does not become ready in time.
     pub async fn ready(&mut self) -> Result<&mut Board, Failure> {
         let board = self.starting.front_mut().expect("a board was started");
-        let said = tokio::time::timeout(READY_TIME_MAX, board.lines.next_line()).await;
-        let line = match said {
+        let read = tokio::time::timeout(READY_TIMEOUT, board.lines.next_line()).await;
+        let line = match read {
             Ok(Ok(Some(line))) => Ok(line),
-            Ok(Ok(None)) => Err(last_words(&board.log)),
+            Ok(Ok(None)) => Err(log_tail(&board.log)),
             Ok(Err(error)) => Err(error.to_string()),
             Err(_) => Err("it did not say it was ready".to_owned()),
         };
@@ -179,20 +179,20 @@ impl Site {
         }))
     }
 
-    /// Every board that runs.
+    /// Returns all running boards.
     pub fn running(&mut self) -> impl Iterator<Item = &mut Board> {
         self.boards.iter_mut().flatten()
     }
 
-    /// Board number `index`, which must be running.
+    /// Returns board number `index`, which must be running.
     pub fn board(&mut self, index: usize) -> &mut Board {
         self.boards[index]
             .as_mut()
             .expect("the story asks only boards that run")
     }
 
-    /// Tells every board to stop and waits; those that do not are killed.
-    pub async fn stop(&mut self, time_max: Duration) {
+    /// Sends SIGTERM to every board, and kills those that have not exited after `timeout`.
+    pub async fn stop(&mut self, timeout: Duration) {
         let starting = self.starting.drain(..).map(|board| board.process);
         let boards = self.boards.drain(..).flatten().map(|board| board.process);
         let mut processes: Vec<Child> = starting.chain(boards).collect();
@@ -201,14 +201,14 @@ impl Site {
         }
         let all = async {
             for process in &mut processes {
-                // It may have ended before; either way it has ended.
+                // An error means that the process has already exited.
                 let _ = process.wait().await;
             }
         };
-        let in_time = tokio::time::timeout(time_max, all).await.is_ok();
+        let in_time = tokio::time::timeout(timeout, all).await.is_ok();
         if !in_time {
             for process in &mut processes {
-                // As above.
+                // An error means that the process has already exited.
                 let _ = process.kill().await;
             }
         }
@@ -216,16 +216,16 @@ impl Site {
 
     /// Removes the directory and everything in it.
     pub fn remove(&self) {
-        // What cannot be removed from a temporary directory, the system removes.
+        // The system eventually cleans up anything left in the temporary directory.
         let _ = std::fs::remove_dir_all(&self.dir);
     }
 }
 
 impl Board {
-    /// Ends it as a power cut would, and waits until it has gone.
+    /// Kills the board, to simulate a power cut, and waits for it to exit.
     ///
     /// # Errors
-    /// [`Failure`] when the system does not let us.
+    /// Fails if the process cannot be killed.
     pub async fn kill(mut self) -> Result<(), Failure> {
         self.process
             .kill()
@@ -241,12 +241,12 @@ fn random<const N: usize>() -> Result<[u8; N], Failure> {
     Ok(bytes)
 }
 
-/// Asks a process to stop.
+/// Sends SIGTERM to a process.
 fn terminate(process: &Child) {
-    // A process that has not been waited for still owns its number.
+    // A process id is not reused until the process has been waited for.
     let pid = process.id().and_then(|pid| i32::try_from(pid).ok());
     if let Some(pid) = pid {
-        // It may have ended by itself.
+        // The process may have exited already.
         let _ = kill(Pid::from_raw(pid), Signal::SIGTERM);
     }
 }
@@ -255,17 +255,17 @@ fn not_started(name: &str, why: &str) -> Failure {
     Failure::failed(format!("{name} did not start: {why}"))
 }
 
-/// Id, URL and address of `ready name=… id=… http=http://ADDR:PORT`.
+/// Parses id, URL and address from `ready name=… id=… http=http://ADDR:PORT`.
 fn parse_ready(line: &str) -> Option<(&str, &str, SocketAddr)> {
     let words = line.strip_prefix("ready ")?;
-    let of = |name: &str| words.split(' ').find_map(|word| word.strip_prefix(name));
-    let url = of("http=")?;
+    let field = |name: &str| words.split(' ').find_map(|word| word.strip_prefix(name));
+    let url = field("http=")?;
     let address = url.strip_prefix("http://")?.parse().ok()?;
-    Some((of("id=")?, url, address))
+    Some((field("id=")?, url, address))
 }
 
-/// The end of a log, for a person to see what happened.
-fn last_words(log: &Path) -> String {
+/// Returns the last lines of a log, for an error message.
+fn log_tail(log: &Path) -> String {
     let text = std::fs::read_to_string(log).unwrap_or_default();
     let lines: Vec<&str> = text.lines().collect();
     match lines[lines.len().saturating_sub(3)..].join(" / ") {
@@ -279,7 +279,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_ready_line_names_id_and_url() {
+    fn ready_line_yields_id_url_and_address() {
         let line = "ready name=board-1 id=ab12 http=http://127.0.0.1:38400 access=provisional \
                     key=00 members=3 fingerprint=123456";
         let address = "127.0.0.1:38400".parse().unwrap();

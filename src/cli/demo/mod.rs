@@ -1,9 +1,9 @@
-//! `roundel demo`: a ring of several boards on this machine, in plain words.
+//! `roundel demo`: runs a ring of several boards on this machine and narrates what happens.
 //!
-//! The boards are child processes of this same program on `lo`, found over SSDP like any others,
-//! each with a data directory of its own under one temporary directory. The demo knows nothing
-//! that a client could not ask: every line it prints was observed from outside, and an
-//! expectation that is not met ends it with exit code 1 and keeps the logs.
+//! The boards are child processes of this executable on `lo`, and discover each other over SSDP as
+//! usual. Each has its own data directory under one temporary directory. The demo knows only what
+//! any client could query: every line that it prints was observed from outside. If an expectation
+//! is not met, it exits with code 1 and keeps the logs.
 
 use std::time::Duration;
 
@@ -11,14 +11,14 @@ use super::failure::{Failure, Kind};
 use super::output::out::Out;
 
 mod board;
-mod story;
-mod tale;
+mod narrator;
+mod scenario;
 
-use board::Site;
-use tale::Tale;
+use board::LocalRing;
+use narrator::Narrator;
 
-/// Boards that stop when told have stopped within this; then they are killed.
-const STOP_TIME_MAX: Duration = Duration::from_secs(5);
+/// Boards that have not exited this long after SIGTERM are killed.
+const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Arguments of `roundel demo`.
 #[derive(Debug, clap::Args)]
@@ -38,42 +38,42 @@ pub struct Args {
     pub(super) json: bool,
 }
 
-/// Tells the story, then waits for Ctrl-C (or with `--once` ends).
+/// Runs the demo, then waits for Ctrl-C unless `--once` is given.
 ///
 /// # Errors
-/// [`Failure`] when a board does not start or something promised does not happen.
+/// Fails if a board does not start or an expectation is not met.
 pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
-    let mut site = Site::new()?;
-    let told = {
-        let mut tale = Tale::new(out, args.json);
+    let mut ring = LocalRing::new()?;
+    let result = {
+        let mut narrator = Narrator::new(out, args.json);
         let boards = usize::from(args.nodes);
         tokio::select! {
-            told = story::tell(&mut site, boards, &mut tale, args.once) => told,
+            result = scenario::run(&mut ring, boards, &mut narrator, args.once) => result,
             interrupted = interrupt() => interrupted.and_then(|()| {
-                tale.say("interrupted", "stopping the boards", serde_json::json!({}))
+                narrator.event("interrupted", "stopping the boards", serde_json::json!({}))
             }),
         }
     };
-    site.stop(STOP_TIME_MAX).await;
-    match told {
-        // The reader of our output has gone: not a board's fault.
+    ring.stop(STOP_TIMEOUT).await;
+    match result {
+        // The output pipe was closed. No board is at fault, so the logs are not needed.
         Err(failure) if failure.kind() == Kind::Unread => {
-            site.remove();
+            ring.remove();
             Err(failure)
         }
         Err(failure) => Err(Failure::new(
             failure.kind(),
             failure.what(),
-            format!("the boards' logs are kept in {}", site.dir().display()),
+            format!("the boards' logs are kept in {}", ring.dir().display()),
         )),
         Ok(()) => {
-            site.remove();
+            ring.remove();
             Ok(())
         }
     }
 }
 
-/// Ends when a person or the system asks this process to stop.
+/// Waits for Ctrl-C or SIGTERM.
 async fn interrupt() -> Result<(), Failure> {
     use tokio::signal::unix::{SignalKind, signal};
     let failed = |error| Failure::failed(format!("signals cannot be received: {error}"));

@@ -1,8 +1,8 @@
-//! `roundel doctor`: why does this board see no neighbours?
+//! `roundel doctor`: diagnoses why a board sees no neighbours.
 //!
-//! Looks at this machine from outside and from inside: does a board run here and answer, what
-//! does it know and hear, and can multicast reach it at all (interfaces, routes, port 1900, the
-//! firewall). It changes nothing and joins nothing; what it cannot find out, it does not claim.
+//! The verb checks whether a board runs on this machine and responds, which boards it knows and has
+//! discovered, and whether multicast can reach it (interfaces, routes, port 1900, the firewall). It
+//! changes nothing, joins nothing, and reports only what it could observe.
 
 use std::collections::BTreeSet;
 use std::io::Write;
@@ -16,14 +16,14 @@ use super::client::rpc::{Client, RpcError};
 use super::client::shape::{ClusterState, MediumState, NodeState, NodeStats};
 use super::client::target;
 use super::failure::{Failure, Kind};
-use super::output::out::{Out, Paint, shown};
+use super::output::out::{Out, Paint, escaped};
 use super::output::progress::Progress;
 use roundel_config::valid::PORT_DEFAULT;
 use roundel_runtime::probe::probe;
 
 mod network;
 
-/// Answers are collected for this: MX 1 and slow devices.
+/// How long to listen for replies: MX 1, plus a margin for slow devices.
 const LISTEN_TIME: Duration = Duration::from_secs(4);
 
 /// Arguments of `roundel doctor`.
@@ -35,26 +35,26 @@ pub struct Args {
     pub(super) client: ClientArgs,
 }
 
-/// How bad it is.
+/// The severity of a finding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub(super) enum Level {
-    /// As it should be.
+    /// No problem.
     Good,
-    /// May be meant so.
+    /// Unusual, but possibly intended.
     Odd,
-    /// A cause for seeing no neighbours.
+    /// A cause of seeing no neighbours.
     Bad,
 }
 
-/// One thing that was looked at.
+/// The result of one check.
 #[derive(Clone, Debug, Serialize)]
 pub(super) struct Finding {
-    /// How bad it is.
+    /// The severity.
     pub(super) level: Level,
-    /// What was found, a sentence.
+    /// The observation, as a sentence.
     pub(super) found: String,
-    /// What to do, for what is not good.
+    /// The remedy, unless the level is `Good`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) next: Option<String>,
 }
@@ -91,20 +91,20 @@ impl Finding {
             Level::Bad => paint.bad("bad "),
         };
         match &self.next {
-            None => format!("{sign} {}", shown(&self.found)),
+            None => format!("{sign} {}", escaped(&self.found)),
             Some(next) => format!(
                 "{sign} {}\n       next: {}",
-                shown(&self.found),
-                shown(next)
+                escaped(&self.found),
+                escaped(next)
             ),
         }
     }
 }
 
-/// Says what was found, the board first, then the network.
+/// Prints the findings for the board, then those for the network.
 ///
 /// # Errors
-/// [`Failure`] of kind failed when something is bad; of an address that is none.
+/// Fails if any finding is bad, or the address is invalid.
 pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
     let node = args.client.node.as_deref().filter(|node| !node.is_empty());
     let address = match node {
@@ -112,7 +112,7 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
         None => ([127, 0, 0, 1], PORT_DEFAULT).into(),
     };
     let mut client = target::client(&args.client, address)?;
-    let mut findings = board(&mut client).await;
+    let mut findings = board_findings(&mut client).await;
     let interfaces = interfaces(&args.client.interfaces, &mut client).await;
     findings.extend(network_findings(&interfaces).await);
     for finding in &findings {
@@ -136,8 +136,8 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
     }
 }
 
-/// The interfaces to look at: those named, else those that a board of this machine was told to
-/// use; none: all that discovery would choose.
+/// Returns the interfaces to check: those named, or else those configured on this machine's board.
+/// An empty list means all that discovery would choose.
 async fn interfaces(named: &[String], client: &mut Client) -> Vec<String> {
     if !named.is_empty() || !client.address().ip().is_loopback() {
         return named.to_vec();
@@ -146,40 +146,40 @@ async fn interfaces(named: &[String], client: &mut Client) -> Vec<String> {
     config.map(|config| config.interfaces).unwrap_or_default()
 }
 
-/// What the board itself says.
-async fn board(client: &mut Client) -> Vec<Finding> {
+/// Queries the board and returns the findings about it.
+async fn board_findings(client: &mut Client) -> Vec<Finding> {
     let node: NodeState = match client.call_as("get_node_state", &json!({})).await {
         Ok(node) => node,
-        Err(error) => return vec![silent(&error)],
+        Err(error) => return vec![unreachable_finding(&error)],
     };
-    let mut findings = vec![answers(&node, client)];
-    findings.extend(node.medium.as_ref().map(medium));
+    let mut findings = vec![check_state(&node, client)];
+    findings.extend(node.medium.as_ref().map(check_store));
     let mut is_alone = false;
     if let Ok(state) = client
         .call_as::<ClusterState, _>("get_cluster_state", &json!({}))
         .await
     {
         is_alone = state.cluster.nodes.len() <= 1;
-        findings.push(neighbours(&state));
+        findings.push(check_neighbours(&state));
     }
     let stats = client.call_as("get_node_stats", &json!({})).await;
     let problems = stats.map_or_else(|_| Vec::new(), |it: NodeStats| it.problems);
     if let Ok(network) = client.call_as("get_network_state", &json!({})).await {
-        let apart = is_alone.then_some(match problems.is_empty() {
+        let isolation_remedy = is_alone.then_some(match problems.is_empty() {
             true => {
                 "they may have another key: `roundel key code` on one of them makes a code, with \
                  which `roundel key enter` brings this board in"
             }
             false => "what keeps them apart stands next",
         });
-        findings.push(heard(&node, &network, apart));
+        findings.push(check_discovery(&node, &network, isolation_remedy));
     }
     let odd = |problem| Finding::odd(problem, "`roundel status` tells more");
     findings.extend(problems.into_iter().map(odd));
     findings
 }
 
-fn silent(error: &RpcError) -> Finding {
+fn unreachable_finding(error: &RpcError) -> Finding {
     let next = match error {
         RpcError::Connect { .. } => {
             "start one with `roundel run`; if one runs on another port, name it with --node"
@@ -200,7 +200,7 @@ fn silent(error: &RpcError) -> Finding {
     Finding::bad(error.to_string(), next)
 }
 
-fn answers(node: &NodeState, client: &Client) -> Finding {
+fn check_state(node: &NodeState, client: &Client) -> Finding {
     let name = node.name.as_deref().unwrap_or("a board");
     let found = format!(
         "{name} of cluster {} answers at {}, {}",
@@ -221,8 +221,8 @@ fn answers(node: &NodeState, client: &Client) -> Finding {
     }
 }
 
-fn medium(medium: &MediumState) -> Finding {
-    let found = format!("its store is {}", medium.spoken());
+fn check_store(medium: &MediumState) -> Finding {
+    let found = format!("its store is {}", medium.describe());
     match medium.is_memory() {
         true => Finding::odd(
             found,
@@ -233,11 +233,11 @@ fn medium(medium: &MediumState) -> Finding {
     }
 }
 
-fn neighbours(state: &ClusterState) -> Finding {
+fn check_neighbours(state: &ClusterState) -> Finding {
     let others = state.cluster.nodes.len().saturating_sub(1);
-    let present = state.cluster.nodes.iter().filter(|node| node.alive).count();
-    let present = present.saturating_sub(1);
-    match (others, present) {
+    let online = state.cluster.nodes.iter().filter(|node| node.alive).count();
+    let online = online.saturating_sub(1);
+    match (others, online) {
         (0, _) => Finding::bad(
             "its ring has no other board",
             "see below for what it hears; where multicast does not reach, `roundel join HOST:PORT`",
@@ -246,8 +246,8 @@ fn neighbours(state: &ClusterState) -> Finding {
             format!("none of the {others} other boards of its ring is reachable"),
             "check the cable or the radio of this board, then the others",
         ),
-        (_, present) if present < others => Finding::odd(
-            format!("it reaches {present} of the {others} other boards of its ring"),
+        (_, online) if online < others => Finding::odd(
+            format!("it reaches {online} of the {others} other boards of its ring"),
             "`roundel nodes` shows who is absent",
         ),
         (1, _) => Finding::good("it reaches the other board of its ring"),
@@ -255,32 +255,37 @@ fn neighbours(state: &ClusterState) -> Finding {
     }
 }
 
-/// The part of `get_node_config` that says where to look.
+/// The part of the result of `get_node_config` that lists the interfaces.
 #[derive(Debug, Deserialize)]
 struct BoardConfig {
     #[serde(default)]
     interfaces: Vec<String>,
 }
 
-/// `get_network_state`.
+/// The result of `get_network_state`.
 #[derive(Debug, Deserialize)]
 struct NetworkState {
-    clusters: Vec<HeardCluster>,
+    clusters: Vec<DiscoveredCluster>,
 }
 
 #[derive(Debug, Deserialize)]
-struct HeardCluster {
+struct DiscoveredCluster {
     name: String,
-    nodes: Vec<HeardNode>,
+    nodes: Vec<DiscoveredNode>,
 }
 
 #[derive(Debug, Deserialize)]
-struct HeardNode {
+struct DiscoveredNode {
     hash: String,
 }
 
-/// Whom it hears; `apart`: what to do as it is in a ring with none of them.
-fn heard(node: &NodeState, network: &NetworkState, apart: Option<&'static str>) -> Finding {
+/// Checks which boards this one has discovered. `isolation_remedy` is set if it is in a ring with
+/// none of them.
+fn check_discovery(
+    node: &NodeState,
+    network: &NetworkState,
+    isolation_remedy: Option<&'static str>,
+) -> Finding {
     let of = |own: bool| {
         network
             .clusters
@@ -289,7 +294,7 @@ fn heard(node: &NodeState, network: &NetworkState, apart: Option<&'static str>) 
     };
     let ours = of(true)
         .flat_map(|cluster| &cluster.nodes)
-        .filter(|heard| heard.hash != node.hash)
+        .filter(|peer| peer.hash != node.hash)
         .count();
     let foreign: BTreeSet<&str> = of(false).map(|cluster| cluster.name.as_str()).collect();
     let foreign = foreign.into_iter().collect::<Vec<_>>().join(", ");
@@ -305,21 +310,21 @@ fn heard(node: &NodeState, network: &NetworkState, apart: Option<&'static str>) 
             ),
             "give both the same name: `roundel run --cluster NAME`",
         ),
-        (ours, _) if apart.is_some() => Finding::bad(
+        (ours, _) if isolation_remedy.is_some() => Finding::bad(
             format!("{ours} more of its cluster are on the LAN, and it is in no ring with them"),
-            apart.unwrap_or_default(),
+            isolation_remedy.unwrap_or_default(),
         ),
         (1, _) => Finding::good("it knows 1 other board of its cluster on the LAN"),
         (ours, _) => Finding::good(format!("it knows {ours} other boards of its cluster")),
     }
 }
 
-/// What can be seen of the network from this machine.
+/// Probes the network from this machine.
 async fn network_findings(interfaces: &[String]) -> Vec<Finding> {
-    let looking = Progress::new("listening", "", None);
-    match looking.during(probe(interfaces, LISTEN_TIME)).await {
+    let progress = Progress::new("listening", "", None);
+    match progress.during(probe(interfaces, LISTEN_TIME)).await {
         Ok(report) => network::findings(&report, interfaces),
-        Err(error) => vec![network::unseen(&error)],
+        Err(error) => vec![network::probe_failed(&error)],
     }
 }
 
@@ -338,33 +343,33 @@ mod tests {
     }
 
     #[test]
-    fn boards_of_another_cluster_are_named_as_the_cause() {
+    fn other_cluster_name_is_reported_as_the_cause() {
         let own = json!({"name": "home", "nodes": [{"hash": "aa"}]});
         let other = json!({"name": "hoem", "nodes": [{"hash": "bb"}]});
-        let finding = heard(&node("active"), &network_of(json!([own, other])), None);
+        let finding = check_discovery(&node("active"), &network_of(json!([own, other])), None);
         assert_eq!(finding.level, Level::Bad);
         assert!(finding.found.contains("hoem"), "{finding:?}");
         assert!(finding.next.unwrap().contains("--cluster"));
     }
 
     #[test]
-    fn a_lone_board_is_bad_and_a_heard_one_good() {
+    fn discovering_no_board_is_bad() {
         let own = json!({"name": "home", "nodes": [{"hash": "aa"}]});
         assert_eq!(
-            heard(&node("active"), &network_of(json!([own])), None).level,
+            check_discovery(&node("active"), &network_of(json!([own])), None).level,
             Level::Bad
         );
         let own = json!({"name": "home", "nodes": [{"hash": "aa"}, {"hash": "bb"}]});
         assert_eq!(
-            heard(&node("active"), &network_of(json!([own])), None).level,
+            check_discovery(&node("active"), &network_of(json!([own])), None).level,
             Level::Good
         );
     }
 
     #[test]
-    fn a_store_in_memory_is_odd_and_one_on_a_disk_good() {
+    fn store_in_memory_is_odd_and_on_disk_good() {
         let of = |device: &str, file_system: &str| {
-            medium(&MediumState {
+            check_store(&MediumState {
                 path: "/data/store".into(),
                 device: device.into(),
                 file_system: file_system.into(),
@@ -379,15 +384,15 @@ mod tests {
     }
 
     #[test]
-    fn everything_that_is_not_good_says_what_to_do() {
+    fn findings_other_than_good_have_a_remedy() {
         let line = Finding::odd("a\u{1b}b", "do it").line(Paint::PLAIN);
         assert_eq!(line, "odd  a\\u{1b}b\n       next: do it");
         assert_eq!(
-            answers(&node("active"), &Client::new(([127, 0, 0, 1], 1).into())).next,
+            check_state(&node("active"), &Client::new(([127, 0, 0, 1], 1).into())).next,
             None
         );
         assert!(
-            answers(
+            check_state(
                 &node("activating"),
                 &Client::new(([127, 0, 0, 1], 1).into())
             )
@@ -397,7 +402,7 @@ mod tests {
     }
 
     #[test]
-    fn absent_boards_are_told_from_none_at_all() {
+    fn level_depends_on_how_many_neighbours_are_online() {
         let state = |alive: &[bool]| -> ClusterState {
             let nodes: Vec<_> = alive
                 .iter()
@@ -408,9 +413,12 @@ mod tests {
                 .collect();
             serde_json::from_value(json!({"cluster": {"name": "home", "nodes": nodes}})).unwrap()
         };
-        assert_eq!(neighbours(&state(&[true])).level, Level::Bad);
-        assert_eq!(neighbours(&state(&[true, false])).level, Level::Bad);
-        assert_eq!(neighbours(&state(&[true, true, false])).level, Level::Odd);
-        assert_eq!(neighbours(&state(&[true, true])).level, Level::Good);
+        assert_eq!(check_neighbours(&state(&[true])).level, Level::Bad);
+        assert_eq!(check_neighbours(&state(&[true, false])).level, Level::Bad);
+        assert_eq!(
+            check_neighbours(&state(&[true, true, false])).level,
+            Level::Odd
+        );
+        assert_eq!(check_neighbours(&state(&[true, true])).level, Level::Good);
     }
 }

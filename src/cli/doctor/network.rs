@@ -1,34 +1,34 @@
-//! What a look at the network means, in words: interfaces, multicast, routes, port 1900, the
+//! Turns a network probe into findings about interfaces, multicast, routes, port 1900 and the
 //! firewall.
 //!
-//! Pure: a report in, findings out. What the report could not see is not mentioned.
+//! The functions do no I/O. Anything that the probe could not observe is left out.
 
 use super::Finding;
 use roundel_runtime::probe::{DiscoveryReport, Firewall, InterfaceReport, LinkReport, PortHolder};
 
-/// Names listed in one finding.
+/// The maximum number of names listed in one finding.
 const NAMES_MAX: usize = 4;
-/// Our own processes, as the system names them.
+/// The process name of roundel itself.
 const OWN_PROGRAM: &str = "roundel";
 
-/// Everything the report says; `named` are the interfaces a person asked for.
+/// Returns all findings for a report. `named` holds the interfaces that the user requested.
 pub(super) fn findings(report: &DiscoveryReport, named: &[String]) -> Vec<Finding> {
-    let mut findings = missing(report, named);
+    let mut findings = check_named(report, named);
     let chosen = || report.interfaces.iter().filter(|one| one.chosen);
-    findings.extend(chosen().flat_map(interface));
+    findings.extend(chosen().flat_map(check_interface));
     if chosen().next().is_none() && findings.is_empty() {
         findings.push(nothing_chosen(report));
     }
-    if let Some(finding) = route(report, named) {
+    if let Some(finding) = check_route(report, named) {
         findings.push(finding);
     }
-    findings.extend(port(&report.port_holders));
-    findings.extend(firewall(&report.firewall));
+    findings.extend(check_port(&report.port_holders));
+    findings.extend(check_firewall(&report.firewall));
     findings
 }
 
-/// Interfaces a person named that are absent or down.
-fn missing(report: &DiscoveryReport, named: &[String]) -> Vec<Finding> {
+/// Reports requested interfaces that are missing or down.
+fn check_named(report: &DiscoveryReport, named: &[String]) -> Vec<Finding> {
     let of = |name: &str| {
         report
             .interfaces
@@ -57,13 +57,13 @@ fn nothing_chosen(report: &DiscoveryReport) -> Finding {
     Finding::bad(
         format!(
             "no interface is up and looks like a LAN (there are: {})",
-            listed(names.collect())
+            format_list(names.collect())
         ),
         "plug in the cable or join the radio network, or name one with --interface",
     )
 }
 
-fn interface(report: &InterfaceReport) -> Vec<Finding> {
+fn check_interface(report: &InterfaceReport) -> Vec<Finding> {
     let interface = &report.interface;
     let name = &interface.name;
     if !interface.running {
@@ -84,10 +84,10 @@ fn interface(report: &InterfaceReport) -> Vec<Finding> {
             "wait for the router to give one, or see to DHCP on this board",
         )];
     }
-    report.links.iter().map(|at| link(name, at)).collect()
+    report.links.iter().map(|at| check_link(name, at)).collect()
 }
 
-fn link(name: &str, link: &LinkReport) -> Finding {
+fn check_link(name: &str, link: &LinkReport) -> Finding {
     let at = format!("{name} ({})", link.address);
     if let Some(error) = &link.error {
         return Finding::bad(
@@ -107,24 +107,25 @@ fn link(name: &str, link: &LinkReport) -> Finding {
             "if others are there, a switch or an access point between does not pass multicast on: \
              look for IGMP snooping, client or AP isolation, a guest network",
         ),
-        // Announcements are minutes apart: not to have heard one proves nothing.
-        (0, answered) => Finding::good(format!("{} on {at}", answer(answered))),
+        // Announcements are minutes apart, so receiving none proves nothing.
+        (0, answered) => Finding::good(format!("{} on {at}", describe_replies(answered))),
         (heard, answered) => Finding::good(format!(
             "multicast comes through on {at}: heard {heard}, {}",
-            answer(answered)
+            describe_replies(answered)
         )),
     }
 }
 
-fn answer(count: usize) -> String {
+fn describe_replies(count: usize) -> String {
     match count {
         1 => "1 device answers".to_owned(),
         count => format!("{count} devices answer"),
     }
 }
 
-/// By which way multicast leaves when no interface is named; none is needed.
-fn route(report: &DiscoveryReport, named: &[String]) -> Option<Finding> {
+/// Reports the interface that multicast is routed through, if none was named. A missing route is
+/// not a problem.
+fn check_route(report: &DiscoveryReport, named: &[String]) -> Option<Finding> {
     if !named.is_empty() {
         return None;
     }
@@ -153,8 +154,8 @@ fn route(report: &DiscoveryReport, named: &[String]) -> Option<Finding> {
     }
 }
 
-/// Other programs on port 1900; sharing it is usual.
-fn port(holders: &[PortHolder]) -> Option<Finding> {
+/// Reports other programs on port 1900. Sharing that port is common.
+fn check_port(holders: &[PortHolder]) -> Option<Finding> {
     let others = holders
         .iter()
         .filter(|holder| holder.program.as_deref() != Some(OWN_PROGRAM));
@@ -170,22 +171,22 @@ fn port(holders: &[PortHolder]) -> Option<Finding> {
         return None;
     }
     Some(Finding::odd(
-        format!("port 1900 is shared with {}", listed(names)),
+        format!("port 1900 is shared with {}", format_list(names)),
         "this works as long as each of them shares it; if boards do not answer, stop them and \
          ask again",
     ))
 }
 
-fn firewall(firewall: &Firewall) -> Vec<Finding> {
+fn check_firewall(firewall: &Firewall) -> Vec<Finding> {
     let next = "see that UDP port 1900, and the board's port by TCP and UDP, are let in";
     let mut findings = Vec::new();
     if !firewall.iptables.is_empty() {
-        let tables = listed(firewall.iptables.clone());
+        let tables = format_list(firewall.iptables.clone());
         findings.push(Finding::odd(format!("iptables is in use ({tables})"), next));
     }
     match &firewall.nft_drops {
         Some(rules) if !rules.is_empty() => {
-            let found = format!("the firewall drops packets: {}", listed(rules.clone()));
+            let found = format!("the firewall drops packets: {}", format_list(rules.clone()));
             findings.push(Finding::odd(found, next));
         }
         Some(_) if firewall.iptables.is_empty() => {
@@ -196,8 +197,8 @@ fn firewall(firewall: &Firewall) -> Vec<Finding> {
     findings
 }
 
-/// The first few, and that there are more.
-fn listed(mut names: Vec<String>) -> String {
+/// Joins the first few names, and indicates if there are more.
+fn format_list(mut names: Vec<String>) -> String {
     let more = names.len() > NAMES_MAX;
     names.truncate(NAMES_MAX);
     let list = names.join(", ");
@@ -208,8 +209,8 @@ fn listed(mut names: Vec<String>) -> String {
     }
 }
 
-/// The report could not be made at all.
-pub(super) fn unseen(error: &std::io::Error) -> Finding {
+/// Returns the finding for a probe that failed altogether.
+pub(super) fn probe_failed(error: &std::io::Error) -> Finding {
     Finding::bad(
         format!("the interfaces cannot be read: {error}"),
         "ask again as root",
@@ -271,7 +272,7 @@ mod tests {
         }
     }
 
-    /// Level and words of the first finding.
+    /// Returns the level and the text of the first finding.
     fn first(report: &DiscoveryReport, named: &[&str]) -> (Level, String) {
         let named: Vec<String> = named.iter().map(|name| (*name).to_owned()).collect();
         let finding = findings(report, &named).remove(0);
@@ -286,7 +287,7 @@ mod tests {
     }
 
     #[test]
-    fn a_network_that_is_well_has_only_good_findings() {
+    fn healthy_network_has_only_good_findings() {
         let all = findings(&report(vec![interface_report("eth0")]), &[]);
         assert!(
             all.iter().all(|finding| finding.level == Level::Good),
@@ -299,7 +300,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_with_an_interface_is_named() {
+    fn interface_problems_are_named() {
         let (level, found) = first_with(|one| one.interface.running = false);
         assert_eq!((level, found.as_str()), (Level::Bad, "eth0 has no link"));
         let (level, found) = first_with(|one| one.interface.multicast = false);
@@ -322,7 +323,7 @@ mod tests {
     }
 
     #[test]
-    fn silence_is_told_from_not_having_heard_an_announcement() {
+    fn missing_announcements_are_fine_if_devices_reply() {
         let (level, found) = first_with(|one| one.links[0].heard.clear());
         let all_well = level == Level::Good && found.contains("1 device answers");
         assert!(all_well, "{found}");
@@ -337,7 +338,7 @@ mod tests {
     }
 
     #[test]
-    fn interfaces_that_are_not_there_or_not_chosen_are_named() {
+    fn missing_and_unchosen_interfaces_are_named() {
         let (level, found) = first(&report(vec![interface_report("eth0")]), &["eth1"]);
         assert_eq!(
             (level, found.as_str()),
@@ -355,14 +356,14 @@ mod tests {
     }
 
     #[test]
-    fn other_programs_and_rules_are_listed_but_our_own_are_not() {
+    fn other_port_users_and_firewall_rules_are_listed() {
         let holder = |program: Option<&str>| PortHolder {
             address: [0, 0, 0, 0].into(),
             uid: 7,
             program: program.map(str::to_owned),
         };
-        assert!(port(&[holder(Some("roundel"))]).is_none());
-        let found = port(&[holder(Some("minidlnad")), holder(None)])
+        assert!(check_port(&[holder(Some("roundel"))]).is_none());
+        let found = check_port(&[holder(Some("minidlnad")), holder(None)])
             .unwrap()
             .found;
         assert!(found.contains("a program of user 7, minidlnad"), "{found}");
@@ -370,7 +371,7 @@ mod tests {
             iptables: vec!["filter".to_owned()],
             nft_drops: Some(vec!["policy drop;".to_owned(); 9]),
         };
-        let found = firewall(&rules);
+        let found = check_firewall(&rules);
         assert_eq!(found.len(), 2);
         assert!(
             found[1].found.ends_with("policy drop;, and more"),

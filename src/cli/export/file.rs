@@ -1,38 +1,40 @@
-//! Writes an export to a file without destroying a better one.
+//! Writes an export to a file without overwriting a more complete one.
 
 use std::fs::{self, File};
 use std::io::{self, BufRead, BufReader, BufWriter, Read};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
-/// An export that is being written beside its destination. If it is dropped, it is removed.
+/// An export that is being written to a temporary file next to its destination. Dropping it removes
+/// that file.
 #[derive(Debug)]
-pub(super) struct Pending {
+pub(super) struct PendingExport {
     destination: PathBuf,
     part: PathBuf,
     pub(super) writer: BufWriter<File>,
 }
 
-/// Where an export ended up.
+/// The location of a finished export.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Placed {
-    /// At its destination.
-    AsAsked,
-    /// Here, because it is incomplete and the destination exists.
+pub(super) enum SaveOutcome {
+    /// At the requested destination.
+    AtDestination,
+    /// At this other path, because the export is incomplete and the destination exists.
     Beside(PathBuf),
-    /// At its destination. It has no items and the file before it had some, which is kept here.
+    /// At the destination. The export is empty and the previous file was not, so that file was
+    /// moved to this path.
     KeptPrevious(PathBuf),
 }
 
-impl Pending {
-    /// Begins an export. A private one can be read by its owner only; any other gets the
-    /// permissions of the file that it replaces.
+impl PendingExport {
+    /// Creates the temporary file. A private export is readable by its owner only; any other gets
+    /// the permissions of the file that it replaces.
     pub(super) fn create(path: &Path, is_private: bool) -> io::Result<Self> {
-        // A symbolic link stays one.
+        // Write to the target of a symbolic link, so that the link is preserved.
         let dangling = |_| fs::read_link(path).map(|target| path.with_file_name(target));
         let destination = path.canonicalize().or_else(dangling);
         let destination = destination.unwrap_or_else(|_| path.to_owned());
-        // Two exports to one file must not write into each other.
+        // The process id keeps concurrent exports to one file apart.
         let part = suffixed(&destination, &format!("{}.part", std::process::id()));
         let _stale = fs::remove_file(&part);
         let mode = if is_private { 0o600 } else { 0o666 };
@@ -47,42 +49,42 @@ impl Pending {
             // FAT has no permissions and refuses this.
             let _unsupported = file.set_permissions(old);
         }
-        Ok(Pending {
+        Ok(PendingExport {
             destination,
             part,
             writer: BufWriter::new(file),
         })
     }
 
-    /// Makes the export durable and gives it its name.
-    pub(super) fn finish(mut self, items: u64, is_complete: bool) -> io::Result<Placed> {
+    /// Syncs the export and renames it to its final name.
+    pub(super) fn finish(mut self, items: u64, is_complete: bool) -> io::Result<SaveOutcome> {
         io::Write::flush(&mut self.writer)?;
         self.writer.get_ref().sync_all()?;
         let destination = &self.destination;
         if !is_complete && destination.exists() {
             let beside = suffixed(destination, "incomplete");
             fs::rename(&self.part, &beside)?;
-            return Ok(Placed::Beside(beside));
+            return Ok(SaveOutcome::Beside(beside));
         }
-        let mut placed = Placed::AsAsked;
+        let mut outcome = SaveOutcome::AtDestination;
         // A nightly export of a board with a new SD card would wipe the only backup.
         if items == 0 && has_items(destination) {
             let previous = suffixed(destination, "previous");
             fs::rename(destination, &previous)?;
-            placed = Placed::KeptPrevious(previous);
+            outcome = SaveOutcome::KeptPrevious(previous);
         }
         fs::rename(&self.part, destination)?;
-        Ok(placed)
+        Ok(outcome)
     }
 }
 
-impl Drop for Pending {
+impl Drop for PendingExport {
     fn drop(&mut self) {
         let _renamed_or_stuck = fs::remove_file(&self.part);
     }
 }
 
-/// Whether nothing can take the place of this path, as with a pipe, a device or an open file
+/// Returns whether the path cannot be replaced by a rename: a pipe, a device or an open file
 /// descriptor.
 pub(super) fn is_stream(path: &Path) -> bool {
     let descriptors = ["/dev/stdout", "/dev/stderr", "/dev/fd", "/proc/self/fd"];
@@ -90,7 +92,7 @@ pub(super) fn is_stream(path: &Path) -> bool {
         || fs::metadata(path).is_ok_and(|found| !found.is_file() && !found.is_dir())
 }
 
-/// Whether the first or, after a backup's header, the second line of a file is an item.
+/// Returns whether the file's first line, or the second after a backup header, is an item.
 fn has_items(path: &Path) -> bool {
     let Ok(file) = File::open(path) else {
         return false;

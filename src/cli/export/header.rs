@@ -10,7 +10,7 @@ use crate::backup::{self, Header, Program};
 use crate::client::rpc::{Client, RpcError};
 use crate::client::tls::Tls;
 use crate::failure::{Failure, Kind};
-use crate::script::{ABOUT, MASK};
+use crate::script::{MASK, METADATA};
 use roundel_base::time::WallTime;
 use roundel_runtime::tls::Pin;
 
@@ -31,12 +31,12 @@ struct Exported {
 /// Returns the header, and whether it holds the secrets of devices.
 ///
 /// # Errors
-/// [`Failure`] if the board does not show its program to this client.
+/// Fails if the board refuses this client access to its program.
 pub(super) async fn fetch(
     client: &mut Client,
     wants_secrets: bool,
 ) -> Result<(Header, bool), Failure> {
-    let mut exported = masked(client).await?;
+    let mut exported = fetch_masked(client).await?;
     let mut omitted: Vec<String> = ALWAYS_OMITTED.map(str::to_owned).into();
     let devices = backup::entries(&exported.program, "devices").into_iter();
     let secret: Vec<String> = devices
@@ -46,7 +46,7 @@ pub(super) async fn fetch(
     let mut has_secrets = false;
     if !secret.is_empty() {
         let reason = match wants_secrets {
-            true => unmasked(client)
+            true => fetch_unmasked(client)
                 .await
                 .map_err(|error| format!(" ({error})")),
             false => Err(String::new()),
@@ -77,12 +77,12 @@ pub(super) async fn fetch(
     Ok((header, has_secrets))
 }
 
-/// The program as boards of every release show it.
-async fn masked(client: &mut Client) -> Result<Exported, Failure> {
-    let shown = client
+/// Fetches the program with its secrets masked, by a method that boards of every release have.
+async fn fetch_masked(client: &mut Client) -> Result<Exported, Failure> {
+    let result = client
         .call_as::<Program, _>("get_program", &json!({}))
         .await;
-    let mut program = shown
+    let mut program = result
         .map_err(Failure::from)
         .map_err(|failure| match failure.kind() {
             Kind::Unauthorised => failure.with_next(
@@ -97,7 +97,7 @@ async fn masked(client: &mut Client) -> Result<Exported, Failure> {
     for list in program.values_mut() {
         if let Ok(mut entries) = serde_json::from_str::<Vec<Program>>(list.get()) {
             for entry in &mut entries {
-                entry.retain(|member, _| !ABOUT.contains(&member.as_str()));
+                entry.retain(|member, _| !METADATA.contains(&member.as_str()));
             }
             *list = to_raw_value(&entries).expect("it was JSON");
         }
@@ -108,9 +108,9 @@ async fn masked(client: &mut Client) -> Result<Exported, Failure> {
     })
 }
 
-/// The program with its secrets, which another host gets over TLS only. With the cluster key, the
-/// answer that names the board's id is signed.
-async fn unmasked(client: &mut Client) -> Result<Exported, RpcError> {
+/// Fetches the program with its secrets, which a remote client only gets over TLS. With the cluster
+/// key, the reply that gives the board's id for pinning is signed.
+async fn fetch_unmasked(client: &mut Client) -> Result<Exported, RpcError> {
     let mut secure = client.another();
     if matches!(client.tls(), Tls::Off) && !client.address().ip().is_loopback() {
         let state: Value = client.call_as("get_node_state", &json!({})).await?;

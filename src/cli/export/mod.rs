@@ -1,4 +1,4 @@
-//! `roundel export`: the items of the ring as JSON lines, and with `--all` a whole backup.
+//! `roundel export`: writes the ring's items as JSON lines, or with `--all` a full backup.
 
 mod file;
 mod header;
@@ -13,9 +13,9 @@ use super::client::pages::{Method, Pages};
 use super::client::rpc::Client;
 use super::client::target;
 use super::failure::{Failure, Kind};
-use super::output::out::{Out, note, shown};
+use super::output::out::{Out, escaped, note};
 use super::output::progress::Progress;
-use file::{Pending, Placed};
+use file::{PendingExport, SaveOutcome};
 
 /// Arguments of `roundel export`.
 #[derive(Debug, clap::Args)]
@@ -46,7 +46,8 @@ pub struct Args {
 /// Writes the items.
 ///
 /// # Errors
-/// [`Failure`] of the target, a call or the file; of kind unavailable when items may be missing.
+/// Fails if no board is found, a call fails or the file cannot be written, and with "unavailable"
+/// if items may be missing.
 pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
     let mut client = target::connect(&args.client).await?;
     let (header, has_secrets) = match args.all {
@@ -62,17 +63,22 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
         header,
         items: 0,
     };
-    let placed = match args.file.as_deref().filter(|file| *file != Path::new("-")) {
-        None => export.write(out).await.map(|()| Placed::AsAsked)?,
+    let outcome = match args.file.as_deref().filter(|file| *file != Path::new("-")) {
+        None => export
+            .write(out)
+            .await
+            .map(|()| SaveOutcome::AtDestination)?,
         Some(path) => export.save(path, has_secrets).await?,
     };
     if !args.client.json {
         export.report(has_secrets);
     }
-    let kept = match placed {
-        Placed::AsAsked => String::new(),
-        Placed::Beside(path) => format!("; the old file is kept, and this is {}", path.display()),
-        Placed::KeptPrevious(path) => {
+    let suffix = match outcome {
+        SaveOutcome::AtDestination => String::new(),
+        SaveOutcome::Beside(path) => {
+            format!("; the old file is kept, and this is {}", path.display())
+        }
+        SaveOutcome::KeptPrevious(path) => {
             let path = path.display();
             note(&format!(
                 "there are no items; the old file is kept as {path}"
@@ -83,7 +89,7 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
     if export.pages.degraded {
         return Err(Failure::new(
             Kind::Unavailable,
-            format!("a board was absent: some items may be missing from what was written{kept}"),
+            format!("a board was absent: some items may be missing from what was written{suffix}"),
             "bring the board back or remove it (`roundel nodes` shows which), and export again",
         ));
     }
@@ -94,14 +100,14 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
 struct Export {
     client: Client,
     pages: Pages,
-    /// `None` for items alone.
+    /// The backup header; `None` when only items are exported.
     header: Option<Header>,
     /// Items written so far.
     items: u64,
 }
 
 impl Export {
-    async fn save(&mut self, path: &Path, is_private: bool) -> Result<Placed, Failure> {
+    async fn save(&mut self, path: &Path, is_private: bool) -> Result<SaveOutcome, Failure> {
         let failed = |error: std::io::Error| {
             Failure::new(
                 Kind::Failed,
@@ -113,25 +119,28 @@ impl Export {
             let stream = File::options().append(true).open(path).map_err(failed)?;
             let mut stream = BufWriter::new(stream);
             self.write(&mut stream).await?;
-            return stream.flush().map(|()| Placed::AsAsked).map_err(failed);
+            return stream
+                .flush()
+                .map(|()| SaveOutcome::AtDestination)
+                .map_err(failed);
         }
-        let mut pending = Pending::create(path, is_private).map_err(failed)?;
+        let mut pending = PendingExport::create(path, is_private).map_err(failed)?;
         self.write(&mut pending.writer).await?;
         pending
             .finish(self.items, !self.pages.degraded)
             .map_err(failed)
     }
 
-    async fn write(&mut self, to: &mut impl Write) -> Result<(), Failure> {
+    async fn write(&mut self, writer: &mut impl Write) -> Result<(), Failure> {
         if let Some(header) = &self.header {
-            writeln!(to, "{}", line(header))?;
+            writeln!(writer, "{}", line(header))?;
         }
         let mut progress = Progress::new("exporting", "items", None);
         while let Some(mut items) = self.pages.next(&mut self.client).await? {
             // A restored lock would have no holder, and would end the lease of the next one.
             items.retain(|item| !item.locked);
             for item in &items {
-                writeln!(to, "{}", item.to_line())?;
+                writeln!(writer, "{}", item.to_line())?;
             }
             self.items += items.len() as u64;
             progress.advance(items.len() as u64);
@@ -141,7 +150,7 @@ impl Export {
                 end: self.items,
                 complete: !self.pages.degraded,
             };
-            writeln!(to, "{}", line(&trailer))?;
+            writeln!(writer, "{}", line(&trailer))?;
         }
         Ok(())
     }
@@ -151,7 +160,7 @@ impl Export {
         let Some(header) = &self.header else {
             return note(&format!("{items} items written"));
         };
-        let definitions = backup::definitions(&header.program);
+        let definitions = backup::definition_count(&header.program);
         note(&format!(
             "{items} items and {definitions} definitions written"
         ));
@@ -159,12 +168,13 @@ impl Export {
             note("the backup holds the secrets of devices: keep it private");
         }
         for omitted in &header.omitted {
-            note(&format!("not in the backup: {}", shown(omitted)));
+            note(&format!("not in the backup: {}", escaped(omitted)));
         }
     }
 }
 
-/// JSON on one line. A raw value may have line ends between its tokens, where a space is the same.
+/// Serializes to one line of JSON. A raw value may have line breaks between tokens, where a space
+/// is equivalent.
 fn line(value: &impl serde::Serialize) -> String {
     let text = serde_json::to_string(value).expect("it has only text keys");
     text.replace(['\n', '\r'], " ")

@@ -1,5 +1,5 @@
-//! The lines of an import, read ahead by a thread of their own: a slow pipe keeps no request
-//! waiting that was made already.
+//! Reads and parses the lines of an import on a separate thread, so that a slow pipe does not delay
+//! requests in flight.
 
 use std::io::{BufRead, BufReader, Read};
 
@@ -12,12 +12,12 @@ use crate::client::shape::Item;
 use crate::failure::Failure;
 use roundel_base::{limit, text};
 
-/// Bytes of a line: a request and a version.
+/// The maximum size of a line, with room for a request and a version.
 const LINE_BYTES_MAX: u64 = 2 * limit::MESSAGE_BYTES_MAX as u64;
-/// Lines that were read and not taken.
-const AHEAD_MAX: usize = 16;
-/// What packed files begin with, what packs them, and how they are unpacked.
-const PACKED: [(&[u8], &str, &str); 5] = [
+/// The maximum number of parsed lines that wait for the importer.
+const READ_AHEAD_MAX: usize = 16;
+/// Compressed formats: magic bytes, name, and the command that decompresses them.
+const COMPRESSED: [(&[u8], &str, &str); 5] = [
     (b"\x1f\x8b", "gzip", "gzip -dc"),
     (b"\xfd7zXZ", "xz", "xz -dc"),
     (b"\x28\xb5\x2f\xfd", "zstd", "zstd -dc"),
@@ -25,12 +25,12 @@ const PACKED: [(&[u8], &str, &str); 5] = [
     (b"PK\x03\x04", "zip", "unzip -p"),
 ];
 
-/// A line that says something.
+/// A non-blank line of the input.
 #[derive(Debug)]
 pub struct Line {
-    /// Counted from 1.
+    /// The line number, counted from 1.
     pub number: u64,
-    /// Bytes up to its end.
+    /// The number of input bytes up to the end of this line.
     pub read: u64,
     /// The parsed line, or the reason why it cannot be parsed.
     pub content: Result<Content, String>,
@@ -44,35 +44,35 @@ pub enum Content {
     Trailer(Trailer),
 }
 
-/// Reads lines until the receiver is gone; a failure is the last thing it gets.
-pub fn read_ahead(from: Box<dyn Read + Send>) -> mpsc::Receiver<Result<Line, Failure>> {
-    let (lines, taken) = mpsc::channel(AHEAD_MAX);
+/// Reads lines until the input ends or the receiver is dropped. An error is the last message.
+pub fn read_ahead(input: Box<dyn Read + Send>) -> mpsc::Receiver<Result<Line, Failure>> {
+    let (lines, receiver) = mpsc::channel(READ_AHEAD_MAX);
     std::thread::spawn(move || {
-        if let Err(failure) = read(BufReader::new(from), &lines) {
-            // Nobody waits any more: the import has ended before.
+        if let Err(failure) = read(BufReader::new(input), &lines) {
+            // If the receiver is gone, the import has already ended.
             let _ = lines.blocking_send(Err(failure));
         }
     });
-    taken
+    receiver
 }
 
 fn read(
-    mut from: impl BufRead,
+    mut input: impl BufRead,
     lines: &mpsc::Sender<Result<Line, Failure>>,
 ) -> Result<(), Failure> {
     let unreadable =
         |number| move |error| Failure::failed(format!("line {number} cannot be read: {error}"));
-    let first = from.fill_buf().map_err(unreadable(1))?;
-    if let Some(failure) = foreign(first) {
+    let first = input.fill_buf().map_err(unreadable(1))?;
+    if let Some(failure) = detect_wrong_format(first) {
         return Err(failure);
     }
-    let mark = first.len() - text::without_mark(first).len();
-    from.consume(mark);
-    let mut total = mark as u64;
+    let bom_len = first.len() - text::without_mark(first).len();
+    input.consume(bom_len);
+    let mut total = bom_len as u64;
     let mut line = Vec::new();
     for number in 1u64.. {
         line.clear();
-        let read = (&mut from)
+        let read = (&mut input)
             .take(LINE_BYTES_MAX)
             .read_until(b'\n', &mut line)
             .map_err(unreadable(number))?;
@@ -82,7 +82,7 @@ fn read(
         total += read as u64;
         let content = parse(&line).transpose();
         if !line.ends_with(b"\n") && read as u64 == LINE_BYTES_MAX {
-            total += skip_line(&mut from).map_err(unreadable(number))?;
+            total += skip_line(&mut input).map_err(unreadable(number))?;
         }
         let Some(content) = content else {
             continue;
@@ -119,12 +119,15 @@ fn is_header(line: &[u8]) -> bool {
     members.is_some_and(|it| it.trim_ascii_start().starts_with(b"\"backup\""))
 }
 
-/// Why a file that begins so is no list of items at all.
-fn foreign(first: &[u8]) -> Option<Failure> {
-    if let Some((_, by, with)) = PACKED.iter().find(|(start, ..)| first.starts_with(start)) {
+/// Recognises a file of the wrong format by its first bytes, and returns the error for it.
+fn detect_wrong_format(first: &[u8]) -> Option<Failure> {
+    if let Some((_, format_name, command)) = COMPRESSED
+        .iter()
+        .find(|(start, ..)| first.starts_with(start))
+    {
         return Some(Failure::usage(
-            format!("this is packed by {by}"),
-            format!("unpack it on its way: {with} FILE | roundel import"),
+            format!("this is packed by {format_name}"),
+            format!("unpack it on its way: {command} FILE | roundel import"),
         ));
     }
     if text::is_utf16(first) {
@@ -142,9 +145,9 @@ fn foreign(first: &[u8]) -> Option<Failure> {
     })
 }
 
-/// Reads a line; a blank one is none.
+/// Parses a line. Returns `None` for a blank one.
 fn parse(line: &[u8]) -> Result<Option<Content>, String> {
-    // Files that were joined have a mark in the middle.
+    // Concatenated files may have a byte order mark in the middle.
     let text = std::str::from_utf8(text::without_mark(line))
         .map_err(|_| "it is not UTF-8; save the file as UTF-8".to_owned())?;
     if text.trim().is_empty() {
@@ -169,15 +172,15 @@ fn parse(line: &[u8]) -> Result<Option<Content>, String> {
     }
 }
 
-/// Passes over the rest of a line, and says how much that was.
-fn skip_line(from: &mut impl BufRead) -> std::io::Result<u64> {
+/// Skips the rest of a line, and returns the number of bytes skipped.
+fn skip_line(input: &mut impl BufRead) -> std::io::Result<u64> {
     let mut skipped = 0;
     loop {
-        let available = from.fill_buf()?;
+        let available = input.fill_buf()?;
         let end = available.iter().position(|byte| *byte == b'\n');
         let used = end.map_or(available.len(), |end| end + 1);
         let done = end.is_some() || used == 0;
-        from.consume(used);
+        input.consume(used);
         skipped += used as u64;
         if done {
             return Ok(skipped);
@@ -190,7 +193,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_line_says_what_is_wrong_with_it() {
+    fn invalid_line_is_reported_with_its_reason() {
         let why = |line: &str| parse(line.as_bytes()).unwrap_err();
         assert!(why("{\"key\":\"k\"}").contains("either value"));
         assert!(why("{\"key\":\"k\",\"value\":1,\"value_base64\":\"\"}").contains("either value"));
@@ -201,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn blank_lines_and_versions_are_passed_over() {
+    fn blank_lines_and_versions_are_accepted() {
         assert!(parse(b" \r\n").unwrap().is_none());
         let item = parse(b"{\"key\":\"k\",\"value\":null,\"version\":\"v\"}\n").unwrap();
         let Some(Content::Item(item)) = item else {
@@ -212,23 +215,24 @@ mod tests {
 
     #[test]
     fn the_rest_of_a_line_is_skipped_to_its_end() {
-        let mut from = BufReader::with_capacity(4, &b"long line\nnext"[..]);
-        assert_eq!(skip_line(&mut from).unwrap(), 10);
+        let mut input = BufReader::with_capacity(4, &b"long line\nnext"[..]);
+        assert_eq!(skip_line(&mut input).unwrap(), 10);
         let mut rest = String::new();
-        from.read_to_string(&mut rest).unwrap();
+        input.read_to_string(&mut rest).unwrap();
         assert_eq!(rest, "next");
-        skip_line(&mut from).unwrap();
+        skip_line(&mut input).unwrap();
     }
 
     #[test]
-    fn a_file_of_another_kind_is_named_with_what_makes_it_one() {
-        let said = |bytes: &[u8]| foreign(bytes).map(|failure| failure.what().to_owned());
-        assert!(said(b"\x1f\x8b\x08\x00").unwrap().contains("gzip"));
-        assert!(said(b"PK\x03\x04..").unwrap().contains("zip"));
-        assert!(said(b"\xff\xfe{\0").unwrap().contains("UTF-16"));
-        assert!(said(b"{\0\"\0k\0").unwrap().contains("UTF-16"));
-        assert!(said(b"\xef\xbb\xbf\n [{").unwrap().contains("array"));
-        assert_eq!(said(b"\xef\xbb\xbf{\"key\":1}"), None);
-        assert_eq!(said(b""), None);
+    fn wrong_file_format_is_named() {
+        let message =
+            |bytes: &[u8]| detect_wrong_format(bytes).map(|failure| failure.what().to_owned());
+        assert!(message(b"\x1f\x8b\x08\x00").unwrap().contains("gzip"));
+        assert!(message(b"PK\x03\x04..").unwrap().contains("zip"));
+        assert!(message(b"\xff\xfe{\0").unwrap().contains("UTF-16"));
+        assert!(message(b"{\0\"\0k\0").unwrap().contains("UTF-16"));
+        assert!(message(b"\xef\xbb\xbf\n [{").unwrap().contains("array"));
+        assert_eq!(message(b"\xef\xbb\xbf{\"key\":1}"), None);
+        assert_eq!(message(b""), None);
     }
 }

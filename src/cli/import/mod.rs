@@ -1,9 +1,9 @@
-//! `roundel import`: stores what an export wrote.
+//! `roundel import`: stores the items of an export.
 //!
-//! Each line is a put of its own, several at a time, but never two of one key: the last line of a
-//! key wins, as if they had gone one after the other. A line that cannot be read or stored is named
-//! by its number and the others go on; a board that takes none, or no longer answers, ends the
-//! import. The items of a backup fire no trigger, and its program is restored after them.
+//! Each line becomes one put. Several run concurrently, but never two for one key, so the last line
+//! of a key wins as it would sequentially. A line that cannot be parsed or stored is reported by
+//! number and skipped. The import aborts if the board refuses all puts or stops responding. The
+//! items of a backup fire no triggers, and its program is restored after them.
 
 use std::collections::BTreeSet;
 use std::io::{Read, Write};
@@ -19,7 +19,7 @@ use crate::client::rpc::{Client, RpcError};
 use crate::client::shape::Item;
 use crate::client::target;
 use crate::failure::{Failure, Kind};
-use crate::output::out::{Out, note, shown};
+use crate::output::out::{Out, escaped, note};
 use crate::output::progress::Progress;
 use crate::put::{Params, PutValue};
 
@@ -28,11 +28,11 @@ mod program;
 
 use lines::Content;
 
-/// Puts under way at a time: as many as share the syncs of a card well.
+/// The number of concurrent puts; enough to share an SD card's fsyncs well.
 const PUTS_MAX: usize = 16;
-/// Lines named one by one before the rest is only counted.
-const NAMED_MAX: u64 = 20;
-/// Bytes of a file that the progress counts as one.
+/// The number of skipped lines that are reported individually; the rest are only counted.
+const REPORTED_MAX: u64 = 20;
+/// The number of file bytes in one unit of progress.
 const STEP_BYTES: u64 = 1_024;
 
 /// Arguments of `roundel import`.
@@ -57,56 +57,56 @@ pub struct Args {
     pub(super) client: ClientArgs,
 }
 
-/// What became of the lines so far.
+/// Counts of the lines processed so far.
 #[derive(Debug, Default)]
-struct Count {
+struct Counts {
     stored: u64,
     failed: u64,
 }
 
-impl Count {
-    fn leave_out(&mut self, number: u64, why: &str) {
+impl Counts {
+    fn skip_line(&mut self, number: u64, why: &str) {
         self.failed += 1;
         match self.failed {
-            1..NAMED_MAX => note(&format!("line {number} is left out: {why}")),
-            NAMED_MAX => note(&format!("line {number} is left out: {why}; and more")),
+            1..REPORTED_MAX => note(&format!("line {number} is left out: {why}")),
+            REPORTED_MAX => note(&format!("line {number} is left out: {why}; and more")),
             _ => {}
         }
     }
 }
 
-/// Stores the items and counts them.
+/// Stores the items and prints the counts.
 ///
 /// # Errors
-/// [`Failure`] of the file or the target; of the first line that the board does not take, whatever
-/// its item; of failure when some line was left out.
+/// Fails if the file cannot be read, no board is found, or any line was skipped. An error that
+/// would affect every item aborts the import, and names the first line that it hit.
 pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
-    let (from, size) = open(args.file.as_deref())?;
+    let (input, size) = open(args.file.as_deref())?;
     let mut import = Import {
         client: target::connect(&args.client).await?,
         idle: Vec::new(),
-        busy: JoinSet::new(),
+        in_flight: JoinSet::new(),
         keys: BTreeSet::new(),
         consistency: args.consistency,
-        count: Count::default(),
-        refused: None,
+        count: Counts::default(),
+        fatal: None,
         skips_triggers: args.no_triggers,
         header: None,
         trailer: None,
     };
-    let read = import.store(from, size).await;
-    let Count { stored, failed } = import.count;
+    let read = import.store(input, size).await;
+    let Counts { stored, failed } = import.count;
     let is_backup = import.header.is_some();
-    let is_stored = import.refused.is_none() && read.is_ok();
+    let is_stored = import.fatal.is_none() && read.is_ok();
     let restored = match import.header.take().filter(|_| is_stored) {
         Some(header) => Some(import.restore(header).await),
         None => None,
     };
     let mut counts = json!({"stored": stored, "failed": failed});
-    let mut words = format!("{stored} items stored, {failed} left out");
+    let mut text = format!("{stored} items stored, {failed} left out");
     if let Some(Ok(program::Restored { defined, refused })) = &restored {
         (counts["defined"], counts["refused"]) = (json!(defined), json!(refused));
-        words += &format!("; {defined} definitions restored, {refused} left out");
+        text += &format!("; {defined} definitions restored, {refused} left out");
     }
     writeln!(
         out,
@@ -114,10 +114,10 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
         if args.client.json {
             counts.to_string()
         } else {
-            words
+            text
         }
     )?;
-    if let Some((number, failure)) = import.refused {
+    if let Some((number, failure)) = import.fatal {
         return Err(failure.at(&format!("line {number}")));
     }
     read?;
@@ -146,23 +146,23 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
     Err(Failure::new(Kind::Failed, what, next))
 }
 
-/// What to read, and the size of a file.
+/// Opens the input, and returns it with its size if it is a regular file.
 fn open(file: Option<&Path>) -> Result<(Box<dyn Read + Send>, Option<u64>), Failure> {
     let Some(path) = file.filter(|path| path.as_os_str() != "-") else {
         return Ok((Box::new(std::io::stdin()), None));
     };
     let opened = std::fs::File::open(path).and_then(|file| Ok((file.metadata()?, file)));
-    let (facts, file) = opened.map_err(|error| {
+    let (metadata, file) = opened.map_err(|error| {
         Failure::new(
             Kind::Failed,
             format!("{} cannot be read: {error}", path.display()),
             "check the name; `roundel export FILE` writes such a file",
         )
     })?;
-    Ok((Box::new(file), facts.is_file().then_some(facts.len())))
+    Ok((Box::new(file), metadata.is_file().then_some(metadata.len())))
 }
 
-/// The parameters of a put that may fire no trigger.
+/// The parameters of a put, with the option to suppress triggers.
 #[derive(Serialize)]
 struct Put<'a> {
     #[serde(flatten)]
@@ -171,26 +171,26 @@ struct Put<'a> {
     triggers: Option<bool>,
 }
 
-/// A put that is over.
-struct Done {
+/// A completed put.
+struct CompletedPut {
     client: Client,
     key: String,
     number: u64,
     result: Result<(), RpcError>,
 }
 
-/// Puts under way, and connections that wait for one.
+/// The state of an import: the puts in flight and the idle connections.
 struct Import {
-    /// The others are made like this one.
+    /// The template from which further clients are made.
     client: Client,
     idle: Vec<Client>,
-    busy: JoinSet<Done>,
-    /// Of the puts under way.
+    in_flight: JoinSet<CompletedPut>,
+    /// The keys of the puts in flight.
     keys: BTreeSet<String>,
     consistency: Option<Consistency>,
-    count: Count,
-    /// The first line after which it makes no sense to go on, and why.
-    refused: Option<(u64, Failure)>,
+    count: Counts,
+    /// The number of the first line with a fatal error, and that error.
+    fatal: Option<(u64, Failure)>,
     skips_triggers: bool,
     /// The first and the last line of a backup, once they are read.
     header: Option<Header>,
@@ -198,10 +198,10 @@ struct Import {
 }
 
 impl Import {
-    /// Restores the program of a backup, and says what the backup lacks.
+    /// Restores the program of a backup, and prints what the backup omits.
     async fn restore(&mut self, header: Header) -> Result<program::Restored, Failure> {
         for omitted in &header.omitted {
-            note(&format!("not in the backup: {}", shown(omitted)));
+            note(&format!("not in the backup: {}", escaped(omitted)));
         }
         if self.trailer.as_ref().is_some_and(|it| !it.complete) {
             note("a board was offline when the backup was made, so items may be missing");
@@ -211,17 +211,17 @@ impl Import {
 
     async fn store(
         &mut self,
-        from: Box<dyn Read + Send>,
+        input: Box<dyn Read + Send>,
         size: Option<u64>,
     ) -> Result<(), Failure> {
         let mut progress = match size {
             Some(size) => Progress::new("importing", "KiB", Some(size.div_ceil(STEP_BYTES))),
             None => Progress::new("importing", "items", None),
         };
-        let mut lines = lines::read_ahead(from);
+        let mut lines = lines::read_ahead(input);
         let mut steps = 0;
         let mut read = Ok(());
-        while self.refused.is_none()
+        while self.fatal.is_none()
             && let Some(line) = lines.recv().await
         {
             let line = match line {
@@ -238,37 +238,37 @@ impl Import {
             };
             progress.advance(steps - before);
             match line.content {
-                Ok(Content::Item(item)) => self.begin(line.number, item).await,
+                Ok(Content::Item(item)) => self.start_put(line.number, item).await,
                 Ok(Content::Header(_)) if self.header.is_some() => {
                     let why = "it begins another backup; import that by itself";
-                    self.count.leave_out(line.number, why);
+                    self.count.skip_line(line.number, why);
                 }
                 Ok(Content::Header(header)) => {
                     (self.header, self.skips_triggers) = (Some(header), true);
                 }
                 Ok(Content::Trailer(trailer)) => self.trailer = Some(trailer),
-                Err(why) => self.count.leave_out(line.number, &why),
+                Err(why) => self.count.skip_line(line.number, &why),
             }
         }
-        while !self.busy.is_empty() {
-            self.end_one().await;
+        while !self.in_flight.is_empty() {
+            self.finish_put().await;
         }
         read
     }
 
-    /// Puts an item once there is room, and none of its key is under way.
-    async fn begin(&mut self, number: u64, item: Item) {
-        while self.busy.len() >= PUTS_MAX || self.keys.contains(&item.key) {
-            self.end_one().await;
+    /// Starts a put once a slot is free and no put for the same key is in flight.
+    async fn start_put(&mut self, number: u64, item: Item) {
+        while self.in_flight.len() >= PUTS_MAX || self.keys.contains(&item.key) {
+            self.finish_put().await;
         }
-        if self.refused.is_some() {
+        if self.fatal.is_some() {
             return;
         }
         let mut client = self.idle.pop().unwrap_or_else(|| self.client.another());
         let consistency = self.consistency;
         let triggers = self.skips_triggers.then_some(false);
         self.keys.insert(item.key.clone());
-        self.busy.spawn(async move {
+        self.in_flight.spawn(async move {
             let params = Params {
                 key: &item.key,
                 value: PutValue {
@@ -284,7 +284,7 @@ impl Import {
                 .call("put", &Put { params, triggers })
                 .await
                 .map(drop);
-            Done {
+            CompletedPut {
                 client,
                 key: item.key,
                 number,
@@ -293,9 +293,9 @@ impl Import {
         });
     }
 
-    /// Waits for a put to be over.
-    async fn end_one(&mut self) {
-        let Some(Ok(done)) = self.busy.join_next().await else {
+    /// Waits for one put to complete, and records its result.
+    async fn finish_put(&mut self) {
+        let Some(Ok(done)) = self.in_flight.join_next().await else {
             return;
         };
         self.keys.remove(&done.key);
@@ -317,17 +317,17 @@ impl Import {
                  name an updated board with --node",
             );
         }
-        // What keeps this item out keeps every other out as well.
-        let is_general =
+        // These errors would affect every other item too.
+        let is_fatal =
             is_old_board || matches!(failure.kind(), Kind::Unauthorised | Kind::Unavailable);
-        if is_answer && !is_general {
-            self.count.leave_out(done.number, &why);
+        if is_answer && !is_fatal {
+            self.count.skip_line(done.number, &why);
         } else if self
-            .refused
+            .fatal
             .as_ref()
             .is_none_or(|(first, _)| done.number < *first)
         {
-            self.refused = Some((done.number, failure));
+            self.fatal = Some((done.number, failure));
         }
     }
 }

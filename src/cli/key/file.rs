@@ -1,4 +1,5 @@
-//! `roundel key new`, `import` and `export`: files that hold the cluster's key; no board is asked.
+//! `roundel key new`, `import` and `export`: manage files that hold the cluster key, without
+//! contacting a board.
 
 use std::fs::OpenOptions;
 use std::io::{self, Write};
@@ -8,8 +9,8 @@ use std::path::{Path, PathBuf};
 use crate::client::credential::key;
 use crate::failure::Failure;
 use crate::output::out::Out;
-use crate::path::data_default;
-use roundel_proto::keyring::Kept;
+use crate::path::default_data_dir;
+use roundel_proto::keyring::StoredKeyring;
 use roundel_runtime::datadir::{make, write_atomically};
 use roundel_runtime::keyring::read_text;
 use roundel_runtime::owner::remove_password;
@@ -56,7 +57,7 @@ pub struct ExportArgs {
 }
 
 fn directory(given: &Option<PathBuf>) -> PathBuf {
-    given.clone().or_else(data_default).unwrap_or_default()
+    given.clone().or_else(default_data_dir).unwrap_or_default()
 }
 
 fn create(path: &Path, key: &ClusterKey) -> Result<(), Failure> {
@@ -75,7 +76,7 @@ fn create(path: &Path, key: &ClusterKey) -> Result<(), Failure> {
     })
 }
 
-/// Writes into the data directory, which may be yet to come.
+/// Writes a file into the data directory, and creates the directory if needed.
 fn write(directory: &Path, name: &str, bytes: &[u8]) -> Result<PathBuf, Failure> {
     let path = directory.join(name);
     let written = make(directory).and_then(|()| write_atomically(&path, bytes));
@@ -88,10 +89,10 @@ fn write(directory: &Path, name: &str, bytes: &[u8]) -> Result<PathBuf, Failure>
     Ok(path)
 }
 
-/// Makes a key.
+/// Generates a cluster key and writes it to a new file.
 ///
 /// # Errors
-/// [`Failure`] of usage for a file that exists.
+/// A usage error if the file exists.
 pub fn new(args: &NewArgs, out: &mut Out) -> Result<(), Failure> {
     let mut secret = [0; 32];
     getrandom::fill(&mut secret)
@@ -102,25 +103,25 @@ pub fn new(args: &NewArgs, out: &mut Out) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Puts a key where a board looks for it.
+/// Installs a cluster key in a board's data directory.
 ///
 /// # Errors
-/// [`Failure`] of usage for a file that holds no key.
+/// A usage error if the file holds no key.
 pub fn import(args: &ImportArgs, out: &mut Out) -> Result<(), Failure> {
     let key = key(&args.file)?;
     let data = directory(&args.data);
     let path = write(&data, "cluster.key", key.to_text().as_bytes())?;
-    // A start passes over a file that is older than the key that is in force.
-    let kept = read_text(&data.join("keyring")).ok().flatten();
-    let kept = kept.and_then(|text| Kept::from_text(&text).ok());
-    if let Some(kept) = kept.filter(|kept| kept.keyring.current != key) {
+    // At startup a key file older than the current key is ignored, so update the keyring too.
+    let stored = read_text(&data.join("keyring")).ok().flatten();
+    let stored = stored.and_then(|text| StoredKeyring::from_text(&text).ok());
+    if let Some(stored) = stored.filter(|stored| stored.keyring.current != key) {
         remove_password(&data).map_err(|error| {
             Failure::failed(format!(
                 "the old password in {} cannot be deleted: {error}; run this as the board's user",
                 data.display()
             ))
         })?;
-        let imported = kept.imported(key.clone());
+        let imported = stored.imported(key.clone());
         write(&data, "keyring", imported.to_text().as_bytes())?;
     }
     let kid = key.kid();
@@ -132,22 +133,22 @@ pub fn import(args: &ImportArgs, out: &mut Out) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Writes the current key of a board to a file.
+/// Writes a board's current cluster key to a file.
 ///
 /// # Errors
-/// [`Failure`] of usage where there is no keyring.
+/// A usage error if there is no keyring.
 pub fn export(args: &ExportArgs, out: &mut Out) -> Result<(), Failure> {
     let path = directory(&args.data).join("keyring");
-    let none = || {
+    let no_keyring = || {
         Failure::usage(
             format!("{}: there is no keyring", path.display()),
             "say where the board's data is with --data DIR; open clusters have no key",
         )
     };
     let text = read_text(&path).map_err(|error| Failure::failed(error.to_string()))?;
-    let kept = Kept::from_text(&text.ok_or_else(none)?)
+    let stored = StoredKeyring::from_text(&text.ok_or_else(no_keyring)?)
         .map_err(|error| Failure::failed(format!("{}: {error}", path.display())))?;
-    let key = &kept.keyring.current;
+    let key = &stored.keyring.current;
     match &args.file {
         Some(file) => {
             create(file, key)?;

@@ -1,7 +1,8 @@
-//! `roundel key code` on a board of the ring and `roundel key enter` on a new one: a code of eight
-//! digits that a person carries from the one to the other.
+//! `roundel key code`, run on a board of the ring, and `roundel key enter`, run on a new board. The
+//! owner carries the eight-digit join code from one to the other.
 //!
-//! Neither goes in the clear to another machine: whoever reads along could be faster.
+//! Neither verb talks to another machine in clear text, because an eavesdropper could use the code
+//! first.
 
 use std::io::Write;
 use std::time::Duration;
@@ -15,12 +16,12 @@ use crate::client::rpc::Client;
 use crate::client::target;
 use crate::client::tls::Tls;
 use crate::failure::{Failure, Kind};
-use crate::output::out::{Out, note, shown, spoken_time};
+use crate::output::out::{Out, escaped, format_ms, note};
 use roundel_base::code::JoinCode;
 use roundel_base::limit;
 
-/// A board says what became of a code within this.
-const ANSWER_TIME_MAX: Duration = limit::JOIN_CODE_TRIED_MAX.saturating_add(Duration::from_secs(5));
+/// Timeout for a board to report whether the code was accepted.
+const REPLY_TIMEOUT: Duration = limit::JOIN_CODE_TRIED_MAX.saturating_add(Duration::from_secs(5));
 
 /// Arguments of `roundel key code`.
 #[derive(Debug, clap::Args)]
@@ -47,27 +48,27 @@ pub struct EnterArgs {
 }
 
 #[derive(Deserialize)]
-struct Made {
+struct IssuedCode {
     code: String,
     left_s: u64,
     attempts: u8,
 }
 
-/// Has a board make a code and prints it.
+/// Requests a join code from a board and prints it.
 ///
 /// # Errors
-/// [`Failure`] of the target or the call.
+/// Fails if no board is found or the call fails.
 pub async fn make(args: &CodeArgs, out: &mut Out) -> Result<(), Failure> {
     let mut board = connect(&args.client).await?;
     let result = board.call("make_join_code", &json!({})).await?;
-    match serde_json::from_str::<Made>(result.get()) {
-        Ok(made) if !args.client.json => {
-            writeln!(out, "{}", shown(&made.code))?;
+    match serde_json::from_str::<IssuedCode>(result.get()) {
+        Ok(issued) if !args.client.json => {
+            writeln!(out, "{}", escaped(&issued.code))?;
             note(&format!(
                 "it holds for {}, {} attempts, one board; on the new board: roundel key enter {}",
-                spoken_time(made.left_s * 1_000),
-                made.attempts,
-                shown(&made.code)
+                format_ms(issued.left_s * 1_000),
+                issued.attempts,
+                escaped(&issued.code)
             ));
         }
         _ => writeln!(out, "{}", result.get())?,
@@ -75,10 +76,10 @@ pub async fn make(args: &CodeArgs, out: &mut Out) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Has a board come in by a code, and shows how it stands with its keys afterwards.
+/// Makes a board join with a code, and prints its key state afterwards.
 ///
 /// # Errors
-/// [`Failure`] of the target or the call, which says what was wrong with the code.
+/// Fails if no board is found or the call fails. The message explains why a code was refused.
 pub async fn enter(args: &EnterArgs, out: &mut Out) -> Result<(), Failure> {
     let mut board = connect(&args.client).await?;
     let params = json!({"code": args.code.text()});
@@ -98,5 +99,5 @@ async fn connect(args: &ClientArgs) -> Result<Client, Failure> {
              shows ids)",
         ));
     }
-    Ok(board.with_answer_time_max(ANSWER_TIME_MAX))
+    Ok(board.with_answer_time_max(REPLY_TIMEOUT))
 }

@@ -1,4 +1,4 @@
-//! `roundel key`: what has to do with the cluster's key.
+//! `roundel key`: subcommands for the cluster key and other credentials.
 
 use clap::Subcommand;
 
@@ -12,7 +12,7 @@ pub mod private;
 pub mod ring;
 pub mod token;
 
-use ring::Ask;
+use ring::KeyRequest;
 
 /// Arguments of `roundel key`.
 #[derive(Debug, clap::Args)]
@@ -53,7 +53,7 @@ enum Verb {
 }
 
 impl Args {
-    /// Answers are asked for as JSON.
+    /// Returns whether JSON output was requested.
     pub fn json(&self) -> bool {
         match &self.verb {
             Verb::OwnerCode(args) => args.json,
@@ -68,12 +68,12 @@ impl Args {
     }
 }
 
-/// Runs the verb below.
+/// Runs the subcommand.
 ///
 /// # Errors
-/// Its [`Failure`].
+/// The subcommand's [`Failure`].
 pub async fn run(args: &Args, out: &mut Out) -> Result<(), Failure> {
-    let ask = match &args.verb {
+    let request = match &args.verb {
         Verb::New(args) => return file::new(args, out),
         Verb::Import(args) => return file::import(args, out),
         Verb::Export(args) => return file::export(args, out),
@@ -82,11 +82,11 @@ pub async fn run(args: &Args, out: &mut Out) -> Result<(), Failure> {
         Verb::Enter(args) => return join_code::enter(args, out).await,
         Verb::Private(args) => return private::run(args, out).await,
         Verb::Token(args) => return token::run(args, out),
-        Verb::Show(args) => Ask::Show(args),
-        Verb::Rotate(args) => Ask::Rotate(args),
-        Verb::Confirm(args) => Ask::Confirm(args),
-        Verb::Accept(args) => Ask::Accept(args),
-        Verb::Revoke(args) => Ask::Revoke(args),
+        Verb::Show(args) => KeyRequest::Show(args),
+        Verb::Rotate(args) => KeyRequest::Rotate(args),
+        Verb::Confirm(args) => KeyRequest::Confirm(args),
+        Verb::Accept(args) => KeyRequest::Accept(args),
+        Verb::Revoke(args) => KeyRequest::Revoke(args),
     };
-    ring::run(ask, out).await
+    ring::run(request, out).await
 }

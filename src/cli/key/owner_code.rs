@@ -1,5 +1,5 @@
-//! `roundel key owner-code`: the code with which the owner claims the page, or sets a password in
-//! place of a forgotten one. A board tells it to its own machine alone.
+//! `roundel key owner-code`: prints the code with which the owner claims the web page or resets a
+//! forgotten password. A board only reveals it to clients on its own machine.
 
 use std::io::Write;
 use std::net::SocketAddr;
@@ -20,8 +20,8 @@ use roundel_runtime::client::Connection;
 use roundel_security::key::ClusterKey;
 use roundel_service::web::PRESENTATION_PATH;
 
-/// A board on this machine answers within this.
-const ANSWER_TIME_MAX: Duration = Duration::from_secs(5);
+/// Timeout for the reply of a board on this machine.
+const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Arguments of `roundel key owner-code`.
 #[derive(Debug, clap::Args)]
@@ -43,25 +43,25 @@ pub struct Args {
 }
 
 #[derive(Deserialize)]
-struct Told {
+struct CodeReply {
     code: Option<String>,
     error: Option<Answer>,
 }
 
-/// Asks the board on this machine for the code and prints it.
+/// Requests the code from the board on this machine and prints it.
 ///
 /// # Errors
-/// [`Failure`] when no board answers there, or it refuses.
+/// Fails if the board does not respond or refuses.
 pub async fn run(args: &Args, out: &mut Out) -> Result<(), Failure> {
     let board = ([127, 0, 0, 1], args.port).into();
     let path = format!("{PRESENTATION_PATH}/owner-code");
     let key = args.key_file.as_deref().map(credential::key).transpose()?;
     let next = "start one here with `roundel run`, or say on which port it is with --port";
-    let answer = ask(board, &path, key)
+    let reply = request_code(board, &path, key)
         .await
         .map_err(|error| Failure::new(Kind::Unavailable, error.to_string(), next))?;
-    match serde_json::from_slice::<Told>(&answer) {
-        Ok(Told {
+    match serde_json::from_slice::<CodeReply>(&reply) {
+        Ok(CodeReply {
             code: Some(code), ..
         }) => {
             match args.json {
@@ -70,7 +70,7 @@ pub async fn run(args: &Args, out: &mut Out) -> Result<(), Failure> {
             }
             Ok(())
         }
-        Ok(Told {
+        Ok(CodeReply {
             error: Some(error), ..
         }) => Err(Failure::new(
             Kind::Failed,
@@ -85,8 +85,8 @@ pub async fn run(args: &Args, out: &mut Out) -> Result<(), Failure> {
     }
 }
 
-/// Asks for the code, with a proof of the key where there is one.
-async fn ask(
+/// Requests the code. The request is signed if a cluster key is given.
+async fn request_code(
     board: SocketAddr,
     path: &str,
     key: Option<ClusterKey>,
@@ -95,16 +95,16 @@ async fn ask(
     let mut connection = Connection::new(board);
     let mut fields = vec![("Content-Type", "application/json".to_owned())];
     if let Some(key) = key {
-        let (_, challenge) = connection.get(CHALLENGE, ANSWER_TIME_MAX).await?;
+        let (_, challenge) = connection.get(CHALLENGE, REPLY_TIMEOUT).await?;
         let mut session = Session::begin(&key, &challenge)?;
-        let (shown, _) = session.sign(path, &board.to_string(), BODY);
-        fields.push(("Authorization", shown));
+        let (authorization, _) = session.sign(path, &board.to_string(), BODY);
+        fields.push(("Authorization", authorization));
     }
     let fields: Vec<_> = fields
         .iter()
         .map(|(name, value)| (*name, value.as_str()))
         .collect();
     let body = Bytes::from_static(BODY);
-    let asked = connection.ask(Method::POST, path, &fields, body, ANSWER_TIME_MAX);
-    Ok(asked.await?.1)
+    let response = connection.ask(Method::POST, path, &fields, body, REPLY_TIMEOUT);
+    Ok(response.await?.1)
 }

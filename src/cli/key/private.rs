@@ -8,9 +8,9 @@ use serde_json::json;
 use crate::client::args::ClientArgs;
 use crate::client::target;
 use crate::failure::Failure;
-use crate::output::out::{Out, shown};
+use crate::output::out::{Out, escaped};
 
-/// The state of a private ring, for people.
+/// The description of a private ring in the output.
 pub(crate) const PRIVATE: &str =
     "private: clients need the cluster key, a token or the owner's password, and use TLS";
 const PUBLIC: &str = "not private: anybody who can reach a board can read every value";
@@ -44,7 +44,7 @@ struct State {
 /// Shows or changes the setting.
 ///
 /// # Errors
-/// [`Failure`] of the target or the call.
+/// Fails if no board is found or the call fails.
 pub(super) async fn run(args: &Args, out: &mut Out) -> Result<(), Failure> {
     let mut board = target::connect(&args.client).await?;
     let (method, params) = match args.setting {
@@ -62,7 +62,7 @@ pub(super) async fn run(args: &Args, out: &mut Out) -> Result<(), Failure> {
         writeln!(
             out,
             "board {} did not answer; it keeps its former setting until it reconnects",
-            shown(&short)
+            escaped(&short)
         )?;
     }
     Ok(())

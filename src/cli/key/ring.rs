@@ -1,5 +1,5 @@
-//! `roundel key show`, `rotate`, `revoke`, `accept` and `confirm`: what a board is asked about the
-//! cluster's key.
+//! `roundel key show`, `rotate`, `revoke`, `accept` and `confirm`: query and change the cluster key
+//! through a board.
 
 use std::io::Write;
 use std::time::Duration;
@@ -14,15 +14,15 @@ use crate::client::shape::ClusterState;
 use crate::client::target;
 use crate::failure::Failure;
 use crate::nodes;
-use crate::output::out::{Out, shown, spoken_time};
+use crate::output::out::{Out, escaped, format_ms};
 use roundel_runtime::tls::Pin;
 
 const KEY_STATE: &str = "get_key_state";
 const CONFIRM: &str = "confirm_cluster";
-const NEXT_OF_ASKING: &str =
+const JOIN_REQUEST_REMEDY: &str =
     "`roundel key show` lists those that ask; give the whole id of one that will";
-/// A rotation waits for the boards that are there.
-const ANSWER_TIME_MAX: Duration = Duration::from_secs(15);
+/// Long enough for a rotation, which waits for all online boards.
+const REPLY_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Arguments of the verbs that name no board.
 #[derive(Debug, clap::Args)]
@@ -43,66 +43,66 @@ pub struct BoardArgs {
 }
 
 #[derive(Deserialize)]
-struct Named {
+struct PreviousKey {
     kid: String,
     epoch: u32,
 }
 
 #[derive(Deserialize)]
-struct Asking {
+struct JoinRequest {
     id: String,
     name: String,
     addr: String,
     port: u16,
 }
 
-/// A join code that the board made.
+/// The state of a join code that the board has issued.
 #[derive(Deserialize)]
-pub(crate) struct Code {
+pub(crate) struct JoinCodeState {
     left_s: u64,
     attempts: u8,
 }
 
-impl Code {
-    /// How it stands, for its owner.
-    pub(crate) fn spoken(&self) -> String {
+impl JoinCodeState {
+    /// Describes the remaining time and attempts.
+    pub(crate) fn describe(&self) -> String {
         match self.attempts {
             0 => "used up by wrong attempts; `roundel key code` makes another".to_owned(),
             left => {
-                let time = spoken_time(self.left_s * 1_000);
+                let time = format_ms(self.left_s * 1_000);
                 format!("holds for {time}, attempts left: {left}")
             }
         }
     }
 }
 
-/// The result of most methods of keys.
+/// The key state, which most key methods return.
 #[derive(Deserialize)]
-struct State {
+struct KeyState {
     access: String,
     #[serde(default)]
     private: bool,
     kid: String,
     epoch: u32,
-    previous: Option<Named>,
+    previous: Option<PreviousKey>,
     window_s: u64,
     members: usize,
     #[serde(default)]
     fingerprint: Option<String>,
     #[serde(default)]
     fingerprint_note: Option<String>,
-    asking: Vec<Asking>,
-    code: Option<Code>,
+    asking: Vec<JoinRequest>,
+    code: Option<JoinCodeState>,
     revoked: Vec<String>,
     #[serde(default)]
     defined_before: Vec<String>,
-    /// An older board tells none.
+    /// Older boards omit this member.
     #[serde(default)]
     tls_pin: String,
 }
 
-/// What is asked.
-pub(super) enum Ask<'a> {
+/// A key subcommand that calls a board.
+pub(super) enum KeyRequest<'a> {
     Show(&'a PlainArgs),
     Rotate(&'a PlainArgs),
     Confirm(&'a PlainArgs),
@@ -110,87 +110,96 @@ pub(super) enum Ask<'a> {
     Revoke(&'a BoardArgs),
 }
 
-impl Ask<'_> {
-    fn parts(&self) -> (&ClientArgs, &'static str) {
+impl KeyRequest<'_> {
+    fn client_and_method(&self) -> (&ClientArgs, &'static str) {
         match self {
-            Ask::Show(args) => (&args.client, KEY_STATE),
-            Ask::Rotate(args) => (&args.client, "rotate_key"),
-            Ask::Confirm(args) => (&args.client, CONFIRM),
-            Ask::Accept(args) => (&args.client, "accept_node"),
-            Ask::Revoke(args) => (&args.client, "revoke_node"),
+            KeyRequest::Show(args) => (&args.client, KEY_STATE),
+            KeyRequest::Rotate(args) => (&args.client, "rotate_key"),
+            KeyRequest::Confirm(args) => (&args.client, CONFIRM),
+            KeyRequest::Accept(args) => (&args.client, "accept_node"),
+            KeyRequest::Revoke(args) => (&args.client, "revoke_node"),
         }
     }
 
-    /// Which board it names, as parameters.
+    /// Builds the call's parameters, which hold the id of the named board, if any.
     async fn params(&self, board: &mut rpc::Client) -> Result<Value, Failure> {
         let id = match self {
-            Ask::Show(_) | Ask::Rotate(_) | Ask::Confirm(_) => return Ok(json!({})),
-            Ask::Accept(args) => {
-                let state: State = board.call_as(KEY_STATE, &json!({})).await?;
+            KeyRequest::Show(_) | KeyRequest::Rotate(_) | KeyRequest::Confirm(_) => {
+                return Ok(json!({}));
+            }
+            KeyRequest::Accept(args) => {
+                let state: KeyState = board.call_as(KEY_STATE, &json!({})).await?;
                 let asking = state.asking.iter();
                 let asking = asking.map(|it| (it.id.as_str(), Some(it.name.as_str())));
-                nodes::pick(asking, &args.called, NEXT_OF_ASKING)?
+                nodes::find_board(asking, &args.called, JOIN_REQUEST_REMEDY)?
             }
-            Ask::Revoke(args) => {
+            KeyRequest::Revoke(args) => {
                 let state: ClusterState = board.call_as("get_cluster_state", &json!({})).await?;
-                let boards = nodes::named(&state.cluster.nodes);
-                nodes::pick(boards, &args.called, nodes::NEXT_OF_NAME)?
+                let boards = nodes::ids_and_names(&state.cluster.nodes);
+                nodes::find_board(boards, &args.called, nodes::NAME_REMEDY)?
             }
         };
         Ok(json!({"node": id}))
     }
 }
 
-/// Asks a board and shows how it stands with its keys afterwards.
+/// Runs the subcommand and prints the board's key state afterwards.
 ///
 /// # Errors
-/// [`Failure`] of the target or the call.
-pub(super) async fn run(ask: Ask<'_>, out: &mut Out) -> Result<(), Failure> {
-    let (client, method) = ask.parts();
+/// Fails if no board is found or the call fails.
+pub(super) async fn run(request: KeyRequest<'_>, out: &mut Out) -> Result<(), Failure> {
+    let (client, method) = request.client_and_method();
     let mut board = target::connect(client)
         .await?
-        .with_answer_time_max(ANSWER_TIME_MAX);
-    let mut params = ask.params(&mut board).await?;
-    let mut seen = None;
+        .with_answer_time_max(REPLY_TIMEOUT);
+    let mut params = request.params(&mut board).await?;
+    let mut previous_state = None;
     if method == CONFIRM {
         let before = board.call(KEY_STATE, &json!({})).await?;
-        seen = serde_json::from_str::<State>(before.get()).ok();
-        // Should a board come in meanwhile, the owner has not counted it.
-        if let Some(digits) = seen.as_ref().and_then(|state| state.fingerprint.as_deref()) {
+        previous_state = serde_json::from_str::<KeyState>(before.get()).ok();
+        // Send the fingerprint, so that a board that joins meanwhile is not confirmed without the
+        // owner having counted it.
+        if let Some(digits) = previous_state
+            .as_ref()
+            .and_then(|state| state.fingerprint.as_deref())
+        {
             params = json!({"fingerprint": digits});
         }
     }
     let result = board.call(method, &params).await?;
-    if let Some(seen) = seen.filter(|seen| seen.access == "provisional" && !client.json) {
-        let digits = seen.fingerprint.as_deref().unwrap_or("not drawn");
-        let boards = boards(seen.members);
-        writeln!(out, "confirmed: fingerprint {}, {boards}", shown(digits))?;
+    if let Some(previous_state) = previous_state
+        .filter(|previous_state| previous_state.access == "provisional" && !client.json)
+    {
+        let digits = previous_state.fingerprint.as_deref().unwrap_or("not drawn");
+        let boards = board_count(previous_state.members);
+        writeln!(out, "confirmed: fingerprint {}, {boards}", escaped(digits))?;
     }
     show_result(&result, client.json, out)?;
     Ok(())
 }
 
-/// Shows what a method of keys answered, as JSON or in words.
+/// Prints the result of a key method, as JSON or as text.
 pub(super) fn show_result(result: &RawValue, json: bool, out: &mut Out) -> std::io::Result<()> {
-    match serde_json::from_str::<State>(result.get()) {
+    match serde_json::from_str::<KeyState>(result.get()) {
         Ok(state) if !json => show(&state, out),
         _ => writeln!(out, "{}", result.get()),
     }
 }
 
-fn boards(members: usize) -> String {
+fn board_count(members: usize) -> String {
     match members {
         1 => "1 board".to_owned(),
         count => format!("{count} boards"),
     }
 }
 
-/// What was defined under an earlier key, by whoever had that.
+/// Lists the definitions made under an earlier cluster key, which any holder of that key could have
+/// written.
 fn show_defined_before(names: &[String], out: &mut Out) -> std::io::Result<()> {
     if names.is_empty() {
         return Ok(());
     }
-    let names: Vec<_> = names.iter().map(|name| shown(name)).collect();
+    let names: Vec<_> = names.iter().map(|name| escaped(name)).collect();
     writeln!(
         out,
         "defined under an earlier key, and still there: {}. Look whether it is yours: roundel \
@@ -199,13 +208,13 @@ fn show_defined_before(names: &[String], out: &mut Out) -> std::io::Result<()> {
     )
 }
 
-fn show(state: &State, out: &mut Out) -> std::io::Result<()> {
-    let boards = boards(state.members);
+fn show(state: &KeyState, out: &mut Out) -> std::io::Result<()> {
+    let boards = board_count(state.members);
     writeln!(
         out,
         "{}: key {}, epoch {}, {boards}",
-        shown(&state.access),
-        shown(&state.kid),
+        escaped(&state.access),
+        escaped(&state.kid),
         state.epoch
     )?;
     if state.access == "provisional" {
@@ -226,14 +235,14 @@ fn show(state: &State, out: &mut Out) -> std::io::Result<()> {
     show_details(state, out)
 }
 
-fn show_details(state: &State, out: &mut Out) -> std::io::Result<()> {
-    let boards = boards(state.members);
+fn show_details(state: &KeyState, out: &mut Out) -> std::io::Result<()> {
+    let boards = board_count(state.members);
     if state.private {
         writeln!(out, "{}", super::private::PRIVATE)?;
     }
     match (&state.fingerprint, &state.fingerprint_note) {
-        (Some(digits), _) => writeln!(out, "fingerprint: {}, {boards}", shown(digits))?,
-        (None, Some(note)) => writeln!(out, "fingerprint: {}", shown(note))?,
+        (Some(digits), _) => writeln!(out, "fingerprint: {}, {boards}", escaped(digits))?,
+        (None, Some(note)) => writeln!(out, "fingerprint: {}", escaped(note))?,
         (None, None) => {}
     }
     if state.window_s > 0 {
@@ -244,7 +253,7 @@ fn show_details(state: &State, out: &mut Out) -> std::io::Result<()> {
         )?;
     }
     if let Some(previous) = &state.previous {
-        let kid = shown(&previous.kid);
+        let kid = escaped(&previous.kid);
         writeln!(
             out,
             "replaced: key {kid}, epoch {}, accepted still",
@@ -252,18 +261,18 @@ fn show_details(state: &State, out: &mut Out) -> std::io::Result<()> {
         )?;
     }
     for asking in &state.asking {
-        let (id, name) = (shown(&asking.id), shown(&asking.name));
-        let at = format!("{}:{}", shown(&asking.addr), asking.port);
+        let (id, name) = (escaped(&asking.id), escaped(&asking.name));
+        let at = format!("{}:{}", escaped(&asking.addr), asking.port);
         writeln!(
             out,
             "asks to come in: {name} at {at}: roundel key accept {id}"
         )?;
     }
     if let Some(code) = &state.code {
-        writeln!(out, "join code: {}", code.spoken())?;
+        writeln!(out, "join code: {}", code.describe())?;
     }
     for id in &state.revoked {
-        writeln!(out, "revoked: {}", shown(id))?;
+        writeln!(out, "revoked: {}", escaped(id))?;
     }
     show_defined_before(&state.defined_before, out)?;
     if let Ok(pin) = state.tls_pin.parse::<Pin>() {

@@ -1,4 +1,4 @@
-//! `roundel key token`: makes a token from the cluster's key; no board is asked.
+//! `roundel key token`: derives a token from the cluster key, without contacting a board.
 
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -9,11 +9,11 @@ use serde_json::json;
 use crate::client::credential::key;
 use crate::failure::Failure;
 use crate::output::out::Out;
-use crate::path::data_default;
+use crate::path::default_data_dir;
 use crate::span;
 use roundel_base::access::Scope;
 use roundel_base::time::UNSET_BELOW_MS;
-use roundel_proto::keyring::Kept;
+use roundel_proto::keyring::StoredKeyring;
 use roundel_runtime::keyring;
 use roundel_security::key::ClusterKey;
 use roundel_security::token::Token;
@@ -30,7 +30,7 @@ pub struct Args {
     #[arg(long, value_name = "SCOPE", value_parser = ["read", "write", "admin"])]
     scope: String,
     /// For how long: 45m, 12h, 30d or never.
-    #[arg(long, value_name = "TIME", default_value = "30d", value_parser = expiry)]
+    #[arg(long, value_name = "TIME", default_value = "30d", value_parser = parse_expiry)]
     expires: Expiry,
     /// The file with the cluster's key [default: the one the board of the data directory has].
     #[arg(long = "key", value_name = "FILE", env = "ROUNDEL_KEY_FILE")]
@@ -43,14 +43,14 @@ pub struct Args {
     pub(crate) json: bool,
 }
 
-/// How long a token holds.
+/// The lifetime of a token.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Expiry {
     Never,
     After(Duration),
 }
 
-fn expiry(text: &str) -> Result<Expiry, String> {
+fn parse_expiry(text: &str) -> Result<Expiry, String> {
     match text {
         "never" => Ok(Expiry::Never),
         _ => span::parse(text)
@@ -62,11 +62,17 @@ fn expiry(text: &str) -> Result<Expiry, String> {
 /// Prints a token.
 ///
 /// # Errors
-/// [`Failure`] of usage without a key, or with a clock that is not set.
+/// A usage error if there is no cluster key, or the clock is not set.
 pub fn run(args: &Args, out: &mut Out) -> Result<(), Failure> {
     let key = match &args.key_file {
         Some(path) => key(path)?,
-        None => own_key(&args.data.clone().or_else(data_default).unwrap_or_default())?,
+        None => key_from_data_dir(
+            &args
+                .data
+                .clone()
+                .or_else(default_data_dir)
+                .unwrap_or_default(),
+        )?,
     };
     let scope = Scope::from_word(&args.scope).expect("clap takes the words of scopes alone");
     let expires = match args.expires {
@@ -87,8 +93,8 @@ pub fn run(args: &Args, out: &mut Out) -> Result<(), Failure> {
     Ok(())
 }
 
-/// The key that the board with that data directory signs with, or the one it is to import.
-fn own_key(data: &Path) -> Result<ClusterKey, Failure> {
+/// Reads the cluster key that the board in `data` signs with, or the one that it will import.
+fn key_from_data_dir(data: &Path) -> Result<ClusterKey, Failure> {
     let path = data.join("keyring");
     let next = "make tokens where the cluster's key is: --key FILE, or --data DIR as its owner";
     let text =
@@ -96,13 +102,13 @@ fn own_key(data: &Path) -> Result<ClusterKey, Failure> {
     let Some(text) = text else {
         return key(&data.join("cluster.key"));
     };
-    match Kept::from_text(&text) {
-        Ok(kept) => Ok(kept.keyring.current),
+    match StoredKeyring::from_text(&text) {
+        Ok(stored) => Ok(stored.keyring.current),
         Err(error) => Err(Failure::usage(format!("{}: {error}", path.display()), next)),
     }
 }
 
-/// The time since 1970.
+/// Returns the time since the Unix epoch.
 fn now() -> Result<Duration, Failure> {
     let now = SystemTime::now()
         .duration_since(UNIX_EPOCH)
@@ -121,12 +127,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn times_have_a_unit() {
+    fn expiry_needs_a_unit() {
         let after = |seconds| Ok(Expiry::After(Duration::from_secs(seconds)));
-        assert_eq!(expiry("45m"), after(2_700));
-        assert_eq!(expiry("12h"), after(43_200));
-        assert_eq!(expiry("30d"), after(2_592_000));
-        assert_eq!(expiry("never"), Ok(Expiry::Never));
+        assert_eq!(parse_expiry("45m"), after(2_700));
+        assert_eq!(parse_expiry("12h"), after(43_200));
+        assert_eq!(parse_expiry("30d"), after(2_592_000));
+        assert_eq!(parse_expiry("never"), Ok(Expiry::Never));
         for bad in [
             "",
             "d",
@@ -138,7 +144,7 @@ mod tests {
             "5000000000d",
             "3ß",
         ] {
-            assert!(expiry(bad).unwrap_err().contains("30d"), "{bad}");
+            assert!(parse_expiry(bad).unwrap_err().contains("30d"), "{bad}");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The command that runs under a lock. It does not outlive the lease.
+//! Runs a command under a lock, and ensures that it does not outlive the lease.
 
 use std::pin::pin;
 use std::process::{ExitStatus, Stdio};
@@ -10,21 +10,21 @@ use super::lease::Lease;
 use super::terminal::{Terminal, Unshared};
 use crate::failure::{Failure, Kind};
 use crate::output::out::note;
-use crate::supervisor::{Caught, Event, GRACE, Launch, Signals, Supervisor};
+use crate::supervisor::{CaughtSignal, Event, GRACE, Launch, Signals, Supervisor};
 
-/// A command that has started.
+/// A command that is running under a lock.
 pub(super) struct Running {
     supervisor: Supervisor,
     /// The command's process group.
     group: Pid,
     signals: Signals,
     terminal: Option<Terminal>,
-    /// The last signal that asked the command to end.
-    passed: Option<Signal>,
+    /// The last termination signal forwarded to the command.
+    forwarded: Option<Signal>,
 }
 
 impl Running {
-    /// Starts the command with the number of its lease.
+    /// Starts the command with the lease number in `ROUNDEL_LEASE`.
     pub(super) async fn start(command: &[String], lease: &Lease) -> Result<Self, Failure> {
         let mut supervisor = Supervisor::spawn(Launch {
             command,
@@ -33,7 +33,8 @@ impl Running {
             has_own_group: true,
             deadline: Some(lease.deadline()),
         })?;
-        // Only now, so that the command ignores the signals that `nohup` has this program ignore.
+        // Install handlers only after spawning, so that the command inherits the signals that
+        // `nohup` ignores.
         let signals = Signals::all()?;
         let terminal = Unshared::open();
         match supervisor.start().await {
@@ -42,7 +43,7 @@ impl Running {
                 group,
                 signals,
                 terminal: terminal.map(|it| it.share(group)),
-                passed: None,
+                forwarded: None,
             }),
             Err(failure) => {
                 supervisor.end(Some(Signal::SIGTERM), GRACE).await;
@@ -51,18 +52,18 @@ impl Running {
         }
     }
 
-    /// Renews the lease until the command has ended, or ends it while the lock is still held.
-    /// Unless the command has exited by itself, none of its descendants is left afterwards.
+    /// Renews the lease until the command exits. If renewal fails, terminates the command while the
+    /// lock is still held. Unless the command exited by itself, none of its descendants survives.
     pub(super) async fn hold(mut self, lease: &mut Lease) -> Result<ExitStatus, Failure> {
-        let (orders, grace) = (self.supervisor.orders(), lease.deadline().grace);
-        let mut kept = pin!(lease.keep(|deadline| orders.set_deadline(deadline)));
+        let (control, grace) = (self.supervisor.orders(), lease.deadline().grace);
+        let mut renewal = pin!(lease.keep_alive(|deadline| control.set_deadline(deadline)));
         let exited = tokio::select! {
             biased;
             exited = self.wait() => exited,
-            () = &mut kept => None,
+            () = &mut renewal => None,
         };
         let Some((status, is_interrupted)) = exited else {
-            orders.end(Some(Signal::SIGTERM), grace);
+            control.end(Some(Signal::SIGTERM), grace);
             note("the lock could not be renewed: the command is ended before another takes it");
             self.supervisor.end(None, grace).await;
             return Err(Failure::new(
@@ -71,31 +72,32 @@ impl Running {
                 "`roundel status` says who decides on locks; run it again",
             ));
         };
-        if !is_interrupted && self.passed.is_none() {
+        if !is_interrupted && self.forwarded.is_none() {
             self.supervisor.release().await;
             return Ok(status);
         }
-        // A second SIGTERM would interrupt those that are cleaning up after the first.
-        let signal = Some(Signal::SIGTERM).filter(|it| Some(*it) != self.passed);
+        // A second SIGTERM would interrupt processes that are cleaning up after the first.
+        let signal = Some(Signal::SIGTERM).filter(|it| Some(*it) != self.forwarded);
         let mut ended = pin!(self.supervisor.end(signal, GRACE));
         tokio::select! {
             () = &mut ended => {}
-            () = kept => ended.await,
+            () = renewal => ended.await,
         }
         Ok(status)
     }
 
-    /// Returns the command's status, and whether it was interrupted. None: the deadline has passed.
+    /// Returns the command's status and whether it was interrupted, or `None` if the deadline has
+    /// passed.
     async fn wait(&mut self) -> Option<(ExitStatus, bool)> {
         loop {
             let event = tokio::select! {
                 biased;
                 caught = self.signals.next() => {
-                    self.pass_on(caught);
+                    self.forward_signal(caught);
                     continue;
                 }
                 event = self.supervisor.event() => event,
-                never = tend(self.terminal.as_mut()) => never,
+                never = watch_terminal(self.terminal.as_mut()) => never,
             };
             match (event, &mut self.terminal) {
                 (Event::Stopped(signal), Some(terminal)) => terminal.handle_stop(signal),
@@ -107,20 +109,20 @@ impl Running {
         }
     }
 
-    fn pass_on(&mut self, caught: Caught) {
+    fn forward_signal(&mut self, caught: CaughtSignal) {
         if caught.was_ignored {
             // The command ignores it too, unless it has installed a handler.
             let _ = killpg(self.group, caught.signal);
         } else {
-            self.passed = Some(caught.signal);
+            self.forwarded = Some(caught.signal);
             self.supervisor.orders().signal(caught.signal);
         }
     }
 }
 
-async fn tend(terminal: Option<&mut Terminal>) -> ! {
+async fn watch_terminal(terminal: Option<&mut Terminal>) -> ! {
     match terminal {
-        Some(terminal) => terminal.tend().await,
+        Some(terminal) => terminal.watch().await,
         None => std::future::pending().await,
     }
 }

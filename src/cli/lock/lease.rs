@@ -1,4 +1,4 @@
-//! The lease of a lock, as its holder knows it: taken, renewed, given back.
+//! The client side of a lock's lease: acquiring, renewing and releasing it.
 
 use std::time::Duration;
 
@@ -10,87 +10,92 @@ use super::Args;
 use super::period::Period;
 use crate::client::fleet::Fleet;
 use crate::failure::{Failure, Kind};
-use crate::output::out::shown;
+use crate::output::out::escaped;
 use crate::supervisor::{Deadline, GRACE};
 
-/// A board waits so long for a lock.
+/// The longest that a board waits for a lock in one call, in seconds.
 const WAIT_S_MAX: u64 = 30;
-/// With `--once-per` a lock is waited for at least this long, so that a holder that started at the
-/// same moment has recorded its run.
-const RECORD_TIME: Duration = Duration::from_secs(2);
-/// A renewal that no board could answer is tried again after this.
-const AGAIN_TIME: Duration = Duration::from_millis(500);
-/// A lock that cannot be given back within this is left to its time.
-const RETURN_TIME_MAX: Duration = Duration::from_secs(2);
+/// With `--once-per`, the minimum wait for the lock. It gives a holder that started at the same
+/// moment time to record its run.
+const RECORD_WAIT: Duration = Duration::from_secs(2);
+/// The delay before retrying a renewal that no board could serve.
+const RENEW_RETRY_DELAY: Duration = Duration::from_millis(500);
+/// Timeout for releasing the lock. After that the lease is left to expire.
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Deserialize)]
 struct Granted {
     lease: u64,
 }
 
-/// The result of asking for a lock.
-pub(super) enum Taken {
-    /// The command is to run.
+/// The outcome of acquiring a lock.
+pub(super) enum Acquisition {
+    /// The lock is held, and the command should run.
     Held(Box<Lease>),
-    /// The command has run in this period, as the sentence says.
+    /// The command has already run in this period; holds the message to print.
     Skipped(String),
 }
 
-/// A lock that is held.
+/// The lease of a held lock.
 pub(super) struct Lease {
     fleet: Fleet,
     pub(super) number: u64,
     ttl: Duration,
-    /// Nobody else has it before then.
-    until: Instant,
+    /// No other client can hold the lock before this instant.
+    expires: Instant,
     period: Option<Period>,
 }
 
 impl Lease {
-    /// Takes the lock that the arguments name. More than a third of its time is left then.
-    pub(super) async fn take(args: &Args) -> Result<Taken, Failure> {
+    /// Acquires the lock that the arguments name. On success, more than a third of its TTL remains.
+    pub(super) async fn acquire(args: &Args) -> Result<Acquisition, Failure> {
         let period = args.once_per.map(|it| Period::new(&args.name, it));
-        let give_up = Instant::now() + args.wait.unwrap_or_default();
+        let wait_until = Instant::now() + args.wait.unwrap_or_default();
         let mut lease = Lease {
-            fleet: Fleet::connect_until(&args.client, Some(give_up)).await?,
+            fleet: Fleet::connect_until(&args.client, Some(wait_until)).await?,
             number: 0,
             ttl: Duration::from_secs(args.ttl.as_secs()),
-            until: Instant::now(),
+            expires: Instant::now(),
             period,
         };
         loop {
-            let failure = match lease.attempt(&args.name, give_up).await {
-                Ok(None) => return Ok(Taken::Held(Box::new(lease))),
-                Ok(Some(reason)) => return Ok(Taken::Skipped(reason)),
+            let failure = match lease.attempt(&args.name, wait_until).await {
+                Ok(None) => return Ok(Acquisition::Held(Box::new(lease))),
+                Ok(Some(reason)) => return Ok(Acquisition::Skipped(reason)),
                 Err(failure) => failure,
             };
-            match (failure.kind(), Instant::now() < give_up) {
-                // It was over before this program heard of it.
+            match (failure.kind(), Instant::now() < wait_until) {
+                // `NotFound` means that the lease expired before this client learned of it.
                 (Kind::NotFound, _) | (Kind::Unmet, true) => {}
                 (Kind::Unavailable, true) => {
-                    if timeout_at(give_up, lease.fleet.recover(&failure))
+                    if timeout_at(wait_until, lease.fleet.recover(&failure))
                         .await
                         .is_err()
                     {
                         return Err(failure);
                     }
                 }
-                (Kind::Unmet, false) => return Err(taken(&shown(&args.name))),
+                (Kind::Unmet, false) => return Err(held_by_other(&escaped(&args.name))),
                 _ => return Err(failure),
             }
         }
     }
 
-    /// Takes the lock, or returns why the command is skipped.
-    async fn attempt(&mut self, name: &str, give_up: Instant) -> Result<Option<String>, Failure> {
+    /// Makes one attempt to acquire the lock. Returns `Some` with the reason if the command is to
+    /// be skipped.
+    async fn attempt(
+        &mut self,
+        name: &str,
+        wait_until: Instant,
+    ) -> Result<Option<String>, Failure> {
         if self.period.is_none() {
-            return self.ask(name, give_up).await.map(|()| None);
+            return self.request_lock(name, wait_until).await.map(|()| None);
         }
         if let Some(reason) = self.last_run().await? {
             return Ok(Some(reason));
         }
         if let Err(failure) = self
-            .ask(name, give_up.max(Instant::now() + RECORD_TIME))
+            .request_lock(name, wait_until.max(Instant::now() + RECORD_WAIT))
             .await
         {
             return match failure.kind() {
@@ -98,26 +103,26 @@ impl Lease {
                 _ => Err(failure),
             };
         }
-        let begun = self.begin_period().await;
-        if !matches!(begun, Ok(None)) {
-            self.end().await;
+        let recorded = self.begin_period().await;
+        if !matches!(recorded, Ok(None)) {
+            self.release().await;
         }
-        begun
+        recorded
     }
 
-    async fn ask(&mut self, name: &str, give_up: Instant) -> Result<(), Failure> {
+    async fn request_lock(&mut self, name: &str, wait_until: Instant) -> Result<(), Failure> {
         let (ttl_s, holder) = (self.ttl.as_secs(), holder());
         let params =
             |wait_s| json!({"name": name, "ttl_s": ttl_s, "wait_s": wait_s, "value": holder});
-        // Rounded up: each attempt is written to the voters' cards.
+        // Rounded up to avoid extra attempts, each of which is written to the voters' SD cards.
         let wait_s = || {
-            let left = give_up.saturating_duration_since(Instant::now());
+            let left = wait_until.saturating_duration_since(Instant::now());
             (left.as_secs_f64().ceil() as u64).min(WAIT_S_MAX)
         };
         let granted: Granted = self.fleet.call_waiting("take_lock", wait_s, params).await?;
         self.number = granted.lease;
-        // It may have been granted at any time since it was asked for. A renewal tells how long it
-        // is held.
+        // The lock may have been granted at any time since the request. Only a renewal establishes
+        // how long it is held.
         let renewed = timeout(self.ttl / 2, self.renew()).await;
         renewed.unwrap_or_else(|_| Err(unconfirmed()))
     }
@@ -129,7 +134,7 @@ impl Lease {
         }
     }
 
-    /// Records this run, unless a holder before this one has recorded its own.
+    /// Records this run, unless a previous holder has already recorded one for the period.
     async fn begin_period(&mut self) -> Result<Option<String>, Failure> {
         let last = self.deadline().at;
         let last_run = timeout_at(last, self.last_run()).await;
@@ -137,41 +142,41 @@ impl Lease {
         let (None, Some(period)) = (&last_run, &self.period) else {
             return Ok(last_run);
         };
-        let begun = period.begin(&mut self.fleet, self.number, holder());
-        let begun = timeout_at(last, begun).await;
-        let begun = begun.unwrap_or_else(|_| Err(unconfirmed()));
-        if begun.is_err() {
+        let recorded = period.begin(&mut self.fleet, self.number, holder());
+        let recorded = timeout_at(last, recorded).await;
+        let recorded = recorded.unwrap_or_else(|_| Err(unconfirmed()));
+        if recorded.is_err() {
             self.cancel_period().await;
         }
-        begun.map(|()| None)
+        recorded.map(|()| None)
     }
 
-    /// Leaves the period to another device, because the command did not start.
+    /// Frees the period for another device, because the command did not start.
     pub(super) async fn cancel_period(&mut self) {
         if let Some(period) = &self.period {
-            let _ = timeout(RETURN_TIME_MAX, period.cancel(&mut self.fleet, self.number)).await;
+            let _ = timeout(RELEASE_TIMEOUT, period.cancel(&mut self.fleet, self.number)).await;
         }
     }
 
     async fn renew(&mut self) -> Result<(), Failure> {
-        let asked = Instant::now();
+        let sent_at = Instant::now();
         let params = json!({"lease": self.number});
         self.fleet.call_any("renew_lease", &params).await?;
-        self.until = asked + self.ttl;
+        self.expires = sent_at + self.ttl;
         Ok(())
     }
 
-    /// Without a renewal the command is ended while a third of the lease is left, and killed
-    /// within half of that third.
+    /// Returns the command's deadline without a renewal. It is terminated with a third of the lease
+    /// left, and killed within half of that third.
     pub(super) fn deadline(&self) -> Deadline {
         Deadline {
-            at: self.until - self.ttl / 3,
+            at: self.expires - self.ttl / 3,
             grace: GRACE.min(self.ttl / 6),
         }
     }
 
-    /// Renews it until that fails, and passes each new deadline to `renewed`.
-    pub(super) async fn keep(&mut self, renewed: impl Fn(Deadline)) {
+    /// Renews the lease until that fails, and passes each new deadline to `renewed`.
+    pub(super) async fn keep_alive(&mut self, renewed: impl Fn(Deadline)) {
         loop {
             let last = self.deadline().at;
             let due = last - self.ttl / 3;
@@ -182,7 +187,7 @@ impl Lease {
             match timeout_at(last, self.renew()).await {
                 Ok(Ok(())) => renewed(self.deadline()),
                 Ok(Err(failure)) if failure.kind() != Kind::NotFound => {
-                    sleep_until(last.min(Instant::now() + AGAIN_TIME)).await;
+                    sleep_until(last.min(Instant::now() + RENEW_RETRY_DELAY)).await;
                     if Instant::now() >= last {
                         return;
                     }
@@ -192,10 +197,10 @@ impl Lease {
         }
     }
 
-    /// Frees the lock for the next holder.
-    pub(super) async fn end(&mut self) {
+    /// Releases the lock for the next holder.
+    pub(super) async fn release(&mut self) {
         let params = json!({"lease": self.number});
-        let _ = timeout(RETURN_TIME_MAX, self.fleet.call_any("end_lease", &params)).await;
+        let _ = timeout(RELEASE_TIMEOUT, self.fleet.call_any("end_lease", &params)).await;
     }
 }
 
@@ -212,7 +217,7 @@ fn unconfirmed() -> Failure {
     )
 }
 
-fn taken(name: &str) -> Failure {
+fn held_by_other(name: &str) -> Failure {
     Failure::new(
         Kind::Unmet,
         format!("another holds the lock '{name}'"),

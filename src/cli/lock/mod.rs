@@ -1,4 +1,4 @@
-//! `roundel lock`: runs a command while it holds a lock that one board of the ring has at a time.
+//! `roundel lock`: runs a command while holding a ring-wide exclusive lock.
 
 mod command;
 mod lease;
@@ -10,7 +10,7 @@ use std::process::ExitStatus;
 use std::time::Duration;
 
 use self::command::Running;
-use self::lease::{Lease, Taken};
+use self::lease::{Acquisition, Lease};
 use super::client::args::ClientArgs;
 use super::failure::{Failure, Kind};
 use super::output::out::note;
@@ -48,14 +48,15 @@ pub struct Args {
     pub(super) client: ClientArgs,
 }
 
-/// Takes the lock, runs the command, and gives the lock back.
+/// Acquires the lock, runs the command, and releases the lock.
 ///
 /// # Errors
-/// [`Failure`] of the target, the call or the command; of the command's own kind when that failed.
+/// Fails if no board is found, a call fails or the command cannot run. If the command fails, the
+/// failure carries its exit code.
 pub async fn run(args: Args) -> Result<(), Failure> {
-    let mut lease = match Lease::take(&args).await? {
-        Taken::Held(lease) => lease,
-        Taken::Skipped(reason) => {
+    let mut lease = match Lease::acquire(&args).await? {
+        Acquisition::Held(lease) => lease,
+        Acquisition::Skipped(reason) => {
             note(&reason);
             return Ok(());
         }
@@ -67,7 +68,7 @@ pub async fn run(args: Args) -> Result<(), Failure> {
             Err(failure)
         }
     };
-    lease.end().await;
+    lease.release().await;
     exit_as(status?)
 }
 
@@ -75,7 +76,7 @@ fn exit_as(status: ExitStatus) -> Result<(), Failure> {
     let code = match (status.code(), status.signal()) {
         (Some(0), _) => return Ok(()),
         (Some(code), _) => code,
-        // As shells do.
+        // The shell convention for a process killed by a signal.
         (None, signal) => 128 + signal.unwrap_or(0),
     };
     Err(Failure::new(Kind::Command(code as u8), "", ""))

@@ -1,11 +1,11 @@
 //! `--once-per`: a record of the last run keeps other devices from running in the same period.
 //!
-//! The record is a strong key that expires after nine tenths of the period. So the leader's clock
-//! measures the period, and no two clocks are compared. The last tenth lets the next firing of cron
-//! come early, also by the hour that a day loses to daylight saving time.
+//! The record is a strong key that expires after nine tenths of the period. The leader's clock thus
+//! measures the period, and no two clocks are compared. The last tenth allows the next cron run to
+//! come early, including the hour that a day loses to daylight saving time.
 //!
-//! A change of the leader or a power cut makes a key expire late. So the record also has the clock
-//! readings of the device that wrote it, and that device disregards it once they are old enough.
+//! A leader change or a power cut makes a key expire late. The record therefore also holds the
+//! clock readings of the device that wrote it, and that device ignores it once they are old enough.
 
 use std::fs;
 use std::time::{Duration, Instant, SystemTime};
@@ -15,14 +15,14 @@ use serde_json::{Value, json};
 
 use crate::client::fleet::Fleet;
 use crate::failure::{Failure, Kind};
-use crate::output::out::shown;
+use crate::output::out::escaped;
 use crate::span;
 use roundel_base::id::Id;
 use roundel_base::strong::LOCKS;
 
-/// A key expires after whole seconds, one at least, and has to expire before the period ends.
+/// A TTL is at least one whole second, and has to end before the period does.
 const PERIOD_MIN: Duration = Duration::from_secs(2);
-/// No key has a longer time to live.
+/// The maximum TTL of a key.
 const PERIOD_MAX: Duration = Duration::from_secs(30 * 86_400);
 
 /// The period of one lock, for one invocation.
@@ -30,13 +30,13 @@ pub(super) struct Period {
     key: String,
     length: Duration,
     invoked: Instant,
-    /// Random. It identifies the record of an attempt of this invocation whose answer was lost.
+    /// A random id that recognises this invocation's own record after a lost reply.
     invocation: Option<u32>,
 }
 
 /// The record of a run.
 #[derive(Debug, Serialize, Deserialize)]
-struct Run {
+struct RunRecord {
     /// The client that ran the command.
     holder: String,
     invocation: Option<u32>,
@@ -44,18 +44,18 @@ struct Run {
     clocks: Clocks,
 }
 
-/// The clocks of one device at one moment.
+/// A snapshot of one device's clocks.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 struct Clocks {
-    /// Identifies the device, and so its wall clock.
+    /// Identifies the device, and thus its wall clock.
     device: Option<Id>,
     wall_ms: u64,
-    /// Identifies one boot of the device, and so its uptime.
+    /// Identifies one boot of the device, and thus its uptime clock.
     boot: Option<Id>,
     uptime_ms: u64,
 }
 
-/// Reads the argument of `--once-per`.
+/// Parses the argument of `--once-per`.
 pub(super) fn parse(text: &str) -> Result<Duration, String> {
     let length = Some(span::parse(text)?).filter(|it| (PERIOD_MIN..=PERIOD_MAX).contains(it));
     length.ok_or_else(|| "a period lasts from 2s to 30d".to_owned())
@@ -64,7 +64,7 @@ pub(super) fn parse(text: &str) -> Result<Duration, String> {
 impl Period {
     pub(super) fn new(lock: &str, length: Duration) -> Self {
         Period {
-            // Like a lock, and unlike data, it is not restored from a backup.
+            // Under the lock prefix, so that a backup does not restore it.
             key: format!("{LOCKS}once-per/{lock}"),
             length,
             invoked: Instant::now(),
@@ -72,14 +72,14 @@ impl Period {
         }
     }
 
-    /// If the command has run in this period, returns a sentence that says so.
+    /// Returns a message for the user if the command has already run in this period.
     pub(super) async fn last_run(&self, fleet: &mut Fleet) -> Result<Option<String>, Failure> {
-        let got: Value = match fleet.call_hedged("get", &json!({"key": self.key})).await {
+        let reply: Value = match fleet.call_hedged("get", &json!({"key": self.key})).await {
             Err(failure) if failure.kind() == Kind::NotFound => return Ok(None),
-            got => got?,
+            reply => reply?,
         };
-        let key = shown(&self.key);
-        let run = Run::deserialize(&got["value"]).map_err(|_| {
+        let key = escaped(&self.key);
+        let run = RunRecord::deserialize(&reply["value"]).map_err(|_| {
             Failure::new(
                 Kind::Failed,
                 format!("{key} holds something other than the record of a run"),
@@ -90,12 +90,12 @@ impl Period {
         Ok((!is_own && !run.has_expired(&Clocks::read())).then(|| {
             format!(
                 "not run: {} has run it in this period (`roundel remove {key}` ends the period)",
-                shown(&run.holder)
+                escaped(&run.holder)
             )
         }))
     }
 
-    /// Records a run. The lock is held under `lease`.
+    /// Records a run. The lock must be held under `lease`.
     pub(super) async fn begin(
         &self,
         fleet: &mut Fleet,
@@ -103,7 +103,7 @@ impl Period {
         holder: String,
     ) -> Result<(), Failure> {
         let ttl_s = ttl_s(self.length, self.invoked.elapsed());
-        let run = Run {
+        let run = RunRecord {
             holder,
             invocation: self.invocation,
             ttl_s,
@@ -113,29 +113,31 @@ impl Period {
         fleet.call_any("put", &params).await
     }
 
-    /// Removes the record of a command that did not start, so that another device runs it.
+    /// Removes the record of a command that did not start, so that another device can run it.
     pub(super) async fn cancel(&self, fleet: &mut Fleet, lease: u64) {
         let params = json!({"key": self.key, "held": lease});
-        // If this fails the period passes without a run, and the caller reports why.
+        // If this fails, the period passes without a run. The caller reports why the command did
+        // not start.
         let _ = fleet.call_any("remove", &params).await;
     }
 }
 
-/// The period counts from the invocation, or a wait for the lock would cost the next firing its
-/// run. A long wait counts only in part: others that waited as long must still find the record.
+/// Returns the record's TTL. The period counts from the invocation; otherwise a wait for the lock
+/// would make the next scheduled run be skipped. A long wait counts only in part, because others
+/// that waited as long must still find the record.
 fn ttl_s(period: Duration, waited: Duration) -> u64 {
     (period * 9 / 10 - waited.min(period / 2)).as_secs().max(1)
 }
 
-impl Run {
-    /// Whether the clocks of this device prove that the record is overdue.
+impl RunRecord {
+    /// Returns whether this device's clocks prove that the record should have expired.
     fn has_expired(&self, now: &Clocks) -> bool {
         let then = &self.clocks;
         let elapsed_ms = if then.boot.is_some() && then.boot == now.boot {
             now.uptime_ms.saturating_sub(then.uptime_ms)
         } else if then.device.is_some() && then.device == now.device {
-            // Copies of one SD card share an identity. A device that wrote the record in an
-            // earlier boot has been up for less time than has passed since.
+            // Clones of an SD card share a machine id. If this device wrote the record in an
+            // earlier boot, its uptime is less than the time that has passed since.
             let elapsed_ms = now.wall_ms.saturating_sub(then.wall_ms);
             if elapsed_ms > now.uptime_ms {
                 elapsed_ms
@@ -151,7 +153,7 @@ impl Run {
 
 impl Clocks {
     fn read() -> Self {
-        // Containers share the files of their host, but may have clocks of their own.
+        // Containers share their host's id files, but may have their own clocks.
         let host = nix::unistd::gethostname().unwrap_or_default();
         let namespace = fs::read_link("/proc/self/ns/time").unwrap_or_default();
         let identity = |file: &str| {
@@ -189,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn a_record_expires_before_the_next_firing_however_long_the_run_waited() {
+    fn record_expires_before_next_run_despite_waiting() {
         for period_s in [2, 3, 10, 60, HOUR_S, 24 * HOUR_S, PERIOD_MAX.as_secs()] {
             let period = Duration::from_secs(period_s);
             for waited in (0..=4).map(|tenths| period * tenths / 10) {
@@ -203,8 +205,8 @@ mod tests {
     }
 
     #[test]
-    fn only_the_clocks_that_wrote_a_record_can_overrule_it() {
-        let run = Run {
+    fn only_the_writing_device_can_expire_a_record_early() {
+        let run = RunRecord {
             holder: String::new(),
             invocation: None,
             ttl_s: 21 * HOUR_S,

@@ -1,8 +1,8 @@
-//! The terminal of a command under a lock: who has it, and that nobody is suspended by it.
+//! Job control for a command under a lock: passes the terminal to it, and prevents suspension.
 //!
-//! The command has a process group of its own, which the shell does not know. So this program hands
-//! the terminal on while it is in the foreground itself. Ctrl-Z suspends neither: a holder that is
-//! suspended would lose the lock under a command that runs, or keep it for one that does not.
+//! The command has its own process group, which the shell does not know about. This process
+//! therefore passes the terminal on whenever it is in the foreground itself. Ctrl-Z suspends
+//! neither of them: that would lose the lock under a running command, or hold it for a stopped one.
 
 use std::fs::File;
 use std::io::{IsTerminal, stdin, stdout};
@@ -14,33 +14,34 @@ use tokio::signal::unix::{self, SignalKind};
 
 use crate::output::out::note;
 
-/// A shell says nothing when it brings a job that runs to the foreground, so that is looked for.
-const LOOK_PERIOD: Duration = Duration::from_millis(100);
+/// A shell sends no signal when it brings a running job to the foreground, so that is polled.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// The terminal that controls this program.
+/// The controlling terminal, shared with the command.
 pub(super) struct Terminal {
     device: File,
     command: Pid,
-    /// The command is to have it as soon as this program does.
+    /// Whether to pass the terminal to the command as soon as this process has it.
     is_wanted: bool,
     suspend: unix::Signal,
 }
 
-/// The terminal before the command has started.
+/// The controlling terminal before the command has started.
 pub(super) struct Unshared {
     device: File,
     suspend: unix::Signal,
 }
 
 impl Unshared {
-    /// From now on the terminal does not suspend this program. None: there is no terminal.
+    /// Opens the terminal, and stops it from suspending this process. Returns `None` if there is no
+    /// terminal.
     pub(super) fn open() -> Option<Self> {
         let device = File::open("/dev/tty").ok()?;
         let catch = |signal: Signal| unix::signal(SignalKind::from_raw(signal as i32)).ok();
-        // Another program of the pipeline may cause these; a signal stays caught for good.
+        // Another process in the pipeline may cause these. The handlers stay installed permanently.
         catch(Signal::SIGTTIN);
         catch(Signal::SIGTTOU);
-        // Only with this may the terminal be taken back from the background.
+        // SIGTTOU must be blocked to take the terminal back while in the background.
         let _ = SigSet::from(Signal::SIGTTOU).thread_block();
         let suspend = catch(Signal::SIGTSTP)?;
         Some(Unshared { device, suspend })
@@ -51,23 +52,23 @@ impl Unshared {
         let mut terminal = Terminal {
             device: self.device,
             command,
-            // In a pipeline a pager keeps it, until the command asks for it.
+            // In a pipeline, a pager keeps the terminal until the command tries to use it.
             is_wanted: stdin().is_terminal() && stdout().is_terminal(),
             suspend: self.suspend,
         };
-        terminal.hand_on();
+        terminal.pass_to_command();
         terminal
     }
 }
 
 impl Terminal {
-    /// Keeps both programs running. Never ends; may be dropped and begun anew.
-    pub(super) async fn tend(&mut self) -> ! {
+    /// Keeps both processes running. Never returns, and is cancel-safe.
+    pub(super) async fn watch(&mut self) -> ! {
         loop {
-            if let Ok(Some(())) = tokio::time::timeout(LOOK_PERIOD, self.suspend.recv()).await {
+            if let Ok(Some(())) = tokio::time::timeout(POLL_INTERVAL, self.suspend.recv()).await {
                 resume(getpgrp());
             }
-            self.hand_on();
+            self.pass_to_command();
         }
     }
 
@@ -75,30 +76,30 @@ impl Terminal {
     pub(super) fn handle_stop(&mut self, signal: Signal) {
         match signal {
             Signal::SIGTSTP => resume(self.command),
-            Signal::SIGTTIN | Signal::SIGTTOU if self.is_with(self.command) => {
-                // It read before it was given the terminal.
+            Signal::SIGTTIN | Signal::SIGTTOU if self.is_foreground(self.command) => {
+                // The command tried to read before it was given the terminal.
                 let _ = killpg(self.command, Signal::SIGCONT);
             }
             Signal::SIGTTIN | Signal::SIGTTOU => {
                 self.is_wanted = true;
-                if !self.is_with(getpgrp()) {
+                if !self.is_foreground(getpgrp()) {
                     note("the command waits for the terminal and keeps the lock; type `fg`");
                 }
-                self.hand_on();
+                self.pass_to_command();
             }
             _ => {}
         }
     }
 
-    fn is_with(&self, group: Pid) -> bool {
+    fn is_foreground(&self, group: Pid) -> bool {
         tcgetpgrp(&self.device) == Ok(group)
     }
 
-    fn hand_on(&mut self) {
-        if self.is_wanted && self.is_with(getpgrp()) {
+    fn pass_to_command(&mut self) {
+        if self.is_wanted && self.is_foreground(getpgrp()) {
             self.is_wanted = false;
             let _ = tcsetpgrp(&self.device, self.command);
-            // It may have read too early, and stand still.
+            // The command may have been stopped by reading too early.
             let _ = killpg(self.command, Signal::SIGCONT);
         }
     }
@@ -106,7 +107,7 @@ impl Terminal {
 
 impl Drop for Terminal {
     fn drop(&mut self) {
-        if self.is_with(self.command) {
+        if self.is_foreground(self.command) {
             let _ = tcsetpgrp(&self.device, getpgrp());
         }
     }
@@ -114,6 +115,6 @@ impl Drop for Terminal {
 
 fn resume(group: Pid) {
     note("a command under a lock is not suspended; Ctrl-C ends it");
-    // A group that has ended needs no word.
+    // An error means that the group has exited.
     let _ = killpg(group, Signal::SIGCONT);
 }

@@ -1,4 +1,4 @@
-//! Sets up the log of a running board: standard error or a file, for people or for machines.
+//! Sets up logging for a running board, to standard error or a file, as text or JSON.
 //!
 //! `RUST_LOG` (`debug`, or `roundel::proto=trace,info`) overrides the configured level.
 
@@ -17,14 +17,13 @@ use tracing_subscriber::util::SubscriberInitExt;
 use super::failure::{Failure, Kind};
 use super::output::out::colours_wanted;
 use roundel_config::{LogConfig, LogFormat};
-use target::Spoken;
+use target::ModuleTargets;
 use warning::Warnings;
 
-/// Starts the log; once a process.
+/// Starts logging. Can succeed only once in a process.
 ///
 /// # Errors
-/// [`Failure`] of usage for a RUST_LOG that cannot be read, of failure for a file that cannot
-/// be opened.
+/// A usage error if `RUST_LOG` is invalid; a general failure if the log file cannot be opened.
 pub fn start(config: &LogConfig) -> Result<(), Failure> {
     let filter = filter(std::env::var("RUST_LOG").ok().as_deref(), &config.level)?;
     let (writer, colours) = match &config.file {
@@ -47,7 +46,7 @@ pub fn start(config: &LogConfig) -> Result<(), Failure> {
             (BoxMakeWriter::new(Mutex::new(file)), false)
         }
     };
-    // A log that cannot be written must not end the board.
+    // A log write error must not stop the board.
     let lines = tracing_subscriber::fmt::layer()
         .with_writer(writer)
         .with_ansi(colours)
@@ -57,13 +56,13 @@ pub fn start(config: &LogConfig) -> Result<(), Failure> {
     let started = match config.format {
         LogFormat::Text => {
             let format = Format::default().with_ansi(colours);
-            let lines = lines.event_format(Spoken { format, before: "" });
+            let lines = lines.event_format(ModuleTargets { format, prefix: "" });
             registry.with(lines).try_init()
         }
         LogFormat::Json => {
-            let (format, before) = (Format::default().json(), "\"target\":\"");
+            let (format, prefix) = (Format::default().json(), "\"target\":\"");
             let lines = lines.fmt_fields(JsonFields::new());
-            let lines = lines.event_format(Spoken { format, before });
+            let lines = lines.event_format(ModuleTargets { format, prefix });
             registry.with(lines).try_init()
         }
     };
@@ -78,7 +77,7 @@ fn filter(rust_log: Option<&str>, level: &str) -> Result<Targets, Failure> {
             "write a level (error, warn, info, debug, trace, off) or target=level, with commas",
         )
     })?;
-    Ok(target::of_crates(&filter))
+    Ok(target::to_crate_targets(&filter))
 }
 
 #[cfg(test)]
@@ -100,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn a_filter_that_makes_no_sense_is_a_usage_error() {
+    fn invalid_filter_is_a_usage_error() {
         assert_eq!(filter(Some("a=loud"), "info").unwrap_err().exit_code(), 2);
     }
 }

@@ -1,5 +1,5 @@
-//! The names of the log's sources. A layer is a crate, `roundel_proto`; for people, filters and
-//! programs that read the log it is a module of roundel: `roundel::proto`.
+//! Translates log targets. A layer is a crate such as `roundel_proto`, but filters and log lines
+//! name it as a module, `roundel::proto`.
 
 use std::fmt;
 
@@ -8,18 +8,18 @@ use tracing_subscriber::fmt::FmtContext;
 use tracing_subscriber::fmt::format::{FormatEvent, FormatFields, Writer};
 use tracing_subscriber::registry::LookupSpan;
 
-/// Of a layer, as its crate has it.
-const CRATE: &str = "roundel_";
-/// The same, as people have it.
-const MODULE: &str = "roundel::";
+/// The prefix of a layer's crate name.
+const CRATE_PREFIX: &str = "roundel_";
+/// The prefix that filters and log lines use instead.
+const MODULE_PREFIX: &str = "roundel::";
 
-/// A filter in people's names, for the targets of the crates.
-pub fn of_crates(filter: &Targets) -> Targets {
+/// Translates a filter from module-style targets to crate names.
+pub fn to_crate_targets(filter: &Targets) -> Targets {
     let level = filter.default_level();
     let named = filter
         .iter()
-        .map(|(target, level)| match target.strip_prefix(MODULE) {
-            Some(layer) => (format!("{CRATE}{layer}"), level),
+        .map(|(target, level)| match target.strip_prefix(MODULE_PREFIX) {
+            Some(layer) => (format!("{CRATE_PREFIX}{layer}"), level),
             None => (target.to_owned(), level),
         });
     let named: Targets = named.collect();
@@ -29,14 +29,14 @@ pub fn of_crates(filter: &Targets) -> Targets {
     }
 }
 
-/// Writes events as `format` does, with people's names of their sources.
-pub struct Spoken<F> {
+/// A formatter that wraps `format` and rewrites crate targets to module style.
+pub struct ModuleTargets<F> {
     pub format: F,
-    /// Stands before the source in each line, and nowhere before that.
-    pub before: &'static str,
+    /// The text that precedes the target in each line, and occurs nowhere earlier in it.
+    pub prefix: &'static str,
 }
 
-impl<S, N, F> FormatEvent<S, N> for Spoken<F>
+impl<S, N, F> FormatEvent<S, N> for ModuleTargets<F>
 where
     S: tracing::Subscriber + for<'a> LookupSpan<'a>,
     N: for<'a> FormatFields<'a> + 'static,
@@ -49,14 +49,14 @@ where
         event: &tracing::Event<'_>,
     ) -> fmt::Result {
         let target = event.metadata().target();
-        let Some(layer) = target.strip_prefix(CRATE) else {
+        let Some(layer) = target.strip_prefix(CRATE_PREFIX) else {
             return self.format.format_event(context, writer, event);
         };
         let mut line = String::new();
         self.format
             .format_event(context, Writer::new(&mut line), event)?;
-        let written = format!("{}{target}", self.before);
-        let spoken = format!("{}{MODULE}{layer}", self.before);
-        writer.write_str(&line.replacen(&written, &spoken, 1))
+        let original = format!("{}{target}", self.prefix);
+        let renamed = format!("{}{MODULE_PREFIX}{layer}", self.prefix);
+        writer.write_str(&line.replacen(&original, &renamed, 1))
     }
 }

@@ -1,4 +1,4 @@
-//! Hands warnings and errors on to the board, which may have scripts for them.
+//! Forwards logged warnings and errors to the board, which may have scripts that react to them.
 
 use std::fmt::{self, Write};
 
@@ -7,7 +7,7 @@ use tracing::{Event, Level, Subscriber};
 use tracing_subscriber::Layer;
 use tracing_subscriber::layer::Context;
 
-/// Tells of each line that has the level of a warning, or a higher one.
+/// A tracing layer that calls a function for each event of level WARN or ERROR.
 pub struct Warnings(pub fn(String));
 
 impl<S: Subscriber> Layer<S> for Warnings {
@@ -20,7 +20,7 @@ impl<S: Subscriber> Layer<S> for Warnings {
     }
 }
 
-/// The message, and after it what it is about.
+/// An event's message and its other fields, as text.
 #[derive(Default)]
 struct Line {
     message: String,
@@ -29,7 +29,7 @@ struct Line {
 
 impl Visit for Line {
     fn record_debug(&mut self, field: &Field, value: &dyn fmt::Debug) {
-        // A text takes all that is written to it.
+        // Writing to a `String` cannot fail.
         let _ = match field.name() {
             "message" => write!(self.message, "{value:?}"),
             name => write!(self.fields, " {name}={value:?}"),
@@ -48,7 +48,7 @@ mod tests {
     static LINES: Mutex<Vec<String>> = Mutex::new(Vec::new());
 
     #[test]
-    fn warnings_and_errors_are_told_with_what_they_are_about() {
+    fn warnings_and_errors_are_forwarded_with_their_fields() {
         let warnings = Warnings(|line| LINES.lock().unwrap().push(line));
         let registry = tracing_subscriber::registry().with(warnings);
         tracing::subscriber::with_default(registry, || {

@@ -1,43 +1,43 @@
-//! Where results go: standard output, buffered, with colours only for a person who wants them.
+//! Buffered standard output for results, with colours only on a terminal that allows them.
 //!
-//! Text that came from the network is shown with its control characters escaped, so that a key
-//! or a name cannot move the cursor or change the colours of somebody's terminal.
+//! Control characters in text from the network are escaped, so that a key or a name cannot move the
+//! cursor or change the terminal's colours.
 
 use std::io::{self, BufWriter, IsTerminal, Stdout, Write};
 
-/// Columns when nobody says how wide the terminal is.
+/// The width in columns when the terminal's width is unknown.
 const WIDTH_DEFAULT: usize = 80;
-/// Widths that can be meant.
+/// Plausible terminal widths; others are ignored.
 const WIDTHS: std::ops::RangeInclusive<usize> = 20..=500;
 
-/// Everything that [`Paint`] writes to mark text.
+/// All escape sequences that [`Paint`] writes.
 const COLOURS: [&str; 6] = [
     "\x1b[0m", "\x1b[1m", "\x1b[2m", "\x1b[31m", "\x1b[32m", "\x1b[33m",
 ];
 
-/// Standard output and what can be done there.
+/// Standard output and its capabilities.
 #[derive(Debug)]
 pub struct Out {
-    to: BufWriter<Stdout>,
-    /// It is a terminal.
+    writer: BufWriter<Stdout>,
+    /// Whether standard output is a terminal.
     pub is_terminal: bool,
-    /// How to mark text.
+    /// The colouring that suits this output.
     pub paint: Paint,
 }
 
-/// Marks text with colours, or leaves it alone.
+/// Colours text with ANSI sequences, or leaves it unchanged if colours are off.
 #[derive(Clone, Copy, Debug)]
 pub struct Paint {
     on: bool,
 }
 
 impl Out {
-    /// This process's standard output.
+    /// Wraps this process's standard output.
     pub fn stdout() -> Self {
         let stdout = io::stdout();
         let is_terminal = stdout.is_terminal();
         Out {
-            to: BufWriter::new(stdout),
+            writer: BufWriter::new(stdout),
             is_terminal,
             paint: Paint {
                 on: is_terminal && colours_wanted(),
@@ -45,54 +45,56 @@ impl Out {
         }
     }
 
-    /// Columns of the terminal; 80 when it is none.
+    /// Returns the terminal's width in columns, or 80 if it is unknown.
     pub fn width(&self) -> usize {
-        let told = std::env::var("COLUMNS")
+        let from_env = std::env::var("COLUMNS")
             .ok()
             .and_then(|columns| columns.parse().ok());
         let measured = || {
             let (width, _) = terminal_size::terminal_size_of(io::stdout())?;
             Some(usize::from(width.0))
         };
-        told.or_else(measured)
+        from_env
+            .or_else(measured)
             .filter(|columns| WIDTHS.contains(columns))
             .unwrap_or(WIDTH_DEFAULT)
     }
 }
 
 impl Out {
-    /// Writes bytes as they are, to a terminal as well: somebody asked for just these.
+    /// Writes bytes unescaped, even to a terminal, for a user who has requested raw output.
     ///
     /// # Errors
-    /// The system's.
+    /// Any I/O error from the write.
     pub fn write_raw(&mut self, bytes: &[u8]) -> io::Result<()> {
-        self.to.write_all(bytes)
+        self.writer.write_all(bytes)
     }
 }
 
 impl Write for Out {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         if !self.is_terminal {
-            return self.to.write(bytes);
+            return self.writer.write(bytes);
         }
         let text = String::from_utf8_lossy(bytes);
-        self.to.write_all(tame(&text).as_bytes())?;
+        self.writer.write_all(sanitize(&text).as_bytes())?;
         Ok(bytes.len())
     }
 
     fn flush(&mut self) -> io::Result<()> {
-        self.to.flush()
+        self.writer.flush()
     }
 }
 
-/// Nobody asked for plain text (<https://no-color.org>: any text but the empty one does).
+/// Returns whether the environment allows colours: `TERM` is not `dumb`, and `NO_COLOR` is unset or
+/// empty (<https://no-color.org>).
 pub fn colours_wanted() -> bool {
     let set = |name: &str| std::env::var_os(name).is_some_and(|value| !value.is_empty());
     !set("NO_COLOR") && std::env::var_os("TERM").is_none_or(|term| term != "dumb")
 }
 
 impl Paint {
-    /// Leaves all text alone.
+    /// Leaves all text unchanged.
     pub const PLAIN: Paint = Paint { on: false };
     /// Colours all text.
     pub const COLOURED: Paint = Paint { on: true };
@@ -105,92 +107,92 @@ impl Paint {
         }
     }
 
-    /// What matters most.
+    /// Makes important text bold.
     pub fn strong(self, text: &str) -> String {
         self.with("1", text)
     }
 
-    /// All is well.
+    /// Colours a healthy state green.
     pub fn good(self, text: &str) -> String {
         self.with("32", text)
     }
 
-    /// Something to look at.
+    /// Colours a warning yellow.
     pub fn warn(self, text: &str) -> String {
         self.with("33", text)
     }
 
-    /// Something is wrong.
+    /// Colours an error red.
     pub fn bad(self, text: &str) -> String {
         self.with("31", text)
     }
 
-    /// Details.
+    /// Dims details.
     pub fn faint(self, text: &str) -> String {
         self.with("2", text)
     }
 }
 
-/// Text from elsewhere with its control characters escaped.
-pub fn shown(text: &str) -> String {
-    let mut shown = String::with_capacity(text.len());
-    text.chars().for_each(|c| push_shown(&mut shown, c));
-    shown
+/// Returns untrusted text with its control characters escaped.
+pub fn escaped(text: &str) -> String {
+    let mut escaped = String::with_capacity(text.len());
+    text.chars().for_each(|c| push_escaped(&mut escaped, c));
+    escaped
 }
 
-fn push_shown(shown: &mut String, c: char) {
-    let turns = matches!(
+fn push_escaped(escaped: &mut String, c: char) {
+    let is_bidi = matches!(
         c,
         '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}'
     );
-    if c.is_control() || turns {
-        shown.extend(c.escape_default());
+    if c.is_control() || is_bidi {
+        escaped.extend(c.escape_default());
     } else {
-        shown.push(c);
+        escaped.push(c);
     }
 }
 
-/// What may reach a terminal of a text that was put together here: line ends, tabs and the colours
-/// of [`Paint`]. Any other control character came from elsewhere, by whatever way, and is escaped.
-pub fn tame(text: &str) -> String {
-    let mut tamed = String::with_capacity(text.len());
+/// Makes assembled output safe for a terminal. Keeps line ends, tabs and the colours of [`Paint`].
+/// Any other control character must have come from untrusted input, and is escaped.
+pub fn sanitize(text: &str) -> String {
+    let mut sanitized = String::with_capacity(text.len());
     let mut rest = text;
     while let Some(c) = rest.chars().next() {
         let colour = COLOURS.iter().find(|colour| rest.starts_with(**colour));
         if let Some(colour) = colour {
-            tamed.push_str(colour);
+            sanitized.push_str(colour);
             rest = &rest[colour.len()..];
             continue;
         }
         match c {
-            '\n' | '\t' => tamed.push(c),
-            '\r' if rest.starts_with("\r\n") => tamed.push(c),
-            _ => push_shown(&mut tamed, c),
+            '\n' | '\t' => sanitized.push(c),
+            '\r' if rest.starts_with("\r\n") => sanitized.push(c),
+            _ => push_escaped(&mut sanitized, c),
         }
         rest = &rest[c.len_utf8()..];
     }
-    tamed
+    sanitized
 }
 
-/// A remark for the person, on standard error, so that results stay clean.
+/// Prints a note for the user on standard error, to keep it out of the results.
 pub fn note(text: &str) {
-    // With standard error closed nobody wants remarks.
+    // If standard error is closed, the note is dropped.
     let _ = write_remark(&format!("note: {text}\n"));
 }
 
-/// Writes to standard error, where a terminal gets text alone.
+/// Writes to standard error. The text is sanitized if that is a terminal.
 ///
 /// # Errors
-/// The system's.
+/// Any I/O error from the write.
 pub fn write_remark(text: &str) -> io::Result<()> {
-    let mut to = io::stderr().lock();
-    match to.is_terminal() {
-        true => to.write_all(tame(text).as_bytes()),
-        false => to.write_all(text.as_bytes()),
+    let mut writer = io::stderr().lock();
+    match writer.is_terminal() {
+        true => writer.write_all(sanitize(text).as_bytes()),
+        false => writer.write_all(text.as_bytes()),
     }
 }
 
-/// At most `width` characters of it.
+/// Truncates text to at most `width` characters, including the ellipsis.
 pub fn shortened(text: &str, width: usize) -> String {
     if text.chars().count() <= width {
         return text.to_owned();
@@ -201,8 +203,8 @@ pub fn shortened(text: &str, width: usize) -> String {
         .collect()
 }
 
-/// A duration as a person says it: `3 h 12 min`.
-pub fn spoken_time(ms: u64) -> String {
+/// Formats milliseconds as a readable duration, such as `3 h 12 min`.
+pub fn format_ms(ms: u64) -> String {
     let seconds = ms / 1_000;
     match (
         seconds / 86_400,
@@ -218,13 +220,14 @@ pub fn spoken_time(ms: u64) -> String {
     }
 }
 
-/// Rows in columns as wide as their widest cell, two blanks between; the first row is the head.
+/// Formats rows as a table. Columns are as wide as their widest cell and two spaces apart. The
+/// first row is the header.
 pub fn table(rows: &[Vec<String>], paint: Paint) -> String {
     let columns = rows.iter().map(Vec::len).max().unwrap_or(0);
     let width = |column: usize| {
         rows.iter()
             .filter_map(|row| row.get(column))
-            .map(|cell| width_of(cell))
+            .map(|cell| display_width(cell))
             .max()
             .unwrap_or(0)
     };
@@ -232,8 +235,8 @@ pub fn table(rows: &[Vec<String>], paint: Paint) -> String {
     let mut text = String::new();
     for (index, row) in rows.iter().enumerate() {
         let cells = row.iter().zip(&widths).map(|(cell, width)| {
-            let blanks = width.saturating_sub(width_of(cell));
-            format!("{cell}{}", " ".repeat(blanks))
+            let padding = width.saturating_sub(display_width(cell));
+            format!("{cell}{}", " ".repeat(padding))
         });
         let line = cells.collect::<Vec<_>>().join("  ");
         let line = line.trim_end();
@@ -247,13 +250,21 @@ pub fn table(rows: &[Vec<String>], paint: Paint) -> String {
     text
 }
 
-/// Characters a cell takes on the screen: all but the sequences that colour it.
-fn width_of(cell: &str) -> usize {
+/// Returns the number of characters that a cell takes on screen, excluding colour sequences.
+fn display_width(cell: &str) -> usize {
     let mut colours = cell.split('\x1b');
     let first = colours.next().map_or(0, |text| text.chars().count());
     let after = colours.map(|text| text.split_once('m').map_or("", |(_, text)| text));
     first + after.map(|text| text.chars().count()).sum::<usize>()
 }
+
+// Released names, kept for programs that use them.
+#[doc(hidden)]
+pub use self::escaped as shown;
+#[doc(hidden)]
+pub use self::format_ms as spoken_time;
+#[doc(hidden)]
+pub use self::sanitize as tame;
 
 #[cfg(test)]
 mod tests {
@@ -261,17 +272,17 @@ mod tests {
 
     #[test]
     fn control_characters_do_not_reach_the_terminal() {
-        assert_eq!(shown("a\x1b[31mb\n"), "a\\u{1b}[31mb\\n");
-        assert_eq!(shown("Grüße \u{202e}x"), "Grüße \\u{202e}x");
+        assert_eq!(escaped("a\x1b[31mb\n"), "a\\u{1b}[31mb\\n");
+        assert_eq!(escaped("Grüße \u{202e}x"), "Grüße \\u{202e}x");
     }
 
     #[test]
-    fn a_terminal_gets_lines_and_colours_and_no_other_control() {
+    fn sanitize_keeps_only_line_ends_tabs_and_colours() {
         let ours = format!("{}\tname\r\n", Paint::COLOURED.bad("off"));
-        assert_eq!(tame(&ours), ours);
-        let theirs = "a\x1b]0;title\x07b\u{9b}2Jc\rd\x1b[2Je";
-        let tamed = "a\\u{1b}]0;title\\u{7}b\\u{9b}2Jc\\rd\\u{1b}[2Je";
-        assert_eq!(tame(theirs), tamed);
+        assert_eq!(sanitize(&ours), ours);
+        let untrusted = "a\x1b]0;title\x07b\u{9b}2Jc\rd\x1b[2Je";
+        let sanitized = "a\\u{1b}]0;title\\u{7}b\\u{9b}2Jc\\rd\\u{1b}[2Je";
+        assert_eq!(sanitize(untrusted), sanitized);
     }
 
     #[test]
@@ -282,15 +293,15 @@ mod tests {
     }
 
     #[test]
-    fn times_are_said_in_two_units() {
-        assert_eq!(spoken_time(40), "40 ms");
-        assert_eq!(spoken_time(62_000), "1 min 2 s");
-        assert_eq!(spoken_time(3 * 3_600_000 + 12 * 60_000), "3 h 12 min");
-        assert_eq!(spoken_time(90_000_000), "1 d 1 h");
+    fn durations_are_formatted_in_two_units() {
+        assert_eq!(format_ms(40), "40 ms");
+        assert_eq!(format_ms(62_000), "1 min 2 s");
+        assert_eq!(format_ms(3 * 3_600_000 + 12 * 60_000), "3 h 12 min");
+        assert_eq!(format_ms(90_000_000), "1 d 1 h");
     }
 
     #[test]
-    fn long_text_ends_with_dots() {
+    fn long_text_is_truncated_with_an_ellipsis() {
         assert_eq!(shortened("abcdef", 4), "abc…");
         assert_eq!(shortened("abcd", 4), "abcd");
     }

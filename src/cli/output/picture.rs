@@ -1,29 +1,29 @@
-//! Draws a ring of boards in the terminal: each at the angle of its id, clockwise from the top.
+//! Draws the ring in the terminal, with each board at the angle of its id, clockwise from the top.
 //!
-//! Pure: boards in, lines out. Boards too near to each other move along the circle to the next
-//! free place; a label that finds no room is left out (the table beside the picture has it).
+//! The functions do no I/O. Boards that would overlap move along the circle to the next free cell.
+//! A label that does not fit is omitted; the table next to the picture still has it.
 
 use std::f64::consts::TAU;
 
 use super::out::Paint;
 
-/// How a board is marked.
+/// The marker that shows a board's state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mark {
-    /// The board that was asked.
+    /// The queried board.
     This,
-    /// Alive.
+    /// Online.
     Alive,
-    /// Alive, but suspected.
+    /// Online, but suspected by the failure detector.
     Suspect,
-    /// Alive, but keeps no copies.
+    /// Online, but stores no replicas.
     Diskless,
-    /// Not alive.
+    /// Offline.
     Dead,
 }
 
 impl Mark {
-    /// Its sign in picture and table.
+    /// Returns the marker's character in the picture and the table.
     pub fn sign(self) -> char {
         match self {
             Mark::This => '@',
@@ -34,7 +34,7 @@ impl Mark {
         }
     }
 
-    /// A text in its colour.
+    /// Returns `text` in the marker's colour.
     pub fn paint(self, paint: Paint, text: &str) -> String {
         match self {
             Mark::This => paint.strong(text),
@@ -45,41 +45,42 @@ impl Mark {
     }
 }
 
-/// A board of the picture.
+/// A board to draw.
 #[derive(Clone, Debug)]
 pub struct Board {
-    /// Its place, 0.0 to 1.0 of the ring, clockwise from the top.
+    /// The position on the ring as a fraction from 0.0 to 1.0, clockwise from the top.
     pub turn: f64,
-    /// Its sign.
+    /// The marker for the board's state.
     pub mark: Mark,
-    /// What stands beside it.
+    /// The text next to the marker.
     pub label: String,
 }
 
-/// The turn of an id, from its first digits; text that is no id is at the top.
+/// Returns an id's position on the ring (0.0 to 1.0) from its leading digits. An invalid id gives
+/// 0.0.
 pub fn turn_of(id: &str) -> f64 {
     let digits: String = id.chars().take(13).collect();
     let point = u64::from_str_radix(&digits, 16).unwrap_or(0);
-    // 52 bits are exact in a double.
+    // 13 hex digits are 52 bits, which an `f64` holds exactly.
     point as f64 / (1u64 << (4 * digits.len().max(1))) as f64
 }
 
-/// A cell of the picture.
+/// The content of one character cell of the picture.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Ink {
-    /// Nothing.
+    /// An empty cell.
     Blank,
-    /// The circle.
+    /// A point of the circle.
     Circle,
     /// A character of a label.
     Label(char),
-    /// A board.
+    /// A board's marker.
     Board(Mark),
 }
 
 struct Canvas {
     cells: Vec<Vec<Ink>>,
-    /// Rows from the centre to the circle; columns are twice as many.
+    /// The radius in rows; in columns it is twice as large.
     radius: f64,
 }
 
@@ -89,26 +90,26 @@ pub fn draw(boards: &[Board], centre: &[String], width: usize, paint: Paint) -> 
     rows.iter().map(|row| line(row, paint)).collect()
 }
 
-/// The picture's rows within `width` columns and, if it is at least 7, `height` rows.
+/// Lays out the picture within `width` columns and, if `height` is at least 7, `height` rows.
 pub fn cells(boards: &[Board], centre: &[String], width: usize, height: usize) -> Vec<Vec<Ink>> {
     let rows: f64 = match boards.len() {
         0..=8 => 6.0,
         9..=16 => 8.0,
         _ => 11.0,
     };
-    let room = (width.saturating_sub(4) / 4).min(height.saturating_sub(3) / 2);
-    let radius = rows.min(room as f64).max(2.0);
+    let radius_max = (width.saturating_sub(4) / 4).min(height.saturating_sub(3) / 2);
+    let radius = rows.min(radius_max as f64).max(2.0);
     let mut canvas = Canvas {
         cells: vec![vec![Ink::Blank; width]; 2 * radius as usize + 3],
         radius,
     };
     for step in 0..720 {
-        let (row, column) = canvas.place(f64::from(step) / 720.0);
+        let (row, column) = canvas.position(f64::from(step) / 720.0);
         canvas.cells[row][column] = Ink::Circle;
     }
-    let places: Vec<(usize, usize)> = boards.iter().map(|b| canvas.put_board(b)).collect();
-    for (board, place) in boards.iter().zip(places) {
-        canvas.put_label(board, place);
+    let positions: Vec<(usize, usize)> = boards.iter().map(|b| canvas.put_board(b)).collect();
+    for (board, position) in boards.iter().zip(positions) {
+        canvas.put_label(board, position);
     }
     let middle = canvas.cells.len() / 2;
     for (index, line) in centre.iter().enumerate() {
@@ -116,7 +117,7 @@ pub fn cells(boards: &[Board], centre: &[String], width: usize, height: usize) -
         let start = (width / 2).saturating_sub(line.chars().count() / 2);
         canvas.write(row, start, line);
     }
-    canvas.inked()
+    canvas.into_trimmed_rows()
 }
 
 fn line(row: &[Ink], paint: Paint) -> String {
@@ -133,7 +134,7 @@ fn line(row: &[Ink], paint: Paint) -> String {
 }
 
 impl Canvas {
-    fn place(&self, turn: f64) -> (usize, usize) {
+    fn position(&self, turn: f64) -> (usize, usize) {
         let angle = turn * TAU;
         let middle_row = (self.cells.len() / 2) as f64;
         let middle_column = (self.cells[0].len() / 2) as f64;
@@ -146,17 +147,17 @@ impl Canvas {
         )
     }
 
-    /// The board's cell: where its id is, or the nearest free one clockwise.
+    /// Puts the board in the cell of its id, or the next free one clockwise, and returns that cell.
     fn put_board(&mut self, board: &Board) -> (usize, usize) {
         let free = |canvas: &Canvas, (row, column): (usize, usize)| {
             !matches!(canvas.cells[row][column], Ink::Board(_))
         };
-        let place = (0..360)
-            .map(|step| self.place(board.turn + f64::from(step) / 360.0))
-            .find(|place| free(self, *place))
-            .unwrap_or_else(|| self.place(board.turn));
-        self.cells[place.0][place.1] = Ink::Board(board.mark);
-        place
+        let position = (0..360)
+            .map(|step| self.position(board.turn + f64::from(step) / 360.0))
+            .find(|position| free(self, *position))
+            .unwrap_or_else(|| self.position(board.turn));
+        self.cells[position.0][position.1] = Ink::Board(board.mark);
+        position
     }
 
     /// Writes the label outside the circle, on the board's row or the next one outwards.
@@ -181,8 +182,8 @@ impl Canvas {
         }
     }
 
-    /// Writes over blanks and the circle, with a blank on either side; nothing at all if a board
-    /// or a label is in the way.
+    /// Writes text over blanks and the circle, with a blank on either side. Writes nothing and
+    /// returns false if it does not fit, or a board or a label is in the way.
     fn write(&mut self, row: usize, start: usize, text: &str) -> bool {
         let end = start + text.chars().count();
         let line = &mut self.cells[row];
@@ -206,8 +207,8 @@ impl Canvas {
         true
     }
 
-    /// The rows between the first and the last that have anything.
-    fn inked(mut self) -> Vec<Vec<Ink>> {
+    /// Returns the rows without leading and trailing blank ones.
+    fn into_trimmed_rows(mut self) -> Vec<Vec<Ink>> {
         let any = |row: &Vec<Ink>| row.iter().any(|ink| *ink != Ink::Blank);
         let first = self.cells.iter().position(any).unwrap_or(0);
         let last = self.cells.iter().rposition(any);
@@ -234,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn boards_stand_at_the_angles_of_their_ids() {
+    fn boards_are_drawn_at_the_angles_of_their_ids() {
         let lines = picture(
             &[
                 board(0.0, Mark::This, "north"),
@@ -259,7 +260,7 @@ mod tests {
     }
 
     #[test]
-    fn an_id_becomes_a_turn() {
+    fn id_maps_to_a_fraction_of_the_ring() {
         assert_eq!(turn_of(&"0".repeat(64)), 0.0);
         assert_eq!(turn_of(&format!("8{}", "0".repeat(63))), 0.5);
         assert!(turn_of(&"f".repeat(64)) < 1.0);
@@ -267,7 +268,7 @@ mod tests {
     }
 
     #[test]
-    fn a_low_picture_keeps_within_its_height() {
+    fn picture_fits_a_small_height() {
         let boards = [
             board(0.0, Mark::This, "north"),
             board(0.5, Mark::Alive, "south"),

@@ -1,21 +1,21 @@
-//! A progress line on standard error, for work that takes over a second, on a terminal only.
+//! A progress line on standard error. Shown only on a terminal, once the work has taken a second.
 
 use std::future::Future;
 use std::io::{self, IsTerminal, Write};
 use std::time::{Duration, Instant};
 
-use super::out::spoken_time;
+use super::out::format_ms;
 
-/// Work shorter than this shows nothing.
-const QUIET: Duration = Duration::from_secs(1);
-/// How often a waiting line moves.
+/// No progress is shown before this delay.
+const SHOW_DELAY: Duration = Duration::from_secs(1);
+/// The interval between redraws.
 const TICK: Duration = Duration::from_millis(100);
-/// Characters of a bar.
+/// The width of the bar in characters.
 const BAR_WIDTH: u64 = 30;
-/// Clears the line that the cursor is in.
-const CLEARED: &str = "\r\x1b[K";
+/// Clears the cursor's line.
+const CLEAR_LINE: &str = "\r\x1b[K";
 
-/// Work under way.
+/// The progress line of one operation. Dropping it clears the line.
 #[derive(Debug)]
 pub struct Progress {
     what: &'static str,
@@ -23,12 +23,13 @@ pub struct Progress {
     total: Option<u64>,
     done: u64,
     started: Instant,
-    drawn: Option<Instant>,
-    wanted: bool,
+    drawn_at: Option<Instant>,
+    is_enabled: bool,
 }
 
 impl Progress {
-    /// Work that is `what` ("scanning"), counted in `unit` ("keys"), `total` of them if known.
+    /// Creates a progress line with the label `what` ("scanning"), counted in `unit` ("keys") up to
+    /// `total`, if that is known.
     pub fn new(what: &'static str, unit: &'static str, total: Option<u64>) -> Self {
         Progress {
             what,
@@ -36,24 +37,24 @@ impl Progress {
             total,
             done: 0,
             started: Instant::now(),
-            drawn: None,
-            wanted: std::io::stderr().is_terminal(),
+            drawn_at: None,
+            is_enabled: std::io::stderr().is_terminal(),
         }
     }
 
-    /// The same, but silent: for work whose results scroll by on the same terminal.
+    /// Hides the line if `shown_otherwise`, for work whose results scroll by on the same terminal.
     pub fn unless(mut self, shown_otherwise: bool) -> Self {
-        self.wanted &= !shown_otherwise;
+        self.is_enabled &= !shown_otherwise;
         self
     }
 
-    /// `count` more are done.
+    /// Records `count` more completed units.
     pub fn advance(&mut self, count: u64) {
         self.done += count;
         self.show();
     }
 
-    /// Waits for something that cannot be counted.
+    /// Awaits work that cannot be counted, and redraws the line meanwhile.
     pub async fn during<T>(mut self, work: impl Future<Output = T>) -> T {
         tokio::pin!(work);
         let mut tick = tokio::time::interval(TICK);
@@ -67,11 +68,11 @@ impl Progress {
 
     fn show(&mut self) {
         let elapsed = self.started.elapsed();
-        let is_fresh = self.drawn.is_some_and(|then| then.elapsed() < TICK);
-        if !self.wanted || elapsed < QUIET || is_fresh {
+        let is_fresh = self.drawn_at.is_some_and(|then| then.elapsed() < TICK);
+        if !self.is_enabled || elapsed < SHOW_DELAY || is_fresh {
             return;
         }
-        self.drawn = Some(Instant::now());
+        self.drawn_at = Some(Instant::now());
         self.write(&self.line(elapsed));
     }
 
@@ -86,7 +87,7 @@ impl Progress {
                 format!("{what} {full}{left} {done}/{total} {unit}")
             }
             None if unit.is_empty() => {
-                let elapsed = spoken_time(elapsed.as_secs() * 1_000);
+                let elapsed = format_ms(elapsed.as_secs() * 1_000);
                 format!("{what}, {elapsed}")
             }
             None => format!("{what}, {done} {unit}"),
@@ -94,14 +95,14 @@ impl Progress {
     }
 
     fn write(&self, line: &str) {
-        // With standard error closed nobody waits for a sign.
-        let _ = write!(io::stderr().lock(), "{CLEARED}{line}");
+        // If standard error is closed, the progress line is not needed.
+        let _ = write!(io::stderr().lock(), "{CLEAR_LINE}{line}");
     }
 }
 
 impl Drop for Progress {
     fn drop(&mut self) {
-        if self.drawn.is_some() {
+        if self.drawn_at.is_some() {
             self.write("");
         }
     }
@@ -112,7 +113,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_line_says_how_far_it_is() {
+    fn line_shows_time_count_or_bar() {
         let line = |unit, total, done| {
             let mut progress = Progress::new("reading", unit, total);
             progress.done = done;
@@ -122,7 +123,7 @@ mod tests {
         assert_eq!(line("keys", None, 7), "reading, 7 keys");
         let half = format!("reading {}{} 5/10 keys", "#".repeat(15), "-".repeat(15));
         assert_eq!(line("keys", Some(10), 5), half);
-        // More came than were counted.
+        // More units were completed than expected.
         assert!(line("keys", Some(10), 11).contains(&"#".repeat(30)));
         assert_eq!(line("keys", Some(0), 0), "reading, 0 keys");
     }

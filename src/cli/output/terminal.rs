@@ -1,7 +1,7 @@
-//! The person's terminal: its settings are kept before a verb changes them and given back however
-//! the verb ends, short of SIGKILL; and the signals that end such a verb.
+//! Saves the terminal's settings before a verb changes them, and restores them on every exit except
+//! SIGKILL. Also handles the signals that end such a verb.
 //!
-//! What a program draws is its own business (`top`, `shell`). Source: POSIX.1-2017 termios.
+//! Drawing is left to the verbs (`top`, `shell`). Source: POSIX.1-2017 termios.
 
 use std::io::{self, Write};
 use std::panic;
@@ -13,78 +13,79 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use roundel_base::sync::lock;
 
-/// Ends the mode in which a terminal marks what is pasted (xterm, "bracketed paste").
-const PASTE_UNMARKED: &[u8] = b"\x1b[?2004l";
+/// Turns off xterm's bracketed paste mode.
+const BRACKETED_PASTE_OFF: &[u8] = b"\x1b[?2004l";
 
-/// A screen apart from what was printed before, without a cursor; and back.
-const SCREEN_TAKEN: &[u8] = b"\x1b[?1049h\x1b[?25l";
-const SCREEN_LEFT: &[u8] = b"\x1b[?1049l\x1b[?25h";
+/// Switches to the alternate screen and hides the cursor. The next constant undoes both.
+const ENTER_ALT_SCREEN: &[u8] = b"\x1b[?1049h\x1b[?25l";
+const LEAVE_ALT_SCREEN: &[u8] = b"\x1b[?1049l\x1b[?25h";
 
-/// The settings of a terminal, given back when this goes out of scope or a thread panics.
+/// A guard that restores the terminal's settings when it is dropped or a thread panics.
 #[derive(Debug)]
-pub struct Settings(Arc<Mutex<Kept>>);
+pub struct Settings(Arc<Mutex<SavedState>>);
 
 #[derive(Debug)]
-struct Kept {
-    before: Termios,
+struct SavedState {
+    original: Termios,
     has_screen: bool,
 }
 
 impl Settings {
-    /// Keeps the settings of standard input's terminal. A panic gives them back before it is told.
+    /// Saves the settings of the terminal on standard input. A panic restores them before its
+    /// message is printed.
     ///
     /// # Errors
-    /// What the system says when standard input is no terminal.
+    /// The system's error if standard input is not a terminal.
     pub fn keep() -> io::Result<Self> {
-        let kept = Arc::new(Mutex::new(Kept {
-            before: tcgetattr(io::stdin())?,
+        let saved = Arc::new(Mutex::new(SavedState {
+            original: tcgetattr(io::stdin())?,
             has_screen: false,
         }));
-        let told = panic::take_hook();
-        let of_panic = kept.clone();
-        panic::set_hook(Box::new(move |facts| {
-            give_back(&of_panic);
-            told(facts);
+        let previous_hook = panic::take_hook();
+        let for_hook = saved.clone();
+        panic::set_hook(Box::new(move |info| {
+            restore(&for_hook);
+            previous_hook(info);
         }));
-        Ok(Settings(kept))
+        Ok(Settings(saved))
     }
 
-    /// Takes the whole screen, and each key as it is typed.
+    /// Switches to the alternate screen and to raw input mode.
     ///
     /// # Errors
-    /// The system's.
+    /// Any I/O error from the terminal.
     pub fn take_screen(&self) -> io::Result<()> {
-        let mut kept = lock(&self.0);
-        let mut raw = kept.before.clone();
+        let mut saved = lock(&self.0);
+        let mut raw = saved.original.clone();
         cfmakeraw(&mut raw);
         tcsetattr(io::stdin(), SetArg::TCSADRAIN, &raw)?;
-        kept.has_screen = true;
-        io::stdout().write_all(SCREEN_TAKEN)
+        saved.has_screen = true;
+        io::stdout().write_all(ENTER_ALT_SCREEN)
     }
 }
 
 impl Drop for Settings {
     fn drop(&mut self) {
-        give_back(&self.0);
+        restore(&self.0);
     }
 }
 
-fn give_back(kept: &Mutex<Kept>) {
-    let mut kept = lock(kept);
-    if std::mem::take(&mut kept.has_screen) {
-        // A terminal that is gone needs nothing.
-        let _ = io::stdout().write_all(SCREEN_LEFT);
+fn restore(saved: &Mutex<SavedState>) {
+    let mut saved = lock(saved);
+    if std::mem::take(&mut saved.has_screen) {
+        // A terminal that has been closed needs no restoring.
+        let _ = io::stdout().write_all(LEAVE_ALT_SCREEN);
         let _ = io::stdout().flush();
     }
-    // In the background the terminal is another program's, and setting it would stop this one.
+    // In the background another program owns the terminal, and changing it would stop this process.
     if tcgetpgrp(io::stdin()).is_ok_and(|group| group == getpgrp()) {
-        let _ = tcsetattr(io::stdin(), SetArg::TCSADRAIN, &kept.before);
-        let _ = io::stdout().write_all(PASTE_UNMARKED);
+        let _ = tcsetattr(io::stdin(), SetArg::TCSADRAIN, &saved.original);
+        let _ = io::stdout().write_all(BRACKETED_PASTE_OFF);
         let _ = io::stdout().flush();
     }
 }
 
-/// The signals with which others end a verb at a terminal.
+/// A listener for SIGTERM and SIGHUP, which end an interactive verb.
 #[derive(Debug)]
 pub struct Ending {
     terminate: Signal,
@@ -92,10 +93,10 @@ pub struct Ending {
 }
 
 impl Ending {
-    /// Takes them from now on.
+    /// Installs the signal handlers.
     ///
     /// # Errors
-    /// What the system says when they cannot be had.
+    /// The system's error if a handler cannot be installed.
     pub fn new() -> io::Result<Self> {
         Ok(Ending {
             terminate: signal(SignalKind::terminate())?,
@@ -103,7 +104,7 @@ impl Ending {
         })
     }
 
-    /// Returns at the next.
+    /// Waits for the next of these signals.
     pub async fn came(&mut self) {
         tokio::select! {
             _ = self.terminate.recv() => {}

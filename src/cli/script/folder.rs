@@ -1,7 +1,7 @@
-//! `roundel script pull` and `push`: the program as files, made for a version control.
+//! `roundel script pull` and `push`: the program as a directory of files, for version control.
 //!
-//! Each method is a file `NAME.js`. All else, and the members of methods beside their code, stand
-//! in `program.json`, in the form that `set_program` takes.
+//! Each method is a file `NAME.js`. Everything else, including the methods' other settings, is in
+//! `program.json`, in the format of `set_program`.
 
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -9,11 +9,11 @@ use std::path::{Path, PathBuf};
 use serde_json::{Map, Value, json};
 
 use super::program::{Program, lists};
-use super::{json_of, read, warn};
+use super::{parse_json, read, warn};
 use crate::client::args::ClientArgs;
 use crate::client::target;
 use crate::failure::{Failure, Kind};
-use crate::output::out::{Out, note, shown};
+use crate::output::out::{Out, escaped, note};
 
 const PROGRAM: &str = "program.json";
 
@@ -22,7 +22,7 @@ fn unwritable(path: &Path, error: &std::io::Error) -> Failure {
     Failure::new(Kind::Failed, what, "name a directory that you may write to")
 }
 
-/// Writes the program into a directory. Files that have nothing to do with it stay.
+/// Writes the program into a directory. Unrelated files are left alone.
 pub(super) async fn pull(
     directory: &Path,
     args: &ClientArgs,
@@ -37,7 +37,7 @@ pub(super) async fn pull(
     }
     let mut count = 0;
     for row in program.rows().filter(|row| row.kind.is_method()) {
-        let code = row.all["code"].as_str().unwrap_or_default();
+        let code = row.json["code"].as_str().unwrap_or_default();
         let path = directory.join(format!("{}.js", row.name));
         std::fs::write(&path, code).map_err(|error| unwritable(&path, &error))?;
         count += 1;
@@ -52,53 +52,53 @@ pub(super) async fn pull(
     let mut text = serde_json::to_string_pretty(&rest).unwrap_or_default();
     text.push('\n');
     std::fs::write(&path, text).map_err(|error| unwritable(&path, &error))?;
-    for (name, file) in files(directory)? {
+    for (name, file) in method_files(directory)? {
         if !program.rows().any(|row| row.name == name) {
-            let file = shown(&file.display().to_string());
+            let file = escaped(&file.display().to_string());
             note(&format!(
                 "{file} is no method of the ring; a push would define it"
             ));
         }
     }
     let others = program.rows().count() - count;
-    let place = directory.display();
+    let location = directory.display();
     match args.json {
         true => writeln!(out, "{}", json!({"methods": count, "others": others}))?,
         false => writeln!(
             out,
-            "wrote {count} methods and {others} other definitions to {place}"
+            "wrote {count} methods and {others} other definitions to {location}"
         )?,
     }
     Ok(())
 }
 
-/// Defines what a directory says.
+/// Sends the definitions in a directory to the ring.
 pub(super) async fn push(
     directory: &Path,
     (replace, dry): (bool, bool),
     args: &ClientArgs,
     out: &mut Out,
 ) -> Result<(), Failure> {
-    let mut program = gather(directory)?;
+    let mut program = read_program(directory)?;
     program.insert("replace".into(), replace.into());
     program.insert("dry".into(), dry.into());
     let mut client = target::connect(args).await?;
-    let told = client.call("set_program", &Value::from(program)).await?;
+    let reply = client.call("set_program", &Value::from(program)).await?;
     if args.json {
-        return Ok(writeln!(out, "{}", told.get())?);
+        return Ok(writeln!(out, "{}", reply.get())?);
     }
-    warn(&told);
-    let told: Value = serde_json::from_str(told.get()).unwrap_or_default();
+    warn(&reply);
+    let reply: Value = serde_json::from_str(reply.get()).unwrap_or_default();
     let mut is_same = true;
     for (list, done, would) in [
         ("added", "added", "would add"),
         ("changed", "changed", "would change"),
         ("removed", "removed", "would remove"),
     ] {
-        for name in told[list].as_array().into_iter().flatten() {
+        for name in reply[list].as_array().into_iter().flatten() {
             is_same = false;
             let word = if dry { would } else { done };
-            writeln!(out, "{word} {}", shown(name.as_str().unwrap_or_default()))?;
+            writeln!(out, "{word} {}", escaped(name.as_str().unwrap_or_default()))?;
         }
     }
     if is_same {
@@ -107,8 +107,8 @@ pub(super) async fn push(
     Ok(())
 }
 
-/// The files of methods, with their names. Editors and macOS leave hidden files beside them.
-fn files(directory: &Path) -> Result<Vec<(String, PathBuf)>, Failure> {
+/// Lists the method files with their names. Skips the hidden files that editors and macOS create.
+fn method_files(directory: &Path) -> Result<Vec<(String, PathBuf)>, Failure> {
     let entries =
         std::fs::read_dir(directory).map_err(|error| super::unreadable(directory, &error))?;
     let mut files: Vec<_> = entries.flatten().map(|entry| entry.path()).collect();
@@ -121,12 +121,12 @@ fn files(directory: &Path) -> Result<Vec<(String, PathBuf)>, Failure> {
     Ok(files.into_iter().filter_map(named).collect())
 }
 
-/// The lists of a directory, with the code of each method.
-fn gather(directory: &Path) -> Result<Map<String, Value>, Failure> {
+/// Reads a directory's definitions, including the code of each method.
+fn read_program(directory: &Path) -> Result<Map<String, Value>, Failure> {
     let path = directory.join(PROGRAM);
     let mut program = match path.exists() {
         true => {
-            let text = json_of(&path.display().to_string(), &read(&path)?)?;
+            let text = parse_json(&path.display().to_string(), &read(&path)?)?;
             let program: Value = serde_json::from_str(text.get()).unwrap_or_default();
             let Value::Object(program) = program else {
                 let what = format!("{} is no object", path.display());
@@ -141,7 +141,7 @@ fn gather(directory: &Path) -> Result<Map<String, Value>, Failure> {
         let what = format!("'methods' in {} is no list", path.display());
         return Err(Failure::usage(what, "see `roundel script pull`"));
     };
-    for (name, file) in files(directory)? {
+    for (name, file) in method_files(directory)? {
         let code = read(&file)?;
         match methods.iter_mut().find(|method| method["name"] == name) {
             Some(method) => method["code"] = code.into(),
@@ -149,7 +149,7 @@ fn gather(directory: &Path) -> Result<Map<String, Value>, Failure> {
         }
     }
     if let Some(method) = methods.iter().find(|method| method["code"].is_null()) {
-        let name = shown(method["name"].as_str().unwrap_or_default());
+        let name = escaped(method["name"].as_str().unwrap_or_default());
         let what = format!("method {name} has no file {name}.js");
         return Err(Failure::usage(
             what,
@@ -176,7 +176,7 @@ mod tests {
             PROGRAM,
             r#"{"methods":[{"name":"sum","timeout":50}],"timers":[]}"#,
         );
-        let program = gather(directory.path()).unwrap();
+        let program = read_program(directory.path()).unwrap();
         assert_eq!(program["methods"].as_array().unwrap().len(), 1);
         assert_eq!(program["methods"][0]["timeout"], 50);
         assert!(
@@ -187,7 +187,7 @@ mod tests {
         );
         write(PROGRAM, r#"{"methods":[{"name":"gone"}]}"#);
         assert!(
-            gather(directory.path())
+            read_program(directory.path())
                 .unwrap_err()
                 .what()
                 .contains("gone")

@@ -1,4 +1,4 @@
-//! `roundel script log`: the records of all boards in one.
+//! `roundel script log`: merges the script logs of all boards.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
@@ -13,22 +13,22 @@ use crate::client::rpc::{Client, Route};
 use crate::client::shape::{ClusterState, Node, short};
 use crate::client::target;
 use crate::failure::Failure;
-use crate::output::out::{Out, note, shown};
+use crate::output::out::{Out, escaped, note};
 use roundel_base::time::WallTime;
 
-/// `--follow` asks this often.
+/// The polling interval of `--follow`.
 const FOLLOW_PERIOD: Duration = Duration::from_secs(1);
 
 #[derive(Deserialize)]
 struct Entry {
     dest: String,
-    result: Option<Told>,
+    result: Option<ScriptLog>,
     #[serde(default)]
     error: Value,
 }
 
 #[derive(Deserialize)]
-struct Told {
+struct ScriptLog {
     runs: Vec<Run>,
     lines: Vec<Line>,
 }
@@ -53,24 +53,24 @@ struct Line {
     text: String,
 }
 
-/// A run, and where it was.
+/// A run and the board that executed it.
 struct Record {
     board: String,
     /// The board's name.
-    place: String,
+    board_name: String,
     run: Run,
     lines: Vec<String>,
 }
 
-/// The records of the ring, oldest first.
+/// The runs of all boards, oldest first.
 pub(super) struct Records {
     all: Vec<Record>,
-    /// A sentence for each board whose record is not among them.
+    /// A message for each board whose log could not be fetched.
     pub(super) missing: Vec<String>,
 }
 
 impl Records {
-    /// Asks every board, with these parameters of `get_script_log`.
+    /// Calls `get_script_log` on every board with these parameters.
     pub(super) async fn fetch(client: &mut Client, params: &Value) -> Result<Self, Failure> {
         let route = Route {
             dest: Some("*".into()),
@@ -78,24 +78,24 @@ impl Records {
             ..Route::default()
         };
         let state: ClusterState = client.call_as("get_cluster_state", &json!({})).await?;
-        let answer = client.call_routed("get_script_log", params, &route).await?;
-        let entries: Vec<Entry> = serde_json::from_str(answer.get()).map_err(|error| {
+        let reply = client.call_routed("get_script_log", params, &route).await?;
+        let entries: Vec<Entry> = serde_json::from_str(reply.get()).map_err(|error| {
             Failure::failed(format!("the boards' records cannot be read: {error}"))
         })?;
         let (mut all, mut missing) = (Vec::new(), Vec::new());
         for entry in entries {
             let node = state.cluster.nodes.iter().find(|it| it.hash == entry.dest);
-            let place = shown(&node.map_or_else(|| short(&entry.dest), Node::called));
-            let Some(told) = entry.result else {
-                let reason = shown(entry.error["data"]["reason"].as_str().unwrap_or_default());
-                missing.push(format!("the runs of {place} are missing: {reason}"));
+            let board_name = escaped(&node.map_or_else(|| short(&entry.dest), Node::label));
+            let Some(log) = entry.result else {
+                let reason = escaped(entry.error["data"]["reason"].as_str().unwrap_or_default());
+                missing.push(format!("the runs of {board_name} are missing: {reason}"));
                 continue;
             };
-            for run in told.runs {
-                let own = told.lines.iter().filter(|line| line.run == run.number);
+            for run in log.runs {
+                let own = log.lines.iter().filter(|line| line.run == run.number);
                 all.push(Record {
                     board: entry.dest.clone(),
-                    place: place.clone(),
+                    board_name: board_name.clone(),
                     lines: own.map(|line| line.text.clone()).collect(),
                     run,
                 });
@@ -105,20 +105,22 @@ impl Records {
         Ok(Records { all, missing })
     }
 
-    /// How the last run of a definition went, and where.
+    /// Describes the outcome and the board of a definition's last run.
     pub(super) fn last(&self, name: &str) -> Option<String> {
         let is_own = |it: &&Record| it.run.name == name || it.run.via.as_deref() == Some(name);
-        let Record { place, run, .. } = self.all.iter().rfind(is_own)?;
+        let Record {
+            board_name, run, ..
+        } = self.all.iter().rfind(is_own)?;
         let reason = run.reason.as_ref().map(|it| format!(": {it}"));
         Some(format!(
-            "{} on {place}{}",
+            "{} on {board_name}{}",
             run.outcome,
             reason.unwrap_or_default()
         ))
     }
 }
 
-/// Prints what has run, oldest first. A run that is under way is printed once it has ended.
+/// Prints the runs, oldest first. With `--follow`, a run in progress is printed once it has ended.
 pub(super) async fn run(
     name: Option<&str>,
     follow: bool,
@@ -126,7 +128,8 @@ pub(super) async fn run(
     out: &mut Out,
 ) -> Result<(), Failure> {
     let mut client = target::connect(args).await?;
-    // The runs in each board's last answer. A board that starts counts from 1 again.
+    // The runs in each board's last reply. Numbers alone do not suffice: they restart at 1 when a
+    // board restarts.
     let mut seen: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
     let mut missing = Vec::new();
     loop {
@@ -134,22 +137,25 @@ pub(super) async fn run(
         for sentence in records.missing.iter().filter(|it| !missing.contains(*it)) {
             note(sentence);
         }
-        let mut answered: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
-        let is_told = |it: &&Record| it.run.outcome != "runs" || !follow;
-        for record in records.all.iter().filter(is_told) {
-            let mark = format!("{} {:?}", record.run.number, record.run.time_ms);
-            if seen.get(&record.board).is_none_or(|it| !it.contains(&mark)) {
+        let mut current: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
+        let is_printable = |it: &&Record| it.run.outcome != "runs" || !follow;
+        for record in records.all.iter().filter(is_printable) {
+            let run_id = format!("{} {:?}", record.run.number, record.run.time_ms);
+            if seen
+                .get(&record.board)
+                .is_none_or(|it| !it.contains(&run_id))
+            {
                 print(record, args.json, out)?;
             }
-            answered
+            current
                 .entry(record.board.clone())
                 .or_default()
-                .insert(mark);
+                .insert(run_id);
         }
         if !follow {
             return Ok(());
         }
-        seen.extend(answered);
+        seen.extend(current);
         missing = records.missing;
         out.flush()?;
         sleep(FOLLOW_PERIOD).await;
@@ -159,7 +165,7 @@ pub(super) async fn run(
 fn print(record: &Record, json: bool, out: &mut Out) -> Result<(), Failure> {
     let Record {
         board,
-        place,
+        board_name,
         run,
         lines,
     } = record;
@@ -167,22 +173,22 @@ fn print(record: &Record, json: bool, out: &mut Out) -> Result<(), Failure> {
         let line = json!({"board": board, "run": run, "lines": lines});
         return Ok(writeln!(out, "{line}")?);
     }
-    let via = run.via.as_deref().map(|it| format!(", {}", shown(it)));
+    let via = run.via.as_deref().map(|it| format!(", {}", escaped(it)));
     let via = via.unwrap_or_default();
     let time = run.time_ms.map(|ms| WallTime(ms).to_string());
     let time = time.as_deref().unwrap_or("no clock");
     let took = run.ms.map_or_else(String::new, |ms| format!(" in {ms} ms"));
-    let reason = run.reason.as_deref().map(|it| format!(": {}", shown(it)));
+    let reason = run.reason.as_deref().map(|it| format!(": {}", escaped(it)));
     writeln!(
         out,
-        "{time}  {place}  {} ({}{via})  {}{took}{}",
-        shown(&run.name),
-        shown(&run.cause),
-        shown(&run.outcome),
+        "{time}  {board_name}  {} ({}{via})  {}{took}{}",
+        escaped(&run.name),
+        escaped(&run.cause),
+        escaped(&run.outcome),
         reason.unwrap_or_default()
     )?;
     for line in lines {
-        writeln!(out, "    {}", shown(line))?;
+        writeln!(out, "    {}", escaped(line))?;
     }
     Ok(())
 }

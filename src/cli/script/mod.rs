@@ -1,4 +1,5 @@
-//! `roundel script`: the program of the ring, from files and to them; `roundel job` runs code once.
+//! `roundel script` manages the ring's program and syncs it with files. `roundel job` runs code
+//! once.
 
 mod folder;
 mod log;
@@ -17,8 +18,8 @@ use super::client::args::ClientArgs;
 use super::client::rpc::{Client, Route};
 use super::client::target;
 use super::failure::{Failure, Kind};
-use super::output::out::{Out, note, shown, table};
-pub(crate) use program::{ABOUT, MASK};
+use super::output::out::{Out, escaped, note, table};
+pub(crate) use program::{MASK, METADATA};
 use program::{Program, Row};
 use roundel_base::{limit, text};
 
@@ -34,11 +35,11 @@ A method is a file that defines a function of its name. For example:
 Defining needs the cluster's key: --key FILE, or a board that is asked by a program on it.")]
 pub struct Args {
     #[command(subcommand)]
-    what: What,
+    what: Action,
 }
 
 #[derive(Debug, Subcommand)]
-enum What {
+enum Action {
     /// List all that is defined, with its last run and the board of that.
     List {
         #[command(flatten)]
@@ -146,45 +147,45 @@ pub struct JobArgs {
 impl Args {
     pub(super) fn json(&self) -> bool {
         match &self.what {
-            What::List { client }
-            | What::Show { client, .. }
-            | What::Remove { client, .. }
-            | What::Log { client, .. }
-            | What::Test { client, .. }
-            | What::Pull { client, .. }
-            | What::Push { client, .. } => client.json,
-            What::Set(set) => set.client.json,
-            What::Zone(zone) => zone.client.json,
-            What::Pause(pause) | What::Resume(pause) => pause.client.json,
+            Action::List { client }
+            | Action::Show { client, .. }
+            | Action::Remove { client, .. }
+            | Action::Log { client, .. }
+            | Action::Test { client, .. }
+            | Action::Pull { client, .. }
+            | Action::Push { client, .. } => client.json,
+            Action::Set(set) => set.client.json,
+            Action::Zone(zone) => zone.client.json,
+            Action::Pause(pause) | Action::Resume(pause) => pause.client.json,
         }
     }
 }
 
-/// Does what the arguments say.
+/// Runs the subcommand.
 ///
 /// # Errors
-/// [`Failure`] of the target, the call or a file.
+/// Fails if no board is found, a call fails, or a file cannot be read or written.
 pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
     match args.what {
-        What::List { client } => list(&client, out).await,
-        What::Show { name, client } => show(&name, &client, out).await,
-        What::Set(args) => set::run(&args, out).await,
-        What::Zone(args) => zone::run(&args, out).await,
-        What::Remove { name, client } => remove(&name, &client, out).await,
-        What::Pause(pause) => self::pause(&pause, true, out).await,
-        What::Resume(pause) => self::pause(&pause, false, out).await,
-        What::Log {
+        Action::List { client } => list(&client, out).await,
+        Action::Show { name, client } => show(&name, &client, out).await,
+        Action::Set(args) => set::run(&args, out).await,
+        Action::Zone(args) => zone::run(&args, out).await,
+        Action::Remove { name, client } => remove(&name, &client, out).await,
+        Action::Pause(pause) => self::pause(&pause, true, out).await,
+        Action::Resume(pause) => self::pause(&pause, false, out).await,
+        Action::Log {
             name,
             follow,
             client,
         } => log::run(name.as_deref(), follow, &client, out).await,
-        What::Test {
+        Action::Test {
             file,
             params,
             client,
         } => test(&file, &params, &client, out).await,
-        What::Pull { directory, client } => folder::pull(&directory, &client, out).await,
-        What::Push {
+        Action::Pull { directory, client } => folder::pull(&directory, &client, out).await,
+        Action::Push {
             directory,
             replace,
             dry,
@@ -196,15 +197,15 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
 /// Runs code once and prints its value.
 ///
 /// # Errors
-/// [`Failure`] of the target or the call.
+/// Fails if no board is found or the call fails.
 pub async fn job(args: JobArgs, out: &mut Out) -> Result<(), Failure> {
     let mut client = target::connect(&args.client).await?;
-    let params = json_of("--params", &args.params)?;
+    let params = parse_json("--params", &args.params)?;
     let params = json!({"code": args.code, "params": params, "timeout": args.timeout});
-    post(&mut client, &params, args.dry, args.client.json, out).await
+    post_job(&mut client, &params, args.dry, args.client.json, out).await
 }
 
-fn json_of(what: &str, text: &str) -> Result<Box<RawValue>, Failure> {
+fn parse_json(what: &str, text: &str) -> Result<Box<RawValue>, Failure> {
     serde_json::from_str(text).map_err(|error| {
         let what = format!("{what} is not JSON: {error}");
         Failure::usage(
@@ -214,7 +215,7 @@ fn json_of(what: &str, text: &str) -> Result<Box<RawValue>, Failure> {
     })
 }
 
-async fn post(
+async fn post_job(
     client: &mut Client,
     params: &Value,
     dry: bool,
@@ -233,11 +234,11 @@ async fn post(
             result.get().replace(['\n', '\r'], " ")
         )?);
     }
-    let told: Value = serde_json::from_str(result.get()).unwrap_or_default();
-    writeln!(out, "{}", told["result"])?;
-    for would in told["would"].as_array().into_iter().flatten() {
+    let reply: Value = serde_json::from_str(result.get()).unwrap_or_default();
+    writeln!(out, "{}", reply["result"])?;
+    for would in reply["would"].as_array().into_iter().flatten() {
         let method = would["method"].as_str().unwrap_or_default();
-        writeln!(out, "would {} {}", shown(method), would["params"])?;
+        writeln!(out, "would {} {}", escaped(method), would["params"])?;
     }
     Ok(())
 }
@@ -247,10 +248,15 @@ fn read(path: &std::path::Path) -> Result<String, Failure> {
     use std::io::Read;
     let name = path.display();
     let mut bytes = Vec::new();
-    let most = limit::MESSAGE_BYTES_MAX as u64;
+    let bytes_max = limit::MESSAGE_BYTES_MAX as u64;
     match path.as_os_str() == "-" {
-        true => std::io::stdin().lock().take(most).read_to_end(&mut bytes),
-        false => std::fs::File::open(path).and_then(|file| file.take(most).read_to_end(&mut bytes)),
+        true => std::io::stdin()
+            .lock()
+            .take(bytes_max)
+            .read_to_end(&mut bytes),
+        false => {
+            std::fs::File::open(path).and_then(|file| file.take(bytes_max).read_to_end(&mut bytes))
+        }
     }
     .map_err(|error| unreadable(path, &error))?;
     let text = text::read(&bytes).map_err(|error| {
@@ -270,11 +276,11 @@ fn warn(result: &RawValue) {
     let result: Value = serde_json::from_str(result.get()).unwrap_or_default();
     let warnings = result["warnings"].as_array().into_iter().flatten();
     for warning in warnings.filter_map(Value::as_str) {
-        note(&format!("warning: {}", shown(warning)));
+        note(&format!("warning: {}", escaped(warning)));
     }
 }
 
-fn say(json: bool, result: &RawValue, words: &str, out: &mut Out) -> Result<(), Failure> {
+fn print_result(json: bool, result: &RawValue, words: &str, out: &mut Out) -> Result<(), Failure> {
     match json {
         true => writeln!(out, "{}", result.get())?,
         false => writeln!(out, "{words}")?,
@@ -282,10 +288,10 @@ fn say(json: bool, result: &RawValue, words: &str, out: &mut Out) -> Result<(), 
     Ok(())
 }
 
-fn unknown(name: &str) -> Failure {
+fn not_defined(name: &str) -> Failure {
     Failure::new(
         Kind::NotFound,
-        format!("nothing named {} is defined", shown(name)),
+        format!("nothing named {} is defined", escaped(name)),
         "list the names with `roundel script list`",
     )
 }
@@ -294,28 +300,33 @@ async fn remove(name: &str, args: &ClientArgs, out: &mut Out) -> Result<(), Fail
     let mut client = target::connect(args).await?;
     let program = Program::fetch(&mut client).await?;
     let row = program.rows().find(|row| row.name == name);
-    let row = row.ok_or_else(|| unknown(name))?;
+    let row = row.ok_or_else(|| not_defined(name))?;
     let result = client
-        .call(row.kind.remover(), &json!({ "name": name }))
+        .call(row.kind.remove_method(), &json!({ "name": name }))
         .await?;
-    say(args.json, &result, &format!("removed {}", shown(name)), out)
+    print_result(
+        args.json,
+        &result,
+        &format!("removed {}", escaped(name)),
+        out,
+    )
 }
 
 async fn show(name: &str, args: &ClientArgs, out: &mut Out) -> Result<(), Failure> {
     let mut client = target::connect(args).await?;
     let program = Program::fetch(&mut client).await?;
     let row = program.rows().find(|row| row.name == name);
-    let row = row.ok_or_else(|| unknown(name))?;
+    let row = row.ok_or_else(|| not_defined(name))?;
     if args.json {
-        return Ok(writeln!(out, "{}", row.all)?);
+        return Ok(writeln!(out, "{}", row.json)?);
     }
-    match row.all["code"].as_str() {
-        // Code is text of people, which a terminal must not take for commands.
-        Some(code) => write!(out, "{}", super::output::out::tame(code))?,
+    match row.json["code"].as_str() {
+        // Code is untrusted text, so a terminal must not interpret its control characters.
+        Some(code) => write!(out, "{}", super::output::out::sanitize(code))?,
         None => writeln!(
             out,
             "{}",
-            serde_json::to_string_pretty(&row.own()).unwrap_or_default()
+            serde_json::to_string_pretty(&row.settings()).unwrap_or_default()
         )?,
     }
     Ok(())
@@ -325,22 +336,22 @@ async fn list(args: &ClientArgs, out: &mut Out) -> Result<(), Failure> {
     let mut client = target::connect(args).await?;
     let program = Program::fetch(&mut client).await?;
     if args.json {
-        return Ok(writeln!(out, "{}", program.text())?);
+        return Ok(writeln!(out, "{}", program.as_json())?);
     }
     let records = log::Records::fetch(&mut client, &json!({"last": true})).await?;
-    let head = ["NAME", "KIND", "RUNS", "LAST RUN", "NEXT"]
+    let header = ["NAME", "KIND", "RUNS", "LAST RUN", "NEXT"]
         .map(str::to_owned)
         .to_vec();
     let rows = program.rows().map(|row: Row<'_>| {
         vec![
-            shown(row.name),
-            row.kind.word().to_owned(),
-            shown(&row.when()),
-            shown(&row.last(&records)),
-            row.next(),
+            escaped(row.name),
+            row.kind.label().to_owned(),
+            escaped(&row.schedule()),
+            escaped(&row.last_run(&records)),
+            row.next_firing(),
         ]
     });
-    let rows: Vec<_> = std::iter::once(head).chain(rows).collect();
+    let rows: Vec<_> = std::iter::once(header).chain(rows).collect();
     match rows.len() {
         1 => writeln!(
             out,
@@ -348,8 +359,8 @@ async fn list(args: &ClientArgs, out: &mut Out) -> Result<(), Failure> {
         )?,
         _ => write!(out, "{}", table(&rows, out.paint))?,
     }
-    for word in program.remarks().into_iter().chain(records.missing) {
-        writeln!(out, "{word}")?;
+    for remark in program.remarks().into_iter().chain(records.missing) {
+        writeln!(out, "{remark}")?;
     }
     Ok(())
 }
@@ -357,13 +368,13 @@ async fn list(args: &ClientArgs, out: &mut Out) -> Result<(), Failure> {
 async fn pause(args: &Pause, paused: bool, out: &mut Out) -> Result<(), Failure> {
     let mut client = target::connect(&args.client).await?;
     let program = Program::fetch(&mut client).await?;
-    let is_meant = |row: &Row<'_>| match &args.name {
+    let is_selected = |row: &Row<'_>| match &args.name {
         Some(name) => row.name == name,
-        None => row.kind.runs(),
+        None => row.kind.is_runnable(),
     };
-    let rows: Vec<_> = program.rows().filter(is_meant).collect();
+    let rows: Vec<_> = program.rows().filter(is_selected).collect();
     if let (Some(name), true) = (&args.name, rows.is_empty()) {
-        return Err(unknown(name));
+        return Err(not_defined(name));
     }
     let result = client
         .call("set_program", &program::lists(rows.iter(), Some(paused)))
@@ -372,10 +383,10 @@ async fn pause(args: &Pause, paused: bool, out: &mut Out) -> Result<(), Failure>
     let changed: Value = serde_json::from_str(result.get()).unwrap_or_default();
     let count = changed["changed"].as_array().map_or(0, Vec::len);
     let words = match &args.name {
-        Some(name) => format!("{done} {}", shown(name)),
+        Some(name) => format!("{done} {}", escaped(name)),
         None => format!("{done} {count} definitions"),
     };
-    say(args.client.json, &result, &words, out)
+    print_result(args.client.json, &result, &words, out)
 }
 
 async fn test(
@@ -389,18 +400,18 @@ async fn test(
         .file_stem()
         .and_then(|stem| stem.to_str())
         .unwrap_or_default();
-    let code = calling(code, stem);
+    let code = append_call(code, stem);
     let mut client = target::connect(args).await?;
-    let params = json!({"code": code, "params": json_of("--params", params)?, "timeout": 5_000});
-    post(&mut client, &params, true, args.json, out).await
+    let params = json!({"code": code, "params": parse_json("--params", params)?, "timeout": 5_000});
+    post_job(&mut client, &params, true, args.json, out).await
 }
 
-/// The code of a file, with a call of the function that it is named after. A file without one ends
-/// with a value.
-fn calling(code: String, stem: &str) -> String {
+/// Appends a call of the function that the file is named after. A file without such a function is
+/// expected to end with a value.
+fn append_call(code: String, stem: &str) -> String {
     let name = stem.replace('-', "_");
     let words = code.split(|c: char| !c.is_alphanumeric() && c != '_' && c != '$');
-    let words: Vec<&str> = words.filter(|word| !word.is_empty()).collect();
+    let words: Vec<&str> = words.filter(|remark| !remark.is_empty()).collect();
     let declares =
         |it: &[&str]| matches!(it[0], "function" | "const" | "let" | "var") && it[1] == name;
     if !words.windows(2).any(declares) {

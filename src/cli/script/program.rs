@@ -1,18 +1,18 @@
-//! The program as a board shows it.
+//! The ring's program as `get_program` returns it, and how its definitions are displayed.
 
 use serde_json::{Map, Value, json};
 
 use super::log::Records;
 use crate::client::rpc::Client;
 use crate::failure::Failure;
-use crate::output::out::{shown, spoken_time};
+use crate::output::out::{escaped, format_ms};
 
-/// What a definition defines: its list in the program, its word, and what removes it.
+/// A kind of definition: its list in the program, its label, and the method that removes it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Kind {
     list: &'static str,
-    word: &'static str,
-    remover: &'static str,
+    label: &'static str,
+    remove_method: &'static str,
 }
 
 const KINDS: [Kind; 6] = [
@@ -24,46 +24,46 @@ const KINDS: [Kind; 6] = [
     kind("devices", "device", "remove_device"),
 ];
 
-const fn kind(list: &'static str, word: &'static str, remover: &'static str) -> Kind {
+const fn kind(list: &'static str, label: &'static str, remove_method: &'static str) -> Kind {
     Kind {
         list,
-        word,
-        remover,
+        label,
+        remove_method,
     }
 }
 
-/// Members that tell of a definition and do not belong to it.
-pub(crate) const ABOUT: [&str; 6] = ["version", "board", "by", "key", "duty", "last"];
+/// Members that are metadata about a definition, not part of it.
+pub(crate) const METADATA: [&str; 6] = ["version", "board", "by", "key", "duty", "last"];
 
-/// Stands for a secret of a device in `get_program`.
+/// The placeholder for a device's secret in `get_program`.
 pub(crate) const MASK: &str = "…";
 
 impl Kind {
-    pub(super) fn word(self) -> &'static str {
-        self.word
+    pub(super) fn label(self) -> &'static str {
+        self.label
     }
 
-    pub(super) fn remover(self) -> &'static str {
-        self.remover
+    pub(super) fn remove_method(self) -> &'static str {
+        self.remove_method
     }
 
     pub(super) fn is_method(self) -> bool {
-        self.word == "method"
+        self.label == "method"
     }
 
-    pub(super) fn runs(self) -> bool {
-        self.word != "device"
+    pub(super) fn is_runnable(self) -> bool {
+        self.label != "device"
     }
 }
 
-/// See the module.
+/// The result of `get_program`: all definitions of the ring.
 pub(super) struct Program(Value);
 
-/// A definition.
+/// One definition of the program.
 pub(super) struct Row<'a> {
     pub(super) kind: Kind,
     pub(super) name: &'a str,
-    pub(super) all: &'a Value,
+    pub(super) json: &'a Value,
 }
 
 impl Program {
@@ -71,7 +71,7 @@ impl Program {
         Ok(Program(client.call_as("get_program", &json!({})).await?))
     }
 
-    pub(super) fn text(&self) -> &Value {
+    pub(super) fn as_json(&self) -> &Value {
         &self.0
     }
 
@@ -83,19 +83,19 @@ impl Program {
     pub(super) fn rows(&self) -> impl Iterator<Item = Row<'_>> {
         KINDS.into_iter().flat_map(|kind| {
             let list = self.0[kind.list].as_array().into_iter().flatten();
-            list.map(move |all| Row {
+            list.map(move |json| Row {
                 kind,
-                name: all["name"].as_str().unwrap_or_default(),
-                all,
+                name: json["name"].as_str().unwrap_or_default(),
+                json,
             })
         })
     }
 
-    /// What is to be said beside the list.
+    /// Returns the notes to print below the list of definitions.
     pub(super) fn remarks(&self) -> Vec<String> {
         let zone = self
             .zone()
-            .map(|zone| format!("Date follows {}", shown(zone)));
+            .map(|zone| format!("Date follows {}", escaped(zone)));
         let mut remarks: Vec<String> = zone.into_iter().collect();
         let count = self.0["unreadable"].as_u64().unwrap_or_default();
         if count > 0 {
@@ -116,29 +116,29 @@ impl Program {
 }
 
 impl Row<'_> {
-    /// Its members, as they were set.
-    pub(super) fn own(&self) -> Map<String, Value> {
-        let mut own = self.all.as_object().cloned().unwrap_or_default();
-        own.retain(|name, _| !ABOUT.contains(&name.as_str()));
-        own
+    /// Returns the definition's members as they were set, without metadata.
+    pub(super) fn settings(&self) -> Map<String, Value> {
+        let mut settings = self.json.as_object().cloned().unwrap_or_default();
+        settings.retain(|name, _| !METADATA.contains(&name.as_str()));
+        settings
     }
 
-    /// When it runs, in words.
-    pub(super) fn when(&self) -> String {
-        let all = self.all;
-        let text = |name: &str| all[name].as_str().unwrap_or_default();
-        if all["paused"] == true {
+    /// Describes when the definition runs.
+    pub(super) fn schedule(&self) -> String {
+        let json = self.json;
+        let text = |name: &str| json[name].as_str().unwrap_or_default();
+        if json["paused"] == true {
             return "paused".into();
         }
-        let after = all["duration"].as_u64().map(spoken_time);
-        let again = all["loop"] == true;
-        match self.kind.word {
+        let after = json["duration"].as_u64().map(format_ms);
+        let repeats = json["loop"] == true;
+        match self.kind.label {
             "timer" => match after {
-                Some(after) if again => format!("every {after}"),
+                Some(after) if repeats => format!("every {after}"),
                 Some(after) => format!("once, after {after}"),
                 None => self.time_of_day(),
             },
-            "trigger" => match all["event"].as_str() {
+            "trigger" => match json["event"].as_str() {
                 Some(event) => format!("on {event}"),
                 None => format!("when {}… changes", text("prefix")),
             },
@@ -150,47 +150,47 @@ impl Row<'_> {
     }
 
     fn time_of_day(&self) -> String {
-        let all = self.all;
-        let days = all["weekdays"].as_array().map(|days| {
+        let json = self.json;
+        let days = json["weekdays"].as_array().map(|days| {
             let days: Vec<_> = days.iter().filter_map(Value::as_str).collect();
             days.join(", ")
         });
-        let days = match (all["loop"] == true, days) {
+        let days = match (json["loop"] == true, days) {
             (true, days) => format!("every {}", days.as_deref().unwrap_or("day")),
             (false, Some(days)) => format!("once, on {days}"),
             (false, None) => "once,".to_owned(),
         };
-        let at = all["at"].as_str().unwrap_or_default();
-        format!("{days} at {at} {}", all["zone"].as_str().unwrap_or("UTC"))
+        let at = json["at"].as_str().unwrap_or_default();
+        format!("{days} at {at} {}", json["zone"].as_str().unwrap_or("UTC"))
     }
 
-    /// When a timer fires next.
-    pub(super) fn next(&self) -> String {
-        let next_ms = self.all["duty"]["next_ms"].as_u64();
-        next_ms.map_or("–".into(), |ms| format!("in {}", spoken_time(ms)))
+    /// Describes when a timer fires next.
+    pub(super) fn next_firing(&self) -> String {
+        let next_ms = self.json["duty"]["next_ms"].as_u64();
+        next_ms.map_or("–".into(), |ms| format!("in {}", format_ms(ms)))
     }
 
-    /// How its last run went.
-    pub(super) fn last(&self, records: &Records) -> String {
-        if self.all["duty"]["lacks_clock"] == true {
+    /// Describes the outcome of the last run.
+    pub(super) fn last_run(&self, records: &Records) -> String {
+        if self.json["duty"]["lacks_clock"] == true {
             return "waits for the board's clock to be set".into();
         }
-        let last = records.last(self.name).filter(|_| self.kind.runs());
+        let last = records.last(self.name).filter(|_| self.kind.is_runnable());
         last.unwrap_or_else(|| "–".into())
     }
 }
 
-/// Definitions as `set_program` takes them.
+/// Groups definitions into the lists that `set_program` takes.
 pub(super) fn lists<'a>(rows: impl Iterator<Item = &'a Row<'a>>, paused: Option<bool>) -> Value {
     let mut lists = Map::new();
     for row in rows {
-        let mut own = row.own();
+        let mut settings = row.settings();
         if let Some(paused) = paused {
-            own.insert("paused".into(), paused.into());
+            settings.insert("paused".into(), paused.into());
         }
         let list = lists.entry(row.kind.list).or_insert_with(|| json!([]));
         if let Some(list) = list.as_array_mut() {
-            list.push(own.into());
+            list.push(settings.into());
         }
     }
     lists.into()

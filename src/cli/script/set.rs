@@ -5,11 +5,11 @@ use std::path::PathBuf;
 use serde_json::Value;
 
 use super::program::Program;
-use super::{read, say};
+use super::{print_result, read};
 use crate::client::args::ClientArgs;
 use crate::client::target;
 use crate::failure::Failure;
-use crate::output::out::{Out, shown};
+use crate::output::out::{Out, escaped};
 
 /// Arguments of `roundel script set`.
 #[derive(Debug, clap::Args)]
@@ -52,7 +52,7 @@ pub(super) async fn run(args: &Args, out: &mut Out) -> Result<(), Failure> {
         .find(|row| row.kind.is_method() && row.name == args.name);
     let mut params = old
         .filter(|_| !args.reset)
-        .map(|row| row.own())
+        .map(|row| row.settings())
         .unwrap_or_default();
     let given = [
         ("name", Some(Value::from(args.name.as_str()))),
@@ -66,10 +66,10 @@ pub(super) async fn run(args: &Args, out: &mut Out) -> Result<(), Failure> {
         params.extend(value.map(|value| (member.to_owned(), value)));
     }
     let result = client.call("set_method", &params).await?;
-    let name = shown(&args.name);
-    let words = match params.contains_key("paused") {
+    let name = escaped(&args.name);
+    let message = match params.contains_key("paused") {
         true => format!("defined {name}; it is paused until `roundel script resume {name}`"),
         false => format!("defined {name}"),
     };
-    say(args.client.json, &result, &words, out)
+    print_result(args.client.json, &result, &message, out)
 }

@@ -1,4 +1,4 @@
-//! `roundel script zone`: the time zone that `Date` follows on every board.
+//! `roundel script zone`: shows or sets the time zone that `Date` uses on every board.
 
 use std::io::Write;
 
@@ -9,7 +9,7 @@ use super::warn;
 use crate::client::args::ClientArgs;
 use crate::client::target;
 use crate::failure::Failure;
-use crate::output::out::{Out, shown};
+use crate::output::out::{Out, escaped};
 
 /// Arguments of `roundel script zone`.
 #[derive(Debug, clap::Args)]
@@ -34,7 +34,7 @@ pub(super) async fn run(args: &Args, out: &mut Out) -> Result<(), Failure> {
     };
     match zone {
         _ if args.client.json => writeln!(out, "{}", json!({ "zone": zone }))?,
-        Some(zone) => writeln!(out, "{}", shown(&zone))?,
+        Some(zone) => writeln!(out, "{}", escaped(&zone))?,
         None => writeln!(out, "no zone is set: Date follows each board's own system")?,
     }
     Ok(())

@@ -1,54 +1,54 @@
-//! The boards a shell knows by name, id or address.
+//! The shell's directory of boards, for lookup by name, id or address.
 
 use serde::Deserialize;
 
 use crate::client::shape::{NodeState, address, short};
 use crate::client::target::Found;
 use crate::failure::{Failure, Kind};
-use crate::output::out::shown;
+use crate::output::out::escaped;
 use roundel_config::valid::PORT_DEFAULT;
 
-/// Start of an id that names a board.
+/// The minimum length of an id prefix that selects a board.
 const ID_DIGITS_MIN: usize = 4;
 
-/// A board.
+/// A board that the shell has learned of.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Known {
-    /// What people call it, if somebody has said so.
+pub struct KnownBoard {
+    /// The board's name, if known.
     pub name: Option<String>,
-    /// 64 hex digits.
+    /// The board's id, as 64 hex digits.
     pub id: String,
-    /// The name of its cluster.
+    /// The board's cluster name.
     pub cluster: String,
-    /// `ip:port`.
+    /// The board's address, as `ip:port`.
     pub address: Option<String>,
-    /// In Round's words.
+    /// The board's state, in the terms of the Round API.
     pub state: String,
 }
 
-/// `get_network_state`.
+/// The result of `get_network_state`.
 #[derive(Clone, Debug, Deserialize)]
 pub struct NetworkState {
-    /// Every cluster the board hears of.
-    pub clusters: Vec<Heard>,
+    /// Every cluster that the board has discovered.
+    pub clusters: Vec<DiscoveredCluster>,
 }
 
-/// A cluster of the network.
+/// A cluster discovered on the network.
 #[derive(Clone, Debug, Deserialize)]
-pub struct Heard {
-    /// Its boards.
+pub struct DiscoveredCluster {
+    /// The cluster's boards.
     pub nodes: Vec<NodeState>,
 }
 
-/// See the module; in the order of cluster and id.
+/// All known boards, sorted by cluster name and id.
 #[derive(Clone, Debug, Default)]
-pub struct Boards(Vec<Known>);
+pub struct Boards(Vec<KnownBoard>);
 
 impl Boards {
-    /// Takes note of what a board said of its network.
+    /// Adds the boards that one board has discovered.
     pub fn learn(&mut self, network: NetworkState) {
         for node in network.clusters.into_iter().flat_map(|it| it.nodes) {
-            self.add(Known {
+            self.add(KnownBoard {
                 address: address(node.addr.as_deref(), node.port),
                 name: node.name,
                 id: node.hash,
@@ -58,9 +58,9 @@ impl Boards {
         }
     }
 
-    /// Takes note of a board that answered a search.
-    pub fn found(&mut self, found: &Found) {
-        self.add(Known {
+    /// Adds a board that replied to a search.
+    pub fn add_found(&mut self, found: &Found) {
+        self.add(KnownBoard {
             name: None,
             id: found.id.to_string(),
             cluster: found.cluster.clone(),
@@ -69,7 +69,7 @@ impl Boards {
         });
     }
 
-    fn add(&mut self, mut board: Known) {
+    fn add(&mut self, mut board: KnownBoard) {
         match self.0.iter_mut().find(|known| known.id == board.id) {
             Some(known) => {
                 board.name = board.name.or_else(|| known.name.take());
@@ -82,54 +82,55 @@ impl Boards {
             .sort_by(|a, b| (&a.cluster, &a.id).cmp(&(&b.cluster, &b.id)));
     }
 
-    /// All of them.
-    pub fn all(&self) -> &[Known] {
+    /// Returns all known boards.
+    pub fn all(&self) -> &[KnownBoard] {
         &self.0
     }
 
-    /// The board a person means; none when nobody is called so.
+    /// Finds a board by name, id prefix, address or list index. Returns `None` if none matches.
     ///
     /// # Errors
-    /// [`Failure`] of usage when several are.
-    pub fn pick(&self, called: &str) -> Result<Option<&Known>, Failure> {
-        let lower = called.to_ascii_lowercase();
-        let with_port = format!("{called}:{PORT_DEFAULT}");
-        let fits = |known: &&Known| {
-            known.name.as_deref() == Some(called)
+    /// A usage error if several boards match.
+    pub fn find(&self, query: &str) -> Result<Option<&KnownBoard>, Failure> {
+        let lower = query.to_ascii_lowercase();
+        let with_port = format!("{query}:{PORT_DEFAULT}");
+        let is_match = |known: &&KnownBoard| {
+            known.name.as_deref() == Some(query)
                 || (lower.len() >= ID_DIGITS_MIN && known.id.starts_with(&lower))
                 || known
                     .address
                     .as_ref()
-                    .is_some_and(|it| it == called || *it == with_port)
+                    .is_some_and(|it| it == query || *it == with_port)
         };
-        let mut fitting = self.0.iter().filter(fits);
-        match (fitting.next(), fitting.next()) {
-            (found, None) => Ok(found.or_else(|| self.0.get(place(called)?))),
+        let mut matching = self.0.iter().filter(is_match);
+        match (matching.next(), matching.next()) {
+            (found, None) => Ok(found.or_else(|| self.0.get(list_index(query)?))),
             _ => Err(Failure::usage(
-                format!("several boards are called '{}'", shown(called)),
+                format!("several boards are called '{}'", escaped(query)),
                 "give the address, or more of the id; `list` shows them",
             )),
         }
     }
 }
 
-impl Known {
-    /// Its name, else the start of its id.
-    pub fn called(&self) -> String {
+impl KnownBoard {
+    /// Returns the board's name, or its shortened id if it has none.
+    pub fn label(&self) -> String {
         self.name.clone().unwrap_or_else(|| short(&self.id))
     }
 }
 
-/// The place in the list, from 0, that Round's shell names a board by. A longer number is an id.
-pub fn place(called: &str) -> Option<usize> {
-    called.parse().ok().filter(|_| called.len() < ID_DIGITS_MIN)
+/// Parses a zero-based list index, by which Round's shell names a board. A longer number is an id
+/// prefix.
+pub fn list_index(query: &str) -> Option<usize> {
+    query.parse().ok().filter(|_| query.len() < ID_DIGITS_MIN)
 }
 
-/// Nobody is called so.
-pub fn nobody(called: &str) -> Failure {
+/// Returns the error for a query that matches no board.
+pub fn no_such_board(query: &str) -> Failure {
     Failure::new(
         Kind::NotFound,
-        format!("no board is called '{}'", shown(called)),
+        format!("no board is called '{}'", escaped(query)),
         "`list` shows the boards that are known, `search` looks for others on the LAN",
     )
 }
@@ -155,11 +156,11 @@ mod tests {
     }
 
     #[test]
-    fn a_board_is_picked_by_name_id_or_address() {
+    fn board_is_found_by_name_id_or_address() {
         let boards = boards();
-        let id = |called: &str| {
+        let id = |query: &str| {
             boards
-                .pick(called)
+                .find(query)
                 .unwrap()
                 .map(|known| known.id[..1].to_owned())
         };
@@ -168,19 +169,19 @@ mod tests {
         assert_eq!(id("10.0.0.1").as_deref(), Some("a"));
         assert_eq!(id("10.0.0.1:3").as_deref(), Some("c"));
         assert_eq!(id("bbb"), None);
-        assert_eq!(boards.pick("attic").unwrap_err().exit_code(), 2);
+        assert_eq!(boards.find("attic").unwrap_err().exit_code(), 2);
     }
 
     #[test]
-    fn a_search_does_not_forget_names() {
+    fn search_result_keeps_known_name() {
         let mut boards = boards();
-        boards.found(&Found {
+        boards.add_found(&Found {
             id: "b".repeat(64).parse().unwrap(),
             cluster: "home".to_owned(),
             address: "10.0.0.7:5".parse().unwrap(),
         });
         assert_eq!(boards.all().len(), 3);
-        let roof = boards.pick("roof").unwrap().unwrap();
+        let roof = boards.find("roof").unwrap().unwrap();
         assert_eq!(roof.address.as_deref(), Some("10.0.0.7:5"));
     }
 }

@@ -1,8 +1,8 @@
-//! `roundel shell`: look around and call methods, at a prompt or from a script.
+//! `roundel shell`: browses boards and calls methods, interactively or from a script.
 //!
-//! Text becomes commands ([`scan`], [`parse`]); a [`session`] carries them out. A script (`-c`, or
-//! what comes through a pipe) ends at its first error, with that error's exit code; at a prompt
-//! ([`prompt`]) errors are said and the person goes on.
+//! [`scan`] and [`parse`] turn text into commands, and a [`session`] executes them. A script (`-c`,
+//! or piped input) stops at its first error and exits with that error's code. At the [`prompt`],
+//! errors are printed and the shell continues.
 //!
 //! Source: Round's shell (search, list, use, `method(obj, params)`).
 
@@ -22,11 +22,11 @@ mod prompt;
 mod scan;
 mod session;
 
-use prompt::{Person, Prompt, Typed};
-use scan::{Piece, Place, Splitter};
-use session::{After, Session};
+use prompt::{Input, Prompt, PromptThread};
+use scan::{Position, RawCommand, Splitter};
+use session::{Flow, Session};
 
-/// Bytes of a command: a value of full size in base64, with room.
+/// The maximum size of a command: a full-size value in base64, plus a margin.
 const COMMAND_BYTES_MAX: usize = 2 * limit::VALUE_BYTES_MAX;
 
 /// Arguments of `roundel shell`.
@@ -50,10 +50,10 @@ pub struct Args {
     pub(super) client: ClientArgs,
 }
 
-/// Runs commands until they end.
+/// Runs commands until the input ends or a command exits the shell.
 ///
 /// # Errors
-/// [`Failure`] of a script's command; of the terminal.
+/// Fails if a command of a script fails, or the terminal cannot be used.
 pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
     let json = args.client.json;
     let session = Session::new(args.client);
@@ -61,7 +61,7 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
         session,
         keep_going: args.keep_going,
         json,
-        ran: 0,
+        executed: 0,
         failed: 0,
         exit_code: 0,
     };
@@ -75,26 +75,26 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
     script.run(stdin.lock(), out).await
 }
 
-/// Commands without a person.
+/// The state of a non-interactive run.
 struct Script {
     session: Session,
     keep_going: bool,
     json: bool,
-    ran: usize,
+    executed: usize,
     failed: usize,
-    /// Of the first failure.
+    /// The exit code of the first failure.
     exit_code: u8,
 }
 
 impl Script {
-    async fn run(mut self, mut from: impl BufRead, out: &mut Out) -> Result<(), Failure> {
+    async fn run(mut self, mut input: impl BufRead, out: &mut Out) -> Result<(), Failure> {
         let mut splitter = Splitter::default();
         loop {
             let mut line = Vec::new();
-            let room = COMMAND_BYTES_MAX.saturating_sub(splitter.bytes()) as u64;
-            let read = from.by_ref().take(room).read_until(b'\n', &mut line);
+            let remaining = COMMAND_BYTES_MAX.saturating_sub(splitter.bytes()) as u64;
+            let read = input.by_ref().take(remaining).read_until(b'\n', &mut line);
             let read = read.map_err(|error| unreadable(&error.to_string()))?;
-            if read == 0 && room == 0 {
+            if read == 0 && remaining == 0 {
                 let what = format!("a command has more than {COMMAND_BYTES_MAX} bytes");
                 return Err(Failure::usage(
                     what,
@@ -105,8 +105,8 @@ impl Script {
                 TextError::Utf16 => unreadable("they are saved as UTF-16; save them as UTF-8"),
                 TextError::Line { .. } => unreadable("they are not UTF-8"),
             })?;
-            let pieces = splitter.push(text);
-            if self.run_all(pieces, out).await? == After::End {
+            let batch = splitter.push(text);
+            if self.run_all(batch, out).await? == Flow::Exit {
                 break;
             }
             if read == 0 {
@@ -119,7 +119,7 @@ impl Script {
             return Ok(());
         }
         out.flush()?;
-        let what = format!("{} of {} commands failed", self.failed, self.ran);
+        let what = format!("{} of {} commands failed", self.failed, self.executed);
         Err(Failure::new(
             Kind::Node(self.exit_code),
             what,
@@ -127,15 +127,15 @@ impl Script {
         ))
     }
 
-    async fn run_all(&mut self, pieces: Vec<Piece>, out: &mut Out) -> Result<After, Failure> {
-        for piece in pieces {
-            self.ran += 1;
-            let done = run_piece(&mut self.session, &piece, out).await;
-            // A reader that drives the shell waits for the answer to what it wrote.
+    async fn run_all(&mut self, batch: Vec<RawCommand>, out: &mut Out) -> Result<Flow, Failure> {
+        for raw in batch {
+            self.executed += 1;
+            let result = run_command(&mut self.session, &raw, out).await;
+            // A program that drives the shell through a pipe waits for each command's output.
             out.flush()?;
-            match done {
-                Ok(After::End) => return Ok(After::End),
-                Ok(After::GoOn) => {}
+            match result {
+                Ok(Flow::Exit) => return Ok(Flow::Exit),
+                Ok(Flow::Continue) => {}
                 Err(failure) if self.keep_going && failure.kind() != Kind::Unread => {
                     failure.report(self.json);
                     self.failed += 1;
@@ -146,18 +146,22 @@ impl Script {
                 Err(failure) => return Err(failure),
             }
         }
-        Ok(After::GoOn)
+        Ok(Flow::Continue)
     }
 }
 
-async fn run_piece(session: &mut Session, piece: &Piece, out: &mut Out) -> Result<After, Failure> {
-    let command = parse::parse(&piece.text).map_err(|error| {
-        let Place { line, column } = piece.place(error.column);
+async fn run_command(
+    session: &mut Session,
+    raw: &RawCommand,
+    out: &mut Out,
+) -> Result<Flow, Failure> {
+    let command = parse::parse(&raw.text).map_err(|error| {
+        let Position { line, column } = raw.position(error.column);
         let what = format!("line {line}, column {column}: {}", error.what);
         Failure::usage(what, "correct it; `help` shows how methods are called")
     })?;
     let Some(command) = command else {
-        return Ok(After::GoOn);
+        return Ok(Flow::Continue);
     };
     session.run(command, out).await.map_err(Failure::coded)
 }
@@ -169,47 +173,47 @@ fn unreadable(why: &str) -> Failure {
     )
 }
 
-fn unclosed(Place { line, column }: Place) -> Failure {
+fn unclosed(Position { line, column }: Position) -> Failure {
     let what = format!("line {line}, column {column}: what is opened here is not closed");
     Failure::usage(what, "close the bracket or the quote")
 }
 
 async fn interact(mut session: Session, json: bool, out: &mut Out) -> Result<(), Failure> {
-    let mut ending = Ending::new()?;
+    let mut signals = Ending::new()?;
     let _settings = Settings::keep()?;
-    let mut person = Person::new(Prompt::new(session.methods())?)?;
-    if let Err(failure) = session.look_around().await {
+    let mut reader = PromptThread::new(Prompt::new(session.methods())?)?;
+    if let Err(failure) = session.refresh().await {
         failure.coded().report(json);
     }
     writeln!(out, "`help` lists the commands; Ctrl-D ends.")?;
     loop {
         out.flush()?;
-        let shown = match session.here() {
+        let prompt = match session.current() {
             Some(name) => format!("{name}> "),
             None => "roundel> ".to_owned(),
         };
         let typed = tokio::select! {
-            typed = person.read(shown, session.names()) => typed?,
-            () = ending.came() => return Ok(()),
+            typed = reader.read(prompt, session.names()) => typed?,
+            () = signals.came() => return Ok(()),
         };
         let text = match typed {
-            Typed::Text(text) => text,
-            Typed::Nothing => continue,
-            Typed::End => return Ok(()),
+            Input::Text(text) => text,
+            Input::Cancelled => continue,
+            Input::Eof => return Ok(()),
         };
         let mut splitter = Splitter::default();
-        let mut pieces = splitter.push(&text);
-        pieces.extend(splitter.finish().map_err(unclosed)?);
-        for piece in pieces {
-            let done = tokio::select! {
-                done = run_piece(&mut session, &piece, out) => done,
+        let mut batch = splitter.push(&text);
+        batch.extend(splitter.finish().map_err(unclosed)?);
+        for raw in batch {
+            let result = tokio::select! {
+                result = run_command(&mut session, &raw, out) => result,
                 _ = tokio::signal::ctrl_c() => Err(interrupted()),
-                () = ending.came() => return Ok(()),
+                () = signals.came() => return Ok(()),
             };
             out.flush()?;
-            match done {
-                Ok(After::End) => return Ok(()),
-                Ok(After::GoOn) => {}
+            match result {
+                Ok(Flow::Exit) => return Ok(()),
+                Ok(Flow::Continue) => {}
                 Err(failure) if failure.kind() == Kind::Unread => return Err(failure),
                 Err(failure) => {
                     failure.report(json);

@@ -1,73 +1,72 @@
-//! Reads a command of the shell: a plain verb with words, or a method in Round's manner.
+//! Parses a shell command: a plain verb with arguments, or a method call in Round's syntax.
 //!
-//! `method(object, params…)`: the object is the board that carries it out, by name, id or
-//! address; `*` is every board, `.` or nothing the board in use, `?` any one. The params are JSON:
-//! an object (named), an array, or values one after the other (in the method's order). Without
-//! an object, an object or an array of params may stand alone:
-//! `put({"key": "a", "value": 1})`.
+//! In `method(object, params…)` the object is the board that executes the call, given by name, id
+//! or address. `*` is every board, `.` or nothing the current board, and `?` any board. The params
+//! are JSON: an object (by name), an array, or a list of values (by position). Without a board, a
+//! JSON object or array may stand alone: `put({"key": "a", "value": 1})`.
 //!
-//! JSON is kept as it was typed.
+//! JSON is preserved exactly as typed.
 
 use serde_json::value::RawValue;
 
 use super::scan::{Word, words};
 
-/// A command.
+/// A parsed command.
 #[derive(Clone, Debug)]
 pub enum Command {
-    /// A word and its arguments.
+    /// A verb and its arguments.
     Plain(Vec<Word>),
-    /// A method.
+    /// A method call.
     Call(Call),
 }
 
-/// A method in Round's manner.
+/// A method call in Round's syntax.
 #[derive(Clone, Debug)]
 pub struct Call {
     /// The method's name.
     pub method: String,
-    /// Who carries it out; none is the board in use.
+    /// The board that executes the call; `None` is the current board.
     pub object: Option<String>,
-    /// An object or an array.
+    /// The parameters, as a JSON object or array.
     pub params: Box<RawValue>,
-    /// The value by itself, where a single one was typed.
+    /// The unwrapped value, if exactly one was given.
     pub bare: Option<Box<RawValue>>,
 }
 
-/// What cannot be read.
+/// A syntax error in a command.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("column {column}: {what}")]
 pub struct ParseError {
-    /// Where, in characters from 1.
+    /// The position in characters, counted from 1.
     pub column: usize,
-    /// What is wrong there.
-    pub what: Wrong,
+    /// The kind of error.
+    pub what: ErrorKind,
 }
 
-/// What is wrong with a command.
+/// The kinds of syntax error.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Wrong {
-    /// The bracket of the call has no partner.
+pub enum ErrorKind {
+    /// The call's parenthesis is not closed.
     #[error("the call is not closed; a ')' belongs at its end")]
     Unclosed,
-    /// Something follows the call.
+    /// Text follows the call.
     #[error("nothing can follow the ')' of a call; separate commands with ';'")]
     Trailing,
-    /// The object is neither a word nor a quoted text.
+    /// The object is neither a word nor a quoted string.
     #[error("a board's name, id or address, '*', '.' or '?' belongs here, or params as JSON")]
     Object,
     /// A value is not JSON.
     #[error("this is not JSON ({0}); texts are written in double quotes")]
     Json(String),
-    /// Two values without a comma.
+    /// A comma is missing between two values.
     #[error("a ',' or the ')' of the call belongs here")]
     Comma,
 }
 
-/// Reads one command, as [`super::scan::Splitter`] gives it; none for an empty one.
+/// Parses one command from [`super::scan::Splitter`]. Returns `None` for an empty command.
 ///
 /// # Errors
-/// [`ParseError`] with the place.
+/// A [`ParseError`] with the position.
 pub fn parse(text: &str) -> Result<Option<Command>, ParseError> {
     let name_end = text
         .find(|c: char| !(c.is_ascii_alphanumeric() || c == '_' || c == '-'))
@@ -85,7 +84,7 @@ pub fn parse(text: &str) -> Result<Option<Command>, ParseError> {
 
 struct Cursor<'a> {
     text: &'a str,
-    /// Bytes that are read.
+    /// The byte offset of the unread text.
     at: usize,
 }
 
@@ -97,8 +96,8 @@ impl<'a> Cursor<'a> {
             params: RawValue::from_string("{}".to_owned()).expect("it is JSON"),
             bare: None,
         };
-        self.blanks();
-        if self.takes(')') {
+        self.skip_whitespace();
+        if self.consume(')') {
             self.end()?;
             return Ok(call);
         }
@@ -110,11 +109,11 @@ impl<'a> Cursor<'a> {
         call.object = Some(self.object()?).filter(|object| object != ".");
         let mut values: Vec<&str> = Vec::new();
         loop {
-            self.blanks();
-            if !self.takes(',') {
+            self.skip_whitespace();
+            if !self.consume(',') {
                 break;
             }
-            self.blanks();
+            self.skip_whitespace();
             let start = self.at;
             call.bare = Some(self.value()?).filter(|_| values.is_empty());
             values.push(self.text[start..self.at].trim());
@@ -129,47 +128,47 @@ impl<'a> Cursor<'a> {
         Ok(call)
     }
 
-    /// The `)` and nothing after it.
+    /// Consumes the closing `)`, which must end the command.
     fn close(&mut self) -> Result<(), ParseError> {
-        self.blanks();
-        match self.takes(')') {
+        self.skip_whitespace();
+        match self.consume(')') {
             true => self.end(),
-            false if self.rest().is_empty() => Err(self.wrong(Wrong::Unclosed)),
-            false => Err(self.wrong(Wrong::Comma)),
+            false if self.rest().is_empty() => Err(self.error_here(ErrorKind::Unclosed)),
+            false => Err(self.error_here(ErrorKind::Comma)),
         }
     }
 
     fn end(&mut self) -> Result<(), ParseError> {
-        self.blanks();
+        self.skip_whitespace();
         match self.rest().is_empty() {
             true => Ok(()),
-            false => Err(self.wrong(Wrong::Trailing)),
+            false => Err(self.error_here(ErrorKind::Trailing)),
         }
     }
 
     fn object(&mut self) -> Result<String, ParseError> {
         if self.rest().starts_with('"') {
             let raw = self.value()?;
-            return serde_json::from_str(raw.get()).map_err(|_| self.wrong(Wrong::Object));
+            return serde_json::from_str(raw.get()).map_err(|_| self.error_here(ErrorKind::Object));
         }
         let legal = |c: char| c.is_alphanumeric() || "*.?-_:[]%".contains(c);
         let end = self.rest().find(|c| !legal(c)).unwrap_or(self.rest().len());
         if end == 0 {
             let what = match self.rest().is_empty() {
-                true => Wrong::Unclosed,
-                false => Wrong::Object,
+                true => ErrorKind::Unclosed,
+                false => ErrorKind::Object,
             };
-            return Err(self.wrong(what));
+            return Err(self.error_here(what));
         }
         let object = self.rest()[..end].to_owned();
         self.at += end;
         Ok(object)
     }
 
-    /// One JSON value.
+    /// Consumes one JSON value.
     fn value(&mut self) -> Result<Box<RawValue>, ParseError> {
         let rest = self.rest();
-        // Texts, objects and arrays end by themselves; numbers and words do not.
+        // Strings, objects and arrays are self-delimiting; numbers and literals are not.
         let text = match rest.starts_with(['"', '{', '[']) {
             true => rest,
             false => {
@@ -191,28 +190,28 @@ impl<'a> Cursor<'a> {
                 let text = error.to_string();
                 let text = text.split(" at line ").next().unwrap_or("").to_owned();
                 self.at = (self.at + offset).min(self.text.len());
-                Err(self.wrong(Wrong::Json(text)))
+                Err(self.error_here(ErrorKind::Json(text)))
             }
-            None if rest.is_empty() => Err(self.wrong(Wrong::Unclosed)),
-            None => Err(self.wrong(Wrong::Json("expected value".to_owned()))),
+            None if rest.is_empty() => Err(self.error_here(ErrorKind::Unclosed)),
+            None => Err(self.error_here(ErrorKind::Json("expected value".to_owned()))),
         }
     }
 
-    fn blanks(&mut self) {
+    fn skip_whitespace(&mut self) {
         self.at += self.rest().len() - self.rest().trim_start().len();
     }
 
-    fn takes(&mut self, c: char) -> bool {
-        let there = self.rest().starts_with(c);
-        self.at += if there { c.len_utf8() } else { 0 };
-        there
+    fn consume(&mut self, c: char) -> bool {
+        let found = self.rest().starts_with(c);
+        self.at += if found { c.len_utf8() } else { 0 };
+        found
     }
 
     fn rest(&self) -> &'a str {
         &self.text[self.at..]
     }
 
-    fn wrong(&self, what: Wrong) -> ParseError {
+    fn error_here(&self, what: ErrorKind) -> ParseError {
         let before = self.text.char_indices().take_while(|(at, _)| *at < self.at);
         ParseError {
             column: before.count() + 1,
@@ -226,7 +225,7 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    /// `method object params`, or what is wrong.
+    /// Formats the result of parsing as `method object params`, or as the error.
     fn call(text: &str) -> String {
         match parse(text) {
             Ok(Some(Command::Call(call))) => {
@@ -239,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn methods_are_read_in_rounds_manner() {
+    fn method_calls_parse_in_round_syntax() {
         for (text, read) in [
             ("echo()", "echo - {}"),
             ("echo ( )", "echo - {}"),
@@ -264,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn errors_say_where() {
+    fn errors_have_a_column() {
         for (text, wrong) in [
             ("echo(", "6: Unclosed"),
             ("echo(a", "7: Unclosed"),
@@ -280,7 +279,7 @@ mod tests {
     }
 
     #[test]
-    fn other_commands_are_words() {
+    fn other_commands_split_into_words() {
         let Ok(Some(Command::Plain(words))) = parse("put lamp (on)") else {
             panic!("a plain command");
         };
@@ -291,14 +290,14 @@ mod tests {
 
     proptest! {
         #[test]
-        fn any_text_is_read_or_refused_at_a_place_in_it(text in "\\PC{0,60}") {
+        fn error_column_is_within_any_text(text in "\\PC{0,60}") {
             if let Err(error) = parse(&text) {
                 prop_assert!((1..=text.chars().count() + 1).contains(&error.column));
             }
         }
 
         #[test]
-        fn any_call_is_read_or_refused_at_a_place_in_it(
+        fn error_column_is_within_any_call(
             args in "[-a*.,?:\"'{}\\[\\]()0-9 \n\\\\é]{0,40}",
         ) {
             let text = format!("echo({args}");
@@ -308,7 +307,7 @@ mod tests {
         }
 
         #[test]
-        fn params_are_kept_as_they_were_typed(
+        fn params_are_preserved_as_typed(
             object in "[a-z]{1,8}",
             texts in proptest::collection::vec("\\PC{0,20}", 1..4),
         ) {

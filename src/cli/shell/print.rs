@@ -1,15 +1,15 @@
-//! JSON for people: indented, in the order and with the numbers it came with.
+//! Pretty-prints JSON, preserving the order of members and the spelling of numbers.
 //!
-//! Works on the text, since reading it into values would round long numbers.
+//! The printer works on the text, because parsing into values would round long numbers.
 
-use crate::output::out::{Paint, shown};
+use crate::output::out::{Paint, escaped};
 
-/// Blanks of a level.
+/// Spaces for each level of nesting.
 const INDENT: usize = 2;
 
-/// Indents JSON; control characters that JSON allows within texts are escaped.
+/// Indents JSON, and escapes the control characters that JSON allows in strings.
 ///
-/// Text that is not JSON comes out in some shape, without a panic.
+/// Invalid JSON produces unspecified output, but never a panic.
 pub fn pretty(json: &str, paint: Paint) -> String {
     let mut out = String::with_capacity(json.len() * 2);
     let mut depth = 0usize;
@@ -25,33 +25,33 @@ pub fn pretty(json: &str, paint: Paint) -> String {
                     rest = after.trim_start();
                 } else {
                     depth += 1;
-                    line_end(&mut out, depth);
+                    newline(&mut out, depth);
                 }
             }
             '}' | ']' => {
                 depth = depth.saturating_sub(1);
-                line_end(&mut out, depth);
+                newline(&mut out, depth);
                 out.push(c);
             }
             ',' => {
                 out.push(c);
-                line_end(&mut out, depth);
+                newline(&mut out, depth);
             }
             ':' => out.push_str(": "),
-            '"' if rest.starts_with(':') => out.push_str(&paint.strong(&shown(token))),
-            '"' => out.push_str(&paint.good(&shown(token))),
-            _ => out.push_str(&shown(token)),
+            '"' if rest.starts_with(':') => out.push_str(&paint.strong(&escaped(token))),
+            '"' => out.push_str(&paint.good(&escaped(token))),
+            _ => out.push_str(&escaped(token)),
         }
     }
     out
 }
 
-fn line_end(out: &mut String, depth: usize) {
+fn newline(out: &mut String, depth: usize) {
     out.push('\n');
     out.extend(std::iter::repeat_n(' ', depth * INDENT));
 }
 
-/// The first token of a text that begins with one.
+/// Returns the token at the start of `text`.
 fn token(text: &str) -> &str {
     let end = match text.as_bytes().first() {
         Some(b'"') => {
@@ -76,7 +76,7 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn json_is_indented_and_numbers_stay() {
+    fn json_is_indented_and_numbers_are_unchanged() {
         let json = "{\"a\":[1.50,{}, [] ],\"b\":\"x\\\",y\" , \"c\":12345678901234567890123}";
         let lines = [
             "{",
@@ -94,20 +94,20 @@ mod tests {
     }
 
     #[test]
-    fn texts_cannot_steer_the_terminal() {
+    fn control_characters_in_strings_are_escaped() {
         let printed = pretty("\"a\u{9b}2J\u{202e}\"", Paint::COLOURED);
-        let steering = ['\u{9b}', '\u{202e}'];
-        assert!(!printed.contains(steering), "{printed:?}");
+        let controls = ['\u{9b}', '\u{202e}'];
+        assert!(!printed.contains(controls), "{printed:?}");
     }
 
     proptest! {
         #[test]
-        fn any_text_is_printed(text in "\\PC{0,60}") {
+        fn any_text_prints_without_panic(text in "\\PC{0,60}") {
             pretty(&text, Paint::COLOURED);
         }
 
         #[test]
-        fn json_means_the_same_afterwards(
+        fn pretty_printing_preserves_the_value(
             texts in proptest::collection::btree_map("[a-z\"\\\\]{0,5}", "[ -~é]{0,9}", 0..5),
         ) {
             let json = serde_json::to_string(&texts).unwrap();

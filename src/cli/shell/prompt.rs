@@ -1,6 +1,8 @@
-//! The prompt: a line editor with completion, and a history kept for the user alone.
+//! The interactive prompt: a line editor with completion, and a history file that only the user can
+//! read.
 //!
-//! Reading a line blocks, so that a thread does it ([`Person`]) and signals are served meanwhile.
+//! Reading a line blocks, so [`PromptThread`] does it on a separate thread while signals are
+//! handled.
 
 use std::ffi::OsString;
 use std::fs::{DirBuilder, Permissions};
@@ -19,34 +21,35 @@ use tokio::sync::mpsc;
 
 use super::scan::Splitter;
 use super::session::COMMANDS;
-use crate::output::out::{note, shown};
+use crate::output::out::{escaped, note};
 
-/// Lines kept.
+/// The maximum number of lines in the history.
 const HISTORY_MAX: usize = 1_000;
 
-/// What the person typed.
+/// The user's input at the prompt.
 #[derive(Debug)]
-pub enum Typed {
-    /// One or several commands.
+pub enum Input {
+    /// One or more commands.
     Text(String),
-    /// Ctrl-C: nothing, the line is gone.
-    Nothing,
-    /// Ctrl-D.
-    End,
+    /// Ctrl-C: the line was discarded.
+    Cancelled,
+    /// Ctrl-D: end of input.
+    Eof,
 }
 
-/// See the module.
+/// A blocking line editor with completion and history.
 pub struct Prompt {
-    editor: Editor<Words, FileHistory>,
-    /// Where lines are kept; none when they cannot be.
+    editor: Editor<Completions, FileHistory>,
+    /// The history file; `None` if the history cannot be saved.
     history: Option<PathBuf>,
 }
 
 impl Prompt {
-    /// Reads the history; without one that can be kept the person is told and works on.
+    /// Creates the editor and loads the history. If the history file is unusable, prints a note and
+    /// continues without it.
     ///
     /// # Errors
-    /// What keeps the terminal from being used.
+    /// Fails if the terminal cannot be used.
     pub fn new(methods: Vec<&'static str>) -> Result<Self, io::Error> {
         let config = Config::builder()
             .max_history_size(HISTORY_MAX)
@@ -55,7 +58,7 @@ impl Prompt {
             .completion_type(CompletionType::List)
             .build();
         let mut editor = Editor::with_config(config).map_err(to_io)?;
-        editor.set_helper(Some(Words {
+        editor.set_helper(Some(Completions {
             methods,
             names: Vec::new(),
         }));
@@ -64,7 +67,7 @@ impl Prompt {
             history: history_path(std::env::var_os("XDG_STATE_HOME"), std::env::var_os("HOME")),
         };
         let opened = prompt.open_history();
-        prompt.told(opened);
+        prompt.check_history(opened);
         Ok(prompt)
     }
 
@@ -79,14 +82,14 @@ impl Prompt {
                 .create(parent)?;
         }
         if path.exists() {
-            keep_private(path)?;
+            make_private(path)?;
             self.editor.load_history(path).map_err(to_io)?;
         }
         Ok(())
     }
 
-    /// Gives up the history if it cannot be kept, and says so.
-    fn told(&mut self, result: Result<(), io::Error>) {
+    /// Disables the history file and prints a note if `result` is an error.
+    fn check_history(&mut self, result: Result<(), io::Error>) {
         if let (Err(error), Some(path)) = (result, &self.history) {
             note(&format!(
                 "the history is not kept in {}: {error}",
@@ -96,72 +99,73 @@ impl Prompt {
         }
     }
 
-    /// Reads one or several commands; blocks.
+    /// Blocks until the user has entered one or more commands.
     ///
     /// # Errors
-    /// What the terminal said.
-    pub fn read(&mut self, prompt: &str, names: Vec<String>) -> Result<Typed, io::Error> {
+    /// Any I/O error from the terminal.
+    pub fn read(&mut self, prompt: &str, names: Vec<String>) -> Result<Input, io::Error> {
         if let Some(words) = self.editor.helper_mut() {
             words.names = names
                 .into_iter()
-                .filter(|name| *name == shown(name))
+                .filter(|name| *name == escaped(name))
                 .collect();
         }
         let text = match self.editor.readline(prompt) {
             Ok(text) => text,
-            Err(ReadlineError::Interrupted) => return Ok(Typed::Nothing),
-            Err(ReadlineError::Eof) => return Ok(Typed::End),
+            Err(ReadlineError::Interrupted) => return Ok(Input::Cancelled),
+            Err(ReadlineError::Eof) => return Ok(Input::Eof),
             Err(error) => return Err(to_io(error)),
         };
         let added = self.editor.add_history_entry(text.as_str()).map_err(to_io);
-        let kept = added.and_then(|added| match (&self.history, added) {
+        let saved = added.and_then(|added| match (&self.history, added) {
             (Some(path), true) => {
                 self.editor.append_history(path).map_err(to_io)?;
-                keep_private(path)
+                make_private(path)
             }
             _ => Ok(()),
         });
-        self.told(kept);
-        Ok(Typed::Text(text))
+        self.check_history(saved);
+        Ok(Input::Text(text))
     }
 }
 
-/// A prompt with the person at it, on a thread of their own.
-pub struct Person {
-    asks: std::sync::mpsc::Sender<(String, Vec<String>)>,
-    typed: mpsc::UnboundedReceiver<Result<Typed, io::Error>>,
+/// An async handle to a [`Prompt`] that runs on its own thread.
+pub struct PromptThread {
+    requests: std::sync::mpsc::Sender<(String, Vec<String>)>,
+    typed: mpsc::UnboundedReceiver<Result<Input, io::Error>>,
 }
 
-impl Person {
-    /// Nothing is asked yet. The thread ends with this, or with the program if somebody is asked.
+impl PromptThread {
+    /// Spawns the thread, without prompting yet. The thread ends when this handle is dropped, or
+    /// with the process if it is blocked in a read.
     ///
     /// # Errors
-    /// What the system says when there can be no thread.
+    /// Fails if the thread cannot be spawned.
     pub fn new(mut prompt: Prompt) -> Result<Self, io::Error> {
-        let (asks, asked) = std::sync::mpsc::channel::<(String, Vec<String>)>();
-        let (answers, typed) = mpsc::unbounded_channel();
+        let (requests, pending) = std::sync::mpsc::channel::<(String, Vec<String>)>();
+        let (replies, typed) = mpsc::unbounded_channel();
         std::thread::Builder::new().spawn(move || {
-            while let Ok((shown, names)) = asked.recv() {
-                if answers.send(prompt.read(&shown, names)).is_err() {
+            while let Ok((label, names)) = pending.recv() {
+                if replies.send(prompt.read(&label, names)).is_err() {
                     return;
                 }
             }
         })?;
-        Ok(Person { asks, typed })
+        Ok(PromptThread { requests, typed })
     }
 
-    /// As [`Prompt::read`]; one question at a time.
+    /// Like [`Prompt::read`]. Only one read may be pending at a time.
     ///
     /// # Errors
     /// As [`Prompt::read`].
-    pub async fn read(&mut self, shown: String, names: Vec<String>) -> Result<Typed, io::Error> {
-        let gone = || io::Error::other("the prompt has ended");
-        self.asks.send((shown, names)).map_err(|_| gone())?;
-        self.typed.recv().await.unwrap_or_else(|| Err(gone()))
+    pub async fn read(&mut self, label: String, names: Vec<String>) -> Result<Input, io::Error> {
+        let closed = || io::Error::other("the prompt has ended");
+        self.requests.send((label, names)).map_err(|_| closed())?;
+        self.typed.recv().await.unwrap_or_else(|| Err(closed()))
     }
 }
 
-fn keep_private(path: &Path) -> Result<(), io::Error> {
+fn make_private(path: &Path) -> Result<(), io::Error> {
     std::fs::set_permissions(path, Permissions::from_mode(0o600))
 }
 
@@ -172,22 +176,23 @@ fn to_io(error: ReadlineError) -> io::Error {
     }
 }
 
-/// XDG Base Directory Specification: a relative path is ignored.
+/// Returns the path of the history file. Relative paths are ignored, as the XDG Base Directory
+/// Specification requires.
 fn history_path(xdg: Option<OsString>, home: Option<OsString>) -> Option<PathBuf> {
     let absolute = |path: OsString| Some(PathBuf::from(path)).filter(|path| path.is_absolute());
-    let of_home = || Some(home.and_then(absolute)?.join(".local/state"));
-    let state = xdg.and_then(absolute).or_else(of_home)?;
+    let from_home = || Some(home.and_then(absolute)?.join(".local/state"));
+    let state = xdg.and_then(absolute).or_else(from_home)?;
     Some(state.join("roundel/shell_history"))
 }
 
-/// What can be completed.
-struct Words {
+/// The completion candidates: method names and board names.
+struct Completions {
     methods: Vec<&'static str>,
     names: Vec<String>,
 }
 
-impl Words {
-    /// Where the word before the cursor begins, and what it can become.
+impl Completions {
+    /// Returns the start of the word before the cursor, and its completions.
     fn candidates(&self, before: &str) -> (usize, Vec<String>) {
         let command = before.rfind([';', '\n']).map_or(0, |at| at + 1);
         let command = command + before[command..].len() - before[command..].trim_start().len();
@@ -196,7 +201,7 @@ impl Words {
         let plain = || COMMANDS.iter().map(|&name| name.to_owned());
         let methods = || self.methods.iter().map(|&name| name.to_owned());
         let (typed, all): (usize, Vec<String>) = if let Some(open) = text.find('(') {
-            // Only the object can be known; params are the person's own.
+            // Only the board can be completed, not the params.
             let object = &text[open + 1..];
             let start = open + 1 + object.len() - object.trim_start().len();
             match object.contains([',', '"', '{', '[']) {
@@ -215,17 +220,17 @@ impl Words {
             }
         };
         let word = &text[typed..];
-        let mut fitting: Vec<String> = Vec::new();
+        let mut matching: Vec<String> = Vec::new();
         for name in all {
-            if name.starts_with(word) && !fitting.contains(&name) {
-                fitting.push(name);
+            if name.starts_with(word) && !matching.contains(&name) {
+                matching.push(name);
             }
         }
-        (command + typed, fitting)
+        (command + typed, matching)
     }
 }
 
-impl Completer for Words {
+impl Completer for Completions {
     type Candidate = String;
 
     fn complete(
@@ -238,33 +243,33 @@ impl Completer for Words {
     }
 }
 
-impl Validator for Words {
-    /// Open brackets and quotes go on in the next line.
+impl Validator for Completions {
+    /// Input with an open bracket or quote continues on the next line.
     fn validate(&self, context: &mut ValidationContext<'_>) -> rustyline::Result<ValidationResult> {
         let mut splitter = Splitter::default();
         splitter.push(context.input());
-        Ok(match splitter.open() {
+        Ok(match splitter.unclosed() {
             Some(_) => ValidationResult::Incomplete,
             None => ValidationResult::Valid(None),
         })
     }
 }
 
-impl Hinter for Words {
+impl Hinter for Completions {
     type Hint = String;
 }
 
-impl Highlighter for Words {}
+impl Highlighter for Completions {}
 
-impl Helper for Words {}
+impl Helper for Completions {}
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    fn words() -> Words {
-        Words {
+    fn words() -> Completions {
+        Completions {
             methods: vec!["get_node_state", "get_node_stats", "put"],
             names: vec!["attic".to_owned(), "cellar".to_owned()],
         }
@@ -293,7 +298,7 @@ mod tests {
     }
 
     #[test]
-    fn the_history_is_the_users_state() {
+    fn history_is_in_the_xdg_state_directory() {
         let of = |xdg: Option<&str>, home: Option<&str>| {
             let path = history_path(xdg.map(Into::into), home.map(Into::into));
             path.map(|path| path.display().to_string())
@@ -302,8 +307,8 @@ mod tests {
             of(Some("/s"), Some("/h")).as_deref(),
             Some("/s/roundel/shell_history")
         );
-        let of_home = "/h/.local/state/roundel/shell_history";
-        assert_eq!(of(Some("s"), Some("/h")).as_deref(), Some(of_home));
+        let from_home = "/h/.local/state/roundel/shell_history";
+        assert_eq!(of(Some("s"), Some("/h")).as_deref(), Some(from_home));
         assert_eq!(of(None, None), None);
     }
 

@@ -1,77 +1,81 @@
-//! Splits what is typed into commands and words.
+//! Splits shell input into commands and words.
 //!
-//! A command ends at a line end or a `;` outside of brackets and quotes; `#` at the start of a
-//! word begins a comment. Quotes count at the start of a word and within brackets, so that
-//! `it's` is a word. Pure; no text makes it panic.
+//! A command ends at a line end or a `;` outside brackets and quotes. `#` at the start of a word
+//! begins a comment. Quotes are only special at the start of a word and inside brackets, so `it's`
+//! is a word. The scanner does no I/O and never panics.
 
-/// A place in the text, counted from 1.
+/// A position in the input, counted from 1.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Place {
-    /// The line.
+pub struct Position {
+    /// The line number.
     pub line: usize,
-    /// The character in the line.
+    /// The column, in characters.
     pub column: usize,
 }
 
-/// A whole command.
+/// One complete, unparsed command.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Piece {
-    /// Where it begins.
-    pub start: Place,
-    /// The command, without blanks around it and without its end.
+pub struct RawCommand {
+    /// The position of the command's first character.
+    pub start: Position,
+    /// The command, without surrounding whitespace or its terminator.
     pub text: String,
 }
 
-/// Takes text as it comes and gives commands as they are whole.
+/// Splits incrementally arriving text into complete commands.
 #[derive(Debug)]
 pub struct Splitter {
-    walk: Walk,
-    at: Place,
-    /// Where the command began that is not whole yet.
-    start: Place,
+    lexer: Lexer,
+    at: Position,
+    /// The start of the incomplete command.
+    start: Position,
     current: String,
-    /// Blanks after it, which belong to it if something follows.
-    blanks: String,
+    /// Trailing whitespace, which becomes part of the command only if more text follows.
+    whitespace: String,
 }
 
 /// A word of a plain command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Word {
-    /// Bytes before it in the command.
+    /// The word's byte offset in the command.
     pub start: usize,
-    /// As it was typed, quotes included.
+    /// The word as typed, including quotes.
     pub raw: String,
-    /// What it means.
+    /// The word with its quotes and escapes resolved.
     pub text: String,
 }
 
-/// What stands at a place that matters.
+/// The classification of one character.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Step {
+enum CharClass {
     /// Part of a word.
     Inside,
-    /// A blank, or part of a comment.
+    /// Whitespace, or part of a comment.
     Blank,
     /// The end of a command.
     End,
 }
 
-/// What is open at a place of the text.
+/// The lexer's state: the open brackets, quote and comment.
 #[derive(Debug, Default)]
-struct Walk {
-    brackets: Vec<Place>,
-    quote: Option<(char, Place)>,
+struct Lexer {
+    brackets: Vec<Position>,
+    quote: Option<(char, Position)>,
     escaped: bool,
     comment: bool,
-    /// Within a word.
-    word: bool,
+    /// Whether the previous character was part of a word.
+    in_word: bool,
 }
 
-impl Walk {
-    fn step(&mut self, at: Place, c: char) -> Step {
+impl Lexer {
+    fn step(&mut self, at: Position, c: char) -> CharClass {
         if self.comment {
             self.comment = c != '\n';
-            return if self.comment { Step::Blank } else { Step::End };
+            return if self.comment {
+                CharClass::Blank
+            } else {
+                CharClass::End
+            };
         }
         if let Some((quote, _)) = self.quote {
             match c {
@@ -80,72 +84,72 @@ impl Walk {
                 c if c == quote => self.quote = None,
                 _ => {}
             }
-            return Step::Inside;
+            return CharClass::Inside;
         }
-        let within = !self.brackets.is_empty();
-        let fresh = !std::mem::replace(&mut self.word, true);
+        let in_brackets = !self.brackets.is_empty();
+        let at_word_start = !std::mem::replace(&mut self.in_word, true);
         match c {
-            '"' if within || fresh => self.quote = Some((c, at)),
-            '\'' if !within && fresh => self.quote = Some((c, at)),
+            '"' if in_brackets || at_word_start => self.quote = Some((c, at)),
+            '\'' if !in_brackets && at_word_start => self.quote = Some((c, at)),
             '(' | '[' | '{' => self.brackets.push(at),
-            ')' | ']' | '}' if within => {
+            ')' | ']' | '}' if in_brackets => {
                 self.brackets.pop();
             }
-            '#' if !within && fresh => {
+            '#' if !in_brackets && at_word_start => {
                 self.comment = true;
-                self.word = false;
-                return Step::Blank;
+                self.in_word = false;
+                return CharClass::Blank;
             }
-            '\n' | ';' if !within => {
-                self.word = false;
-                return Step::End;
+            '\n' | ';' if !in_brackets => {
+                self.in_word = false;
+                return CharClass::End;
             }
-            c if !within && c.is_whitespace() => {
-                self.word = false;
-                return Step::Blank;
+            c if !in_brackets && c.is_whitespace() => {
+                self.in_word = false;
+                return CharClass::Blank;
             }
             _ => {}
         }
-        Step::Inside
+        CharClass::Inside
     }
 
-    /// The first bracket or quote that is not closed.
-    fn open(&self) -> Option<Place> {
+    /// Returns the position of the first unclosed bracket or quote.
+    fn unclosed(&self) -> Option<Position> {
         let bracket = self.brackets.first().copied();
-        bracket.or(self.quote.map(|(_, place)| place))
+        bracket.or(self.quote.map(|(_, position)| position))
     }
 }
 
 impl Default for Splitter {
     fn default() -> Self {
-        let first = Place { line: 1, column: 1 };
+        let first = Position { line: 1, column: 1 };
         Splitter {
-            walk: Walk::default(),
+            lexer: Lexer::default(),
             at: first,
             start: first,
             current: String::new(),
-            blanks: String::new(),
+            whitespace: String::new(),
         }
     }
 }
 
 impl Splitter {
-    /// Takes more text; gives the commands that it makes whole.
-    pub fn push(&mut self, text: &str) -> Vec<Piece> {
-        let mut whole = Vec::new();
+    /// Consumes more text, and returns the commands that it completes.
+    pub fn push(&mut self, text: &str) -> Vec<RawCommand> {
+        let mut complete = Vec::new();
         for c in text.chars() {
-            match self.walk.step(self.at, c) {
-                Step::Inside => {
+            match self.lexer.step(self.at, c) {
+                CharClass::Inside => {
                     if self.current.is_empty() {
                         self.start = self.at;
-                        self.blanks.clear();
+                        self.whitespace.clear();
                     }
-                    self.current.push_str(&self.blanks);
-                    self.blanks.clear();
+                    self.current.push_str(&self.whitespace);
+                    self.whitespace.clear();
                     self.current.push(c);
                 }
-                Step::Blank => self.blanks.push(c),
-                Step::End => whole.extend(self.piece()),
+                CharClass::Blank => self.whitespace.push(c),
+                CharClass::End => complete.extend(self.take_command()),
             }
             match c {
                 '\n' => {
@@ -155,72 +159,72 @@ impl Splitter {
                 _ => self.at.column += 1,
             }
         }
-        whole
+        complete
     }
 
-    /// Where a bracket or a quote is open, so that more text must come.
-    pub fn open(&self) -> Option<Place> {
-        self.walk.open()
+    /// Returns the position of an unclosed bracket or quote, which requires more input.
+    pub fn unclosed(&self) -> Option<Position> {
+        self.lexer.unclosed()
     }
 
-    /// Bytes of the command that is not whole yet.
+    /// Returns the size of the incomplete command in bytes.
     pub fn bytes(&self) -> usize {
-        self.current.len() + self.blanks.len()
+        self.current.len() + self.whitespace.len()
     }
 
-    /// The text ends here: the last command, if its brackets and quotes are closed.
+    /// Ends the input and returns the last command, if any.
     ///
     /// # Errors
-    /// The place of what is open.
-    pub fn finish(mut self) -> Result<Option<Piece>, Place> {
-        match self.open() {
-            Some(place) => Err(place),
-            None => Ok(self.piece()),
+    /// The position of an unclosed bracket or quote.
+    pub fn finish(mut self) -> Result<Option<RawCommand>, Position> {
+        match self.unclosed() {
+            Some(position) => Err(position),
+            None => Ok(self.take_command()),
         }
     }
 
-    fn piece(&mut self) -> Option<Piece> {
-        self.blanks.clear();
+    fn take_command(&mut self) -> Option<RawCommand> {
+        self.whitespace.clear();
         let text = std::mem::take(&mut self.current);
         let start = self.start;
-        (!text.is_empty()).then_some(Piece { start, text })
+        (!text.is_empty()).then_some(RawCommand { start, text })
     }
 }
 
-impl Piece {
-    /// The place of a column of this command, as [`super::parse::ParseError`] counts it.
-    pub fn place(&self, column: usize) -> Place {
-        let mut place = self.start;
+impl RawCommand {
+    /// Converts a column of [`super::parse::ParseError`] into a position in the whole input.
+    pub fn position(&self, column: usize) -> Position {
+        let mut position = self.start;
         for c in self.text.chars().take(column.saturating_sub(1)) {
             match c {
                 '\n' => {
-                    place.line += 1;
-                    place.column = 1;
+                    position.line += 1;
+                    position.column = 1;
                 }
-                _ => place.column += 1,
+                _ => position.column += 1,
             }
         }
-        place
+        position
     }
 }
 
-/// The words of a plain command.
+/// Splits a plain command into words.
 pub fn words(command: &str) -> Vec<Word> {
-    let mut walk = Walk::default();
-    let nowhere = Place { line: 1, column: 1 };
+    let mut lexer = Lexer::default();
+    let nowhere = Position { line: 1, column: 1 };
     let mut words = Vec::new();
     let mut start: Option<usize> = None;
     for (at, c) in command.char_indices() {
-        match (walk.step(nowhere, c), start) {
-            (Step::Inside, None) => start = Some(at),
-            (Step::Inside, Some(_)) | (_, None) => {}
-            (_, Some(begun)) => {
-                words.push(word(begun, &command[begun..at]));
+        match (lexer.step(nowhere, c), start) {
+            (CharClass::Inside, None) => start = Some(at),
+            (CharClass::Inside, Some(_)) | (_, None) => {}
+            (_, Some(from)) => {
+                words.push(word(from, &command[from..at]));
                 start = None;
             }
         }
     }
-    words.extend(start.map(|begun| word(begun, &command[begun..])));
+    words.extend(start.map(|from| word(from, &command[from..])));
     words
 }
 
@@ -244,9 +248,9 @@ mod tests {
 
     fn split(text: &str) -> Vec<String> {
         let mut splitter = Splitter::default();
-        let mut pieces = splitter.push(text);
-        pieces.extend(splitter.finish().unwrap());
-        pieces.into_iter().map(|piece| piece.text).collect()
+        let mut commands = splitter.push(text);
+        commands.extend(splitter.finish().unwrap());
+        commands.into_iter().map(|piece| piece.text).collect()
     }
 
     fn texts(command: &str) -> Vec<String> {
@@ -254,7 +258,7 @@ mod tests {
     }
 
     #[test]
-    fn commands_end_at_line_ends_and_semicolons_outside_of_brackets_and_quotes() {
+    fn commands_end_at_unquoted_line_ends_and_semicolons() {
         assert_eq!(split("a 1; b\n\n c ;"), ["a 1", "b", "c"]);
         assert_eq!(
             split("echo({\n\"a\": \";)\"\n})"),
@@ -266,22 +270,22 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_closed_is_left_for_more() {
+    fn unclosed_command_waits_for_more_input() {
         let mut splitter = Splitter::default();
         assert_eq!(splitter.push("a\n  put(\"x\",\n").len(), 1);
-        assert_eq!(splitter.open(), Some(Place { line: 2, column: 6 }));
+        assert_eq!(splitter.unclosed(), Some(Position { line: 2, column: 6 }));
         let more = splitter.push("1); b");
         assert_eq!(more[0].text, "put(\"x\",\n1)");
-        assert_eq!(more[0].start, Place { line: 2, column: 3 });
-        assert_eq!(more[0].place(11), Place { line: 3, column: 2 });
+        assert_eq!(more[0].start, Position { line: 2, column: 3 });
+        assert_eq!(more[0].position(11), Position { line: 3, column: 2 });
         assert_eq!(splitter.finish().unwrap().unwrap().text, "b");
-        let open = |text: &str| {
+        let unclosed = |text: &str| {
             let mut splitter = Splitter::default();
             splitter.push(text);
             splitter.finish().unwrap_err().column
         };
-        assert_eq!(open("put k \"a\\\""), 7);
-        assert_eq!(open("put k 'a"), 7);
+        assert_eq!(unclosed("put k \"a\\\""), 7);
+        assert_eq!(unclosed("put k 'a"), 7);
     }
 
     #[test]
@@ -295,11 +299,11 @@ mod tests {
 
     proptest! {
         #[test]
-        fn any_text_is_split_into_parts_of_itself(text in "[-a \n;#'\"\\\\(){}\\[\\]é]{0,60}") {
+        fn commands_and_words_are_substrings_of_the_input(text in "[-a \n;#'\"\\\\(){}\\[\\]é]{0,60}") {
             let mut splitter = Splitter::default();
-            let mut pieces = splitter.push(&text);
-            pieces.extend(splitter.finish().ok().flatten());
-            for piece in &pieces {
+            let mut commands = splitter.push(&text);
+            commands.extend(splitter.finish().ok().flatten());
+            for piece in &commands {
                 prop_assert!(text.contains(&piece.text));
                 prop_assert_eq!(piece.text.trim(), &piece.text);
                 for word in words(&piece.text) {
@@ -309,12 +313,12 @@ mod tests {
         }
 
         #[test]
-        fn text_in_parts_is_split_as_the_whole(text in "[a \n;\"(){}]{0,40}", cut in 0usize..41) {
+        fn chunking_does_not_change_the_result(text in "[a \n;\"(){}]{0,40}", cut in 0usize..41) {
             let cut = cut.min(text.len());
             let mut splitter = Splitter::default();
-            let mut pieces = splitter.push(&text[..cut]);
-            pieces.extend(splitter.push(&text[cut..]));
-            prop_assert_eq!(pieces, Splitter::default().push(&text));
+            let mut commands = splitter.push(&text[..cut]);
+            commands.extend(splitter.push(&text[cut..]));
+            prop_assert_eq!(commands, Splitter::default().push(&text));
         }
     }
 }

@@ -1,10 +1,10 @@
-//! Carries out the commands of a shell: which board is in use, which are known, what is asked.
+//! Executes shell commands, and tracks the current board and the known boards.
 
 use std::io::Write;
 
 use clap::Parser;
 
-use super::known::{Boards, Known, NetworkState, nobody, place};
+use super::known::{Boards, KnownBoard, NetworkState, list_index, no_such_board};
 use super::parse::{Call, Command};
 use super::print::pretty;
 use super::scan::Word;
@@ -14,12 +14,12 @@ use crate::client::shape::{NodeState, short};
 use crate::client::tls::Tls;
 use crate::client::{pages, target};
 use crate::failure::{Failure, Kind};
-use crate::output::out::{Out, shown, table};
+use crate::output::out::{Out, escaped, table};
 use crate::{get, list, nodes, put, remove, ring, status};
 use roundel_service::method::{Method, Param, Table, Takes};
 use roundel_wire::jsonrpc::nearest;
 
-/// Commands that are words.
+/// The names of the plain commands.
 pub const COMMANDS: &[&str] = &[
     "help", "search", "list", "use", "put", "get", "remove", "scan", "status", "ring", "nodes",
     "exit",
@@ -62,49 +62,52 @@ enum Verb {
     Nodes(nodes::Args),
 }
 
-/// Whether another command can follow.
+/// Whether the shell continues after a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum After {
-    /// It can.
-    GoOn,
-    /// The person has had enough.
-    End,
+pub enum Flow {
+    /// Read the next command.
+    Continue,
+    /// Exit the shell.
+    Exit,
 }
 
-/// See the module.
+/// The state of a shell: the connection to the current board, the known boards and the method
+/// table.
 pub struct Session {
     args: ClientArgs,
     client: Option<Client>,
-    /// Who the board in use is, once it has said so.
-    here: Option<NodeState>,
+    /// The state of the current board, once it has been fetched.
+    current: Option<NodeState>,
     boards: Boards,
     methods: Table,
 }
 
 impl Session {
-    /// No board is asked yet.
+    /// Creates a session, without connecting yet.
     pub fn new(args: ClientArgs) -> Self {
         Session {
             args,
             client: None,
-            here: None,
+            current: None,
             boards: Boards::default(),
             methods: Table::standard(),
         }
     }
 
-    /// What the board in use is called.
-    pub fn here(&self) -> Option<String> {
-        let here = self.here.as_ref()?;
-        Some(shown(here.name.as_deref().unwrap_or(&short(&here.hash))))
+    /// Returns the name of the current board.
+    pub fn current(&self) -> Option<String> {
+        let current = self.current.as_ref()?;
+        Some(escaped(
+            current.name.as_deref().unwrap_or(&short(&current.hash)),
+        ))
     }
 
-    /// The names of the boards that are known.
+    /// Returns the names of the known boards.
     pub fn names(&self) -> Vec<String> {
-        self.boards.all().iter().map(Known::called).collect()
+        self.boards.all().iter().map(KnownBoard::label).collect()
     }
 
-    /// The names of the methods.
+    /// Returns the names of the methods.
     pub fn methods(&self) -> Vec<&'static str> {
         self.methods
             .methods()
@@ -113,29 +116,31 @@ impl Session {
             .collect()
     }
 
-    /// Finds a board, asks who it is and which others it knows.
+    /// Connects if needed, and fetches the current board's state and the boards that it has
+    /// discovered.
     ///
     /// # Errors
-    /// [`Failure`] of the target or the calls.
-    pub async fn look_around(&mut self) -> Result<(), Failure> {
-        let none = serde_json::Map::new();
+    /// Fails if no board is found or a call fails.
+    pub async fn refresh(&mut self) -> Result<(), Failure> {
+        let no_params = serde_json::Map::new();
         let client = self.client().await?;
-        let here: NodeState = client.call_as("get_node_state", &none).await?;
-        let network: NetworkState = client.call_as("get_network_state", &none).await?;
-        self.here = Some(here);
+        let current: NodeState = client.call_as("get_node_state", &no_params).await?;
+        let network: NetworkState = client.call_as("get_network_state", &no_params).await?;
+        self.current = Some(current);
         self.boards.learn(network);
         Ok(())
     }
 
-    /// Carries out a command.
+    /// Executes one command.
     ///
     /// # Errors
-    /// [`Failure`] of usage for commands and words nobody knows, else of the target or the call.
-    pub async fn run(&mut self, command: Command, out: &mut Out) -> Result<After, Failure> {
+    /// A usage error for an unknown command or argument. Also fails if no board is found or the
+    /// call fails.
+    pub async fn run(&mut self, command: Command, out: &mut Out) -> Result<Flow, Failure> {
         let words = match command {
             Command::Call(call) => {
                 self.call(call, out).await?;
-                return Ok(After::GoOn);
+                return Ok(Flow::Continue);
             }
             Command::Plain(words) => words,
         };
@@ -143,7 +148,7 @@ impl Session {
             ([], _) => None,
             ([one], "use" | "help") => Some(one.text.as_str()),
             (_, name @ ("use" | "help" | "search" | "list" | "exit" | "quit")) => {
-                let what = format!("`{name}` does not take '{}'", shown(&words[1].text));
+                let what = format!("`{name}` does not take '{}'", escaped(&words[1].text));
                 return Err(Failure::usage(what, "`help` shows what each command takes"));
             }
             _ => None,
@@ -152,14 +157,14 @@ impl Session {
             "help" | "?" => self.help(argument, out)?,
             "search" => self.search(out).await?,
             "list" => self.list(out).await?,
-            "use" => self.change(argument, out).await?,
-            "exit" | "quit" => return Ok(After::End),
+            "use" => self.use_board(argument, out).await?,
+            "exit" | "quit" => return Ok(Flow::Exit),
             "put" | "get" | "remove" | "scan" | "status" | "ring" | "nodes" => {
-                self.verb(&words, out).await?;
+                self.run_verb(&words, out).await?;
             }
-            other => return Err(self.unknown(other)),
+            other => return Err(self.unknown_command(other)),
         }
-        Ok(After::GoOn)
+        Ok(Flow::Continue)
     }
 
     async fn client(&mut self) -> Result<&mut Client, Failure> {
@@ -170,10 +175,11 @@ impl Session {
     }
 
     async fn call(&mut self, mut call: Call, out: &mut Out) -> Result<(), Failure> {
-        // A script takes one value as it is. So does `echo` where a board is named as in Round.
+        // A script takes a single value unwrapped. So does `echo` when the board is named by index,
+        // as in Round.
         let takes_bare = match self.methods.find(&call.method) {
             Some(method) => {
-                method.name == "echo" && call.object.as_deref().and_then(place).is_some()
+                method.name == "echo" && call.object.as_deref().and_then(list_index).is_some()
             }
             None => true,
         };
@@ -196,17 +202,20 @@ impl Session {
                     .call_routed(&call.method, &call.params, &route)
                     .await?
             }
-            Some(called) => {
-                let board = self.board(called).await?;
-                let cluster = self.here.as_ref().map(|here| here.cluster.as_str());
+            Some(query) => {
+                let board = self.find_board(query).await?;
+                let cluster = self
+                    .current
+                    .as_ref()
+                    .map(|current| current.cluster.as_str());
                 if cluster == Some(board.cluster.as_str()) {
                     let (client, route) = (self.client().await?, route(&board.id, true));
                     client
                         .call_routed(&call.method, &call.params, &route)
                         .await?
                 } else {
-                    // No board of ours can pass the call on to another cluster.
-                    let at = board.address.ok_or_else(|| nobody(called))?;
+                    // Boards do not forward calls to another cluster, so connect directly.
+                    let at = board.address.ok_or_else(|| no_such_board(query))?;
                     let mut client = target::client(&self.args, target::resolve(&at).await?)?;
                     client.call(&call.method, &call.params).await?
                 }
@@ -219,22 +228,22 @@ impl Session {
         Ok(())
     }
 
-    /// The board of that name, id or address; the board in use is asked about those not known.
-    async fn board(&mut self, called: &str) -> Result<Known, Failure> {
-        if self.here.is_none() || self.boards.pick(called)?.is_none() {
-            self.look_around().await?;
+    /// Finds a board by name, id or address. Refreshes the known boards if it is not among them.
+    async fn find_board(&mut self, query: &str) -> Result<KnownBoard, Failure> {
+        if self.current.is_none() || self.boards.find(query)?.is_none() {
+            self.refresh().await?;
         }
-        if let Some(known) = self.boards.pick(called)? {
+        if let Some(known) = self.boards.find(query)? {
             return Ok(known.clone());
         }
-        if !is_address(called) {
-            return Err(nobody(called));
+        if !is_address(query) {
+            return Err(no_such_board(query));
         }
-        let mut client = target::client(&self.args, target::resolve(called).await?)?;
+        let mut client = target::client(&self.args, target::resolve(query).await?)?;
         let state: NodeState = client
             .call_as("get_node_state", &serde_json::Map::new())
             .await?;
-        Ok(Known {
+        Ok(KnownBoard {
             name: state.name,
             id: state.hash,
             cluster: state.cluster,
@@ -243,32 +252,32 @@ impl Session {
         })
     }
 
-    async fn change(&mut self, called: Option<&str>, out: &mut Out) -> Result<(), Failure> {
-        let Some(called) = called else {
+    async fn use_board(&mut self, query: Option<&str>, out: &mut Out) -> Result<(), Failure> {
+        let Some(query) = query else {
             let next = "`use NAME`, `use ADDRESS` or `use ID`; `list` shows the boards";
             return Err(Failure::usage("`use` needs a board", next));
         };
-        let at = match self.boards.pick(called)? {
+        let at = match self.boards.find(query)? {
             Some(known) => known.address.clone(),
-            // A board is in use without any other that answers.
-            None if is_address(called) => Some(called.to_owned()),
-            None => self.board(called).await?.address,
+            // An address works even if no other board responds.
+            None if is_address(query) => Some(query.to_owned()),
+            None => self.find_board(query).await?.address,
         };
-        let at = target::resolve(&at.ok_or_else(|| nobody(called))?).await?;
+        let at = target::resolve(&at.ok_or_else(|| no_such_board(query))?).await?;
         let mut client = target::client(&self.args, at)?;
-        let here: NodeState = client
+        let current: NodeState = client
             .call_as("get_node_state", &serde_json::Map::new())
             .await?;
-        let name = here.name.clone().unwrap_or_else(|| short(&here.hash));
+        let name = current.name.clone().unwrap_or_else(|| short(&current.hash));
         writeln!(
             out,
             "using {} ({}) of cluster {} at http://{at}",
-            shown(&name),
-            short(&here.hash),
-            shown(&here.cluster)
+            escaped(&name),
+            short(&current.hash),
+            escaped(&current.cluster)
         )?;
-        (self.client, self.here) = (Some(client), Some(here));
-        self.look_around().await
+        (self.client, self.current) = (Some(client), Some(current));
+        self.refresh().await
     }
 
     async fn search(&mut self, out: &mut Out) -> Result<(), Failure> {
@@ -282,7 +291,7 @@ impl Session {
             ));
         }
         for board in &found {
-            self.boards.found(board);
+            self.boards.add_found(board);
         }
         if self.args.json {
             for board in &found {
@@ -309,28 +318,31 @@ impl Session {
                 result.get().replace(['\n', '\r'], " ")
             )?);
         }
-        self.look_around().await?;
+        self.refresh().await?;
         self.show(|_| true, out)
     }
 
-    fn show(&self, wanted: impl Fn(&Known) -> bool, out: &mut Out) -> Result<(), Failure> {
-        let head = ["", "NAME", "ID", "ADDRESS", "CLUSTER", "STATE"];
-        let mut rows = vec![head.map(str::to_owned).to_vec()];
+    fn show(&self, wanted: impl Fn(&KnownBoard) -> bool, out: &mut Out) -> Result<(), Failure> {
+        let header = ["", "NAME", "ID", "ADDRESS", "CLUSTER", "STATE"];
+        let mut rows = vec![header.map(str::to_owned).to_vec()];
         for known in self.boards.all().iter().filter(|known| wanted(known)) {
-            let here = self.here.as_ref().is_some_and(|here| here.hash == known.id);
+            let current = self
+                .current
+                .as_ref()
+                .is_some_and(|current| current.hash == known.id);
             rows.push(vec![
-                if here { ">" } else { "" }.to_owned(),
-                shown(known.name.as_deref().unwrap_or("-")),
+                if current { ">" } else { "" }.to_owned(),
+                escaped(known.name.as_deref().unwrap_or("-")),
                 short(&known.id),
-                shown(known.address.as_deref().unwrap_or("-")),
-                shown(&known.cluster),
-                shown(&known.state),
+                escaped(known.address.as_deref().unwrap_or("-")),
+                escaped(&known.cluster),
+                escaped(&known.state),
             ]);
         }
         Ok(write!(out, "{}", table(&rows, out.paint))?)
     }
 
-    async fn verb(&mut self, words: &[Word], out: &mut Out) -> Result<(), Failure> {
+    async fn run_verb(&mut self, words: &[Word], out: &mut Out) -> Result<(), Failure> {
         if words[0].text == "put" && words.iter().any(|word| word.raw == "-") {
             let next = "write the value, name a file as @FILE, or use `roundel put KEY -`";
             return Err(Failure::usage(
@@ -339,14 +351,14 @@ impl Session {
             ));
         }
         let mut texts: Vec<String> = words.iter().map(|word| word.text.clone()).collect();
-        // A value in double quotes is a JSON text, not the number that may be in it.
+        // A value in double quotes is a JSON string, even if it contains a number.
         if let ("put", [_, _, .., last]) = (words[0].text.as_str(), words)
             && last.raw.starts_with('"')
         {
             texts.pop();
             texts.push(last.raw.clone());
         }
-        let elsewhere = texts.iter().any(|text| text.starts_with("--node"));
+        let has_node_flag = texts.iter().any(|text| text.starts_with("--node"));
         let mut verb = match Verb::try_parse_from(texts) {
             Ok(verb) => verb,
             Err(error) if !error.use_stderr() => return Ok(write!(out, "{error}")?),
@@ -362,7 +374,7 @@ impl Session {
         };
         let address = self.client().await?.address();
         let client = verb.client();
-        if !elsewhere {
+        if !has_node_flag {
             client.node = Some(address.to_string());
             if client.tls == Tls::Off {
                 client.tls = self.args.tls;
@@ -384,7 +396,7 @@ impl Session {
         }
     }
 
-    fn unknown(&self, name: &str) -> Failure {
+    fn unknown_command(&self, name: &str) -> Failure {
         if self.methods.find(name).is_some() {
             let next = format!("write {name}(), with the params between the brackets");
             return Failure::usage(format!("'{name}' is a method, called with brackets"), next);
@@ -394,7 +406,7 @@ impl Session {
             Some(near) => format!("did you mean '{near}'? `help` lists the commands"),
             None => "`help` lists the commands, `help methods` the methods".to_owned(),
         };
-        Failure::usage(format!("no command '{}' is known", shown(name)), next)
+        Failure::usage(format!("no command '{}' is known", escaped(name)), next)
     }
 
     fn help(&self, about: Option<&str>, out: &mut Out) -> Result<(), Failure> {
@@ -409,12 +421,12 @@ impl Session {
             return Ok(write!(out, "{}", table(&rows, out.paint))?);
         }
         if let Some(method) = self.methods.find(name) {
-            return Ok(writeln!(out, "{}", explained(method))?);
+            return Ok(writeln!(out, "{}", describe_method(method))?);
         }
         if COMMANDS.contains(&name) {
             return Ok(write!(out, "{HELP}")?);
         }
-        Err(self.unknown(name))
+        Err(self.unknown_command(name))
     }
 }
 
@@ -432,13 +444,13 @@ impl Verb {
     }
 }
 
-/// It cannot be a board's name only: it has the signs of an address.
+/// Returns whether `text` looks like a host name or address rather than a board's name.
 fn is_address(text: &str) -> bool {
     text.contains(['.', ':']) || text == "localhost"
 }
 
-/// What a method takes and answers, in words.
-fn explained(method: &Method) -> String {
+/// Describes a method's parameters and result.
+fn describe_method(method: &Method) -> String {
     let params: &[Param] = match method.takes {
         Takes::Params(params) => params,
         Takes::Anything => &[],

@@ -21,8 +21,8 @@ use super::message::{self, Expiry, Order, Report, Start};
 use super::signals::{is_ignored, restore_default};
 use super::tree::{Tree, next_status};
 
-/// Started under this name, the program is a supervisor. It does not contain "roundel", so that a
-/// kill by that name leaves the supervisor to end the command.
+/// The `argv[0]` that makes this executable run as a supervisor. It does not contain "roundel", so
+/// that killing by that name leaves the supervisor alive to terminate the command.
 pub(crate) const NAME: &str = "job-supervisor";
 
 /// The time from SIGTERM to SIGKILL after the parent has died. A lease that is still being renewed
@@ -33,7 +33,7 @@ enum Input {
     Order(Order),
     /// The parent has died.
     Orphaned,
-    /// A child has stopped or ended.
+    /// A child has stopped or exited.
     ChildChanged,
     /// The terminal has interrupted the command's process group.
     Interrupted,
@@ -46,11 +46,12 @@ struct Supervision {
     is_interrupted: bool,
 }
 
-/// Runs as a supervisor. The arguments are the descriptors of the pipes of orders and of reports.
+/// Runs as a supervisor. The arguments are the file descriptors of the order pipe and the report
+/// pipe.
 pub(crate) fn supervise(arguments: &[OsString]) -> ExitCode {
     match run(arguments) {
         Ok(()) => ExitCode::SUCCESS,
-        // The parent reports that its supervisor has ended.
+        // The parent reports that its supervisor has exited.
         Err(_) => ExitCode::FAILURE,
     }
 }
@@ -59,8 +60,8 @@ fn run(arguments: &[OsString]) -> io::Result<()> {
     let [orders, reports] = arguments else {
         return Err(io::ErrorKind::InvalidInput.into());
     };
-    let mut orders = BufReader::new(PipeReader::from(inherited(orders)?)).lines();
-    let reports = PipeWriter::from(inherited(reports)?);
+    let mut orders = BufReader::new(PipeReader::from(inherit_fd(orders)?)).lines();
+    let reports = PipeWriter::from(inherit_fd(reports)?);
     let start: Start = serde_json::from_str(&orders.next().ok_or(io::ErrorKind::BrokenPipe)??)?;
     let _ = set_name(c"job-supervisor");
     // While SIGCHLD is ignored, the kernel discards exit statuses.
@@ -75,10 +76,10 @@ fn run(arguments: &[OsString]) -> io::Result<()> {
         Ok(child) => Pid::from_raw(child.id() as i32),
         Err(error) => return message::write(&reports, &Report::NotStarted(error.to_string())),
     };
-    // Only now, because the command would inherit the mask.
+    // Block signals only after spawning, because the command would inherit the mask.
     SigSet::all().thread_block()?;
     tree.group = start.group.is_none().then_some(command);
-    // Ctrl-C goes to the command's group alone. The supervisor has to be in it to notice.
+    // Ctrl-C only reaches the command's process group, so the supervisor joins it to notice.
     if tree.group.is_some() && File::open("/dev/tty").is_ok() {
         let _ = setpgid(Pid::from_raw(0), command);
     }
@@ -94,8 +95,8 @@ fn run(arguments: &[OsString]) -> io::Result<()> {
     Ok(())
 }
 
-/// Takes over the descriptor that an argument names, and keeps it from the command.
-fn inherited(argument: &OsString) -> io::Result<OwnedFd> {
+/// Takes ownership of the file descriptor that an argument names, and marks it close-on-exec.
+fn inherit_fd(argument: &OsString) -> io::Result<OwnedFd> {
     let number = argument.to_str().and_then(|it| it.parse::<u16>().ok());
     let number = i32::from(number.ok_or(io::ErrorKind::InvalidInput)?);
     // SAFETY: for a descriptor that is not open the call only fails.
@@ -116,14 +117,14 @@ fn listen(orders: Lines<BufReader<PipeReader>>) -> io::Result<Receiver<Input>> {
     ];
     let watched: SigSet = watched.into_iter().filter(|it| !is_ignored(*it)).collect();
     let signals = SignalFd::with_flags(&watched, SfdFlags::SFD_CLOEXEC)?;
-    // The command may have ended before SIGCHLD was blocked.
+    // The command may have exited before SIGCHLD was blocked.
     let _ = sender.send(Input::ChildChanged);
-    let of_signals = sender.clone();
+    let signal_sender = sender.clone();
     thread::Builder::new().spawn(move || {
         while let Ok(Some(signal)) = signals.read_signal() {
             let _ = match (signal.ssi_signo as i32, signal.ssi_code) {
-                (libc::SIGCHLD, _) => of_signals.send(Input::ChildChanged),
-                (_, libc::SI_KERNEL) => of_signals.send(Input::Interrupted),
+                (libc::SIGCHLD, _) => signal_sender.send(Input::ChildChanged),
+                (_, libc::SI_KERNEL) => signal_sender.send(Input::Interrupted),
                 _ => Ok(()),
             };
         }
@@ -164,9 +165,9 @@ impl Supervision {
                 }
             }
         };
-        // Out of the command's group, which is about to be killed.
+        // Leave the command's process group, which is about to be killed.
         let _ = setpgid(Pid::from_raw(0), Pid::from_raw(0));
-        // Later deadlines are not read, so the grace ends within the lease as it is now.
+        // No later deadline will be read, so the grace period must end within the current lease.
         let last = deadline.at.saturating_add(deadline.grace);
         let grace = grace.min(last.saturating_sub(message::monotonic()));
         self.tree.end(signal, grace);
@@ -189,7 +190,7 @@ impl Supervision {
     }
 
     fn report(&self, report: &Report) {
-        // A parent that has died is noticed on the other pipe.
+        // A dead parent is detected on the order pipe.
         let _ = message::write(&self.reports, report);
     }
 }

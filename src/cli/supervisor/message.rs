@@ -9,12 +9,12 @@ use tokio::time::Instant;
 
 use super::Deadline;
 
-/// The parent's first message. The command is no argument of the supervisor, so that a kill by a
-/// pattern of its command line spares the supervisor.
+/// The parent's first message. The command is sent here instead of as an argument, so that killing
+/// it by a command-line pattern spares the supervisor.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Start {
     pub(super) command: Vec<String>,
-    /// The process group that the command joins; none: it leads a new one.
+    /// The process group that the command joins; `None` starts a new one.
     pub(super) group: Option<i32>,
     pub(super) deadline: Option<Expiry>,
 }
@@ -28,7 +28,7 @@ pub(super) struct Expiry {
 
 impl From<Deadline> for Expiry {
     fn from(deadline: Deadline) -> Self {
-        // Read in this order, a pause between the two clocks makes the deadline earlier.
+        // With the clocks read in this order, a pause between them only makes the deadline earlier.
         let now = monotonic();
         Expiry {
             at: now + deadline.at.saturating_duration_since(Instant::now()),
@@ -37,7 +37,7 @@ impl From<Deadline> for Expiry {
     }
 }
 
-/// The parent's later messages.
+/// The parent's messages after [`Start`].
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum Order {
     /// Send this signal to all processes.
@@ -53,12 +53,12 @@ pub(super) enum Order {
     Release,
 }
 
-/// The supervisor's messages.
+/// The supervisor's messages to its parent.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum Report {
     /// The command runs with this process id.
     Started(i32),
-    /// The system's reason why the command does not run.
+    /// The command could not be started, with the system's error.
     NotStarted(String),
     /// This signal has stopped the command.
     Stopped(i32),
@@ -78,7 +78,7 @@ pub(super) fn write(mut pipe: &PipeWriter, message: &impl Serialize) -> io::Resu
     pipe.write_all(&line)
 }
 
-/// The time on a clock that both processes share.
+/// Reads the monotonic clock, which both processes share.
 pub(super) fn monotonic() -> Duration {
     let now = clock_gettime(ClockId::CLOCK_MONOTONIC);
     now.expect("Linux has a monotonic clock").into()

@@ -1,13 +1,13 @@
-//! Runs a command so that it, and every process that it starts, can be ended.
+//! Runs a command under a supervisor, so that it and all its descendants can be terminated.
 //!
 //! ```text
 //! roundel lock, watch ── orders, reports ── supervisor ── command ── its descendants
 //! ```
 //!
-//! The supervisor is this program, started again. It is a child subreaper (`prctl(2)`), so a
-//! descendant stays below it after `setsid` or a double fork. It ends them all when it is ordered
-//! to, when its deadline passes, and when its parent dies. The parent is a subreaper too while the
-//! command runs, and ends them if the supervisor is killed.
+//! The supervisor is another instance of this executable. It is a child subreaper (`prctl(2)`), so
+//! descendants stay below it after `setsid` or a double fork. It terminates them all on request,
+//! when its deadline passes, or when its parent dies. While the command runs, the parent is a
+//! subreaper too, and terminates them if the supervisor is killed.
 
 mod child;
 mod message;
@@ -32,18 +32,18 @@ use tokio::process::{Child, ChildStdin, Command};
 use tokio::time::Instant;
 
 pub(crate) use self::child::{NAME, supervise};
-pub(crate) use self::signals::{Caught, Signals};
+pub(crate) use self::signals::{CaughtSignal, Signals};
 
 use self::message::{Expiry, Order, Report, Start};
 use self::tree::Tree;
 use crate::failure::{Failure, Kind};
 use crate::output::out::note;
 
-/// A process that is asked to end is killed after this, unless a lease ends sooner.
+/// The time from the termination signal to SIGKILL, unless a lease ends sooner.
 pub(crate) const GRACE: Duration = Duration::from_secs(2);
 
-/// The running program, also after an update has replaced its file.
-const PROGRAM: &str = "/proc/self/exe";
+/// The running executable, even after an update has replaced its file.
+const SELF_EXE: &str = "/proc/self/exe";
 
 /// A command and the settings that it is started with.
 pub(crate) struct Launch<'a> {
@@ -52,33 +52,33 @@ pub(crate) struct Launch<'a> {
     /// Environment variables to set, or to remove.
     pub(crate) variables: &'a [(&'a str, Option<&'a str>)],
     pub(crate) stdin: Stdio,
-    /// The command leads a new process group, instead of joining that of this program.
+    /// Whether the command leads a new process group, instead of joining that of this process.
     pub(crate) has_own_group: bool,
     pub(crate) deadline: Option<Deadline>,
 }
 
-/// The command is ended unless a later deadline replaces this one in time.
+/// The time at which the command is terminated, unless a later deadline replaces it first.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Deadline {
-    /// When it gets SIGTERM.
+    /// The time of SIGTERM.
     pub(crate) at: Instant,
-    /// From then until SIGKILL.
+    /// The delay from SIGTERM to SIGKILL.
     pub(crate) grace: Duration,
 }
 
 /// A change in the state of the command.
 pub(crate) enum Event {
-    /// This signal has stopped it.
+    /// The command was stopped by this signal.
     Stopped(Signal),
     /// The command has exited by itself. Its descendants may still run.
     Exited(ExitStatus),
-    /// A signal has killed it, or it has exited after one from its terminal.
+    /// The command was killed by a signal, or exited after one from its terminal.
     Interrupted(ExitStatus),
-    /// The deadline has passed, and the supervisor is ending it.
+    /// The deadline has passed, and the supervisor is terminating the command.
     Expired,
 }
 
-/// A supervisor and its command. Dropping it ends the command and its descendants.
+/// A supervisor and its command. Dropping it terminates the command and its descendants.
 pub(crate) struct Supervisor {
     process: Child,
     start: Start,
@@ -87,7 +87,7 @@ pub(crate) struct Supervisor {
     tree: Tree,
 }
 
-/// Sends orders to a supervisor.
+/// A cloneable handle that sends orders to a supervisor.
 #[derive(Clone)]
 pub(crate) struct Orders {
     pipe: Arc<PipeWriter>,
@@ -95,8 +95,8 @@ pub(crate) struct Orders {
 }
 
 impl Supervisor {
-    /// Starts the supervisor, but not yet the command. The command ignores the signals that this
-    /// program ignores now.
+    /// Starts the supervisor, but not yet the command. The command will ignore the signals that
+    /// this process ignores now.
     pub(crate) fn spawn(launch: Launch<'_>) -> Result<Self, Failure> {
         let program = launch.command.first().expect("there is a command");
         Supervisor::try_spawn(launch).map_err(|error| {
@@ -112,7 +112,7 @@ impl Supervisor {
         let (orders_read, orders_write) = io::pipe()?;
         let (reports_read, reports_write) = io::pipe()?;
         let inherited = [OwnedFd::from(orders_read), OwnedFd::from(reports_write)];
-        let mut command = Command::new(own_program());
+        let mut command = Command::new(own_executable());
         command.arg0(NAME).stdin(launch.stdin).process_group(0);
         for fd in &inherited {
             fcntl(fd, FcntlArg::F_SETFD(FdFlag::empty()))?;
@@ -146,7 +146,7 @@ impl Supervisor {
     /// Starts the command, and returns its process id.
     pub(crate) async fn start(&mut self) -> Result<Pid, Failure> {
         self.orders.write(&self.start);
-        let error = match self.report().await {
+        let error = match self.next_report().await {
             Some(Report::Started(id)) => {
                 let id = Pid::from_raw(id);
                 self.tree.group = self.start.group.is_none().then_some(id);
@@ -162,19 +162,19 @@ impl Supervisor {
         ))
     }
 
-    /// The command's input, if it is a pipe.
+    /// Takes the command's standard input, if it is a pipe.
     pub(crate) fn take_stdin(&mut self) -> Option<ChildStdin> {
         self.process.stdin.take()
     }
 
-    /// Orders can be sent once [`Supervisor::start`] has been called.
+    /// Returns a handle for orders, which may be sent once [`Supervisor::start`] has been called.
     pub(crate) fn orders(&self) -> Orders {
         self.orders.clone()
     }
 
-    /// Waits for the next event. It may be cancelled without losing one.
+    /// Waits for the next event. Cancel-safe.
     pub(crate) async fn event(&mut self) -> Event {
-        match self.report().await {
+        match self.next_report().await {
             Some(Report::Stopped(number)) => {
                 Event::Stopped(Signal::try_from(number).unwrap_or(Signal::SIGSTOP))
             }
@@ -188,20 +188,21 @@ impl Supervisor {
         }
     }
 
-    /// Leaves running what a command that has exited started in the background.
+    /// Lets the supervisor exit after the command has, and leaves the command's background
+    /// processes running.
     pub(crate) async fn release(mut self) {
-        // Otherwise they would become children of this program.
+        // Otherwise the background processes would become children of this process.
         let _ = set_child_subreaper(false);
         self.orders.write(&Order::Release);
         let _ = self.process.wait().await;
     }
 
-    /// Sends `signal` to all of the processes, kills them after `grace`, and waits until none is
-    /// left.
+    /// Sends `signal` to the command and its descendants, kills them after `grace`, and waits until
+    /// none is left.
     pub(crate) async fn end(mut self, signal: Option<Signal>, grace: Duration) {
         self.orders.end(signal, grace);
         let mut is_done = false;
-        while let Some(report) = self.report().await {
+        while let Some(report) = self.next_report().await {
             is_done |= matches!(report, Report::Ended);
         }
         let _ = self.process.wait().await;
@@ -212,8 +213,8 @@ impl Supervisor {
         }
     }
 
-    /// None: the supervisor has ended.
-    async fn report(&mut self) -> Option<Report> {
+    /// Reads the next report. Returns `None` if the supervisor has exited.
+    async fn next_report(&mut self) -> Option<Report> {
         serde_json::from_str(&self.reports.next_line().await.ok()??).ok()
     }
 }
@@ -228,7 +229,7 @@ impl Orders {
         self.write(&Order::Deadline(deadline.into()));
     }
 
-    /// As [`Supervisor::end`], without waiting.
+    /// Like [`Supervisor::end`], but does not wait.
     pub(crate) fn end(&self, signal: Option<Signal>, grace: Duration) {
         let signal = signal.map(|it| it as i32);
         self.write(&Order::End { signal, grace });
@@ -242,9 +243,9 @@ impl Orders {
     }
 }
 
-fn own_program() -> PathBuf {
+fn own_executable() -> PathBuf {
     match std::env::args_os().next() {
-        Some(name) if !Path::new(PROGRAM).exists() => name.into(),
-        _ => PROGRAM.into(),
+        Some(name) if !Path::new(SELF_EXE).exists() => name.into(),
+        _ => SELF_EXE.into(),
     }
 }

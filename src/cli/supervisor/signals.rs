@@ -1,4 +1,4 @@
-//! The signals that ask this program to end: SIGTERM, SIGINT and SIGHUP.
+//! Handling of the termination signals SIGTERM, SIGINT and SIGHUP.
 
 use std::future::poll_fn;
 use std::io;
@@ -9,33 +9,37 @@ use nix::libc;
 use nix::sys::signal::{SigHandler, Signal, raise};
 use tokio::signal::unix::{self, SignalKind};
 
-const ENDING: [Signal; 3] = [Signal::SIGTERM, Signal::SIGINT, Signal::SIGHUP];
+const TERMINATION_SIGNALS: [Signal; 3] = [Signal::SIGTERM, Signal::SIGINT, Signal::SIGHUP];
 
-/// A signal that has arrived.
+/// A signal that has been received.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Caught {
+pub(crate) struct CaughtSignal {
     pub(crate) signal: Signal,
-    /// This program was started with the signal ignored, as by `nohup`.
+    /// Whether this process was started with the signal ignored, as by `nohup`.
     pub(crate) was_ignored: bool,
 }
 
-/// Receives the signals. They stay caught for as long as the program runs.
-pub(crate) struct Signals(Vec<(Caught, unix::Signal)>);
+/// A receiver for the termination signals. The handlers stay installed until the process exits.
+pub(crate) struct Signals(Vec<(CaughtSignal, unix::Signal)>);
 
 impl Signals {
-    /// Catches all three. Processes that are started from now on ignore none of them.
+    /// Catches all three signals. Processes that are started afterwards ignore none of them.
     pub(crate) fn all() -> io::Result<Self> {
-        Signals::catch(ENDING.into_iter())
+        Signals::catch(TERMINATION_SIGNALS.into_iter())
     }
 
-    /// Catches those that would end the program.
+    /// Catches only the signals that are not ignored.
     pub(crate) fn unless_ignored() -> io::Result<Self> {
-        Signals::catch(ENDING.into_iter().filter(|it| !is_ignored(*it)))
+        Signals::catch(
+            TERMINATION_SIGNALS
+                .into_iter()
+                .filter(|it| !is_ignored(*it)),
+        )
     }
 
     fn catch(signals: impl Iterator<Item = Signal>) -> io::Result<Self> {
         let streams = signals.map(|signal| {
-            let caught = Caught {
+            let caught = CaughtSignal {
                 signal,
                 was_ignored: is_ignored(signal),
             };
@@ -44,8 +48,8 @@ impl Signals {
         streams.collect::<io::Result<_>>().map(Signals)
     }
 
-    /// Waits for the next signal. It may be cancelled without losing one.
-    pub(crate) async fn next(&mut self) -> Caught {
+    /// Waits for the next signal. Cancel-safe.
+    pub(crate) async fn next(&mut self) -> CaughtSignal {
         poll_fn(|context| {
             let mut streams = self.0.iter_mut();
             let ready = streams.find_map(|it| it.1.poll_recv(context).is_ready().then_some(it.0));
@@ -55,12 +59,12 @@ impl Signals {
     }
 }
 
-impl Caught {
-    /// Ends the program as the signal would have, had it not been caught.
+impl CaughtSignal {
+    /// Terminates this process as the signal would have without a handler.
     pub(crate) fn exit(self) -> ! {
         restore_default(self.signal);
         let _ = raise(self.signal);
-        // The first process of a container is not ended by its own signals.
+        // PID 1 of a container is not terminated by its own signals.
         std::process::exit(128 + self.signal as i32)
     }
 }

@@ -1,4 +1,4 @@
-//! The descendants of this process: found in `/proc`, signalled, and waited for.
+//! Finds this process's descendants in `/proc`, signals them and waits for them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -14,17 +14,17 @@ use nix::unistd::{Pid, getpid};
 
 use crate::output::out::note;
 
-/// Processes that are ending are checked this often.
-const CHECK_PERIOD: Duration = Duration::from_millis(10);
-/// A process that survives SIGKILL for this long is reported, and then checked this often.
+/// The polling interval while processes are terminating.
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
+/// A process that survives SIGKILL for this long is reported, and then polled at this interval.
 const STUCK_TIME: Duration = Duration::from_secs(1);
 
-/// The descendants that this process gets from now on.
+/// The descendants of this process, except those that existed before [`Tree::adopt`].
 #[derive(Debug)]
 pub(super) struct Tree {
-    /// A process group that holds only such descendants.
+    /// A process group that contains only such descendants.
     pub(super) group: Option<Pid>,
-    /// The children that it had before, such as the `tee` of a shell's redirection.
+    /// Pre-existing children, such as the `tee` of a shell redirection. They are left alone.
     spared: BTreeSet<Pid>,
 }
 
@@ -36,9 +36,10 @@ struct Process {
 }
 
 impl Tree {
-    /// Makes this process the parent of every descendant whose own parent ends.
+    /// Makes this process a subreaper, so that it inherits every orphaned descendant.
     pub(super) fn adopt() -> Self {
-        // Only an emulator refuses this. Orphans are then reached through their group alone.
+        // Only an emulator refuses this. Orphans can then only be reached through their process
+        // group.
         let _ = set_child_subreaper(true);
         let mut tree = Tree {
             group: None,
@@ -69,13 +70,13 @@ impl Tree {
         let began = Instant::now();
         self.signal(signal);
         while !self.is_empty() && began.elapsed() < grace {
-            sleep(CHECK_PERIOD);
+            sleep(POLL_INTERVAL);
         }
         if let Some(group) = self.group {
             let _ = killpg(group, Signal::SIGKILL);
         }
-        let (killed, mut period) = (Instant::now(), CHECK_PERIOD);
-        // There is no deadline: a lock must not be released while one of them runs.
+        let (killed, mut period) = (Instant::now(), POLL_INTERVAL);
+        // There is no timeout: a lock must not be released while any of these processes runs.
         while !self.is_empty() {
             let members = self.members();
             for process in &members {
@@ -93,7 +94,7 @@ impl Tree {
         }
     }
 
-    /// Reaps the processes that have ended, and returns whether those were all.
+    /// Reaps exited processes, and returns whether none is left.
     fn is_empty(&self) -> bool {
         if self.spared.is_empty() {
             while next_status(Pid::from_raw(-1)).is_some() {}
@@ -107,7 +108,7 @@ impl Tree {
         members.is_empty()
     }
 
-    /// Parents come before their children.
+    /// Lists the descendants, parents before their children.
     fn members(&self) -> Vec<Process> {
         let mut children: BTreeMap<Pid, Vec<Process>> = BTreeMap::new();
         for process in processes().filter(|it| !self.spared.contains(&it.id)) {
@@ -124,7 +125,7 @@ impl Tree {
 }
 
 impl Process {
-    /// Reads `/proc/ID/stat`. The name in its parentheses may hold any bytes.
+    /// Parses `/proc/ID/stat`. The name in parentheses may contain any bytes.
     fn parse(id: Pid, stat: &[u8]) -> Option<Self> {
         let after_name = stat.rsplit(|byte| *byte == b')').next()?;
         let mut fields = str::from_utf8(after_name).ok()?.split_whitespace().skip(1);
@@ -137,7 +138,8 @@ impl Process {
     }
 }
 
-/// The id and wait status of a child that has stopped or ended, if there is one. -1 is any child.
+/// Returns the id and wait status of a child that has stopped or exited, without blocking. -1
+/// selects any child.
 pub(super) fn next_status(child: Pid) -> Option<(Pid, i32)> {
     let mut status = 0;
     // SAFETY: `status` outlives the call. The wrapper in nix fails for real-time signals.
@@ -150,7 +152,7 @@ fn has_children() -> bool {
     waitid(Id::All, flags) != Err(Errno::ECHILD)
 }
 
-/// All processes. None are listed if `/proc` belongs to another namespace, where ids differ.
+/// Lists all processes, or none if `/proc` belongs to another PID namespace, where ids differ.
 fn processes() -> impl Iterator<Item = Process> {
     let own = fs::read_link("/proc/self").unwrap_or_default();
     let is_ours = own.to_str() == Some(&getpid().to_string());
@@ -166,7 +168,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_name_of_a_process_does_not_hide_its_parent() {
+    fn stat_parses_with_any_process_name() {
         let [id, parent, group] = [9, 7, 8].map(Pid::from_raw);
         let parsed = Process::parse(id, b"9 (a) S 1 1 \xff\n) S 7 8 8 0 -1\n");
         assert_eq!(parsed, Some(Process { id, parent, group }));

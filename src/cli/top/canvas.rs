@@ -1,32 +1,32 @@
-//! A screen of text: cells that are filled place by place, and what a terminal needs to show them.
+//! A grid of text cells, and the escape sequences that show it on a terminal.
 //!
-//! Only rows that have changed are written, in one piece, so that nothing flickers and a slow
-//! connection carries little. Source: ECMA-48, §8.3 (CUP, ED, EL, SGR).
+//! Only changed rows are written, in a single write, to avoid flicker and save bandwidth on a slow
+//! connection. Source: ECMA-48, §8.3 (CUP, ED, EL, SGR).
 
 use std::fmt::Write;
 
 use unicode_width::UnicodeWidthChar;
 
-use super::view::{Said, Tone};
+use super::view::{Span, Tone};
 
-/// Texts side by side.
-pub type Line = Vec<Said>;
+/// One row of styled spans.
+pub type Line = Vec<Span>;
 
-/// A part of the screen, in cells from its upper left corner.
+/// A rectangle of the screen, in cells from the upper left corner.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Area {
-    /// Columns to the left of it.
+    /// The column offset.
     pub x: usize,
-    /// Rows above it.
+    /// The row offset.
     pub y: usize,
-    /// Its columns.
+    /// The width in columns.
     pub width: usize,
-    /// Its rows.
+    /// The height in rows.
     pub height: usize,
 }
 
 impl Area {
-    /// Its first rows, as many as there are, and the others.
+    /// Splits the area after `rows` rows, or at its end if it has fewer.
     pub fn split_rows(self, rows: usize) -> (Area, Area) {
         let height = rows.min(self.height);
         let below = Area {
@@ -37,7 +37,7 @@ impl Area {
         (Area { height, ..self }, below)
     }
 
-    /// Its first columns, as many as there are, and the others.
+    /// Splits the area after `columns` columns, or at its end if it has fewer.
     pub fn split_columns(self, columns: usize) -> (Area, Area) {
         let width = columns.min(self.width);
         let beside = Area {
@@ -49,10 +49,10 @@ impl Area {
     }
 }
 
-/// What one column of one row shows.
+/// One character cell.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Cell {
-    /// A character and the marks over it; empty to the right of one that takes two columns.
+    /// A character with its combining marks. Empty for the second cell of a wide character.
     text: String,
     tone: Tone,
 }
@@ -66,7 +66,7 @@ impl Cell {
     }
 }
 
-/// A screen of text.
+/// The content of the whole screen.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Canvas {
     width: usize,
@@ -74,7 +74,7 @@ pub struct Canvas {
 }
 
 impl Canvas {
-    /// An empty one of this many columns and rows.
+    /// Creates a blank canvas.
     pub fn new(width: usize, height: usize) -> Self {
         Canvas {
             width,
@@ -82,7 +82,7 @@ impl Canvas {
         }
     }
 
-    /// All of it.
+    /// Returns the area of the whole canvas.
     pub fn area(&self) -> Area {
         Area {
             x: 0,
@@ -92,22 +92,23 @@ impl Canvas {
         }
     }
 
-    /// Puts a line on each row of a place, over what is there. What does not fit is cut off.
-    pub fn print(&mut self, place: Area, lines: &[Line]) {
-        let rows = self.rows.iter_mut().skip(place.y).take(place.height);
+    /// Writes one line on each row of `area`, over the existing content. Text that does not fit is
+    /// clipped.
+    pub fn print(&mut self, area: Area, lines: &[Line]) {
+        let rows = self.rows.iter_mut().skip(area.y).take(area.height);
         for (row, line) in rows.zip(lines) {
-            let end = (place.x + place.width).min(row.len());
-            let mut x = place.x;
-            let texts = line.iter();
-            let characters = texts.flat_map(|said| said.text.chars().map(|c| (said.tone, c)));
+            let end = (area.x + area.width).min(row.len());
+            let mut x = area.x;
+            let spans = line.iter();
+            let characters = spans.flat_map(|span| span.text.chars().map(|c| (span.tone, c)));
             for (tone, c) in characters {
                 let columns = c.width().unwrap_or(0);
                 if x + columns > end {
                     break;
                 }
                 if columns == 0 {
-                    // A mark over the character before it; one that steers a terminal is dropped.
-                    if !c.is_control() && x > place.x {
+                    // A combining mark joins the previous cell. A control character is dropped.
+                    if !c.is_control() && x > area.x {
                         row[x - 1].text.push(c);
                     }
                     continue;
@@ -124,8 +125,8 @@ impl Canvas {
         }
     }
 
-    /// The text that turns a terminal that shows `before` into this.
-    pub fn change_from(&self, before: Option<&Canvas>, colours: bool) -> String {
+    /// Returns the output that updates a terminal from `before` to this canvas.
+    pub fn diff(&self, before: Option<&Canvas>, colours: bool) -> String {
         let mut text = String::new();
         let before = before.filter(|before| before.area() == self.area());
         if before.is_none() {
@@ -146,7 +147,7 @@ impl Canvas {
                 }
                 text.push_str(&cell.text);
             }
-            // To the end of the line; a full one has none.
+            // Erase the rest of the row, unless it is full.
             text.push_str(if used < row.len() {
                 "\x1b[0m\x1b[K"
             } else {
@@ -157,7 +158,7 @@ impl Canvas {
     }
 }
 
-/// The rows as text, a line each.
+/// Formats the rows as plain text.
 impl std::fmt::Display for Canvas {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         for row in &self.rows {
@@ -168,7 +169,7 @@ impl std::fmt::Display for Canvas {
     }
 }
 
-/// Ends the style before and begins that of a tone.
+/// Returns the sequence that resets the style and selects that of `tone`.
 fn style(tone: Tone, colours: bool) -> &'static str {
     match (tone, colours) {
         (Tone::Plain, _) | (Tone::Good | Tone::Warn, false) => "\x1b[0m",
@@ -177,7 +178,7 @@ fn style(tone: Tone, colours: bool) -> &'static str {
         (Tone::Warn, true) => "\x1b[0;33m",
         (Tone::Bad, true) => "\x1b[0;1;31m",
         (Tone::Faint, _) => "\x1b[0;2m",
-        (Tone::Above, _) => "\x1b[0;7m",
+        (Tone::Overlay, _) => "\x1b[0;7m",
     }
 }
 
@@ -186,7 +187,7 @@ mod tests {
     use super::*;
 
     fn line(text: &str) -> Line {
-        vec![Said::new(Tone::Plain, text)]
+        vec![Span::new(Tone::Plain, text)]
     }
 
     fn of(width: usize, lines: &[&str]) -> Canvas {
@@ -197,20 +198,20 @@ mod tests {
     }
 
     #[test]
-    fn text_stays_in_its_place() {
+    fn text_is_clipped_to_its_area() {
         let mut canvas = of(8, &["........", "........", "........"]);
-        let place = Area {
+        let area = Area {
             x: 2,
             y: 1,
             width: 4,
             height: 1,
         };
-        canvas.print(place, &[line("abcdefgh"), line("no room")]);
+        canvas.print(area, &[line("abcdefgh"), line("no room")]);
         assert_eq!(canvas.to_string(), "........\n..abcd..\n........\n");
     }
 
     #[test]
-    fn wide_characters_and_marks_over_others_keep_the_columns() {
+    fn wide_and_combining_characters_keep_columns_aligned() {
         assert_eq!(of(6, &["日本x"]).to_string(), "日本x\n");
         assert_eq!(
             of(3, &["日本"]).to_string(),
@@ -224,12 +225,9 @@ mod tests {
     #[test]
     fn only_changed_rows_are_written() {
         let (before, after) = (of(4, &["one", "two"]), of(4, &["one", "six"]));
-        assert_eq!(
-            after.change_from(Some(&before), true),
-            "\x1b[2;1Hsix\x1b[0m\x1b[K"
-        );
-        assert_eq!(after.change_from(Some(&after), true), "");
-        let whole = after.change_from(Some(&of(5, &["one", "six"])), true);
+        assert_eq!(after.diff(Some(&before), true), "\x1b[2;1Hsix\x1b[0m\x1b[K");
+        assert_eq!(after.diff(Some(&after), true), "");
+        let whole = after.diff(Some(&of(5, &["one", "six"])), true);
         assert!(
             whole.contains("\x1b[2J") && whole.contains("one"),
             "{whole:?}"

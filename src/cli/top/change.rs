@@ -1,138 +1,141 @@
-//! What changed in the ring between two polls, in words.
+//! Describes the changes in the ring between two polls.
 
 use std::collections::BTreeMap;
 
 use super::poll::Poll;
-use super::view::{Said, Tone};
+use super::view::{Span, Tone};
 use crate::client::shape::Node;
-use crate::output::out::shown;
+use crate::output::out::escaped;
 
-/// What a person would want to be told, boards first, in the order of their ids.
-pub fn between(before: &Poll, after: &Poll) -> Vec<Said> {
+/// Returns the changes worth showing, with boards first in the order of their ids.
+pub fn between(before: &Poll, after: &Poll) -> Vec<Span> {
     let mut changes = Vec::new();
-    ring(before, after, &mut changes);
-    boards(before, after, &mut changes);
-    changes.extend(voters(after).filter(|is| voters(before).as_ref() != Some(is)));
-    // Problems of another board are another's, and no change.
+    ring_changes(before, after, &mut changes);
+    roster_changes(before, after, &mut changes);
+    changes.extend(voters(after).filter(|now| voters(before).as_ref() != Some(now)));
+    // After a failover the problems are another board's, so comparing them makes no sense.
     if before.node.hash == after.node.hash {
-        health(before, after, &mut changes);
+        health_changes(before, after, &mut changes);
     }
     changes
 }
 
-/// Who decides on strong keys, once somebody has asked for one.
-pub fn voters(poll: &Poll) -> Option<Said> {
+/// Describes the voters, once a strong key has been used.
+pub fn voters(poll: &Poll) -> Option<Span> {
     let strong = poll.cluster.strong.as_ref()?;
     let tone = match strong.deciding {
         true => Tone::Good,
         false => Tone::Bad,
     };
-    let words = shown(&strong.spoken(&poll.cluster.nodes));
-    Some(Said::new(tone, format!("strong keys: {words}")))
+    let text = escaped(&strong.describe(&poll.cluster.nodes));
+    Some(Span::new(tone, format!("strong keys: {text}")))
 }
 
-fn ring(before: &Poll, after: &Poll, changes: &mut Vec<Said>) {
-    let (was, is) = (&before.cluster.id, &after.cluster.id);
-    if let (Some(_), Some(_), true) = (was, is, was != is) {
+fn ring_changes(before: &Poll, after: &Poll, changes: &mut Vec<Span>) {
+    let (prev, now) = (&before.cluster.id, &after.cluster.id);
+    if let (Some(_), Some(_), true) = (prev, now, prev != now) {
         let text = "the ring has another id: rings met and became one";
-        changes.push(Said::new(Tone::Warn, text));
+        changes.push(Span::new(Tone::Warn, text));
     }
     let same = before.node.hash == after.node.hash;
     if same && before.node.state != after.node.state {
-        let text = format!("the board that is asked is {}", shown(&after.node.state));
-        changes.push(Said::new(Tone::Plain, text));
+        let text = format!("the board that is asked is {}", escaped(&after.node.state));
+        changes.push(Span::new(Tone::Plain, text));
     }
 }
 
-fn boards(before: &Poll, after: &Poll, changes: &mut Vec<Said>) {
+fn roster_changes(before: &Poll, after: &Poll, changes: &mut Vec<Span>) {
     let mut old: BTreeMap<&str, &Node> = BTreeMap::new();
     old.extend(before.cluster.nodes.iter().map(|n| (n.hash.as_str(), n)));
     for node in &after.cluster.nodes {
-        let name = shown(&node.called());
+        let name = escaped(&node.label());
         match old.remove(node.hash.as_str()) {
-            None => changes.push(Said::new(Tone::Good, format!("{name} joined"))),
-            Some(was) => board(&name, was, node, changes),
+            None => changes.push(Span::new(Tone::Good, format!("{name} joined"))),
+            Some(prev) => board_changes(&name, prev, node, changes),
         }
         let uptime = |poll: &Poll| poll.boards.get(&node.hash).map(|stats| stats.uptime_ms);
-        if let (Some(was), Some(is)) = (uptime(before), uptime(after))
-            && is < was
+        if let (Some(prev), Some(now)) = (uptime(before), uptime(after))
+            && now < prev
         {
-            changes.push(Said::new(Tone::Warn, format!("{name} restarted")));
+            changes.push(Span::new(Tone::Warn, format!("{name} restarted")));
         }
     }
     for node in old.values() {
-        let text = format!("{} is out of the ring", shown(&node.called()));
-        changes.push(Said::new(Tone::Warn, text));
+        let text = format!("{} is out of the ring", escaped(&node.label()));
+        changes.push(Span::new(Tone::Warn, text));
     }
 }
 
-fn board(name: &str, was: &Node, is: &Node, changes: &mut Vec<Said>) {
-    let mut say = |tone, text: String| changes.push(Said::new(tone, text));
-    match (was.alive, is.alive) {
-        (true, false) => say(Tone::Bad, format!("{name} is absent")),
-        (false, true) => say(Tone::Good, format!("{name} is back")),
+fn board_changes(name: &str, prev: &Node, now: &Node, changes: &mut Vec<Span>) {
+    let mut push = |tone, text: String| changes.push(Span::new(tone, text));
+    match (prev.alive, now.alive) {
+        (true, false) => push(Tone::Bad, format!("{name} is absent")),
+        (false, true) => push(Tone::Good, format!("{name} is back")),
         _ => {}
     }
-    match (was.suspect, is.suspect) {
-        (false, true) if is.alive => say(Tone::Warn, format!("{name} is suspected")),
-        (true, false) if is.alive && was.alive => {
-            say(Tone::Good, format!("{name} is no longer suspected"));
+    match (prev.suspect, now.suspect) {
+        (false, true) if now.alive => push(Tone::Warn, format!("{name} is suspected")),
+        (true, false) if now.alive && prev.alive => {
+            push(Tone::Good, format!("{name} is no longer suspected"));
         }
         _ => {}
     }
-    if was.standing != is.standing && !is.standing.is_empty() {
-        let text = match is.standing.as_str() {
+    if prev.standing != now.standing && !now.standing.is_empty() {
+        let text = match now.standing.as_str() {
             "member" => format!("{name} is a member"),
-            other => format!("{name} is {}", shown(other)),
+            other => format!("{name} is {}", escaped(other)),
         };
-        say(Tone::Plain, text);
+        push(Tone::Plain, text);
     }
-    if was.version != is.version
-        && let Some(version) = &is.version
+    if prev.version != now.version
+        && let Some(version) = &now.version
     {
-        say(
+        push(
             Tone::Plain,
-            format!("{name} runs version {}", shown(version)),
+            format!("{name} runs version {}", escaped(version)),
         );
     }
-    if was.address() != is.address()
-        && let Some(address) = is.address()
+    if prev.address() != now.address()
+        && let Some(address) = now.address()
     {
-        say(Tone::Plain, format!("{name} is at {}", shown(&address)));
+        push(Tone::Plain, format!("{name} is at {}", escaped(&address)));
     }
 }
 
-fn health(before: &Poll, after: &Poll, changes: &mut Vec<Said>) {
-    let (was, is) = (&before.stats, &after.stats);
-    let news = |from: &[String], to: &[String]| -> Vec<String> {
-        let known: Vec<String> = from.iter().map(|text| gist(text)).collect();
-        let new = to.iter().filter(|text| !known.contains(&gist(text)));
-        new.map(|text| shown(text)).collect()
+fn health_changes(before: &Poll, after: &Poll, changes: &mut Vec<Span>) {
+    let (prev, now) = (&before.stats, &after.stats);
+    let added = |from: &[String], to: &[String]| -> Vec<String> {
+        let known: Vec<String> = from.iter().map(|text| without_digits(text)).collect();
+        let new = to
+            .iter()
+            .filter(|text| !known.contains(&without_digits(text)));
+        new.map(|text| escaped(text)).collect()
     };
-    for text in news(&was.problems, &is.problems) {
-        changes.push(Said::new(Tone::Bad, format!("wrong: {text}")));
+    for text in added(&prev.problems, &now.problems) {
+        changes.push(Span::new(Tone::Bad, format!("wrong: {text}")));
     }
-    for text in news(&is.problems, &was.problems) {
-        changes.push(Said::new(Tone::Good, format!("no longer wrong: {text}")));
+    for text in added(&now.problems, &prev.problems) {
+        changes.push(Span::new(Tone::Good, format!("no longer wrong: {text}")));
     }
-    if was.store != is.store {
-        let text = format!("its store is {}", shown(&is.store));
-        changes.push(Said::new(Tone::Warn, text));
+    if prev.store != now.store {
+        let text = format!("its store is {}", escaped(&now.store));
+        changes.push(Span::new(Tone::Warn, text));
     }
-    match (was.safe_to_unplug, is.safe_to_unplug) {
-        (false, true) => changes.push(Said::new(Tone::Good, "it is safe to unplug")),
+    match (prev.safe_to_unplug, now.safe_to_unplug) {
+        (false, true) => changes.push(Span::new(Tone::Good, "it is safe to unplug")),
         (true, false) => {
-            let text = match is.unplug_reason.as_str() {
+            let text = match now.unplug_reason.as_str() {
                 "" => "it is not safe to unplug".to_owned(),
-                reason => format!("it is not safe to unplug: {}", shown(reason)),
+                reason => format!("it is not safe to unplug: {}", escaped(reason)),
             };
-            changes.push(Said::new(Tone::Warn, text));
+            changes.push(Span::new(Tone::Warn, text));
         }
         _ => {}
     }
 }
 
-/// A problem without its numbers: times and counts in it change without it being another one.
-fn gist(problem: &str) -> String {
+/// Returns a problem without its digits, so that changing times and counts do not make it a new
+/// one.
+fn without_digits(problem: &str) -> String {
     problem.chars().filter(|c| !c.is_ascii_digit()).collect()
 }

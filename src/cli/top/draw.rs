@@ -1,16 +1,16 @@
 //! Draws a [`View`] on a terminal of any size.
 //!
-//! Marks differ in shape, and words say what colours say. A small screen leaves out the picture,
-//! then columns of the table, then the changes; what is wrong stays.
+//! Markers differ in shape, and text repeats what colours indicate. A small screen drops the
+//! picture first, then table columns, then the change log. Problems are always shown.
 
 use super::canvas::{Area, Canvas, Line};
-use super::view::{Said, Tone, View};
+use super::view::{Span, Tone, View};
 use crate::output::out::shortened;
 use crate::output::picture::{Ink, Mark, cells};
 
-/// The picture is drawn when the part below the head has at least this.
-const PICTURE_ROOM: (usize, usize) = (64, 19);
-/// Rows of the picture at most; more are for boards and changes.
+/// The minimum width and height below the header for drawing the picture.
+const PICTURE_SIZE_MIN: (usize, usize) = (64, 19);
+/// The usual maximum height of the picture. Further rows go to the table and the change log.
 const PICTURE_ROWS_MAX: usize = 17;
 
 const HELP: &[&str] = &[
@@ -26,44 +26,44 @@ const HELP: &[&str] = &[
     "! keeps no copies",
 ];
 
-/// What the person did to the screen.
+/// The state of scrolling and of the help overlay.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Screen {
-    /// Rows of the table above the first one that is shown.
+    /// The index of the first visible table row.
     pub scroll: usize,
-    /// Rows of the table that were shown last.
+    /// The number of table rows that fitted in the last drawing.
     pub page: usize,
-    /// The help is shown.
+    /// Whether the help is shown.
     pub help: bool,
 }
 
-/// Draws the view; takes note of how many boards fit.
+/// Draws the view, and records in `screen` how many boards fit.
 pub fn draw(canvas: &mut Canvas, view: &View, screen: &mut Screen) {
     let area = canvas.area();
     if area.width < 2 || area.height < 2 {
         return;
     }
-    let head = head(view, area);
-    let (top, below) = area.split_rows(head.len());
-    let (body, foot) = below.split_rows(below.height.saturating_sub(1));
-    canvas.print(top, &head);
-    let (picture, table, log) = divide(view, body);
+    let header = header(view, area);
+    let (top, below) = area.split_rows(header.len());
+    let (body, footer) = below.split_rows(below.height.saturating_sub(1));
+    canvas.print(top, &header);
+    let (picture, table, log) = layout(view, body);
     if let Some(place) = picture {
         draw_picture(canvas, view, place);
     }
     draw_table(canvas, view, table, screen);
     draw_log(canvas, view, log);
     let keys = format!("q quit  h help  s sort: {}", view.sorted);
-    let keys = shortened(&keys, foot.width);
-    canvas.print(foot, &[vec![Said::new(Tone::Faint, keys)]]);
+    let keys = shortened(&keys, footer.width);
+    canvas.print(footer, &[vec![Span::new(Tone::Faint, keys)]]);
     if screen.help {
         draw_help(canvas, area);
     }
 }
 
-/// Where picture, table and changes go.
-fn divide(view: &View, body: Area) -> (Option<Area>, Area, Area) {
-    let (width, height) = PICTURE_ROOM;
+/// Returns the areas for picture, table and change log.
+fn layout(view: &View, body: Area) -> (Option<Area>, Area, Area) {
+    let (width, height) = PICTURE_SIZE_MIN;
     let boards = view.rows.len() + 2;
     if view.ring.is_empty() || body.width < width || body.height < height {
         let log = match body.height {
@@ -80,28 +80,28 @@ fn divide(view: &View, body: Area) -> (Option<Area>, Area, Area) {
     (Some(picture), table, log)
 }
 
-/// The title, health and figures, wrapped; at most half of the screen.
-fn head(view: &View, area: Area) -> Vec<Line> {
+/// Lays out title, health and statistics, wrapped, in at most half of the screen.
+fn header(view: &View, area: Area) -> Vec<Line> {
     let width = area.width;
     let mut lines = Vec::new();
-    let title: Vec<String> = view.title.iter().map(|said| said.text.clone()).collect();
-    let whole = title.join("  ").chars().count() <= width;
-    if whole {
-        let spans = view.title.iter().enumerate().flat_map(|(index, said)| {
+    let title: Vec<String> = view.title.iter().map(|span| span.text.clone()).collect();
+    let fits = title.join("  ").chars().count() <= width;
+    if fits {
+        let spans = view.title.iter().enumerate().flat_map(|(index, span)| {
             let gap = if index == 0 { "" } else { "  " };
-            [plain(gap), said.clone()]
+            [plain(gap), span.clone()]
         });
         lines.push(spans.collect());
     } else {
-        for said in view.title.iter().filter(|said| said.text != "roundel") {
-            wrap(said, width, &mut lines);
+        for span in view.title.iter().filter(|span| span.text != "roundel") {
+            wrap(span, width, &mut lines);
         }
     }
-    for said in &view.health {
-        wrap(said, width, &mut lines);
+    for span in &view.health {
+        wrap(span, width, &mut lines);
     }
     if !view.figures.is_empty() {
-        let figures = Said::new(Tone::Plain, view.figures.join(" · "));
+        let figures = Span::new(Tone::Plain, view.figures.join(" · "));
         wrap(&figures, width, &mut lines);
     }
     let room = (area.height / 2).max(1);
@@ -109,33 +109,33 @@ fn head(view: &View, area: Area) -> Vec<Line> {
         let left = lines.len() - room + 1;
         lines.truncate(room - 1);
         let more = format!("and {left} more lines; a higher window shows them");
-        lines.push(vec![Said::new(Tone::Warn, shortened(&more, width))]);
+        lines.push(vec![Span::new(Tone::Warn, shortened(&more, width))]);
     }
     lines
 }
 
-/// Breaks a text at its blanks, or within a word that is wider than the screen.
-fn wrap(said: &Said, width: usize, lines: &mut Vec<Line>) {
+/// Wraps text at whitespace, or inside a word that is wider than the screen.
+fn wrap(span: &Span, width: usize, lines: &mut Vec<Line>) {
     let mut line = String::new();
-    let mut full = |line: &mut String| {
+    let mut flush = |line: &mut String| {
         let text = std::mem::take(line);
-        lines.push(vec![Said::new(said.tone, text)]);
+        lines.push(vec![Span::new(span.tone, text)]);
     };
-    for word in said.text.split_whitespace() {
+    for word in span.text.split_whitespace() {
         let mut rest: Vec<char> = word.chars().collect();
         if !line.is_empty() && line.chars().count() + 1 + rest.len() > width {
-            full(&mut line);
+            flush(&mut line);
         } else if !line.is_empty() {
             line.push(' ');
         }
         while rest.len() > width {
             line.extend(rest.drain(..width));
-            full(&mut line);
+            flush(&mut line);
         }
         line.extend(rest);
     }
     if !line.is_empty() {
-        full(&mut line);
+        flush(&mut line);
     }
 }
 
@@ -144,7 +144,7 @@ fn draw_picture(canvas: &mut Canvas, view: &View, place: Area) {
     let lines = rows.into_iter().map(|row| {
         let spans = row.into_iter().map(|cell| match cell {
             Ink::Blank => plain(" "),
-            Ink::Circle => Said::new(Tone::Faint, "·"),
+            Ink::Circle => Span::new(Tone::Faint, "·"),
             Ink::Label(c) => plain(c),
             Ink::Board(mark) => sign(mark),
         });
@@ -166,10 +166,10 @@ fn draw_table(canvas: &mut Canvas, view: &View, place: Area, screen: &mut Screen
         });
         padded.collect::<Vec<_>>().join("  ")
     };
-    let heads = text(&mut view.columns.iter().map(|column| column.head()));
+    let headers = text(&mut view.columns.iter().map(|column| column.heading()));
     let mut lines = Vec::new();
     if !view.rows.is_empty() {
-        lines.push(vec![Said::new(Tone::Faint, format!("   {heads}"))]);
+        lines.push(vec![Span::new(Tone::Faint, format!("   {headers}"))]);
     }
     for row in view.rows.iter().skip(screen.scroll).take(screen.page) {
         let tone = match row.mark {
@@ -178,20 +178,21 @@ fn draw_table(canvas: &mut Canvas, view: &View, place: Area, screen: &mut Screen
             Mark::This | Mark::Alive => Tone::Plain,
         };
         let cells = text(&mut row.cells.iter().map(String::as_str));
-        lines.push(vec![sign(row.mark), plain("  "), Said::new(tone, cells)]);
+        lines.push(vec![sign(row.mark), plain("  "), Span::new(tone, cells)]);
     }
     canvas.print(place, &lines);
 }
 
-/// Widths of the columns that fit beside the marks, from the first; the names give way last.
+/// Returns the widths of the leading columns that fit next to the markers. The name column is
+/// dropped last.
 fn widths(view: &View, room: usize) -> Vec<usize> {
     let mut left = room.saturating_sub(3);
     let mut widths = Vec::new();
     for (index, column) in view.columns.iter().enumerate() {
         let cells = view.rows.iter().map(|row| row.cells[index].chars().count());
-        let wanted = cells.max().unwrap_or(0).max(column.head().len());
+        let wanted = cells.max().unwrap_or(0).max(column.heading().len());
         let gap = if index == 0 { 0 } else { 2 };
-        // The first two are shown however short they get.
+        // The first two columns are truncated rather than dropped.
         let width = match index {
             0 => wanted.min(left.saturating_sub(10).max(left / 2)),
             1 => wanted.min(left.saturating_sub(gap)),
@@ -209,17 +210,17 @@ fn widths(view: &View, room: usize) -> Vec<usize> {
 fn draw_log(canvas: &mut Canvas, view: &View, place: Area) {
     let mut lines = Vec::new();
     if place.height >= 3 {
-        let head = "CHANGES, the newest first";
-        lines.push(vec![Said::new(Tone::Faint, head)]);
+        let header = "CHANGES, the newest first";
+        lines.push(vec![Span::new(Tone::Faint, header)]);
     }
     let room = place.height.saturating_sub(lines.len());
-    for (ago, said) in view.log.iter().take(room) {
+    for (ago, span) in view.log.iter().take(room) {
         let ago = format!("{ago:>10}  ");
         let left = place.width.saturating_sub(ago.chars().count());
-        let text = shortened(&said.text, left);
+        let text = shortened(&span.text, left);
         lines.push(vec![
-            Said::new(Tone::Faint, ago),
-            Said::new(said.tone, text),
+            Span::new(Tone::Faint, ago),
+            Span::new(span.tone, text),
         ]);
     }
     canvas.print(place, &lines);
@@ -235,20 +236,20 @@ fn draw_help(canvas: &mut Canvas, area: Area) {
         width,
         height,
     };
-    let line = |text: &&str| vec![Said::new(Tone::Above, format!("  {text:<width$}"))];
+    let line = |text: &&str| vec![Span::new(Tone::Overlay, format!("  {text:<width$}"))];
     canvas.print(place, &HELP.iter().map(line).collect::<Vec<_>>());
 }
 
-fn plain(text: impl Into<String>) -> Said {
-    Said::new(Tone::Plain, text)
+fn plain(text: impl Into<String>) -> Span {
+    Span::new(Tone::Plain, text)
 }
 
-fn sign(mark: Mark) -> Said {
+fn sign(mark: Mark) -> Span {
     let tone = match mark {
         Mark::This => Tone::Strong,
         Mark::Alive => Tone::Good,
         Mark::Suspect => Tone::Warn,
         Mark::Diskless | Mark::Dead => Tone::Bad,
     };
-    Said::new(tone, mark.sign())
+    Span::new(tone, mark.sign())
 }

@@ -1,4 +1,4 @@
-//! What a person types at a terminal in raw mode.
+//! Reads key presses from a terminal in raw mode.
 //!
 //! Source: ECMA-48 §5.4 (control sequences); xterm's "Control Sequences", PC-style function keys.
 
@@ -6,10 +6,10 @@ use std::io::{self, Read};
 
 use tokio::sync::mpsc;
 
-/// A key that [`super`] knows.
+/// A key that [`super`] handles.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Key {
-    /// One with a character.
+    /// A printable character.
     Char(char),
     /// Ctrl-C.
     Interrupt,
@@ -19,21 +19,22 @@ pub enum Key {
     Up,
     /// Arrow down.
     Down,
-    /// A page up.
+    /// Page Up.
     PageUp,
-    /// A page down.
+    /// Page Down.
     PageDown,
-    /// To the first.
+    /// Home.
     Home,
-    /// To the last.
+    /// End.
     End,
 }
 
-/// Keys from standard input, by a thread: reading a terminal blocks, until the program ends.
+/// Spawns a thread that reads keys from standard input. The read blocks, so the thread may live
+/// until the process exits.
 ///
 /// # Errors
-/// The system's, when there is no thread to be had.
-pub fn keys() -> io::Result<mpsc::Receiver<io::Result<Key>>> {
+/// Fails if the thread cannot be spawned.
+pub fn spawn_key_reader() -> io::Result<mpsc::Receiver<io::Result<Key>>> {
     let (sender, receiver) = mpsc::channel(16);
     std::thread::Builder::new().spawn(move || {
         let mut input = io::stdin().lock();
@@ -62,8 +63,8 @@ pub fn keys() -> io::Result<mpsc::Receiver<io::Result<Key>>> {
     Ok(receiver)
 }
 
-/// The keys in what a terminal sent at once. A lone escape is that key, as no terminal sends the
-/// first byte of a sequence alone; unknown sequences are no keys.
+/// Parses the bytes of one read. A lone escape byte is the Esc key, because terminals never send
+/// the first byte of a sequence alone. Unknown sequences are ignored.
 fn parse(mut bytes: &[u8]) -> Vec<Key> {
     let mut keys = Vec::new();
     while let [first, rest @ ..] = bytes {
@@ -72,7 +73,7 @@ fn parse(mut bytes: &[u8]) -> Vec<Key> {
             (0x1b, [b'[' | b'O', rest @ ..]) => {
                 let end = rest.iter().position(|byte| (0x40..=0x7e).contains(byte));
                 let end = end.map_or(rest.len(), |last| last + 1);
-                keys.extend(named(&rest[..end]));
+                keys.extend(key_of_sequence(&rest[..end]));
                 bytes = &rest[end..];
             }
             (0x1b, _) => keys.push(Key::Escape),
@@ -84,8 +85,8 @@ fn parse(mut bytes: &[u8]) -> Vec<Key> {
     keys
 }
 
-/// The key of a sequence, without what introduces it.
-fn named(sequence: &[u8]) -> Option<Key> {
+/// Returns the key for an escape sequence, given without its introducer.
+fn key_of_sequence(sequence: &[u8]) -> Option<Key> {
     Some(match sequence {
         b"A" => Key::Up,
         b"B" => Key::Down,
@@ -103,7 +104,7 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn keys_are_told_from_sequences() {
+    fn keys_and_escape_sequences_are_parsed() {
         for (bytes, keys) in [
             (&b"q"[..], vec![Key::Char('q')]),
             (b"\x1b", vec![Key::Escape]),
@@ -122,7 +123,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn no_bytes_are_more_keys_than_bytes(bytes: Vec<u8>) {
+        fn input_never_yields_more_keys_than_bytes(bytes: Vec<u8>) {
             prop_assert!(parse(&bytes).len() <= bytes.len());
         }
     }

@@ -1,9 +1,9 @@
-//! `roundel top`: the ring live in a terminal.
+//! `roundel top`: a live view of the ring in a terminal.
 //!
-//! One batch of JSON-RPC each interval ([`poll`]), never two at a time, to another board of the
-//! ring when the one that is asked goes away ([`watched`]); what is shown ([`model`], [`view`]) is
-//! apart from how it is drawn ([`draw`]). Without a terminal there is only `--json`.
-//! The terminal is given back however the program ends, short of SIGKILL.
+//! The verb sends one JSON-RPC batch each interval ([`poll`]), never two at a time, and fails over
+//! to another board if the queried one goes offline ([`poller`]). The content ([`model`], [`view`])
+//! is separate from the drawing ([`draw`]). Without a terminal only `--json` works. The terminal is
+//! restored on every exit except SIGKILL.
 
 use std::io::{IsTerminal, Write};
 use std::time::{Duration, Instant};
@@ -24,25 +24,25 @@ mod draw;
 mod keys;
 mod model;
 mod poll;
+mod poller;
 mod rate;
 #[cfg(test)]
 mod tests;
 mod view;
-mod watched;
 
 use canvas::Canvas;
 use draw::Screen;
-use keys::{Key, keys};
+use keys::{Key, spawn_key_reader};
 use model::Model;
-use watched::{Look, Watched};
+use poller::{PollOutcome, Poller};
 
-/// An answer comes within this: the slowest board's part of it, and the way.
-const ANSWER_TIME_MAX: Duration = Duration::from_secs(8);
-/// A board that did not answer is asked again after this, or sooner.
-const RETRY: Duration = Duration::from_secs(1);
-/// Times on the screen move this often.
-const REDRAW: Duration = Duration::from_secs(1);
-/// The size of a terminal that does not tell it.
+/// The reply timeout: the slowest board's share of a poll, plus network time.
+const REPLY_TIMEOUT: Duration = Duration::from_secs(8);
+/// The maximum delay before a failed poll is retried.
+const RETRY_DELAY: Duration = Duration::from_secs(1);
+/// The redraw interval, which keeps displayed times current.
+const REDRAW_INTERVAL: Duration = Duration::from_secs(1);
+/// The terminal size to assume if it is unknown.
 const SIZE_DEFAULT: (usize, usize) = (80, 24);
 
 /// Arguments of `roundel top`.
@@ -60,11 +60,12 @@ pub struct Args {
     pub(super) client: ClientArgs,
 }
 
-/// Shows the ring until a key or a signal ends it, or prints one overview.
+/// Shows the ring until a key press or a signal ends it, or prints one overview.
 ///
 /// # Errors
-/// [`Failure`] of usage without a terminal and without `--json`; of the target; with `--json` of
-/// the calls. A board that does not answer is shown on the screen and asked again, then another.
+/// A usage error without a terminal and without `--json`. Fails if no board is found, and with
+/// `--json` if a call fails. On screen, a board that does not respond is reported and retried, and
+/// then another board is tried.
 pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
     let terminal = out.is_terminal && std::io::stdin().is_terminal();
     if !terminal && !args.client.json {
@@ -74,42 +75,43 @@ pub async fn run(args: Args, out: &mut Out) -> Result<(), Failure> {
         ));
     }
     let client = target::connect(&args.client).await?;
-    let mut client = client.with_answer_time_max(ANSWER_TIME_MAX);
+    let mut client = client.with_answer_time_max(REPLY_TIMEOUT);
     if args.client.json {
-        let answers = overview(&mut client).await?;
-        return Ok(writeln!(out, "{answers}")?);
+        let replies = overview(&mut client).await?;
+        return Ok(writeln!(out, "{replies}")?);
     }
     watch(client, Duration::from_secs(args.interval)).await
 }
 
-/// One overview as JSON: a look at the ring's size, then at every board.
+/// Returns one overview as JSON. Polls for the ring's size first, then for every board's
+/// statistics.
 async fn overview(client: &mut Client) -> Result<String, Failure> {
-    let answers = poll::ask(client, false).await?;
-    let every = answers.read().is_ok_and(|poll| poll.asks_every());
-    let answers = match every {
-        true => poll::ask(client, true).await?,
-        false => answers,
+    let replies = poll::fetch(client, false).await?;
+    let all_boards = replies.parse().is_ok_and(|poll| poll.should_poll_all());
+    let replies = match all_boards {
+        true => poll::fetch(client, true).await?,
+        false => replies,
     };
-    Ok(answers.to_json())
+    Ok(replies.to_json())
 }
 
-/// What the terminal shows.
+/// The terminal's current content and capabilities.
 #[derive(Default)]
 struct Terminal {
-    shown: Option<Canvas>,
+    displayed: Option<Canvas>,
     colours: bool,
 }
 
 impl Terminal {
     fn show(&mut self, view: &view::View, screen: &mut Screen) -> std::io::Result<()> {
-        let told = terminal_size::terminal_size_of(std::io::stdout());
-        let (width, height) = told.map_or(SIZE_DEFAULT, |(width, height)| {
+        let size = terminal_size::terminal_size_of(std::io::stdout());
+        let (width, height) = size.map_or(SIZE_DEFAULT, |(width, height)| {
             (usize::from(width.0), usize::from(height.0))
         });
         let mut canvas = Canvas::new(width, height);
         draw::draw(&mut canvas, view, screen);
-        let change = canvas.change_from(self.shown.as_ref(), self.colours);
-        self.shown = Some(canvas);
+        let change = canvas.diff(self.displayed.as_ref(), self.colours);
+        self.displayed = Some(canvas);
         let mut to = std::io::stdout().lock();
         to.write_all(change.as_bytes())?;
         to.flush()
@@ -117,7 +119,7 @@ impl Terminal {
 }
 
 async fn watch(client: Client, interval: Duration) -> Result<(), Failure> {
-    let mut ending = Ending::new()?;
+    let mut signals = Ending::new()?;
     let mut interrupt = signal(SignalKind::interrupt())?;
     let mut resized = signal(SignalKind::window_change())?;
     let settings = Settings::keep()?;
@@ -129,47 +131,47 @@ async fn watch(client: Client, interval: Duration) -> Result<(), Failure> {
         ..Terminal::default()
     };
     settings.take_screen()?;
-    let mut keys = keys()?;
-    let mut looks = looks(Watched::new(client, ANSWER_TIME_MAX), interval);
-    let mut redraw = tokio::time::interval(REDRAW);
+    let mut keys = spawn_key_reader()?;
+    let mut polls = spawn_poller(Poller::new(client, REPLY_TIMEOUT), interval);
+    let mut redraw = tokio::time::interval(REDRAW_INTERVAL);
     loop {
         let now = started.elapsed();
         terminal.show(&model.view(now), &mut screen)?;
         tokio::select! {
             key = keys.recv() => match key {
-                Some(key) => if !handle(key?, &mut model, &mut screen) {
+                Some(key) => if !handle_key(key?, &mut model, &mut screen) {
                     return Ok(());
                 },
                 None => return Ok(()),
             },
-            look = looks.recv() => match look {
-                Some(Look::Answered(poll)) => model.answered(started.elapsed(), *poll),
-                Some(Look::Moved(to, poll)) => {
-                    model.moved(started.elapsed(), to.to_string(), *poll);
+            outcome = polls.recv() => match outcome {
+                Some(PollOutcome::Replied(poll)) => model.on_poll(started.elapsed(), *poll),
+                Some(PollOutcome::FailedOver(to, poll)) => {
+                    model.on_failover(started.elapsed(), to.to_string(), *poll);
                 }
-                Some(Look::Lost(why)) => model.lost(started.elapsed(), &why),
+                Some(PollOutcome::Failed(why)) => model.on_failure(started.elapsed(), &why),
                 None => return Err(Failure::failed("the board is no longer asked")),
             },
             _ = redraw.tick() => {}
             _ = resized.recv() => {}
-            () = ending.came() => return Ok(()),
+            () = signals.came() => return Ok(()),
             _ = interrupt.recv() => return Ok(()),
         }
     }
 }
 
-/// Looks each interval, counted from one answer to the next question, and sooner when there was
-/// no answer.
-fn looks(mut watched: Watched, interval: Duration) -> mpsc::Receiver<Look> {
+/// Spawns the polling task. The interval counts from one reply to the next request, and is shorter
+/// after a failure.
+fn spawn_poller(mut poller: Poller, interval: Duration) -> mpsc::Receiver<PollOutcome> {
     let (sender, receiver) = mpsc::channel(1);
     tokio::spawn(async move {
         loop {
-            let look = watched.look().await;
-            let wait = match look {
-                Look::Lost(_) => interval.min(RETRY),
-                Look::Answered(_) | Look::Moved(..) => interval,
+            let outcome = poller.poll_once().await;
+            let wait = match outcome {
+                PollOutcome::Failed(_) => interval.min(RETRY_DELAY),
+                PollOutcome::Replied(_) | PollOutcome::FailedOver(..) => interval,
             };
-            if sender.send(look).await.is_err() {
+            if sender.send(outcome).await.is_err() {
                 return;
             }
             tokio::time::sleep(wait).await;
@@ -178,8 +180,8 @@ fn looks(mut watched: Watched, interval: Duration) -> mpsc::Receiver<Look> {
     receiver
 }
 
-/// Does what a key says; false ends the program.
-fn handle(key: Key, model: &mut Model, screen: &mut Screen) -> bool {
+/// Handles a key press. Returns false to quit.
+fn handle_key(key: Key, model: &mut Model, screen: &mut Screen) -> bool {
     let page = screen.page.max(1);
     match key {
         Key::Escape if screen.help => screen.help = false,
@@ -192,7 +194,7 @@ fn handle(key: Key, model: &mut Model, screen: &mut Screen) -> bool {
         Key::PageUp => screen.scroll = screen.scroll.saturating_sub(page),
         Key::PageDown => screen.scroll = screen.scroll.saturating_add(page),
         Key::Home => screen.scroll = 0,
-        // Drawing brings it back to the last page.
+        // Drawing clamps this to the last page.
         Key::End => screen.scroll = usize::MAX,
     }
     true

@@ -1,4 +1,4 @@
-//! What `roundel top` asks a board, in one batch, and what it reads from the answers.
+//! The batch of calls that `roundel top` sends for each poll, and the parsing of its results.
 
 use std::collections::BTreeMap;
 
@@ -7,65 +7,66 @@ use serde_json::value::RawValue;
 use crate::client::rpc::{Client, Route, RpcError};
 use crate::client::shape::{BoardStats, Cluster, ClusterState, NodeState, NodeStats};
 
-/// In larger rings only the board that is asked shows its figures: every poll would make it ask
-/// all the others.
-const BOARDS_ASKED_MAX: usize = 32;
+/// In larger rings only the queried board's statistics are shown, because every poll would make it
+/// call all other boards.
+const POLLED_BOARDS_MAX: usize = 32;
 
-/// The answers to one batch, as the board sent them.
+/// The raw results of one batch.
 #[derive(Debug)]
-pub struct Answers {
+pub struct RawPoll {
     node: Box<RawValue>,
     cluster_state: Box<RawValue>,
     stats: Box<RawValue>,
     boards: Option<Box<RawValue>>,
 }
 
-/// The same, read.
+/// The parsed results of one batch.
 #[derive(Clone, Debug)]
 pub struct Poll {
-    /// The board that was asked.
+    /// The state of the queried board.
     pub node: NodeState,
-    /// Its cluster, the boards in the order of their ids.
+    /// The ring, with its boards sorted by id.
     pub cluster: Cluster,
-    /// Its figures.
+    /// The statistics of the queried board.
     pub stats: NodeStats,
-    /// Figures by id, of those boards that gave them; the one that was asked among them.
+    /// Statistics by board id, for all boards that replied, including the queried one.
     pub boards: BTreeMap<String, NodeStats>,
 }
 
-/// Asks the board; with `every`, for the figures of all the others too.
+/// Polls the board. With `all_boards`, also requests the statistics of all other boards.
 ///
 /// # Errors
-/// [`RpcError`] without answers to look at. Boards whose figures are missing are no error.
-pub async fn ask(client: &mut Client, every: bool) -> Result<Answers, RpcError> {
+/// Fails if the queried board's own results are missing. Missing statistics of other boards are not
+/// an error.
+pub async fn fetch(client: &mut Client, all_boards: bool) -> Result<RawPoll, RpcError> {
     let mut calls = vec![
         ("get_node_state", Route::default()),
         ("get_cluster_state", Route::default()),
         ("get_node_stats", Route::default()),
     ];
-    if every {
+    if all_boards {
         let all = Route {
             dest: Some("*".to_owned()),
             ..Route::default()
         };
         calls.push(("get_node_stats", all));
     }
-    let mut answers = client.batch(&calls).await?.into_iter();
-    let mut next = || answers.next().expect("a batch has a result for every call");
-    Ok(Answers {
+    let mut results = client.batch(&calls).await?.into_iter();
+    let mut next = || results.next().expect("a batch has a result for every call");
+    Ok(RawPoll {
         node: next()?,
         cluster_state: next()?,
         stats: next()?,
-        boards: if every { next().ok() } else { None },
+        boards: if all_boards { next().ok() } else { None },
     })
 }
 
-impl Answers {
-    /// Reads them.
+impl RawPoll {
+    /// Parses the results.
     ///
     /// # Errors
-    /// What is not as a board of ours would say it.
-    pub fn read(&self) -> Result<Poll, serde_json::Error> {
+    /// Fails if a result does not have the expected format.
+    pub fn parse(&self) -> Result<Poll, serde_json::Error> {
         let node: NodeState = serde_json::from_str(self.node.get())?;
         let state: ClusterState = serde_json::from_str(self.cluster_state.get())?;
         let stats: NodeStats = serde_json::from_str(self.stats.get())?;
@@ -73,8 +74,8 @@ impl Answers {
             Some(boards) => serde_json::from_str(boards.get())?,
             None => Vec::new(),
         };
-        let given = |entry: BoardStats| Some((entry.dest, entry.result?));
-        let mut boards: BTreeMap<_, _> = entries.into_iter().filter_map(given).collect();
+        let with_result = |entry: BoardStats| Some((entry.dest, entry.result?));
+        let mut boards: BTreeMap<_, _> = entries.into_iter().filter_map(with_result).collect();
         boards.insert(node.hash.clone(), stats.clone());
         let mut cluster = state.cluster;
         cluster.nodes.sort_by(|a, b| a.hash.cmp(&b.hash));
@@ -86,7 +87,7 @@ impl Answers {
         })
     }
 
-    /// All of them as one JSON object on one line.
+    /// Returns all results as one line of JSON.
     pub fn to_json(&self) -> String {
         let boards = self.boards.as_ref().map_or("null", |boards| boards.get());
         let json = format!(
@@ -100,8 +101,8 @@ impl Answers {
 }
 
 impl Poll {
-    /// The ring is small enough to ask every board for its figures.
-    pub fn asks_every(&self) -> bool {
-        (2..=BOARDS_ASKED_MAX).contains(&self.cluster.nodes.len())
+    /// Returns whether the ring has other boards and is small enough to poll all of them.
+    pub fn should_poll_all(&self) -> bool {
+        (2..=POLLED_BOARDS_MAX).contains(&self.cluster.nodes.len())
     }
 }

@@ -1,53 +1,53 @@
-//! Operations a second and their latency, from counters that boards keep since their start.
+//! Computes operation rates and latencies from the boards' cumulative counters.
 //!
-//! A board that restarted counts from zero again: its counters then are the difference. Boards
-//! that do not count operations have no rates.
+//! A restarted board counts from zero again, so its counters are then taken as the difference.
+//! Boards that do not count operations have no rates.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use crate::client::shape::{NodeStats, Operations};
 
-/// Latencies are those of this long.
+/// The time window for latency percentiles.
 pub const WINDOW: Duration = Duration::from_secs(60);
-/// Readings kept: a window of the shortest interval, with one before it.
+/// The maximum number of readings: one window at the shortest interval, plus one before it.
 const READINGS_MAX: usize = 64;
 
 /// One reading of the counters, by board.
 type Reading = BTreeMap<String, Operations>;
 
-/// The counters of the last minute.
+/// The counter readings of the last minute.
 #[derive(Debug, Default)]
 pub struct Rates {
     readings: VecDeque<(Duration, Reading)>,
 }
 
-/// What the boards do together.
+/// The combined rates and latencies of all boards.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub struct Figures {
-    /// Values stored a second.
+pub struct RingRates {
+    /// Puts per second.
     pub put: f64,
-    /// Values read a second.
+    /// Gets per second.
     pub get: f64,
-    /// Keys removed a second.
+    /// Removals per second.
     pub remove: f64,
-    /// Errors a second.
+    /// Errors per second.
     pub failed: f64,
-    /// Half of the operations of the last minute took no longer; microseconds. None when there
-    /// was no operation, or it took longer than the last class.
+    /// The median latency over the last minute, in microseconds. `None` if there was no operation,
+    /// or the median is beyond the last bounded bucket.
     pub p50_us: Option<u64>,
-    /// 99 of 100 took no longer.
+    /// The 99th percentile of latency, in the same terms as `p50_us`.
     pub p99_us: Option<u64>,
 }
 
 impl Rates {
-    /// Takes a reading at `at` since the program's start.
+    /// Adds a reading. `at` is the time since the program started.
     pub fn push(&mut self, at: Duration, boards: &BTreeMap<String, NodeStats>) {
         let counting = boards
             .iter()
             .filter_map(|(id, stats)| Some((id.clone(), stats.operations.clone()?)));
         self.readings.push_back((at, counting.collect()));
-        // The newest reading outside the window is where the window begins.
+        // Keep the newest reading outside the window, as the window's baseline.
         while self.readings.len() > READINGS_MAX
             || self
                 .readings
@@ -58,25 +58,26 @@ impl Rates {
         }
     }
 
-    /// Operations a second of one board between the last two readings.
-    pub fn of(&self, board: &str) -> Option<f64> {
+    /// Returns one board's operations per second between the last two readings.
+    pub fn of_board(&self, board: &str) -> Option<f64> {
         let (seconds, before, after) = self.last_two()?;
         let counts = difference(before.get(board)?, after.get(board)?);
         Some(total(&counts) as f64 / seconds)
     }
 
-    /// All boards together; none before the second reading, or when no board counts.
-    pub fn ring(&self) -> Option<Figures> {
+    /// Returns the totals of all boards, or `None` before the second reading or if no board has
+    /// counters.
+    pub fn ring(&self) -> Option<RingRates> {
         let (seconds, before, after) = self.last_two()?;
-        let lately = sum(before, after)?;
+        let recent = sum(before, after)?;
         let (_, oldest) = self.readings.front()?;
         let minute = sum(oldest, after).unwrap_or_default();
         let rate = |count: u64| count as f64 / seconds;
-        Some(Figures {
-            put: rate(lately.put),
-            get: rate(lately.get),
-            remove: rate(lately.remove),
-            failed: rate(lately.failed),
+        Some(RingRates {
+            put: rate(recent.put),
+            get: rate(recent.get),
+            remove: rate(recent.remove),
+            failed: rate(recent.failed),
             p50_us: quantile(&minute.latency_us, 0.5),
             p99_us: quantile(&minute.latency_us, 0.99),
         })
@@ -96,7 +97,7 @@ fn total(counts: &Operations) -> u64 {
         .fold(0, u64::saturating_add)
 }
 
-/// What was counted between two readings of one board.
+/// Returns the counts between two readings of one board.
 fn difference(before: &Operations, after: &Operations) -> Operations {
     if total(after) < total(before) {
         return after.clone();
@@ -115,7 +116,7 @@ fn difference(before: &Operations, after: &Operations) -> Operations {
     }
 }
 
-/// What was counted between two readings of the boards that are in both; none if none is.
+/// Sums the differences of the boards that are in both readings. Returns `None` if there is none.
 fn sum(before: &Reading, after: &Reading) -> Option<Operations> {
     let mut sum: Option<Operations> = None;
     for (board, after) in after {
@@ -133,19 +134,19 @@ fn sum(before: &Reading, after: &Reading) -> Option<Operations> {
     sum
 }
 
-/// The upper bound of the class that the quantile falls into.
-fn quantile(classes: &[(Option<u64>, u64)], share: f64) -> Option<u64> {
+/// Returns the upper bound of the histogram bucket that contains the quantile.
+fn quantile(buckets: &[(Option<u64>, u64)], share: f64) -> Option<u64> {
     let mut merged: BTreeMap<u64, u64> = BTreeMap::new();
-    for (bound, count) in classes {
+    for (bound, count) in buckets {
         let slot = merged.entry(bound.unwrap_or(u64::MAX)).or_default();
         *slot = slot.saturating_add(*count);
     }
     let all = merged.values().fold(0u64, |all, n| all.saturating_add(*n));
-    let wanted = (all as f64 * share).ceil() as u64;
+    let rank = (all as f64 * share).ceil() as u64;
     let mut seen = 0u64;
     let found = merged.into_iter().find(|(_, count)| {
         seen = seen.saturating_add(*count);
-        seen >= wanted.max(1)
+        seen >= rank.max(1)
     });
     found
         .map(|(bound, _)| bound)
@@ -183,28 +184,28 @@ mod tests {
         assert_eq!(rates.ring(), None);
         let after = [(Some(100), 19), (Some(900), 1)];
         rates.push(Duration::from_secs(3), &reading("a", 20, &after));
-        assert_eq!(rates.of("a"), Some(5.0));
+        assert_eq!(rates.of_board("a"), Some(5.0));
         let ring = rates.ring().unwrap();
         assert_eq!((ring.put, ring.get), (5.0, 0.0));
         assert_eq!((ring.p50_us, ring.p99_us), (Some(100), Some(900)));
     }
 
     #[test]
-    fn a_restart_counts_from_zero_and_a_stranger_has_no_rate() {
+    fn restart_counts_from_zero_and_unknown_board_has_no_rate() {
         let mut rates = Rates::default();
         rates.push(Duration::from_secs(1), &reading("a", 100, &[]));
         rates.push(Duration::from_secs(2), &reading("a", 4, &[(None, 4)]));
-        assert_eq!(rates.of("a"), Some(4.0));
-        assert_eq!(rates.of("b"), None);
+        assert_eq!(rates.of_board("a"), Some(4.0));
+        assert_eq!(rates.of_board("b"), None);
         assert_eq!(rates.ring().unwrap().p50_us, None);
     }
 
     #[test]
-    fn boards_that_do_not_count_have_no_figures() {
+    fn boards_without_counters_have_no_rates() {
         let mut rates = Rates::default();
-        let silent = BTreeMap::from([("a".to_owned(), stats(serde_json::Value::Null))]);
-        rates.push(Duration::from_secs(1), &silent);
-        rates.push(Duration::from_secs(2), &silent);
+        let no_counters = BTreeMap::from([("a".to_owned(), stats(serde_json::Value::Null))]);
+        rates.push(Duration::from_secs(1), &no_counters);
+        rates.push(Duration::from_secs(2), &no_counters);
         assert_eq!(rates.ring(), None);
     }
 

@@ -1,4 +1,4 @@
-//! What the screen says of a ring, by content, on screens of every size.
+//! Tests of the content of the `roundel top` screen, at various sizes.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::canvas::Canvas;
 use super::draw::{Screen, draw};
-use super::handle;
+use super::handle_key;
 use super::keys::Key;
 use super::model::Model;
 use super::poll::Poll;
@@ -29,7 +29,7 @@ fn stats(changes: &Value) -> Value {
     stats
 }
 
-/// A poll of `attic`, whose id begins with 1.
+/// Builds a poll of the board `attic`, whose id begins with 1.
 fn poll(nodes: &[Value], own: &Value) -> Poll {
     let read = |value: Value| serde_json::from_value(value).unwrap();
     let node = json!({"name": "attic", "cluster": "home", "hash": "1".repeat(64),
@@ -57,25 +57,25 @@ fn second(n: u64) -> Duration {
     Duration::from_secs(n)
 }
 
-fn drawn(model: &Model, now: Duration, size: (usize, usize), screen: &mut Screen) -> Canvas {
+fn draw_canvas(model: &Model, now: Duration, size: (usize, usize), screen: &mut Screen) -> Canvas {
     let mut canvas = Canvas::new(size.0, size.1);
     draw(&mut canvas, &model.view(now), screen);
     canvas
 }
 
-/// The screen as text.
-fn seen(model: &Model, now: u64, size: (usize, usize)) -> String {
-    drawn(model, second(now), size, &mut Screen::default()).to_string()
+/// Renders the screen as text.
+fn render(model: &Model, now: u64, size: (usize, usize)) -> String {
+    draw_canvas(model, second(now), size, &mut Screen::default()).to_string()
 }
 
-fn assert_says(screen: &str, texts: &[&str]) {
+fn assert_shows(screen: &str, texts: &[&str]) {
     for text in texts {
         assert!(screen.contains(text), "{text:?} is not in\n{screen}");
     }
 }
 
 #[test]
-fn voters_are_named_once_there_are_any_and_each_change_is_told_once() {
+fn voters_are_shown_and_each_change_is_logged_once() {
     let voting = |digits: &[&str], deciding: bool| {
         let ids: Vec<_> = digits.iter().map(|digit| digit.repeat(64)).collect();
         let mut poll = poll(&three(), &json!({}));
@@ -84,31 +84,31 @@ fn voters_are_named_once_there_are_any_and_each_change_is_told_once() {
         poll
     };
     let mut model = Model::new("10.0.0.1:38400");
-    model.answered(second(0), poll(&three(), &json!({})));
-    assert!(!seen(&model, 0, (110, 36)).contains("strong keys"));
-    model.answered(second(1), voting(&["1", "5"], true));
-    model.answered(second(2), voting(&["1", "5"], true));
-    model.answered(second(3), voting(&["1", "7"], false));
+    model.on_poll(second(0), poll(&three(), &json!({})));
+    assert!(!render(&model, 0, (110, 36)).contains("strong keys"));
+    model.on_poll(second(1), voting(&["1", "5"], true));
+    model.on_poll(second(2), voting(&["1", "5"], true));
+    model.on_poll(second(3), voting(&["1", "7"], false));
     let view = model.view(second(3));
     let few = "strong keys: decided by attic, 77777777: too few of them are there";
     let line = view.health.last().unwrap();
     assert_eq!((line.tone, line.text.as_str()), (Tone::Bad, few));
-    let told: Vec<_> = view.log.iter().map(|(_, said)| &said.text).collect();
+    let log: Vec<_> = view.log.iter().map(|(_, span)| &span.text).collect();
     let both = "strong keys: decided by attic, cellar";
-    assert_eq!(told, [few, both, "began to watch"]);
+    assert_eq!(log, [few, both, "began to watch"]);
 }
 
 #[test]
-fn another_board_that_is_asked_is_told_and_its_problems_are_no_change() {
+fn failover_is_logged_and_new_problems_are_not_changes() {
     let mut model = Model::new("10.0.0.1:38400");
-    model.answered(second(0), poll(&three(), &json!({})));
-    model.lost(second(1), "connection refused");
+    model.on_poll(second(0), poll(&three(), &json!({})));
+    model.on_failure(second(1), "connection refused");
     let mut of_roof = poll(&three(), &json!({"problems": ["the card is worn out"]}));
     of_roof.node.hash = "9".repeat(64);
     of_roof.node.name = Some("roof".to_owned());
-    model.moved(second(2), "10.0.0.9:38400".to_owned(), of_roof.clone());
-    let screen = seen(&model, 2, (110, 36));
-    assert_says(
+    model.on_failover(second(2), "10.0.0.9:38400".to_owned(), of_roof.clone());
+    let screen = render(&model, 2, (110, 36));
+    assert_shows(
         &screen,
         &[
             "seen from roof at 10.0.0.9:38400",
@@ -122,22 +122,22 @@ fn another_board_that_is_asked_is_told_and_its_problems_are_no_change() {
         "{screen}"
     );
     assert!(!screen.contains("NO ANSWER"), "{screen}");
-    // Without a move it is another board at the same address.
+    // Without a failover, a new id means another board at the same address.
     of_roof.node.hash = "5".repeat(64);
     of_roof.node.name = Some("cellar".to_owned());
-    model.answered(second(3), of_roof);
-    assert_says(
-        &seen(&model, 3, (110, 36)),
+    model.on_poll(second(3), of_roof);
+    assert_shows(
+        &render(&model, 3, (110, 36)),
         &["cellar answers at this address"],
     );
 }
 
 #[test]
-fn a_ring_that_is_well_is_shown_with_its_picture() {
+fn healthy_ring_is_shown_with_its_picture() {
     let mut model = Model::new("10.0.0.1:38400");
-    model.answered(second(1), poll(&three(), &json!({})));
-    let screen = seen(&model, 3, (110, 36));
-    assert_says(
+    model.on_poll(second(1), poll(&three(), &json!({})));
+    let screen = render(&model, 3, (110, 36));
+    assert_shows(
         &screen,
         &[
             "roundel  cluster home  seen from attic at 10.0.0.1:38400",
@@ -160,17 +160,17 @@ fn a_ring_that_is_well_is_shown_with_its_picture() {
 }
 
 #[test]
-fn what_is_wrong_is_said_on_the_smallest_screen() {
+fn problems_are_shown_on_the_smallest_screen() {
     let mut nodes = three();
     nodes[1]["alive"] = json!(false);
     nodes[2]["suspect"] = json!(true);
     let own = json!({"safe_to_unplug": false, "unplug_reason": "cellar is absent",
         "problems": ["cellar is absent; bring it back"]});
     let mut model = Model::new("10.0.0.1:38400");
-    model.answered(second(1), poll(&nodes, &own));
+    model.on_poll(second(1), poll(&nodes, &own));
     for size in [(40, 12), (80, 24), (200, 60)] {
-        let screen = seen(&model, 1, size);
-        assert_says(
+        let screen = render(&model, 1, size);
+        assert_shows(
             &screen,
             &[
                 "2 of 3 boards present, 1 suspected",
@@ -181,31 +181,31 @@ fn what_is_wrong_is_said_on_the_smallest_screen() {
             ],
         );
     }
-    let low = seen(&model, 1, (40, 12));
-    assert_says(
+    let low = render(&model, 1, (40, 12));
+    assert_shows(
         &low,
         &["NAME", "STATE", "x  cellar  absent", "?  roof    suspected"],
     );
 }
 
 #[test]
-fn changes_between_polls_are_told_the_newest_first() {
+fn changes_between_polls_are_logged_newest_first() {
     let mut model = Model::new("here");
-    model.answered(second(1), poll(&three(), &json!({})));
+    model.on_poll(second(1), poll(&three(), &json!({})));
     let mut nodes = three();
     nodes[1]["alive"] = json!(false);
     let wrong = json!({"problems": ["cellar has been away for 3 s"], "safe_to_unplug": false});
-    model.answered(second(2), poll(&nodes, &wrong));
+    model.on_poll(second(2), poll(&nodes, &wrong));
     let later = json!({"problems": ["cellar has been away for 4 s"], "safe_to_unplug": false});
-    model.answered(second(3), poll(&nodes, &later));
+    model.on_poll(second(3), poll(&nodes, &later));
     nodes.remove(1);
     nodes.push(node("shed", 'c'));
-    model.answered(second(4), poll(&nodes, &json!({"uptime_ms": 5})));
+    model.on_poll(second(4), poll(&nodes, &json!({"uptime_ms": 5})));
     let log: Vec<(String, String)> = model
         .view(second(4))
         .log
         .into_iter()
-        .map(|(ago, said)| (ago, said.text))
+        .map(|(ago, span)| (ago, span.text))
         .collect();
     let at = |ago: &str| -> Vec<&str> {
         let then = log.iter().filter(|(when, _)| when == ago);
@@ -235,18 +235,18 @@ fn changes_between_polls_are_told_the_newest_first() {
 }
 
 #[test]
-fn a_lost_board_is_told_once_and_its_last_state_stays() {
+fn lost_connection_is_logged_once_and_last_state_stays() {
     let mut model = Model::new("10.0.0.1:38400");
-    assert_says(
-        &seen(&model, 0, (80, 24)),
+    assert_shows(
+        &render(&model, 0, (80, 24)),
         &["waiting for the first answer"],
     );
-    model.answered(second(1), poll(&three(), &json!({})));
+    model.on_poll(second(1), poll(&three(), &json!({})));
     for now in 2..5 {
-        model.lost(second(now), "the connection broke");
+        model.on_failure(second(now), "the connection broke");
     }
-    let screen = seen(&model, 12, (80, 24));
-    assert_says(
+    let screen = render(&model, 12, (80, 24));
+    assert_shows(
         &screen,
         &[
             "NO ANSWER for 10 s, trying again: the connection broke",
@@ -254,10 +254,10 @@ fn a_lost_board_is_told_once_and_its_last_state_stays() {
         ],
     );
     assert_eq!(screen.matches("no answer: ").count(), 1, "{screen}");
-    model.answered(second(13), poll(&three(), &json!({})));
-    let screen = seen(&model, 13, (80, 24));
+    model.on_poll(second(13), poll(&three(), &json!({})));
+    let screen = render(&model, 13, (80, 24));
     assert!(!screen.contains("NO ANSWER"), "{screen}");
-    assert_says(&screen, &["the board answers again"]);
+    assert_shows(&screen, &["the board answers again"]);
 }
 
 #[test]
@@ -267,12 +267,12 @@ fn operations_and_latency_are_shown_once_the_board_counts_them() {
             "latency_us": [[1600, put]]}, "written_bytes": 2_097_152})
     };
     let mut model = Model::new("here");
-    model.answered(second(1), poll(&three(), &counts(10)));
-    model.answered(second(3), poll(&three(), &counts(30)));
-    let screen = seen(&model, 3, (120, 40));
+    model.on_poll(second(1), poll(&three(), &counts(10)));
+    model.on_poll(second(3), poll(&three(), &counts(30)));
+    let screen = render(&model, 3, (120, 40));
     let figures = "30.0 operations/s · put 30.0 · p50 ≤ 1.6 ms · p99 ≤ 1.6 ms · 7 keys here · \
                    2.0 MiB written";
-    assert_says(&screen, &[figures, "OPS/S", "10.0"]);
+    assert_shows(&screen, &[figures, "OPS/S", "10.0"]);
 }
 
 #[test]
@@ -282,11 +282,14 @@ fn boards_are_sorted_and_scrolled_by_keys() {
         .map(|digit| node(&format!("board-{digit}"), digit))
         .collect();
     let mut model = Model::new("here");
-    model.answered(second(1), poll(&nodes, &json!({})));
+    model.on_poll(second(1), poll(&nodes, &json!({})));
     let mut screen = Screen::default();
     let press = |model: &mut Model, screen: &mut Screen, key| {
-        let on = handle(key, model, screen);
-        (on, drawn(model, second(1), (60, 12), screen).to_string())
+        let on = handle_key(key, model, screen);
+        (
+            on,
+            draw_canvas(model, second(1), (60, 12), screen).to_string(),
+        )
     };
     let (_, first) = press(&mut model, &mut screen, Key::Home);
     assert!(
@@ -312,7 +315,7 @@ fn boards_are_sorted_and_scrolled_by_keys() {
     assert!(on && !closed.contains("q, Esc, Ctrl-C"), "{closed}");
     assert!(!press(&mut model, &mut screen, Key::Escape).0);
     assert!(!press(&mut model, &mut screen, Key::Char('q')).0);
-    assert!(!handle(Key::Interrupt, &mut model, &mut screen));
+    assert!(!handle_key(Key::Interrupt, &mut model, &mut screen));
 }
 
 #[test]
@@ -320,27 +323,27 @@ fn without_colours_nothing_is_coloured() {
     let mut nodes = three();
     nodes[1]["alive"] = json!(false);
     let mut model = Model::new("here");
-    model.answered(second(1), poll(&nodes, &json!({"problems": ["disk full"]})));
-    let canvas = drawn(&model, second(1), (100, 40), &mut Screen::default());
+    model.on_poll(second(1), poll(&nodes, &json!({"problems": ["disk full"]})));
+    let canvas = draw_canvas(&model, second(1), (100, 40), &mut Screen::default());
     for colours in [false, true] {
-        let shown = canvas.change_from(None, colours);
-        assert_eq!(shown.contains("[0;1;31m"), colours, "{shown:?}");
-        assert_eq!(shown.contains("[0;32m"), colours, "{shown:?}");
-        assert!(shown.contains("[0;1m"), "{shown:?}");
+        let output = canvas.diff(None, colours);
+        assert_eq!(output.contains("[0;1;31m"), colours, "{output:?}");
+        assert_eq!(output.contains("[0;32m"), colours, "{output:?}");
+        assert!(output.contains("[0;1m"), "{output:?}");
     }
 }
 
 #[test]
-fn names_from_the_network_cannot_steer_the_terminal() {
+fn control_characters_from_the_network_are_escaped() {
     let mut nodes = three();
     nodes[1]["name"] = json!("evil\u{1b}[2J");
     nodes[2]["version"] = json!("1\n2");
     let mut model = Model::new("here");
-    model.answered(second(1), poll(&nodes, &json!({"problems": ["a\u{7}b"]})));
-    model.lost(second(2), "\u{1b}]0;title");
+    model.on_poll(second(1), poll(&nodes, &json!({"problems": ["a\u{7}b"]})));
+    model.on_failure(second(2), "\u{1b}]0;title");
     let view = model.view(second(2));
     let all = format!("{:?}", (view.title, view.health, view.rows, view.log));
-    // Debug output of a control character has a backslash of its own.
+    // `Debug` output doubles the backslash of an escaped control character.
     assert!(
         all.contains("evil\\\\u{1b}[2J") && !all.contains("evil\\u{1b}"),
         "{all}"
@@ -361,7 +364,7 @@ fn columns_without_content_are_left_out() {
     let mut model = Model::new("here");
     let mut poll = poll(&nodes, &json!({"memory_bytes": null}));
     poll.boards.clear();
-    model.answered(second(1), poll);
+    model.on_poll(second(1), poll);
     let view = model.view(second(1));
     let left = [Column::Name, Column::State, Column::Since, Column::Address];
     assert_eq!(view.columns, left);
@@ -389,9 +392,9 @@ proptest! {
             })
             .collect();
         let mut model = Model::new("here");
-        model.answered(second(1), poll(&nodes, &json!({"problems": [problem]})));
-        model.lost(second(2), &problem);
+        model.on_poll(second(1), poll(&nodes, &json!({"problems": [problem]})));
+        model.on_failure(second(2), &problem);
         let mut screen = Screen { scroll, help, ..Screen::default() };
-        drawn(&model, second(3), size, &mut screen);
+        draw_canvas(&model, second(3), size, &mut screen);
     }
 }

@@ -1,72 +1,72 @@
-//! What a screen of `roundel top` says: words and tones, without places and colours.
+//! The content of a `roundel top` screen: text and tones, without layout or colours.
 
 use crate::output::picture::{Board, Mark};
 
-/// What a text means; a drawing gives it a colour or a weight, never the only sign of it.
+/// The meaning of a text. Drawing maps it to a colour or a weight, which is never the only cue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Tone {
-    /// Nothing particular.
+    /// Ordinary text.
     Plain,
-    /// What matters most.
+    /// Emphasised text.
     Strong,
-    /// All is well.
+    /// A healthy state.
     Good,
-    /// Something to look at.
+    /// A warning.
     Warn,
-    /// Something is wrong.
+    /// A problem.
     Bad,
     /// Details.
     Faint,
-    /// In front of all others.
-    Above,
+    /// An overlay in front of all other text.
+    Overlay,
 }
 
-/// A text and what it means.
+/// A piece of text with a tone.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Said {
-    /// What it means.
+pub struct Span {
+    /// The meaning, which determines the style.
     pub tone: Tone,
     /// The text, free of control characters.
     pub text: String,
 }
 
-impl Said {
-    /// A text of a tone.
+impl Span {
+    /// Creates a span.
     pub fn new(tone: Tone, text: impl Into<String>) -> Self {
-        Said {
+        Span {
             tone,
             text: text.into(),
         }
     }
 }
 
-/// A column of the table of boards, the most telling first: where room is short the last ones
-/// are left out.
+/// A column of the table of boards. Ordered by importance: the last ones are dropped when space is
+/// short.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Column {
-    /// Its name.
+    /// The board's name.
     Name,
-    /// How it is.
+    /// The board's state.
     State,
-    /// Keys in its store.
+    /// The number of keys in the board's store.
     Keys,
-    /// Since when it is alive, or absent.
+    /// The time since the board came online or went offline.
     Since,
-    /// Where it is.
+    /// The board's address.
     Address,
-    /// Since its start.
+    /// The board's uptime.
     Up,
-    /// Operations a second.
+    /// Operations per second.
     Rate,
-    /// Memory it takes.
+    /// Memory usage.
     Memory,
-    /// Its software.
+    /// The software version.
     Version,
 }
 
 impl Column {
-    /// The head of the column.
-    pub fn head(self) -> &'static str {
+    /// Returns the column's heading.
+    pub fn heading(self) -> &'static str {
         match self {
             Column::Name => "NAME",
             Column::State => "STATE",
@@ -81,34 +81,34 @@ impl Column {
     }
 }
 
-/// A board's row; a cell for each column of the view.
+/// One board's row, with a cell for each column of the view.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Row {
-    /// Its sign.
+    /// The marker for the board's state.
     pub mark: Mark,
-    /// What it says; empty where nothing is known.
+    /// The cell texts; empty where the value is unknown.
     pub cells: Vec<String>,
 }
 
-/// The whole screen.
+/// The content of the whole screen.
 #[derive(Clone, Debug)]
 pub struct View {
-    /// Which cluster, seen from where, and whether the board still answers.
-    pub title: Vec<Said>,
-    /// Presence, unplugging, problems, voters, a line each.
-    pub health: Vec<Said>,
-    /// Figures, short texts for one line.
+    /// The cluster name, the queried board, and whether it still responds.
+    pub title: Vec<Span>,
+    /// One line each for online boards, unplug safety, problems and voters.
+    pub health: Vec<Span>,
+    /// Short statistics, to be joined into one line.
     pub figures: Vec<String>,
     /// The boards on the circle.
     pub ring: Vec<Board>,
-    /// The words in the middle of it.
+    /// The text in the centre of the circle.
     pub centre: Vec<String>,
-    /// Columns that have anything.
+    /// The columns that have any content.
     pub columns: Vec<Column>,
-    /// Boards, sorted.
+    /// The boards, in sort order.
     pub rows: Vec<Row>,
-    /// By what.
+    /// The name of the sort order.
     pub sorted: &'static str,
-    /// Changes, the newest first: how long ago, and what.
-    pub log: Vec<(String, Said)>,
+    /// The change log, newest first: the age and the text of each entry.
+    pub log: Vec<(String, Span)>,
 }

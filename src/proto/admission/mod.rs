@@ -1,23 +1,26 @@
-//! Admission: which requests of clients that hold the cluster's key are genuine and new.
+//! Admission of signed requests: verifies that a client holds the cluster key and that its request
+//! is not a replay.
 //!
-//! Owns no clock and draws nothing. Start: a board that started has no sessions and a secret of its
-//! own, so what was recorded before is worthless. A client asks for a challenge, which costs the
-//! board nothing to remember: it is the time and a tag over it. Steady state: the first request
-//! with a valid tag under a session that begins with a young challenge opens the session; each
-//! number of the session is taken once. Distress: whatever is wrong with a request is one and the
-//! same [`Refused`], and leaves no trace; only holders of the key can fill the table, and when it
-//! is full the session that was silent longest goes, unless its challenge is still young: with the
-//! session gone, its first request could be replayed. End: a session ends with its key, or with
-//! the board's start.
+//! The machine owns no clock or random source. After a restart a board has no sessions and a new
+//! secret, so recorded requests are useless.
+//!
+//! A client first fetches a challenge. This needs no state on the board, because a challenge is the
+//! time and a MAC over it. A session id begins with a challenge. The first request with a valid tag
+//! and an unexpired challenge opens the session, and each sequence number is then accepted once.
+//!
+//! Every invalid request gets the same [`Refused`] and changes no state, so only holders of the key
+//! can fill the session table. When the table is full, the session that has been idle longest is
+//! evicted. Sessions with an unexpired challenge are exempt, because their first request could then
+//! be replayed. A session also ends when its key is dropped or the board restarts.
 //!
 //! ```text
 //!            challenge           first valid tag            valid tag, new number
 //!   (none) ─────────────▶ (none) ────────────────▶ open ◀─────────────╮
 //!      ▲                                            │ ╰───────────────╯
-//!      ╰──── displaced · key dropped · restart ─────╯
+//!      ╰───── evicted · key dropped · restart ──────╯
 //! ```
 //!
-//! Source: the scheme is [`rnd1`](roundel_security::rnd1)'s; RFC 4303 §3.4.3 (the window).
+//! Source: [`rnd1`](roundel_security::rnd1) defines the scheme; RFC 4303 §3.4.3 the replay window.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -27,36 +30,36 @@ use roundel_base::time::Time;
 use roundel_security::hmac::MacKey;
 use roundel_security::key::{Keyring, Kid};
 use roundel_security::rnd1::{
-    Awaited, CHALLENGE_BYTES, Canonical, Carriage, Credentials, Party, SessionKeys,
+    CHALLENGE_BYTES, Canonical, Carriage, Credentials, Party, ResponseSigner, SessionKeys,
 };
 use roundel_security::window::Window;
 
 #[cfg(test)]
 mod tests;
 
-/// Bytes of a challenge that say when it was made.
-const MADE_BYTES: usize = 8;
+/// The length of the issue time at the start of a challenge.
+const ISSUED_BYTES: usize = 8;
 
-/// A request's fields, as far as its credentials do not say them.
+/// The signed fields of a request that are not part of its credentials.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Asked<'a> {
-    /// How it came.
+pub struct RequestFields<'a> {
+    /// The transport that carried the request.
     pub carriage: Carriage,
-    /// Its method.
+    /// The HTTP method.
     pub method: &'a str,
-    /// Path and query.
+    /// The path and query.
     pub target: &'a str,
-    /// Its Host field.
+    /// The Host header.
     pub host: &'a str,
-    /// Its Content-Type; empty when there is none.
+    /// The Content-Type header; empty if absent.
     pub content_type: &'a str,
 }
 
-/// The request is not genuine, or not new: nobody is told which.
+/// The request is forged or replayed. The client is not told which.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Refused;
 
-/// The machine.
+/// The sessions of one board's authenticated clients.
 #[derive(Debug)]
 pub struct Admission {
     board: Party,
@@ -70,14 +73,14 @@ struct Session {
     kid: Kid,
     keys: Arc<SessionKeys>,
     window: Window,
-    /// When its challenge was made.
-    challenged: Time,
-    /// When its last valid request came.
-    heard: Time,
+    /// When the session's challenge was issued.
+    issued_at: Time,
+    /// When the last valid request arrived.
+    last_used: Time,
 }
 
 impl Admission {
-    /// A board without sessions; `secret` is drawn anew at each start.
+    /// Creates the state without sessions. `secret` must be newly generated at each start.
     pub fn new(board: Party, boot: u64, secret: &[u8; 32]) -> Self {
         Admission {
             board,
@@ -87,111 +90,114 @@ impl Admission {
         }
     }
 
-    /// A challenge, for whoever asks: the first half of a session's name.
+    /// Issues a challenge, which any client may fetch. It forms the first half of a session id.
     pub fn challenge(&self, now: Time) -> [u8; CHALLENGE_BYTES] {
-        let made = now.0.to_be_bytes();
+        let issued = now.0.to_be_bytes();
         let mut challenge = [0; CHALLENGE_BYTES];
-        challenge[..MADE_BYTES].copy_from_slice(&made);
-        challenge[MADE_BYTES..].copy_from_slice(&self.mark(&made));
+        challenge[..ISSUED_BYTES].copy_from_slice(&issued);
+        challenge[ISSUED_BYTES..].copy_from_slice(&self.challenge_tag(&issued));
         challenge
     }
 
-    /// The request may be genuine, by what costs nothing to see: its body is worth reading.
-    pub fn may_admit(&self, now: Time, keyring: &Keyring, shown: &Credentials) -> bool {
-        keyring.find(&shown.kid).is_some()
-            && shown.boot == self.boot
-            && match self.sessions.get(&shown.session) {
-                Some(session) => session.kid == shown.kid,
-                None => self.challenged(now, &shown.session).is_some(),
+    /// Runs the cheap checks on the credentials. Returns whether the body is worth reading.
+    pub fn may_admit(&self, now: Time, keyring: &Keyring, credentials: &Credentials) -> bool {
+        keyring.find(&credentials.kid).is_some()
+            && credentials.boot == self.boot
+            && match self.sessions.get(&credentials.session) {
+                Some(session) => session.kid == credentials.kid,
+                None => self.verify_challenge(now, &credentials.session).is_some(),
             }
     }
 
-    /// Checks a request and takes its number; its answer is awaited then, and can be proved.
+    /// Verifies a request and consumes its sequence number. Returns the state needed to sign the
+    /// response.
     ///
-    /// `digest` is of the body, and asked for only when the rest may be genuine.
+    /// `digest` hashes the body. It is called only if the cheap checks pass.
     ///
     /// # Errors
-    /// [`Refused`]; nothing has changed.
+    /// [`Refused`]. No state has changed.
     pub fn admit(
         &mut self,
         now: Time,
         keyring: &Keyring,
-        shown: &Credentials,
-        asked: &Asked<'_>,
+        credentials: &Credentials,
+        request: &RequestFields<'_>,
         digest: impl FnOnce() -> [u8; 32],
-    ) -> Result<Awaited, Refused> {
-        let key = keyring.find(&shown.kid).ok_or(Refused)?;
-        if shown.boot != self.boot {
+    ) -> Result<ResponseSigner, Refused> {
+        let key = keyring.find(&credentials.kid).ok_or(Refused)?;
+        if credentials.boot != self.boot {
             return Err(Refused);
         }
-        let (keys, challenged) = match self.sessions.get(&shown.session) {
-            Some(session) if session.kid == shown.kid => (session.keys.clone(), None),
+        let (keys, challenged) = match self.sessions.get(&credentials.session) {
+            Some(session) if session.kid == credentials.kid => (session.keys.clone(), None),
             Some(_) => return Err(Refused),
             None => {
-                let made = self.challenged(now, &shown.session).ok_or(Refused)?;
-                let keys = SessionKeys::derive(key, &shown.session, &self.board, self.boot);
-                (Arc::new(keys), Some(made))
+                let issued = self
+                    .verify_challenge(now, &credentials.session)
+                    .ok_or(Refused)?;
+                let keys = SessionKeys::derive(key, &credentials.session, &self.board, self.boot);
+                (Arc::new(keys), Some(issued))
             }
         };
         let canonical = Canonical {
-            carriage: asked.carriage,
-            kid: shown.kid,
-            session: shown.session,
+            carriage: request.carriage,
+            kid: credentials.kid,
+            session: credentials.session,
             board: self.board,
             boot: self.boot,
-            seq: shown.seq,
-            method: asked.method,
-            target: asked.target,
-            host: asked.host,
-            content_type: asked.content_type,
+            seq: credentials.seq,
+            method: request.method,
+            target: request.target,
+            host: request.host,
+            content_type: request.content_type,
             digest: digest(),
             status: None,
         };
-        if !canonical.verify(&keys, &shown.mac) {
+        if !canonical.verify(&keys, &credentials.mac) {
             return Err(Refused);
         }
         match challenged {
             None => {
-                let session = self.sessions.get_mut(&shown.session).ok_or(Refused)?;
-                if !session.window.take(shown.seq) {
+                let session = self.sessions.get_mut(&credentials.session).ok_or(Refused)?;
+                if !session.window.take(credentials.seq) {
                     return Err(Refused);
                 }
-                session.heard = now;
+                session.last_used = now;
             }
             Some(challenged) => {
                 let mut window = Window::default();
-                if !window.take(shown.seq) || !self.make_room(now) {
+                if !window.take(credentials.seq) || !self.make_room(now) {
                     return Err(Refused);
                 }
                 let session = Session {
-                    kid: shown.kid,
+                    kid: credentials.kid,
                     keys: keys.clone(),
                     window,
-                    challenged,
-                    heard: now,
+                    issued_at: challenged,
+                    last_used: now,
                 };
-                self.sessions.insert(shown.session, session);
+                self.sessions.insert(credentials.session, session);
             }
         }
-        Ok(Awaited::new(&canonical, keys))
+        Ok(ResponseSigner::new(&canonical, keys))
     }
 
-    /// When the challenge that a session's name begins with was made, if it was and is young.
-    fn challenged(&self, now: Time, session: &Party) -> Option<Time> {
-        let (made, rest) = session.split_first_chunk::<MADE_BYTES>()?;
-        let time = Time(u64::from_be_bytes(*made));
-        let genuine = rest.starts_with(&self.mark(made));
+    /// Returns the issue time of the challenge in a session id, if it is authentic and unexpired.
+    fn verify_challenge(&self, now: Time, session: &Party) -> Option<Time> {
+        let (issued, rest) = session.split_first_chunk::<ISSUED_BYTES>()?;
+        let time = Time(u64::from_be_bytes(*issued));
+        let genuine = rest.starts_with(&self.challenge_tag(issued));
         (genuine && time <= now && now.since(time) <= limit::CHALLENGE_TIME_MAX).then_some(time)
     }
 
-    fn mark(&self, made: &[u8; MADE_BYTES]) -> [u8; CHALLENGE_BYTES - MADE_BYTES] {
-        let tag = self.secret.tag(&[made]);
-        let mut mark = [0; CHALLENGE_BYTES - MADE_BYTES];
-        mark.copy_from_slice(&tag[..CHALLENGE_BYTES - MADE_BYTES]);
+    fn challenge_tag(&self, issued: &[u8; ISSUED_BYTES]) -> [u8; CHALLENGE_BYTES - ISSUED_BYTES] {
+        let tag = self.secret.tag(&[issued]);
+        let mut mark = [0; CHALLENGE_BYTES - ISSUED_BYTES];
+        mark.copy_from_slice(&tag[..CHALLENGE_BYTES - ISSUED_BYTES]);
         mark
     }
 
-    /// There is room for one more session; displaces one when there must be.
+    /// Ensures room for one more session, evicting one if necessary. Returns whether there is room.
     fn make_room(&mut self, now: Time) -> bool {
         if self.sessions.len() < limit::CLIENT_SESSIONS_MAX {
             return true;
@@ -199,14 +205,18 @@ impl Admission {
         let idle = self
             .sessions
             .iter()
-            .filter(|(_, session)| now.since(session.challenged) > limit::CHALLENGE_TIME_MAX)
-            .min_by_key(|(_, session)| session.heard)
+            .filter(|(_, session)| now.since(session.issued_at) > limit::CHALLENGE_TIME_MAX)
+            .min_by_key(|(_, session)| session.last_used)
             .map(|(name, _)| *name);
         idle.is_some_and(|name| self.sessions.remove(&name).is_some())
     }
 
-    /// Sessions that are open; for tests and figures.
+    /// Returns the number of open sessions, for tests and statistics.
     pub fn sessions(&self) -> usize {
         self.sessions.len()
     }
 }
+
+// Released names, kept for programs that use them.
+#[doc(hidden)]
+pub use self::RequestFields as Asked;

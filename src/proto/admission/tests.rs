@@ -1,4 +1,5 @@
-//! What strangers may send, in any order and at any time, is refused and leaves nothing behind.
+//! Tests that forged and replayed requests are refused in any order and at any time, and leave no
+//! state.
 
 use std::time::Duration;
 
@@ -11,7 +12,7 @@ use roundel_security::rnd1::body_digest;
 const BOARD: Party = [9; 32];
 const BOOT: u64 = 4;
 const BODY: &[u8] = b"{}";
-const ASKED: Asked<'static> = Asked {
+const REQUEST: RequestFields<'static> = RequestFields {
     carriage: Carriage::Http,
     method: "POST",
     target: "/rpc",
@@ -45,24 +46,24 @@ impl Client {
         }
     }
 
-    fn ask(&mut self) -> Credentials {
+    fn sign_next(&mut self) -> Credentials {
         self.seq += 1;
-        self.ask_numbered(self.seq)
+        self.sign(self.seq)
     }
 
-    fn ask_numbered(&self, seq: u64) -> Credentials {
+    fn sign(&self, seq: u64) -> Credentials {
         let keys = SessionKeys::derive(&self.key, &self.session, &BOARD, BOOT);
         let canonical = Canonical {
-            carriage: ASKED.carriage,
+            carriage: REQUEST.carriage,
             kid: self.key.kid(),
             session: self.session,
             board: BOARD,
             boot: BOOT,
             seq,
-            method: ASKED.method,
-            target: ASKED.target,
-            host: ASKED.host,
-            content_type: ASKED.content_type,
+            method: REQUEST.method,
+            target: REQUEST.target,
+            host: REQUEST.host,
+            content_type: REQUEST.content_type,
             digest: body_digest(BODY),
             status: None,
         };
@@ -80,10 +81,10 @@ fn at(seconds: u64) -> Time {
     Time::ZERO + Duration::from_secs(seconds)
 }
 
-fn admits(board: &mut Admission, now: Time, shown: &Credentials) -> bool {
+fn admits(board: &mut Admission, now: Time, credentials: &Credentials) -> bool {
     let keyring = Keyring::new(key(1));
-    let possible = board.may_admit(now, &keyring, shown);
-    let admitted = board.admit(now, &keyring, shown, &ASKED, || body_digest(BODY));
+    let possible = board.may_admit(now, &keyring, credentials);
+    let admitted = board.admit(now, &keyring, credentials, &REQUEST, || body_digest(BODY));
     assert!(
         possible || admitted.is_err(),
         "what is admitted is worth reading"
@@ -92,10 +93,10 @@ fn admits(board: &mut Admission, now: Time, shown: &Credentials) -> bool {
 }
 
 #[test]
-fn many_calls_follow_one_challenge_and_each_is_taken_once() {
+fn one_challenge_admits_many_calls_each_once() {
     let mut board = board();
     let mut client = Client::new(key(1), board.challenge(at(10)), 7);
-    let calls: Vec<_> = (0..100).map(|_| client.ask()).collect();
+    let calls: Vec<_> = (0..100).map(|_| client.sign_next()).collect();
     for (call, second) in calls.iter().zip(20..) {
         assert!(admits(&mut board, at(second), call));
     }
@@ -105,65 +106,65 @@ fn many_calls_follow_one_challenge_and_each_is_taken_once() {
         }
     }
     assert!(
-        admits(&mut board, at(100_000), &client.ask()),
+        admits(&mut board, at(100_000), &client.sign_next()),
         "the session goes on"
     );
 }
 
 #[test]
-fn a_challenge_that_is_old_or_made_up_opens_nothing() {
+fn expired_or_forged_challenge_is_refused() {
     let mut board = board();
     let challenge = board.challenge(at(10));
     let late = at(11) + limit::CHALLENGE_TIME_MAX;
     assert!(!admits(
         &mut board,
         late,
-        &Client::new(key(1), challenge, 7).ask()
+        &Client::new(key(1), challenge, 7).sign_next()
     ));
     assert!(!admits(
         &mut board,
         at(9),
-        &Client::new(key(1), challenge, 7).ask()
+        &Client::new(key(1), challenge, 7).sign_next()
     ));
     let mut forged = challenge;
     forged[7] ^= 1;
     assert!(!admits(
         &mut board,
         at(11),
-        &Client::new(key(1), forged, 7).ask()
+        &Client::new(key(1), forged, 7).sign_next()
     ));
     let foreign = Admission::new(BOARD, BOOT, &[6; 32]).challenge(at(10));
     assert!(!admits(
         &mut board,
         at(11),
-        &Client::new(key(1), foreign, 7).ask()
+        &Client::new(key(1), foreign, 7).sign_next()
     ));
     assert_eq!(board.sessions(), 0);
 }
 
 #[test]
-fn a_restart_ends_what_was_recorded_before() {
+fn restart_invalidates_recorded_requests() {
     let mut before = board();
     let mut client = Client::new(key(1), before.challenge(at(10)), 7);
-    let call = client.ask();
+    let call = client.sign_next();
     assert!(admits(&mut before, at(11), &call));
     let mut after = Admission::new(BOARD, BOOT + 1, &[6; 32]);
     assert!(!admits(&mut after, at(11), &call));
-    // Even if the count of starts were set back.
+    // Refused even if the boot count was reset.
     let mut after = Admission::new(BOARD, BOOT, &[6; 32]);
     assert!(!admits(&mut after, at(11), &call));
 }
 
 #[test]
-fn strangers_leave_no_trace() {
+fn unauthenticated_clients_leave_no_state() {
     let mut board = board();
     for own in 0..=255 {
         let mut stranger = Client::new(key(2), board.challenge(at(10)), own);
         assert!(
-            !admits(&mut board, at(11), &stranger.ask()),
+            !admits(&mut board, at(11), &stranger.sign_next()),
             "a foreign key"
         );
-        let mut named = stranger.ask();
+        let mut named = stranger.sign_next();
         named.kid = key(1).kid();
         assert!(
             !admits(&mut board, at(11), &named),
@@ -174,12 +175,12 @@ fn strangers_leave_no_trace() {
 }
 
 #[test]
-fn a_full_table_displaces_the_silent_and_never_the_young() {
+fn full_table_evicts_idle_sessions_but_not_new_ones() {
     let mut board = board();
     let open = |board: &mut Admission, number: usize, now: Time| {
         let mut client = Client::new(key(1), board.challenge(now), 0);
         client.session[16..24].copy_from_slice(&(number as u64).to_be_bytes());
-        let first = client.ask();
+        let first = client.sign_next();
         (admits(board, now, &first), first)
     };
     let (admitted, first) = open(&mut board, 0, at(1));
@@ -198,23 +199,25 @@ fn a_full_table_displaces_the_silent_and_never_the_young() {
 }
 
 #[test]
-fn a_key_that_was_dropped_ends_its_sessions() {
+fn dropping_a_key_ends_its_sessions() {
     let mut board = board();
     let mut client = Client::new(key(1), board.challenge(at(10)), 7);
-    assert!(admits(&mut board, at(11), &client.ask()));
+    assert!(admits(&mut board, at(11), &client.sign_next()));
     let mut keyring = Keyring::new(key(2));
     keyring.previous = Some(key(1));
     let digest = || body_digest(BODY);
-    let call = client.ask();
+    let call = client.sign_next();
     assert!(
-        board.admit(at(12), &keyring, &call, &ASKED, digest).is_ok(),
+        board
+            .admit(at(12), &keyring, &call, &REQUEST, digest)
+            .is_ok(),
         "the overlap"
     );
     keyring.previous = None;
-    let call = client.ask();
+    let call = client.sign_next();
     assert!(
         board
-            .admit(at(13), &keyring, &call, &ASKED, digest)
+            .admit(at(13), &keyring, &call, &REQUEST, digest)
             .is_err()
     );
 }
@@ -226,35 +229,35 @@ proptest! {
     ) {
         let mut board = board();
         let mut client = Client::new(key(1), board.challenge(at(10)), 7);
-        prop_assert!(admits(&mut board, at(11), &client.ask()));
-        let mut shown = client.ask();
+        prop_assert!(admits(&mut board, at(11), &client.sign_next()));
+        let mut credentials = client.sign_next();
         let flip = |bytes: &mut [u8]| {
             let bit = bit.index(8 * bytes.len());
             bytes[bit / 8] ^= 1 << (bit % 8);
         };
         match field {
-            0 => flip(&mut shown.kid.0),
-            1 => flip(&mut shown.session),
-            2 => shown.boot ^= 1 << bit.index(64),
-            3 => shown.seq ^= 1 << bit.index(64),
-            _ => flip(&mut shown.mac),
+            0 => flip(&mut credentials.kid.0),
+            1 => flip(&mut credentials.session),
+            2 => credentials.boot ^= 1 << bit.index(64),
+            3 => credentials.seq ^= 1 << bit.index(64),
+            _ => flip(&mut credentials.mac),
         }
-        prop_assert!(!admits(&mut board, at(11), &shown));
-        let mut texts = [ASKED.method, ASKED.target, ASKED.host, ASKED.content_type]
+        prop_assert!(!admits(&mut board, at(11), &credentials));
+        let mut texts = [REQUEST.method, REQUEST.target, REQUEST.host, REQUEST.content_type]
             .map(|text| text.as_bytes().to_vec());
         let at_bit = bit.index(7 * texts[text].len());
         texts[text][at_bit / 7] ^= 1 << (at_bit % 7);
         let texts = texts.map(|text| String::from_utf8(text).unwrap());
         let [method, target, host, content_type] = texts.each_ref().map(String::as_str);
-        let forged = Asked { carriage: Carriage::Http, method, target, host, content_type };
-        let (keyring, genuine) = (Keyring::new(key(1)), client.ask());
+        let forged = RequestFields { carriage: Carriage::Http, method, target, host, content_type };
+        let (keyring, genuine) = (Keyring::new(key(1)), client.sign_next());
         let digest = || body_digest(BODY);
         prop_assert!(board.admit(at(11), &keyring, &genuine, &forged, digest).is_err());
-        let other = Asked { carriage: Carriage::Httpu, ..ASKED };
+        let other = RequestFields { carriage: Carriage::Httpu, ..REQUEST };
         prop_assert!(board.admit(at(11), &keyring, &genuine, &other, digest).is_err());
         let body = || body_digest(b"{ }");
-        prop_assert!(board.admit(at(11), &keyring, &genuine, &ASKED, body).is_err());
-        prop_assert!(board.admit(at(11), &keyring, &genuine, &ASKED, digest).is_ok());
+        prop_assert!(board.admit(at(11), &keyring, &genuine, &REQUEST, body).is_err());
+        prop_assert!(board.admit(at(11), &keyring, &genuine, &REQUEST, digest).is_ok());
     }
 
     #[test]
@@ -264,10 +267,10 @@ proptest! {
         let mut board = board();
         let client = Client::new(key(1), board.challenge(at(10)), 7);
         for seq in &order {
-            prop_assert!(admits(&mut board, at(11), &client.ask_numbered(*seq)));
+            prop_assert!(admits(&mut board, at(11), &client.sign(*seq)));
         }
         for seq in order {
-            prop_assert!(!admits(&mut board, at(11), &client.ask_numbered(seq)));
+            prop_assert!(!admits(&mut board, at(11), &client.sign(seq)));
         }
     }
 }

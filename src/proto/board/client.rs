@@ -1,4 +1,4 @@
-//! A client's call, handed to the part that it is for.
+//! Dispatches each client call to the part that handles it.
 
 use super::Board;
 use roundel_base::call::{Call, CallError, CallId, LeaveMode, Reply};
@@ -7,7 +7,7 @@ use roundel_base::strong::is_strong;
 use roundel_base::time::Now;
 
 impl Board {
-    /// A client's call.
+    /// Handles a client call. The reply comes from [`Board::poll_reply`].
     pub fn handle_call(&mut self, now: Now, id: CallId, call: Call) {
         self.cx.now = now;
         self.cx.counters.count("calls");
@@ -32,7 +32,9 @@ impl Board {
                 let called = self.strong.handle_key_call(&mut self.cx, id, &call);
                 called.map(|()| None)
             }
-            Call::Put { .. } | Call::Remove { .. } | Call::Get { .. } => self.ordinary(id, call),
+            Call::Put { .. } | Call::Remove { .. } | Call::Get { .. } => {
+                self.call_ordinary(id, call)
+            }
             Call::Strong(call) => {
                 let called = self.strong.handle_strong_call(&mut self.cx, id, call);
                 called.map(|()| None)
@@ -53,7 +55,7 @@ impl Board {
             Call::Stabilize => self.stabilize().map(Some),
             Call::InitFingers => self.init_fingers().map(Some),
             Call::FixFingers => self.fix_fingers().map(Some),
-            Call::Notify { node } => self.notified_by(node).map(Some),
+            Call::Notify { node } => self.handle_notify(node).map(Some),
             Call::Leave(LeaveMode::Orderly) => self.member.leave(&mut self.cx, Some(id)),
             Call::Leave(LeaveMode::Immediate) => {
                 self.member.leave_immediately(&mut self.cx).map(Some)
@@ -62,10 +64,10 @@ impl Board {
                 self.strong.prepare_stop(&mut self.cx, id);
                 Ok(None)
             }
-            Call::Forget { id } => self.forget(&id).map(Some),
+            Call::Forget { id } => self.remove_board(&id).map(Some),
             Call::KeyState => Ok(Some(self.key_state())),
             Call::Accept { id } => self.accept(id).map(Some),
-            Call::AskIn => self.ask_in(id),
+            Call::AskIn => self.request_admission(id),
             Call::Refuse { id } => {
                 self.keys.refuse(id);
                 Ok(Some(self.key_state()))
@@ -87,25 +89,29 @@ impl Board {
             | Call::Raised { .. }
             | Call::Ran { .. }
             | Call::Duties => {
-                self.duty.call(&mut self.cx, id, call);
+                self.scheduler.call(&mut self.cx, id, call);
                 Ok(None)
             }
-            Call::Relay { dest, request } => self.relay(id, dest, request),
+            Call::Relay { dest, request } => self.forward(id, dest, request),
         }
     }
 
-    fn forget(&mut self, id: &Id) -> Result<Reply, CallError> {
-        let reply = match self.member.forget(&mut self.cx, id) {
-            // The roster has given it up before.
+    fn remove_board(&mut self, id: &Id) -> Result<Reply, CallError> {
+        let reply = match self.member.remove_board(&mut self.cx, id) {
+            // The board was already removed from the roster, but is still a voter.
             Err(CallError::UnknownNode(_)) if self.strong.depends_on(id) => Reply::Done,
-            forgotten => forgotten?,
+            removed => removed?,
         };
         self.strong.declare_lost(&mut self.cx, id);
         Ok(reply)
     }
 
-    /// A call on an ordinary key.
-    pub(super) fn ordinary(&mut self, id: CallId, call: Call) -> Result<Option<Reply>, CallError> {
+    /// Handles a put, get or remove of an ordinary (not strong) key.
+    pub(super) fn call_ordinary(
+        &mut self,
+        id: CallId,
+        call: Call,
+    ) -> Result<Option<Reply>, CallError> {
         let (cx, bucket) = (&mut self.cx, &mut self.bucket);
         match call {
             Call::Put {

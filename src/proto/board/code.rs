@@ -1,12 +1,14 @@
-//! One-time codes at work: a member makes one, a board that is alone tries one it was told.
+//! Joining with a one-time code: a member generates the code, and a board that is alone proves it.
 //!
-//! Start: a person has a member make a code and enters it on the newcomer, which greets every board
-//! of the cluster's name that it has heard of, and says at the hello that it has a code. Steady
-//! state: a board with a code lets such a hello through, and the link, which has no key in common,
-//! carries the steps of `proto/keyring/code` until the boards part or the newcomer is let in; what
-//! follows is what follows on `accept_node`. Distress: a link that gets nowhere ends as one does
-//! that never says hello, and there are few of these at once. End: the newcomer is in the ring, or
-//! its caller is told what was wrong.
+//! The owner generates a code on a member and enters it on the newcomer. The newcomer connects to
+//! every discovered board with its cluster name, and announces in the hello that it has a code. A
+//! board with an active code accepts such a hello. The link has no shared key and carries only the
+//! steps of `proto/keyring/code`, until it closes or the newcomer is admitted. Admission then
+//! continues as after `accept_node`.
+//!
+//! A link that makes no progress times out like one that never completes its hello, and only a few
+//! such links may exist at once. The call ends when the newcomer is in the ring, or with an error
+//! that explains the failure.
 
 use std::time::Duration;
 
@@ -23,39 +25,39 @@ use roundel_base::limit;
 use roundel_base::table::Table;
 use roundel_base::time::Time;
 use roundel_security::spake2::Parties;
-use roundel_wire::peer::{CodeStep, Door, Message};
+use roundel_wire::peer::{CodeStep, Message, PairingState};
 
-/// How often a board that has a code to try looks how far it is.
-const TRY_PERIOD: Duration = Duration::from_millis(250);
-/// A board that heard nothing of a code is asked again after this: it may make one meanwhile.
-const AGAIN_PERIOD: Duration = Duration::from_secs(5);
-/// After a wrong code other boards have this long to turn out to have the right one.
-const VERDICT_PATIENCE: Duration = Duration::from_secs(2);
-/// Boards greeted at once.
-const GREETS_MAX: usize = 32;
+/// Interval at which a board with an entered code checks its progress.
+const POLL_PERIOD: Duration = Duration::from_millis(250);
+/// Delay before a board without a code is contacted again. It may have generated one meanwhile.
+const RETRY_PERIOD: Duration = Duration::from_secs(5);
+/// After one board rejects the code, other boards have this long to accept it.
+const VERDICT_TIMEOUT: Duration = Duration::from_secs(2);
+/// Maximum number of links that are being opened at once.
+const CONNECTS_MAX: usize = 32;
 
-/// Links on which a code is proved, and the code that is being tried.
+/// State of joining by code: the links that carry a proof, and the current attempt.
 #[derive(Debug, Default)]
-pub(super) struct Joining {
+pub(super) struct CodeJoin {
     links: Table<LinkId, Option<Proof>>,
-    /// Boards of the cluster's name that may have a code; hints of boards that refuse a link are
-    /// forgotten, and may not come again for minutes.
-    heard: Table<Id, SocketAddr>,
-    entering: Option<Entering>,
+    /// Discovered boards with this cluster name, which may have a code. The membership drops the
+    /// hints of boards that refuse a link, and new hints may take minutes to arrive.
+    discovered: Table<Id, SocketAddr>,
+    attempt: Option<JoinAttempt>,
 }
 
-/// A call that ends when this board is in, or not.
+/// A pending call that entered a code. It ends when this board has joined or the attempt fails.
 #[derive(Debug)]
-struct Entering {
+struct JoinAttempt {
     call: CallId,
-    until: Time,
-    greeted: Table<Id, Time>,
-    /// Since when it is known that a board has another code.
-    judged: Option<Time>,
+    deadline: Time,
+    contacted: Table<Id, Time>,
+    /// Time at which a board first rejected the code as wrong.
+    rejected: Option<Time>,
 }
 
 impl Board {
-    /// The owner has this member make a code.
+    /// Generates a join code on this member.
     pub(super) fn make_code(&mut self) -> Result<Reply, CallError> {
         self.cx.check_ring()?;
         if self.keys.is_open() {
@@ -74,7 +76,7 @@ impl Board {
         }
     }
 
-    /// A person entered a code here.
+    /// Starts an attempt to join with a code that the owner entered on this board.
     pub(super) fn enter_code(
         &mut self,
         call: CallId,
@@ -92,50 +94,50 @@ impl Board {
         if !matches!(self.cx.phase, Phase::Alone | Phase::Joined) {
             return Err(Unavailability::NotReadyForCode.into());
         }
-        self.stop_trying(Err(Unavailability::CodeSuperseded.into()));
+        self.end_code_attempt(Err(Unavailability::CodeSuperseded.into()));
         self.keys.codes.enter(code);
-        self.join_code.entering = Some(Entering {
+        self.join_code.attempt = Some(JoinAttempt {
             call,
-            until: self.cx.now.time + limit::JOIN_CODE_TRIED_MAX,
-            greeted: Table::new(),
-            judged: None,
+            deadline: self.cx.now.time + limit::JOIN_CODE_TRIED_MAX,
+            contacted: Table::new(),
+            rejected: None,
         });
-        self.code_due();
+        self.on_code_timer();
         Ok(None)
     }
 
-    /// Discovery heard of a board: it may be one that makes a code for this one.
-    pub(super) fn note_for_code(&mut self, id: Id) {
+    /// Remembers a discovered board, which may later generate a code for this one.
+    pub(super) fn note_code_candidate(&mut self, id: Id) {
         if self.keys.is_confirmed() || !self.cx.is_alone() {
-            return self.join_code.heard.clear();
+            return self.join_code.discovered.clear();
         }
-        let heard = &mut self.join_code.heard;
-        if heard.len() >= limit::HINTS_MAX && !heard.contains_key(&id) {
-            heard.pop_first();
+        let discovered = &mut self.join_code.discovered;
+        if discovered.len() >= limit::HINTS_MAX && !discovered.contains_key(&id) {
+            discovered.pop_first();
         }
         if let Some(endpoint) = self.member.membership.hinted(&id) {
-            heard.insert(id, endpoint);
+            discovered.insert(id, endpoint);
         }
     }
 
-    /// One more link on which a code is proved would not be one too many.
+    /// Returns whether the limit allows another link for proving a code.
     pub(super) fn has_room_for_code(&mut self) -> bool {
         let links = &self.links.links;
         self.join_code.links.retain(|id, _| links.contains_key(id));
         self.join_code.links.len() < limit::JOIN_CODE_LINKS_MAX
     }
 
-    /// The hello of this link is let through for a code's sake.
+    /// Records that this link's hello was accepted only to prove a code.
     pub(super) fn note_code_link(&mut self, id: LinkId) {
         self.join_code.links.insert(id, None);
     }
 
-    /// The hello of a link is over; a board with a code to try begins.
-    pub(super) fn begin_code(&mut self, id: LinkId, mine: Door) {
+    /// Starts the proof after the hello, if this board is the one that entered a code.
+    pub(super) fn begin_code(&mut self, id: LinkId, mine: PairingState) {
         let Some((parties, Admission::Code)) = self.parties(id, true) else {
             return;
         };
-        if mine != Door::Code {
+        if mine != PairingState::Code {
             return;
         }
         match self.keys.codes.begin(parties, &mut self.cx.rng) {
@@ -144,8 +146,8 @@ impl Board {
         }
     }
 
-    /// The other side's step.
-    pub(super) fn code_step(&mut self, id: LinkId, step: &CodeStep) {
+    /// Handles the peer's next step of the proof.
+    pub(super) fn handle_code_step(&mut self, id: LinkId, step: &CodeStep) {
         let proof = self.join_code.links.remove(&id).flatten();
         let mine = matches!(proof, Some(Proof::Offered { .. } | Proof::Shown { .. }));
         let Some((parties, _)) = self.parties(id, mine) else {
@@ -159,12 +161,12 @@ impl Board {
             }
             Step::LetIn(step) => {
                 self.send_code(id, None, step);
-                self.let_in(id, parties.newcomer);
+                self.admit_by_code(id, parties.newcomer);
             }
             Step::Proved => {
                 tracing::debug!(member = %parties.member.short(), "the join code was right");
-                if let Some(talk) = self.links.talk(id) {
-                    talk.admit(Admission::Asked);
+                if let Some(session) = self.links.session(id) {
+                    session.admit(Admission::Asked);
                 }
             }
             Step::Refuse(step) => {
@@ -178,19 +180,20 @@ impl Board {
         self.note_verdict();
     }
 
-    /// A newcomer has proved the code: it is given the key as if its id had been accepted.
-    fn let_in(&mut self, id: LinkId, newcomer: Id) {
+    /// Sends the cluster key to a newcomer that has proved the code, as if its id had been
+    /// accepted.
+    fn admit_by_code(&mut self, id: LinkId, newcomer: Id) {
         tracing::debug!(newcomer = %newcomer.short(), "a board comes in by its join code");
         self.cx.counters.count("codes_proved");
         self.keys.accept(newcomer);
-        if let Some(talk) = self.links.talk(id) {
-            talk.admit(Admission::Accepted);
+        if let Some(session) = self.links.session(id) {
+            session.admit(Admission::Accepted);
         }
-        self.tell_key(id, true);
+        self.send_key(id, true);
     }
 
-    /// A link is gone, perhaps without a last word.
-    pub(super) fn code_link_gone(&mut self, id: LinkId) {
+    /// Handles a closed link, whose proof may be unfinished.
+    pub(super) fn on_code_link_closed(&mut self, id: LinkId) {
         if let Some(Some(proof)) = self.join_code.links.remove(&id) {
             self.keys.codes.closed(&proof);
             self.note_verdict();
@@ -198,22 +201,22 @@ impl Board {
     }
 
     fn note_verdict(&mut self) {
-        let judged = matches!(self.keys.codes.verdict(), Some(Verdict::Wrong { .. }));
-        if let Some(entering) = self.join_code.entering.as_mut().filter(|_| judged) {
-            entering.judged.get_or_insert(self.cx.now.time);
+        let rejected = matches!(self.keys.codes.verdict(), Some(Verdict::Wrong { .. }));
+        if let Some(attempt) = self.join_code.attempt.as_mut().filter(|_| rejected) {
+            attempt.rejected.get_or_insert(self.cx.now.time);
         }
     }
 
-    /// A code is void, or one is being tried.
-    pub(super) fn code_due(&mut self) {
+    /// Expires a generated code, and advances the attempt with an entered one.
+    pub(super) fn on_code_timer(&mut self) {
         self.keys.codes.handle_timeout(self.cx.now.time);
         self.try_code();
         self.arm_code();
     }
 
     fn arm_code(&mut self) {
-        let trying = self.join_code.entering.as_ref();
-        let trying = trying.map(|_| self.cx.now.time + TRY_PERIOD);
+        let trying = self.join_code.attempt.as_ref();
+        let trying = trying.map(|_| self.cx.now.time + POLL_PERIOD);
         let due = self.keys.codes.poll_timeout().into_iter().chain(trying);
         if let Some(due) = due.min() {
             self.cx.rearm(due, Timer::Code);
@@ -221,61 +224,61 @@ impl Board {
     }
 
     fn try_code(&mut self) {
-        let Some(entering) = &self.join_code.entering else {
+        let Some(attempt) = &self.join_code.attempt else {
             return;
         };
-        let waited = |since: Time| self.cx.now.time.since(since) >= VERDICT_PATIENCE;
+        let waited = |since: Time| self.cx.now.time.since(since) >= VERDICT_TIMEOUT;
         let proved = self.keys.codes.proved().is_some();
-        let over =
-            self.cx.now.time >= entering.until || (!proved && entering.judged.is_some_and(waited));
+        let over = self.cx.now.time >= attempt.deadline
+            || (!proved && attempt.rejected.is_some_and(waited));
         if !self.cx.is_alone() {
             let reply = match proved {
                 true => Ok(self.key_state()),
                 false => Err(Rejection::JoinedWithoutCode.into()),
             };
-            self.stop_trying(reply);
+            self.end_code_attempt(reply);
         } else if over {
-            self.stop_trying(Err(self.why_not_in(proved)));
+            self.end_code_attempt(Err(self.code_error(proved)));
         } else if !proved {
-            self.greet_for_code();
+            self.connect_for_code();
         }
     }
 
-    /// Opens links to boards of the cluster's name that may have the code.
-    fn greet_for_code(&mut self) {
-        let Some(entering) = &self.join_code.entering else {
+    /// Opens links to the discovered boards that may have generated the code.
+    fn connect_for_code(&mut self) {
+        let Some(attempt) = &self.join_code.attempt else {
             return;
         };
         let codes = &self.keys.codes;
         let due = |id: &Id| {
-            let last = entering.greeted.get(id);
-            codes.may_try(id) && last.is_none_or(|at| self.cx.now.time.since(*at) >= AGAIN_PERIOD)
+            let last = attempt.contacted.get(id);
+            codes.may_try(id) && last.is_none_or(|at| self.cx.now.time.since(*at) >= RETRY_PERIOD)
         };
-        let to_greet = self.join_code.heard.iter().filter(|(id, _)| due(id));
-        let to_greet: Vec<(Id, SocketAddr)> = to_greet.map(|(id, at)| (*id, *at)).collect();
-        for (id, endpoint) in to_greet {
+        let to_contact = self.join_code.discovered.iter().filter(|(id, _)| due(id));
+        let to_contact: Vec<(Id, SocketAddr)> = to_contact.map(|(id, at)| (*id, *at)).collect();
+        for (id, endpoint) in to_contact {
             let busy = self.links.is_opening_to(&endpoint) || self.cx.is_linked(&id);
-            if busy || self.links.opening() >= GREETS_MAX {
+            if busy || self.links.opening_count() >= CONNECTS_MAX {
                 continue;
             }
-            if let Some(entering) = &mut self.join_code.entering {
-                entering.greeted.insert(id, self.cx.now.time);
+            if let Some(attempt) = &mut self.join_code.attempt {
+                attempt.contacted.insert(id, self.cx.now.time);
             }
             self.links.open_link(&mut self.cx, endpoint, Some(id));
         }
     }
 
-    fn stop_trying(&mut self, reply: Result<Reply, CallError>) {
-        if let Some(entering) = self.join_code.entering.take() {
-            self.keys.codes.leave_off();
-            self.cx.out.answer(entering.call, reply);
+    fn end_code_attempt(&mut self, reply: Result<Reply, CallError>) {
+        if let Some(attempt) = self.join_code.attempt.take() {
+            self.keys.codes.cancel_entered();
+            self.cx.out.answer(attempt.call, reply);
         }
     }
 
-    /// What a person is told whose code has not let this board in.
-    fn why_not_in(&self, proved: bool) -> CallError {
+    /// Builds the error for a code that did not admit this board.
+    fn code_error(&self, proved: bool) -> CallError {
         let cluster = self.cx.settings.cluster_name.clone();
-        let boards = self.join_code.heard.len();
+        let boards = self.join_code.discovered.len();
         match self.keys.codes.verdict() {
             _ if proved => Unavailability::AdmissionPending.into(),
             Some(Verdict::Wrong { left: Some(0) }) => Rejection::CodeAttemptsExhausted.into(),
@@ -287,12 +290,12 @@ impl Board {
         }
     }
 
-    /// Between whom a link's code is proved, and how its other side came to be there.
+    /// Returns the two parties to the proof on a link, and how the peer was admitted to the link.
     fn parties(&mut self, id: LinkId, newcomer: bool) -> Option<(Parties, Admission)> {
         let State::Pairing(peer) = self.links.links.get(&id)?.state else {
             return None;
         };
-        let (context, admission) = self.links.talk(id)?.context();
+        let (context, admission) = self.links.session(id)?.context();
         let (newcomer, member) = match newcomer {
             true => (self.cx.me, peer),
             false => (peer, self.cx.me),

@@ -1,7 +1,7 @@
-//! The fingerprint of a ring whose boards paired: what the machine (`proto/fingerprint`) is told of
-//! the ring, and where its notes go.
+//! Connects the fingerprint machine (`proto/fingerprint`) to a ring whose boards paired
+//! automatically. Passes it changes of the ring and sends its messages.
 //!
-//! Notes are datagrams between members; an absent member is sent none.
+//! The messages are datagrams between members. Offline members are skipped.
 
 use super::outbox::{Route, Transmit};
 use super::{Board, Phase};
@@ -10,20 +10,20 @@ use roundel_base::call::Event;
 use roundel_base::keys::Fingerprint;
 use roundel_base::limit;
 use roundel_security::key::Kid;
-use roundel_wire::peer::{Knowledge, Message};
+use roundel_wire::peer::{Message, RosterDigest};
 
-/// What decides whose fingerprint it is; the same: nothing has changed.
+/// The roster and key that a fingerprint covers, stored to detect changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Basis {
-    roster: Knowledge,
+    roster: RosterDigest,
     kid: Kid,
 }
 
 impl Board {
-    /// Carries changes of the ring into the machine, and what it wants sent out of it.
+    /// Passes changes of the ring to the machine, and sends its output.
     pub(super) fn settle_fingerprint(&mut self) {
         let basis = self.needs_fingerprint().then(|| Basis {
-            // Diskless boards get the key as well.
+            // This digest includes diskless boards, which also receive the key.
             roster: self.cx.knowledge(),
             kid: self.keys.keyring().current.kid(),
         });
@@ -41,7 +41,7 @@ impl Board {
             let Some(endpoint) = contact.map(|it| it.endpoint) else {
                 continue;
             };
-            if self.cx.is_present(&to) {
+            if self.cx.is_online(&to) {
                 self.cx.out.transmits.push_back(Transmit {
                     to: Route::Datagram(endpoint, to),
                     bytes: Message::Mark(note).encode(),
@@ -58,7 +58,7 @@ impl Board {
         }
     }
 
-    /// What people are shown.
+    /// Returns the state of the fingerprint for display.
     pub(super) fn fingerprint_view(&self) -> Fingerprint {
         if self.keys.is_open() || self.keys.is_confirmed() || self.cx.phase != Phase::Joined {
             return Fingerprint::Unneeded;
@@ -79,7 +79,7 @@ impl Board {
         }
     }
 
-    /// The boards paired by themselves, and nobody has confirmed it.
+    /// Returns whether the boards paired automatically and the owner has not confirmed the key.
     fn needs_fingerprint(&self) -> bool {
         let provisional = !self.keys.is_open() && !self.keys.is_confirmed();
         provisional && self.cx.phase == Phase::Joined && !self.cx.is_partial()

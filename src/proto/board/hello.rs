@@ -1,16 +1,18 @@
-//! Hellos: how this board introduces itself on a link, whom it lets in, and where what arrives
-//! goes.
+//! The link handshake: builds this board's hello, decides which peers to admit, and dispatches
+//! incoming frames.
 
 use std::cell::Cell;
 
 use super::Board;
 use super::context::Phase;
-use super::link::talk::Talk;
-use super::link::{Heard, LinkEvent, State};
+use super::link::session::LinkSession;
+use super::link::{LinkEvent, Received, State};
 use super::outbox::LinkId;
 use crate::keyring::Admission;
 use crate::session::link::LinkKeys;
-use crate::session::{Believed, Handshake, HandshakeError, Step, Terms, VERSION_ENCRYPTED};
+use crate::session::{
+    AuthenticatedPeer, Handshake, HandshakeContext, HandshakeError, Step, VERSION_ENCRYPTED,
+};
 use roundel_base::call::Event;
 use roundel_base::endpoint::SocketAddr;
 use roundel_base::id::Id;
@@ -18,32 +20,32 @@ use roundel_base::rng::RngExt;
 use roundel_base::time::{Now, WallTime};
 use roundel_security::key::Kid;
 use roundel_wire::frame::Frame;
-use roundel_wire::peer::{Door, Hello, Message};
+use roundel_wire::peer::{Hello, Message, PairingState};
 
 impl Board {
-    /// Something happened to a stream.
+    /// Handles an event on a stream.
     pub fn handle_link(&mut self, now: Now, id: LinkId, event: LinkEvent) {
         self.cx.now = now;
         match event {
-            LinkEvent::Opened => self.greet_on(id),
+            LinkEvent::Opened => self.start_handshake(id),
             LinkEvent::Accepted { remote } => {
                 if self.links.accept(&mut self.cx, id, remote) {
-                    self.greet_on(id);
+                    self.start_handshake(id);
                 }
             }
-            LinkEvent::Frame(frame) => self.link_frame(id, frame),
+            LinkEvent::Frame(frame) => self.handle_link_frame(id, frame),
             LinkEvent::Closed => self.links.drop_link(&mut self.cx, id, false),
         }
         self.settle();
     }
 
-    /// The board at the other end of a stream has proved who it is.
+    /// Returns whether the peer on a stream is authenticated.
     pub fn is_proved(&self, id: LinkId) -> bool {
         let link = self.links.links.get(&id);
         link.is_some_and(|link| matches!(link.state, State::Up(_)))
     }
 
-    fn hello(&mut self, wanted: Option<&Id>) -> Handshake {
+    fn new_handshake(&mut self, wanted: Option<&Id>) -> Handshake {
         Handshake::new(Hello {
             versions: self.cx.protocols.clone(),
             nonce: self.cx.rng.random(),
@@ -61,50 +63,50 @@ impl Board {
             high_water: self.cx.clock.high_water(),
             wall_ms: self.cx.now.wall.0,
             knowledge: self.cx.knowledge(),
-            doubtful: self.member.is_doubtful(),
+            doubtful: self.member.has_outdated_store(),
             kids: self.kids(),
             share: self.keys.secret().share(),
-            door: self.door_to(wanted),
+            door: self.pairing_state_for(wanted),
             contact: self.cx.my_contact(),
         })
         .with_secret(self.keys.secret().clone())
     }
 
-    fn greet_on(&mut self, id: LinkId) {
+    fn start_handshake(&mut self, id: LinkId) {
         let link = self.links.links.get(&id);
         let wanted = link.and_then(|link| link.wanted);
-        let handshake = self.hello(wanted.as_ref());
-        self.links.greet(&mut self.cx, id, handshake);
+        let handshake = self.new_handshake(wanted.as_ref());
+        self.links.send_hello(&mut self.cx, id, handshake);
     }
 
-    fn link_frame(&mut self, id: LinkId, frame: Frame) {
+    fn handle_link_frame(&mut self, id: LinkId, frame: Frame) {
         match self.links.receive(&mut self.cx, id, frame) {
             None => {}
-            Some(Heard::Hello(message)) => self.link_hello(id, message),
-            Some(Heard::Stranger(message)) => match message {
-                Message::Rekey { number, sealed } => self.rekeyed(id, number, &sealed),
-                Message::Code(step) => self.code_step(id, &step),
+            Some(Received::Hello(message)) => self.handle_hello(id, message),
+            Some(Received::Pairing(message)) => match message {
+                Message::Rekey { number, sealed } => self.handle_rekey(id, number, &sealed),
+                Message::Code(step) => self.handle_code_step(id, &step),
                 _ => self.links.drop_link(&mut self.cx, id, true),
             },
-            Some(Heard::Peer(peer, message)) => {
+            Some(Received::Peer(peer, message)) => {
                 self.cx.detector.heard(self.cx.now.time, &peer);
                 match message {
-                    Message::Rekey { number, sealed } => self.rekeyed(id, number, &sealed),
+                    Message::Rekey { number, sealed } => self.handle_rekey(id, number, &sealed),
                     Message::Owner { number, sealed } => {
-                        self.owner_heard(id, peer, number, &sealed);
+                        self.handle_credential(id, peer, number, &sealed);
                     }
                     Message::Privacy { privacy, is_stored } => {
-                        self.privacy_received(id, peer, privacy, is_stored);
+                        self.handle_privacy(id, peer, privacy, is_stored);
                     }
-                    Message::Rekeyed { kid } => self.rekey_held(peer, kid),
+                    Message::Rekeyed { kid } => self.handle_key_ack(peer, kid),
                     message => self.handle_message(peer, message),
                 }
             }
         }
     }
 
-    /// The next message of a hello.
-    pub(super) fn link_hello(&mut self, id: LinkId, message: Message) {
+    /// Handles the next handshake message.
+    pub(super) fn handle_hello(&mut self, id: LinkId, message: Message) {
         let Some(link) = self.links.links.get_mut(&id) else {
             return;
         };
@@ -121,14 +123,14 @@ impl Board {
         let proving = Cell::new(false);
         let step = handshake.handle(
             message,
-            &Terms {
+            &HandshakeContext {
                 signer: self.signer.as_ref(),
                 keyring: self.keys.keyring(),
                 admits: &|hello, key| {
                     let member = self.cx.is_member(&hello.contact.id);
-                    let how = self.keys.admission(hello, key, door, member);
-                    proving.set(room && how == Some(Admission::Code));
-                    proving.get() || how.is_some_and(|how| how != Admission::Code)
+                    let admission = self.keys.admission(hello, key, door, member);
+                    proving.set(room && admission == Some(Admission::Code));
+                    proving.get() || admission.is_some_and(|admission| admission != Admission::Code)
                 },
             },
         );
@@ -137,29 +139,30 @@ impl Board {
         }
         if let (Err(HandshakeError::Key), Some(hello)) = (&step, &hello) {
             let endpoint = SocketAddr::new(remote.ip(), hello.contact.endpoint.port());
-            self.keys.note_asking(self.cx.now.time, hello, endpoint);
+            self.keys
+                .record_join_request(self.cx.now.time, hello, endpoint);
         }
         if let Some(link) = self.links.links.get_mut(&id) {
             link.state = State::Hello(handshake);
         }
         // Without our acknowledgement an older board sends no values in the clear. Its own
-        // acknowledgement still arrives and proves who it is.
+        // acknowledgement still arrives and authenticates it.
         if step.is_err() || !hello.is_some_and(|hello| self.refuses_as_unencrypted(&hello)) {
-            self.hello_step(id, step);
+            self.apply_handshake_step(id, step);
         }
     }
 
-    fn hello_step(&mut self, id: LinkId, step: Result<Step, HandshakeError>) {
+    fn apply_handshake_step(&mut self, id: LinkId, step: Result<Step, HandshakeError>) {
         match step {
             Ok(Step::Send(message)) => self.cx.out.transmit(id, &message),
-            Ok(Step::Up(believed)) => self.link_believed(id, *believed),
+            Ok(Step::Up(verified)) => self.complete_handshake(id, *verified),
             Err(error) => {
                 let Some(link) = self.links.links.get(&id) else {
                     return;
                 };
                 tracing::debug!(remote = %link.remote, %error, "hello refused");
                 if error == HandshakeError::Ourselves {
-                    self.links.note_ourselves(id);
+                    self.links.note_own_address(id);
                 }
                 self.cx.counters.count("hellos_refused");
                 self.links.drop_link(&mut self.cx, id, true);
@@ -167,13 +170,14 @@ impl Board {
         }
     }
 
-    /// The hello is over: the link is up, or the two may come to hold one key.
-    pub(super) fn link_believed(&mut self, id: LinkId, believed: Believed) {
-        let Believed {
+    /// Completes the handshake. The link is then up, or in pairing state if the boards share no key
+    /// yet.
+    pub(super) fn complete_handshake(&mut self, id: LinkId, verified: AuthenticatedPeer) {
+        let AuthenticatedPeer {
             hello,
             keys,
             context,
-        } = believed;
+        } = verified;
         let peer = hello.contact.id;
         let Some(link) = self.links.links.get(&id) else {
             return;
@@ -188,7 +192,7 @@ impl Board {
         let key = kid.and_then(|kid| self.keys.keyring().find(&kid));
         let member = self.cx.is_member(&peer);
         let Some(admission) = self.keys.admission(&hello, key, door, member) else {
-            // The keys have changed since its hello.
+            // The keyring has changed since the peer's hello.
             return self.links.drop_link(&mut self.cx, id, true);
         };
         if self.refuses_as_unencrypted(&hello) {
@@ -197,17 +201,17 @@ impl Board {
         }
         let up = keys.is_some();
         if let Some(link) = self.links.links.get_mut(&id) {
-            link.talk = Some(Talk {
+            link.session = Some(LinkSession {
                 keys,
                 admission,
                 context,
                 share: hello.share,
                 kids: hello.kids.clone(),
                 current: hello.kids.first().copied(),
-                told: 0,
-                heard: 0,
+                sent: 0,
+                received: 0,
                 settled: false,
-                last: None,
+                last_key_sent: None,
                 revoked: 0,
                 endpoint,
                 owner: None,
@@ -225,38 +229,38 @@ impl Board {
 
     /// Sends the first messages after the hello. `kid` names the key that both boards have proved.
     fn start_link(&mut self, id: LinkId, hello: Hello, kid: Option<Kid>) {
-        let (peer, unconfirmed) = (hello.contact.id, hello.door != Door::Shut);
+        let (peer, unconfirmed) = (hello.contact.id, hello.door != PairingState::Shut);
         let Some(kid) = kid else {
-            return self.tell_key(id, unconfirmed);
+            return self.send_key(id, unconfirmed);
         };
-        self.keys.came_in(&peer, &kid);
+        self.keys.record_joined(&peer, &kid);
         self.send_privacy(id);
-        self.link_up(id, hello);
-        self.tell_key(id, unconfirmed);
-        self.tell_owner(id, &peer);
-        self.program.met(&mut self.cx, &peer);
+        self.on_link_up(id, hello);
+        self.send_key(id, unconfirmed);
+        self.send_credential(id, &peer);
+        self.program.compare_with(&mut self.cx, &peer);
     }
 
-    fn link_up(&mut self, id: LinkId, hello: Hello) {
+    fn on_link_up(&mut self, id: LinkId, hello: Hello) {
         let Some(link) = self.links.links.get(&id) else {
             return;
         };
         let (peer, remote) = (hello.contact.id, link.remote);
         if peer == self.cx.me {
-            self.meet_clone(id, &hello);
+            self.handle_clone(id, &hello);
             return self.links.drop_link(&mut self.cx, id, true);
         }
-        self.links.up(&mut self.cx, id, &hello);
+        self.links.mark_up(&mut self.cx, id, &hello);
         let clocks = &mut self.cx.peer_clocks;
         clocks.note(self.cx.now.time, peer, WallTime(hello.wall_ms));
         if !self.cx.is_future(hello.high_water) {
-            self.cx.clock.hear(hello.high_water);
+            self.cx.clock.observe_high_water(hello.high_water);
         }
-        self.member.peer_up(&mut self.cx, remote, hello);
+        self.member.on_peer_up(&mut self.cx, remote, hello);
     }
 
-    /// The board at the other end has this one's card.
-    fn meet_clone(&mut self, id: LinkId, hello: &Hello) {
+    /// Handles a peer with this board's id, which runs from a clone of its SD card.
+    fn handle_clone(&mut self, id: LinkId, hello: &Hello) {
         let Some(link) = self.links.links.get(&id) else {
             return;
         };
@@ -273,25 +277,28 @@ impl Board {
             let at = SocketAddr::new(endpoint.ip(), hello.contact.endpoint.port());
             self.cx.counters.clone_seen(self.cx.now.time, at);
             let member = &mut self.member;
-            member.outlast_clone(&mut self.cx, &hello.contact);
+            member.supersede_clone(&mut self.cx, &hello.contact);
         }
     }
 
-    /// The names of this board's keys, the one it signs with first.
+    /// Returns the ids of this board's cluster keys, the current one first.
     pub(super) fn kids(&self) -> Vec<[u8; 8]> {
         self.keys.keyring().keys().map(|key| key.kid().0).collect()
     }
 
-    pub(super) fn door(&self) -> Door {
-        self.keys.door(self.cx.now.time, self.cx.is_alone())
+    pub(super) fn pairing_state(&self) -> PairingState {
+        self.keys
+            .pairing_state(self.cx.now.time, self.cx.is_alone())
     }
 
-    /// The door that is shown to a board this one looks for. Who is let in is to take the key, and
-    /// not to wait for one that asks as well.
-    pub(super) fn door_to(&self, wanted: Option<&Id>) -> Door {
-        match self.door() {
-            Door::Window | Door::Asks if wanted.is_some_and(|id| self.keys.is_accepted(id)) => {
-                Door::Closed
+    /// Returns the pairing state to announce to the `wanted` board. An accepted board must take
+    /// this board's key, so this board must not appear to be asking for one too.
+    pub(super) fn pairing_state_for(&self, wanted: Option<&Id>) -> PairingState {
+        match self.pairing_state() {
+            PairingState::Window | PairingState::Asks
+                if wanted.is_some_and(|id| self.keys.is_accepted(id)) =>
+            {
+                PairingState::Closed
             }
             door => door,
         }

@@ -1,21 +1,21 @@
-//! The board's keys at work: whom a hello lets in, keys given and taken on links, and the tags of
-//! what goes out and comes in.
+//! The board's use of cluster keys: exchanging them over links, persisting the keyring, and
+//! authenticating outgoing and incoming frames.
 //!
-//! A link whose boards hold a key in common is up, and its frames carry tags. One whose boards hold
-//! none, but may come to hold one (`proto/keyring` says when), carries sealed keys only, and what
-//! proves a one-time code (`code.rs`); whoever took a key keeps it, closes that link and comes
-//! again. What is kept goes out by [`Board::poll_keyring`]; the driver answers with
-//! [`Board::handle_keyring`].
+//! A link between boards that share a key is up, and its frames are tagged. Boards without a shared
+//! key may open a pairing link when `proto/keyring` allows it. Such a link carries only sealed keys
+//! and the proof of a one-time code (`code.rs`). The board that receives a key persists it, closes
+//! that link and reconnects. [`Board::poll_keyring`] returns the keyring to persist, and the driver
+//! reports the result with [`Board::handle_keyring`].
 
 use std::collections::VecDeque;
 
 use bytes::Bytes;
 
-use super::link::talk::Talk;
+use super::link::session::LinkSession;
 use super::link::{Link, State};
 use super::outbox::{LinkCommand, LinkId, Route, Transmit};
 use super::{Board, Phase, Timer};
-use crate::keyring::{Admission, Giver, Kept, Keys, hint_mac};
+use crate::keyring::{Admission, Keys, OfferSender, StoredKeyring, hint_mac};
 use crate::session::SessionError;
 use crate::session::datagram::{Datagrams, Party};
 use crate::session::link::LinkKeys;
@@ -27,86 +27,88 @@ use roundel_base::limit;
 use roundel_base::time::Now;
 use roundel_security::key::{ClusterKey, Kid};
 use roundel_wire::frame::Frame;
-use roundel_wire::peer::{Door, Message};
+use roundel_wire::peer::{Message, PairingState};
 
-/// Frames that are never tagged: they make the keys of those that follow.
-const PLAIN: [u8; 2] = [0x10, 0x11];
+/// Types of the handshake frames. They establish the link keys, so they are never tagged.
+const UNTAGGED: [u8; 2] = [0x10, 0x11];
 
-/// Keyrings on their way to the file.
+/// Pending writes of the keyring file, and the actions that wait for them.
 #[derive(Debug, Default)]
 pub(super) struct KeyStore {
-    /// Boards to be met again once it is there.
-    again: VecDeque<(SocketAddr, Id)>,
-    /// Keys to be confirmed to whoever gave them, once they are there.
-    held: VecDeque<(LinkId, [u8; 8])>,
-    /// Calls that changed the keys, answered once that is there.
+    /// Boards to reconnect to after the write.
+    reconnects: VecDeque<(SocketAddr, Id)>,
+    /// Keys to acknowledge to their senders after the write.
+    unacked: VecDeque<(LinkId, [u8; 8])>,
+    /// Calls that changed the keys, answered after the write.
     calls: Vec<CallId>,
     problem: Option<String>,
-    /// Keyrings given to the driver and not answered.
-    under_way: usize,
+    /// Number of writes that the driver has not completed.
+    in_flight: usize,
 }
 
 impl KeyStore {
     pub(super) fn is_idle(&self) -> bool {
-        self.under_way == 0
+        self.in_flight == 0
     }
 
-    /// Why the keyring is in memory only.
+    /// Returns the error of the last write. While there is one, the keyring exists only in memory.
     pub(super) fn problem(&self) -> Option<&str> {
         self.problem.as_deref()
     }
 }
 
 impl Board {
-    /// The board's keys.
+    /// Returns the board's cluster keys.
     pub fn keys(&self) -> &Keys {
         &self.keys
     }
 
-    /// What the keyring's file is to hold from here on; answered by [`Board::handle_keyring`].
-    pub fn poll_keyring(&mut self) -> Option<Kept> {
-        let kept = self.keys.poll_kept();
-        self.key_store.under_way += usize::from(kept.is_some());
-        kept
+    /// Returns new contents for the keyring file. Report the result with [`Board::handle_keyring`].
+    pub fn poll_keyring(&mut self) -> Option<StoredKeyring> {
+        let keyring = self.keys.poll_persist();
+        self.key_store.in_flight += usize::from(keyring.is_some());
+        keyring
     }
 
-    /// The keyring is in its file, or why it is not.
+    /// Handles the result of writing the keyring file.
     pub fn handle_keyring(&mut self, now: Now, result: Result<(), String>) {
         self.cx.now = now;
         if result.is_err() {
-            self.cx
-                .rearm(now.time + limit::KEYRING_AGAIN_TIME, Timer::Keep);
+            self.cx.rearm(
+                now.time + limit::KEYRING_RETRY_INTERVAL,
+                Timer::KeyringRetry,
+            );
         }
         self.key_store.problem = result.err();
-        self.key_store.under_way = self.key_store.under_way.saturating_sub(1);
+        self.key_store.in_flight = self.key_store.in_flight.saturating_sub(1);
         if self.key_store.is_idle() {
-            self.meet_all_again();
-            self.say_held();
-            self.rekey_held(self.cx.me, [0; 8]);
-            self.answer_kept();
+            self.reconnect_paired();
+            self.send_key_acks();
+            self.handle_key_ack(self.cx.me, [0; 8]);
+            self.answer_key_calls();
             self.privacy_written();
         }
         self.settle();
     }
 
-    /// A medium that refused the keyring may take it by now.
-    pub(super) fn keep_due(&mut self) {
+    /// Retries a failed write of the keyring file.
+    pub(super) fn retry_keyring_write(&mut self) {
         if self.key_store.problem.is_some() {
-            self.keys.keep_again();
+            self.keys.retry_persist();
         }
     }
 
-    /// Answers a call with how the keys stand, once the keyring's file holds them: what the owner
-    /// was told is not taken back by a power cut.
-    pub(super) fn answer_once_kept(&mut self, call: CallId) {
+    /// Answers a call with the key state after the keyring is persisted, so that a power cut cannot
+    /// undo a change that the owner saw confirmed.
+    pub(super) fn answer_when_stored(&mut self, call: CallId) {
         if self.key_store.problem.is_some() {
-            self.keys.keep_again();
+            self.keys.retry_persist();
         }
         self.key_store.calls.push(call);
-        self.answer_kept();
+        self.answer_key_calls();
     }
 
-    fn answer_kept(&mut self) {
+    fn answer_key_calls(&mut self) {
         if !self.is_keyring_settled() {
             return;
         }
@@ -116,12 +118,12 @@ impl Board {
         }
     }
 
-    /// Returns whether no write of the keyring's file is due or under way.
+    /// Returns whether no write of the keyring file is due or in progress.
     pub(super) fn is_keyring_settled(&self) -> bool {
-        self.key_store.is_idle() && !self.keys.is_unkept()
+        self.key_store.is_idle() && !self.keys.needs_persist()
     }
 
-    /// The answer to a call that changed the keyring, after the write has returned.
+    /// Returns the reply to a call that changed the keyring, after the write has completed.
     pub(super) fn stored_key_state(&self) -> Result<Reply, CallError> {
         match self.key_store.problem() {
             None => Ok(self.key_state()),
@@ -129,18 +131,22 @@ impl Board {
         }
     }
 
-    /// A transmit as it goes out at this moment: the sequence of a link is that in which frames
-    /// leave. None: its link is gone, or nobody there could verify it.
+    /// Authenticates a frame. Call this at the moment of sending, because a link numbers its frames
+    /// in the order in which they leave. Returns `None` if the link is closed or the receiver could
+    /// not verify the frame.
     pub fn seal(&mut self, transmit: &Transmit) -> Option<Bytes> {
         let bytes = &transmit.bytes;
         match transmit.to {
             Route::Link(id) => {
                 let Some(link) = self.links.links.get_mut(&id) else {
-                    // It is being closed: the last word of a hello tells the other side why.
-                    return PLAIN.contains(&bytes[1]).then(|| bytes.clone());
+                    // The link is closing. The last handshake frame still tells the peer why.
+                    return UNTAGGED.contains(&bytes[1]).then(|| bytes.clone());
                 };
-                let keys = link.talk.as_mut().and_then(|talk| talk.keys.as_mut());
-                match keys.filter(|_| !PLAIN.contains(&bytes[1])) {
+                let keys = link
+                    .session
+                    .as_mut()
+                    .and_then(|session| session.keys.as_mut());
+                match keys.filter(|_| !UNTAGGED.contains(&bytes[1])) {
                     Some(keys) => Some(keys.seal(bytes)),
                     None => Some(bytes.clone()),
                 }
@@ -153,29 +159,33 @@ impl Board {
         }
     }
 
-    /// What this board's announcements say of its key; none in an open cluster.
+    /// Returns the MAC for this board's discovery announcements, or `None` in an open cluster.
     pub fn hint_mac(&self) -> Option<HintMac> {
         let key = &self.keys.keyring().current;
         let name = &self.cx.settings.cluster_name;
         (!self.keys.is_open()).then(|| hint_mac(key, &self.cx.me, name))
     }
 
-    /// An announcement that is not worth a link: its sender shows none of this board's keys, is
-    /// not in the roster, and would not be let in.
-    pub(super) fn is_passed_over(&mut self, hint: &Hint) -> bool {
-        let closed = matches!(self.door(), Door::Shut | Door::Closed) && !self.keys.is_open();
+    /// Returns whether a hint is not worth a link: its sender proves none of this board's keys, is
+    /// not in the roster, and would not be admitted.
+    pub(super) fn should_ignore_hint(&mut self, hint: &Hint) -> bool {
+        let closed = matches!(
+            self.pairing_state(),
+            PairingState::Shut | PairingState::Closed
+        ) && !self.keys.is_open();
         if !closed || self.cx.is_member(&hint.node) || hint.node == self.cx.me {
             return false;
         }
         let keys = &mut self.keys.keyring().keys();
-        let shown = keys.any(|key| Some(hint_mac(key, &hint.node, &hint.cluster)) == hint.mac);
-        if !shown {
+        let has_known_key =
+            keys.any(|key| Some(hint_mac(key, &hint.node, &hint.cluster)) == hint.mac);
+        if !has_known_key {
             self.cx.counters.count("hints_of_strangers");
         }
-        !shown
+        !has_known_key
     }
 
-    /// A member's datagram, if it verifies; from whatever address it comes.
+    /// Verifies and decodes a member's datagram. The source address is not checked.
     pub(super) fn open_datagram(&mut self, bytes: &[u8]) -> Option<(Id, Message)> {
         let frame = Frame::from_datagram(bytes).ok()?;
         let from = Datagrams::sender(&frame).filter(|id| self.cx.is_member(id))?;
@@ -204,59 +214,64 @@ impl Board {
         })
     }
 
-    /// A link made while its two boards were strangers, under a key that both had once, goes on
-    /// when they belong to one ring: keys then go over it as over a new one.
-    fn note_member(&mut self, id: LinkId) {
+    /// Upgrades a link to member admission once both boards are in one ring. The link may have been
+    /// opened earlier, under an old shared key. It then carries keys like a new link.
+    fn upgrade_link(&mut self, id: LinkId) {
         let Some(State::Up(peer)) = self.links.links.get(&id).map(|link| &link.state) else {
             return;
         };
         if self.cx.phase == Phase::Joined
             && self.cx.is_member(peer)
-            && let Some(talk) = self.links.links.get_mut(&id).and_then(|l| l.talk.as_mut())
-            && talk.keys.is_some()
+            && let Some(session) = self
+                .links
+                .links
+                .get_mut(&id)
+                .and_then(|l| l.session.as_mut())
+            && session.keys.is_some()
         {
-            talk.admit(Admission::Member);
+            session.admit(Admission::Member);
         }
     }
 
-    /// Gives the current key to a board that lacks it, or the owner's word for it; to a member also
-    /// who is revoked.
-    pub(super) fn tell_key(&mut self, id: LinkId, unconfirmed: bool) {
-        self.note_member(id);
+    /// Sends the current key to a peer that lacks it or the owner's confirmation of it. Members
+    /// also receive the list of revoked boards.
+    pub(super) fn send_key(&mut self, id: LinkId, unconfirmed: bool) {
+        self.upgrade_link(id);
         let settled = self.cx.phase == Phase::Joined;
         let next = self.rotation.is_some();
         let Some(link) = self.links.links.get_mut(&id) else {
             return;
         };
-        let Some(talk) = link.talk.as_mut() else {
+        let Some(session) = link.session.as_mut() else {
             return;
         };
         let kid = self.keys.keyring().current.kid().0;
-        let news = talk.current != Some(kid) || (unconfirmed && self.keys.is_confirmed());
-        let next = next && talk.keys.is_some();
-        let said = Some((kid, self.keys.is_confirmed()));
-        let revoked = match talk.admission {
+        let is_new = session.current != Some(kid) || (unconfirmed && self.keys.is_confirmed());
+        let next = next && session.keys.is_some();
+        let state = Some((kid, self.keys.is_confirmed()));
+        let revoked = match session.admission {
             Admission::Member => self.keys.revoked().count(),
-            _ => talk.revoked,
+            _ => session.revoked,
         };
-        if !(next || revoked != talk.revoked || news && talk.last != said)
-            || matches!(talk.admission, Admission::Asked | Admission::Code)
+        if !(next || revoked != session.revoked || is_new && session.last_key_sent != state)
+            || matches!(session.admission, Admission::Asked | Admission::Code)
             || self.keys.is_open()
         {
             return;
         }
-        talk.settled = settled;
-        talk.last = said;
-        talk.revoked = revoked;
+        session.settled = settled;
+        session.last_key_sent = state;
+        session.revoked = revoked;
         let offer = self.keys.offer(settled, next);
         let secret = self.keys.secret();
-        let Some((number, sealed)) = talk.seal(secret, &offer) else {
+        let Some((number, sealed)) = session.seal(secret, &offer) else {
             return self.cx.counters.count("shares_refused");
         };
-        if talk.keys.is_some() && !next {
-            talk.kids.push(kid);
-            // It may take this one or keep its own; it tells which only if nobody else did.
-            talk.current = None;
+        if session.keys.is_some() && !next {
+            session.kids.push(kid);
+            // The peer may adopt this key or keep its own. It reports its choice only if no other
+            // board has.
+            session.current = None;
         }
         self.cx.out.transmits.push_back(Transmit {
             to: Route::Link(id),
@@ -265,93 +280,106 @@ impl Board {
         });
     }
 
-    /// Another board told its key.
-    pub(super) fn rekeyed(&mut self, id: LinkId, number: u64, sealed: &[u8]) {
-        self.note_member(id);
-        let Some(talk) = self.links.links.get_mut(&id).and_then(|l| l.talk.as_mut()) else {
+    /// Handles a sealed key from another board.
+    pub(super) fn handle_rekey(&mut self, id: LinkId, number: u64, sealed: &[u8]) {
+        self.upgrade_link(id);
+        let Some(session) = self
+            .links
+            .links
+            .get_mut(&id)
+            .and_then(|l| l.session.as_mut())
+        else {
             return;
         };
         let secret = self.keys.secret();
-        let opened = talk.open_sealed(secret, number, sealed);
+        let opened = session.open_sealed(secret, number, sealed);
         let Some(offer) = opened.map(zeroize::Zeroizing::new) else {
             self.cx.counters.count("keys_malformed");
             return self.links.drop_link(&mut self.cx, id, true);
         };
-        let (how, settled) = (talk.admission, talk.settled);
-        let proved = talk.keys.as_ref().map(LinkKeys::kid);
+        let (how, settled) = (session.admission, session.settled);
+        let proved = session.keys.as_ref().map(LinkKeys::kid);
         let settled = settled || how == Admission::Member && self.cx.phase == Phase::Joined;
         let next = self.keys.keyring().next.as_ref().map(ClusterKey::kid);
         let confirmed = self.keys.is_confirmed();
         let roster = self.cx.roster.as_ref();
-        let giver = Giver {
+        let giver = OfferSender {
             how,
             proved,
             settled,
             is_member: &|id| roster.is_some_and(|roster| roster.has(id)),
         };
         let generation = self.keys.generation();
-        let Some(taken) = self.keys.take(self.cx.now.time, &offer, &giver) else {
+        let Some(taken) = self.keys.handle_offer(self.cx.now.time, &offer, &giver) else {
             self.cx.counters.count("keys_malformed");
             return self.links.drop_link(&mut self.cx, id, true);
         };
         let kid = taken.kid;
-        if let Some(talk) = self.links.links.get_mut(&id).and_then(|l| l.talk.as_mut()) {
-            talk.note_key(&taken);
+        if let Some(session) = self
+            .links
+            .links
+            .get_mut(&id)
+            .and_then(|l| l.session.as_mut())
+        {
+            session.note_key(&taken);
         }
         if self.keys.generation() != generation {
-            self.forget_owner(id);
+            self.clear_credential(id);
         }
         if taken.revokes && !taken.is_next {
             let by = self.links.links.get(&id).and_then(Link::peer);
-            self.question_unknown(by);
+            self.verify_unknown_members(by);
         }
         if taken.is_news {
             self.cx.counters.count("keys_taken");
-            self.key_adopted(how);
-            // In a rotation whoever began it tells everybody by itself; nobody else knows that this
-            // board went back to the key it had before.
+            self.on_key_adopted(how);
+            // The initiator of a rotation informs all members itself. But no other board knows if
+            // this board has reverted to its previous key.
             let rotates = next == Some(kid) || self.keys.keyring().current.kid() != kid;
             match rotates && confirmed == self.keys.is_confirmed() {
-                true => self.keys_moved(),
+                true => self.keys_changed_quietly(),
                 false => self.keys_changed(),
             }
         } else if taken.revokes {
             self.keys_changed();
         }
         if self.keys.keyring().find(&kid).is_some() {
-            self.key_store.held.push_back((id, kid.0));
-            self.say_held();
+            self.key_store.unacked.push_back((id, kid.0));
+            self.send_key_acks();
         }
         if taken.is_news {
             return;
         }
-        if self.meet_again(id) && self.key_store.is_idle() {
-            self.meet_all_again();
+        if self.close_if_paired(id) && self.key_store.is_idle() {
+            self.reconnect_paired();
         }
     }
 
-    /// This board comes to the ring of those who gave it their key, or has always been in it.
-    fn key_adopted(&mut self, how: Admission) {
+    /// Handles the adoption of a key, either from a ring that this board is joining or from its own
+    /// ring.
+    fn on_key_adopted(&mut self, how: Admission) {
         if how == Admission::Asked {
             self.member.yield_cluster(&mut self.cx);
         }
         if how != Admission::Member {
-            // Whoever lets a board in does not let the code in that it brings along.
+            // Admitting a board must not admit the scripts that it brings along.
             self.program.drop_all(&mut self.cx);
-            self.duty.drop_delays(&mut self.cx);
+            self.scheduler.drop_delays(&mut self.cx);
         }
     }
 
-    /// A link that carries keys only has done what it was for once both hold one: they are to meet
-    /// again. False: it has not.
-    fn meet_again(&mut self, id: LinkId) -> bool {
+    /// Closes a pairing link once both boards hold the same key, and queues a reconnect. Returns
+    /// whether it did.
+    fn close_if_paired(&mut self, id: LinkId) -> bool {
         let kid = self.keys.keyring().current.kid().0;
         let Some(link) = self.links.links.get(&id) else {
             return false;
         };
-        match (&link.state, &link.talk) {
-            (State::Pairing(peer), Some(talk)) if talk.kids.contains(&kid) => {
-                self.key_store.again.push_back((talk.endpoint, *peer));
+        match (&link.state, &link.session) {
+            (State::Pairing(peer), Some(session)) if session.kids.contains(&kid) => {
+                self.key_store
+                    .reconnects
+                    .push_back((session.endpoint, *peer));
                 self.links.links.remove(&id);
                 self.cx.out.links.push_back(LinkCommand::Close(id));
                 self.cx.out.transmits.retain(|it| it.to != Route::Link(id));
@@ -361,17 +389,17 @@ impl Board {
         }
     }
 
-    /// Tells who gave them the keys that are in the file.
-    fn say_held(&mut self) {
+    /// Acknowledges received keys to their senders once the keyring is persisted.
+    fn send_key_acks(&mut self) {
         let store = &self.key_store;
-        if !store.is_idle() || store.problem.is_some() || self.keys.is_unkept() {
+        if !store.is_idle() || store.problem.is_some() || self.keys.needs_persist() {
             return;
         }
-        while let Some((id, kid)) = self.key_store.held.pop_front() {
+        while let Some((id, kid)) = self.key_store.unacked.pop_front() {
             let link = self.links.links.get(&id);
-            // Another board's next key may have taken its place before it was written, and a key
-            // that somebody holds who was left out is in no file.
-            let holds = self.keys.callers().find(&Kid(kid)).is_some();
+            // Another board's next key may have replaced this one before the write. A key that a
+            // revoked board knows is never persisted.
+            let holds = self.keys.client_keyring().find(&Kid(kid)).is_some();
             if holds && matches!(link.map(|link| &link.state), Some(State::Up(_))) {
                 self.cx.out.transmits.push_back(Transmit {
                     to: Route::Link(id),
@@ -382,34 +410,35 @@ impl Board {
         }
     }
 
-    fn meet_all_again(&mut self) {
-        while let Some((endpoint, id)) = self.key_store.again.pop_front() {
+    fn reconnect_paired(&mut self) {
+        while let Some((endpoint, id)) = self.key_store.reconnects.pop_front() {
             if !self.cx.is_linked(&id) {
                 self.links.open_link(&mut self.cx, endpoint, Some(id));
             }
         }
     }
 
-    /// Everybody this board is linked with hears of its key, or is met again under it.
-    pub(super) fn pass_on_key(&mut self) {
+    /// Sends the current key on every link, or reconnects under it if the link was only for
+    /// pairing.
+    pub(super) fn broadcast_key(&mut self) {
         let links = self.links.links.iter();
         let links: Vec<LinkId> = links.map(|(id, _)| *id).collect();
         for id in links {
-            if !self.meet_again(id) {
-                self.tell_key(id, true);
+            if !self.close_if_paired(id) {
+                self.send_key(id, true);
             }
         }
     }
 
     pub(super) fn drop_stale_links(&mut self) {
         let keyring = self.keys.keyring();
-        let stale = |talk: &Talk| {
-            let kid = talk.keys.as_ref().map(LinkKeys::kid);
+        let stale = |session: &LinkSession| {
+            let kid = session.keys.as_ref().map(LinkKeys::kid);
             kid.is_some_and(|kid| keyring.find(&kid).is_none())
         };
         let links = self.links.links.iter();
         let stale: Vec<LinkId> = links
-            .filter(|(_, link)| link.talk.as_ref().is_some_and(stale))
+            .filter(|(_, link)| link.session.as_ref().is_some_and(stale))
             .map(|(id, _)| *id)
             .collect();
         for id in stale {

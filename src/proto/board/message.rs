@@ -1,10 +1,9 @@
-//! Who is told what: messages of other boards go to the part that they are for, and so does what
-//! one part has to tell another.
+//! Dispatches messages from other boards, and notices between parts, to the parts that handle them.
 
 use super::Board;
-use super::call::{Ended, RELAYED_BYTES_MAX};
-use super::context::{CallPurpose, Held, Notice};
-use super::link::is_of_use;
+use super::call::{FORWARDED_BYTES_MAX, FinishedCall};
+use super::context::{CallPurpose, Notice, PeerPage};
+use super::link::is_routable;
 use roundel_base::call::{CallError, CallId, PageRequest, Reply, Unavailability};
 use roundel_base::endpoint::SocketAddr;
 use roundel_base::id::Id;
@@ -23,25 +22,25 @@ fn page(prefix: String, after: Option<Key>, limit: u32) -> PageRequest {
 }
 
 impl Board {
-    /// Hands on what the parts have to tell each other.
-    pub(super) fn hand_on_notices(&mut self) {
+    /// Dispatches all queued notices.
+    pub(super) fn dispatch_notices(&mut self) {
         while let Some(notice) = self.cx.notices.pop_front() {
-            self.hand_on(notice);
+            self.dispatch_notice(notice);
         }
     }
 
-    // Long function: one arm for each thing that parts tell each other.
-    fn hand_on(&mut self, notice: Notice) {
+    // Long function: one arm for each notice.
+    fn dispatch_notice(&mut self, notice: Notice) {
         match notice {
             Notice::Frame { to, bytes, after } => {
-                let there = self.endpoint_of(&to);
+                let address = self.endpoint_of(&to);
                 let links = &mut self.links;
-                links.send_when_linked(&mut self.cx, &to, bytes, after, there);
+                links.send_when_linked(&mut self.cx, &to, bytes, after, address);
             }
             Notice::Unsent { to, reply } => self.handle_message(to, *reply),
-            Notice::Unreachable(id) => self.peer_failed(&id),
-            Notice::NobodyAt(remote) => self.member.probe_failed(&mut self.cx, remote),
-            Notice::LinkGone(id) => self.code_link_gone(id),
+            Notice::Unreachable(id) => self.on_peer_failed(&id),
+            Notice::ConnectFailed(remote) => self.member.on_connect_failed(&mut self.cx, remote),
+            Notice::LinkClosed(id) => self.on_code_link_closed(id),
             Notice::Reached { id, request } => {
                 let reply = self.admit(id, request.membership, request.diskless);
                 let links = &mut self.links;
@@ -53,62 +52,62 @@ impl Board {
                 wanted,
                 opening_max,
             } => {
-                if self.links.opening() < opening_max {
+                if self.links.opening_count() < opening_max {
                     self.links.open_link(&mut self.cx, remote, wanted);
                 }
             }
             Notice::CallBack(id) => self.links.call_back(&mut self.cx, &id),
             Notice::CallBackAgain(id) => {
-                if !self.links.ways.is_calling(&id) {
+                if !self.links.routes.is_calling(&id) {
                     self.links.call_back(&mut self.cx, &id);
                 }
             }
             Notice::DropLinks => self.links.drop_links(&mut self.cx),
             Notice::DropLinksTo(id) => self.links.drop_link_to(&mut self.cx, &id),
             Notice::Acknowledged { by, stamp } => self.member.note_acknowledged(&by, stamp),
-            Notice::VersionsMet { key, one, other } => {
-                self.member.note_versions(&mut self.cx, &key, one, other)
+            Notice::VersionsDiffer { key, one, other } => {
+                self.member.check_conflict(&mut self.cx, &key, one, other)
             }
-            Notice::CopyLags { copy, key } => {
-                self.repair.copy_lags(&mut self.cx, copy, &key);
+            Notice::ReplicaLags { replica: copy, key } => {
+                self.repair.on_replica_lag(&mut self.cx, copy, &key);
             }
-            Notice::HandoverWanted => self.repair.want_handover(&mut self.cx),
-            Notice::HandoverHurried => self.repair.hurry_handover(&mut self.cx),
-            Notice::HandoverAbandoned => self.repair.abandon_pass(),
-            Notice::Lagging(id) => self.repair.handover.note_lagging(id),
-            Notice::CopiesInDoubt => {
-                self.repair.suspect_copies(&mut self.cx);
-                self.repair.collect_anew();
+            Notice::HandoffWanted => self.repair.request_handoff(&mut self.cx),
+            Notice::HandoffUrgent => self.repair.hurry_handoff(&mut self.cx),
+            Notice::HandoffAborted => self.repair.abandon_pass(),
+            Notice::Lagging(id) => self.repair.handoff.note_lagging(id),
+            Notice::CompareReplicas => {
+                self.repair.compare_all_replicas(&mut self.cx);
+                self.repair.reset_collection();
             }
-            Notice::CopyGone(id) => {
-                self.bucket.copy_gone(&mut self.cx, &id);
-                self.peer_failed(&id);
+            Notice::ReplicaDown(id) => {
+                self.bucket.on_replica_down(&mut self.cx, &id);
+                self.on_peer_failed(&id);
             }
             Notice::Discard => self.repair.discard_items(&mut self.cx),
             Notice::LookUp { operation, key } => {
-                if !self.look_up_for(operation, &key) {
-                    self.bucket.look_again(&mut self.cx, operation);
+                if !self.look_up_coordinator(operation, &key) {
+                    self.bucket.retry_lookup(&mut self.cx, operation);
                 }
             }
-            Notice::StampAhead(key) => self.bucket.renew(&mut self.cx, &key),
-            Notice::Strays(strays) => self.bucket.look_after_strays(&mut self.cx, strays),
-            Notice::UpToDate(boards) => self.member.pass_confirmed(&mut self.cx, &boards),
+            Notice::FutureStamp(key) => self.bucket.start_restamp(&mut self.cx, &key),
+            Notice::Strays(strays) => self.bucket.resolve_strays(&mut self.cx, strays),
+            Notice::UpToDate(boards) => self.member.on_handoff_confirmed(&mut self.cx, &boards),
             Notice::EntriesChanged => {
                 self.strong.handle_membership_change(&mut self.cx);
                 self.program.members_changed(&mut self.cx);
-                self.bucket.operations_again(&mut self.cx);
+                self.bucket.retry_operations(&mut self.cx);
                 self.members_changed();
             }
             Notice::NeighbourhoodChanged => self.watch_neighbourhood(),
-            Notice::OwnerJoined => self.owner_joined(),
-            Notice::TellOwner(id) => {
-                self.remind_of_owner(&id);
-                self.program.remind(&mut self.cx, &id);
+            Notice::YieldCredential => self.yield_credential(),
+            Notice::GossipWith(id) => {
+                self.gossip_credential(&id);
+                self.program.gossip_with(&mut self.cx, &id);
             }
-            Notice::Learnt(contact) => self.routing.learn(*contact),
-            Notice::HeardOf(id) => {
+            Notice::ContactLearnt(contact) => self.routing.learn(*contact),
+            Notice::PeerOnline(id) => {
                 self.strong.handle_membership_change(&mut self.cx);
-                self.routing.heard_of(id)
+                self.routing.note_alive(id)
             }
             Notice::RingFounded => self.found_ring(),
             Notice::RingResumed => self.resume_ring(),
@@ -117,22 +116,22 @@ impl Board {
                 self.strong.handle_left(&mut self.cx);
                 self.routing.leave(orderly)
             }
-            Notice::JoinEnds(call) => {
+            Notice::JoinDone(call) => {
                 let reply = self.joined_reply();
                 self.cx.out.answer(call, Ok(reply));
             }
-            Notice::LeaveBegins => self.repair.begin_farewell(&mut self.cx),
-            Notice::LeavesWithNothing => self.repair.handover.begin_counting(),
-            Notice::LeaveReverts => self.repair.handover.stay(),
-            Notice::LeaveEnds(call) => {
-                let (transferred, to) = self.repair.handover.transferred();
+            Notice::LeaveStarted => self.repair.prepare_leave(&mut self.cx),
+            Notice::DisklessLeave => self.repair.handoff.begin_counting(),
+            Notice::LeaveCancelled => self.repair.handoff.cancel_leave(),
+            Notice::LeaveDone(call) => {
+                let (transferred, to) = self.repair.handoff.transferred();
                 let left = Reply::Left { transferred, to };
                 self.cx.out.answer(call, Ok(left));
             }
-            Notice::ReadyToLeave => self.member.begin_to_leave(&mut self.cx),
-            Notice::HandedOver => {
+            Notice::ReadyToLeave => self.member.announce_leave(&mut self.cx),
+            Notice::HandoffDone => {
                 if !self.strong.delays_leave(&mut self.cx) {
-                    self.member.handed_over(&mut self.cx);
+                    self.member.on_handoff_done(&mut self.cx);
                 }
             }
             Notice::Scan { call, page } => {
@@ -141,15 +140,15 @@ impl Board {
                 }
             }
             Notice::StrongPage { scan, page } => {
-                self.bucket.scanned_strong(&mut self.cx, scan, page);
+                self.bucket.on_strong_page(&mut self.cx, scan, page);
             }
-            Notice::TimerOver { name, version } => {
+            Notice::TimerFinished { name, version } => {
                 self.program.expire(&mut self.cx, name, version);
             }
             Notice::KeysExpired { keys, version } => {
-                self.duty.expired(&mut self.cx, keys, version);
+                self.scheduler.on_keys_expired(&mut self.cx, keys, version);
             }
-            Notice::Ordinary { id, call } => match self.ordinary(id, *call) {
+            Notice::Ordinary { id, call } => match self.call_ordinary(id, *call) {
                 Ok(Some(reply)) => self.cx.out.answer(id, Ok(reply)),
                 Ok(None) => {}
                 Err(error) => self.cx.out.answer(id, Err(error)),
@@ -157,23 +156,23 @@ impl Board {
         }
     }
 
-    /// A message of a board whose hello was believed.
+    /// Handles a message from an authenticated peer.
     pub(super) fn handle_message(&mut self, from: Id, message: Message) {
         match message {
-            Message::RingCall { call, body } => self.answer_call(from, call, body),
+            Message::RingCall { call, body } => self.handle_ring_call(from, call, body),
             Message::RingReply { call, body } => {
-                let ended = self.calls.answered(&mut self.cx, from, call, body);
-                self.call_ended(ended);
+                let finished = self.calls.handle_reply(&mut self.cx, from, call, body);
+                self.on_call_finished(finished);
             }
             Message::ReplicaWrite(write) => {
-                let is_full = self.repair.handover.is_full_of_hints();
-                self.bucket.write_for(&mut self.cx, from, write, is_full);
+                let is_full = self.repair.handoff.is_full_of_hints();
+                self.bucket.handle_write(&mut self.cx, from, write, is_full);
             }
             Message::WriteAck { operation, result } => {
                 let repair = &mut self.repair;
-                if !repair.handover_written(&mut self.cx, from, operation, &result) {
+                if !repair.on_handoff_ack(&mut self.cx, from, operation, &result) {
                     self.bucket
-                        .write_answered(&mut self.cx, from, operation, result);
+                        .on_write_reply(&mut self.cx, from, operation, result);
                 }
             }
             Message::Read {
@@ -183,19 +182,20 @@ impl Board {
                 whole,
             } => {
                 self.bucket
-                    .read_for(&mut self.cx, from, operation, agreement, key, whole);
+                    .handle_read(&mut self.cx, from, operation, agreement, key, whole);
             }
             Message::ReadReply { operation, result } => {
                 self.bucket
-                    .read_answered(&mut self.cx, from, operation, result);
+                    .on_read_reply(&mut self.cx, from, operation, result);
             }
             Message::RangePage(page) => self.handle_range_page(from, page),
             Message::SyncRequest { operation, body } => {
-                self.repair.sync_asked(&mut self.cx, from, operation, body)
+                self.repair
+                    .handle_sync_request(&mut self.cx, from, operation, body)
             }
             Message::SyncResponse { operation, body } => {
                 self.repair
-                    .sync_answered(&mut self.cx, from, operation, body);
+                    .on_sync_response(&mut self.cx, from, operation, body);
             }
             Message::Error { kind, text } => {
                 tracing::debug!(peer = %from.short(), kind, text, "frame refused by its receiver");
@@ -208,7 +208,7 @@ impl Board {
                 }
             }
             Message::Strong(message) => self.strong.handle_message(&mut self.cx, from, message),
-            Message::Program(message) => self.program_message(from, message),
+            Message::Program(message) => self.handle_program_message(from, message),
             Message::Swim { .. }
             | Message::Suspect(_)
             | Message::Mark(_)
@@ -224,11 +224,11 @@ impl Board {
         }
     }
 
-    fn program_message(&mut self, from: Id, message: Program) {
+    fn handle_program_message(&mut self, from: Id, message: Program) {
         let is_ours = self.cx.is_member(&from) && self.cx.is_ring(&message.ring);
         match message.body {
             _ if !is_ours || self.cx.is_partial() => {}
-            Body::Duty(duty) => self.duty.handle(&mut self.cx, from, *duty),
+            Body::Duty(duty) => self.scheduler.handle(&mut self.cx, from, *duty),
             body => self.program.handle(&mut self.cx, from, body),
         }
     }
@@ -236,14 +236,14 @@ impl Board {
     fn handle_range_page(&mut self, from: Id, page: RangePage) {
         let cx = &mut self.cx;
         match page {
-            RangePage::Ask { operation } => self.repair.asked(cx, from, operation),
+            RangePage::Ask { operation } => self.repair.handle_range_request(cx, from, operation),
             RangePage::Versions {
                 operation,
                 agreement,
                 items,
             } => {
                 self.bucket
-                    .compare(cx, from, operation, agreement, false, items);
+                    .check_versions(cx, from, operation, agreement, false, items);
             }
             RangePage::Tombstones {
                 operation,
@@ -251,75 +251,76 @@ impl Board {
                 items,
             } => {
                 self.bucket
-                    .compare(cx, from, operation, agreement, true, items);
+                    .check_versions(cx, from, operation, agreement, true, items);
             }
             RangePage::Collect { agreement, items } => {
-                self.repair.collect_told(cx, &from, agreement, items)
+                self.repair.handle_collect(cx, &from, agreement, items)
             }
             RangePage::Missing {
                 operation,
                 positions,
             } => {
                 let (repair, held) = (&mut self.repair, positions.as_deref());
-                if !repair.tombstones_answered(cx, from, operation, held) {
-                    repair.compared_there(cx, from, operation, positions);
+                if !repair.on_tombstone_reply(cx, from, operation, held) {
+                    repair.on_offer_reply(cx, from, operation, positions);
                 }
             }
-            RangePage::Done { operation } => self.member.holder_done(cx, from, operation),
+            RangePage::Done { operation } => self.member.on_ranges_done(cx, from, operation),
         }
     }
 
-    /// Calls another board; its reply, failure or lateness comes to [`Board::call_ended`].
+    /// Calls another board. [`Board::on_call_finished`] receives the reply, failure or timeout.
     pub(super) fn ring_call(&mut self, to: &Id, body: RingCall, purpose: CallPurpose) {
         self.calls.begin(&mut self.cx, to, body, purpose);
     }
 
-    /// What a call was made for goes on with its answer, or without.
-    pub(super) fn call_ended(&mut self, ended: Option<Ended>) {
-        let Some((from, purpose, reply)) = ended else {
+    /// Passes the reply to a call, or its absence, to the part that made the call.
+    pub(super) fn on_call_finished(&mut self, finished: Option<FinishedCall>) {
+        let Some((from, purpose, reply)) = finished else {
             return;
         };
         match (purpose, reply) {
-            (CallPurpose::Join, reply) => self.member.join_answered(&mut self.cx, from, reply),
+            (CallPurpose::Join, reply) => self.member.on_join_reply(&mut self.cx, from, reply),
             (CallPurpose::Exchange, Some(RingReply::Roster(state))) => {
-                self.member.roster_answered(&mut self.cx, &from, state);
+                self.member.on_roster_reply(&mut self.cx, &from, state);
             }
             (CallPurpose::ExchangeFor(operation), reply) => {
                 if let Some(RingReply::Roster(state)) = reply {
-                    self.member.roster_answered(&mut self.cx, &from, state);
+                    self.member.on_roster_reply(&mut self.cx, &from, state);
                 }
-                self.bucket.operation_again(&mut self.cx, operation);
+                self.bucket.retry_operation(&mut self.cx, operation);
             }
             (CallPurpose::List { scan }, reply) => {
-                self.bucket.scanned_there(&mut self.cx, from, scan, reply)
+                self.bucket.on_remote_page(&mut self.cx, from, scan, reply)
             }
-            (CallPurpose::Relay(call), Some(RingReply::Relayed(answer))) => {
+            (CallPurpose::Forward(call), Some(RingReply::Relayed(answer))) => {
                 self.cx
                     .out
                     .answer(call, Ok(roundel_base::call::Reply::Relayed(answer)));
             }
-            (CallPurpose::Relay(call), Some(RingReply::Refused(reason))) => {
+            (CallPurpose::Forward(call), Some(RingReply::Refused(reason))) => {
                 self.cx
                     .out
                     .answer(call, Err(CallError::unavailable(reason)));
             }
-            (CallPurpose::Relay(call), _) => {
+            (CallPurpose::Forward(call), _) => {
                 let reason = Unavailability::NoAnswer(from);
                 self.cx.out.answer(call, Err(reason.into()));
             }
-            (CallPurpose::Walk { scan }, reply) => self.walked(from, scan, reply),
-            (CallPurpose::Ask(ask), reply) => self.told(ask, reply),
-            (CallPurpose::Operate(operation), reply) => {
-                self.bucket.operated(&mut self.cx, operation, reply)
+            (CallPurpose::Walk { scan }, reply) => self.on_walk_reply(from, scan, reply),
+            (CallPurpose::Pointers(ask), reply) => self.on_pointer_reply(ask, reply),
+            (CallPurpose::Delegate(operation), reply) => {
+                self.bucket
+                    .on_delegated_reply(&mut self.cx, operation, reply)
             }
-            (CallPurpose::Count, reply) => self.member.counted(&mut self.cx, from, reply),
-            (CallPurpose::Exchange | CallPurpose::GiveUp, _) => {}
+            (CallPurpose::Census, reply) => self.member.on_census_reply(&mut self.cx, from, reply),
+            (CallPurpose::Exchange | CallPurpose::RemovalVote, _) => {}
         }
     }
 
-    /// A call of another board.
+    /// Handles a call from another board.
     // Long function: one arm for each call.
-    pub(super) fn answer_call(&mut self, from: Id, call: u64, body: RingCall) {
+    pub(super) fn handle_ring_call(&mut self, from: Id, call: u64, body: RingCall) {
         let reply = match body {
             RingCall::Join {
                 generation,
@@ -330,20 +331,20 @@ impl Board {
                 if self.cx.is_linked(&from) && !self.cx.has_reached(&from) {
                     return self
                         .links
-                        .wait_for_way(&mut self.cx, from, call, membership, diskless);
+                        .defer_join(&mut self.cx, from, call, membership, diskless);
                 }
                 self.admit(from, membership, diskless)
             }
             RingCall::Roster { state, digest } => {
                 self.member
-                    .roster_heard(&mut self.cx, &from, &state, digest, false);
+                    .handle_roster(&mut self.cx, &from, &state, digest, false);
                 self.member
-                    .state_unless(&self.cx, digest, Some(&state.cluster))
+                    .roster_if_different(&self.cx, digest, Some(&state.cluster))
             }
-            RingCall::Digest(digest) => self.member.state_unless(&self.cx, digest, None),
+            RingCall::Digest(digest) => self.member.roster_if_different(&self.cx, digest, None),
             RingCall::GiveUp { board, generation } => {
                 self.member
-                    .give_up_voted(&mut self.cx, from, board, generation)
+                    .handle_removal_vote(&mut self.cx, from, board, generation)
             }
             RingCall::List {
                 prefix,
@@ -361,19 +362,31 @@ impl Board {
                 limit,
                 held,
             } => {
-                let (page, held) = (page(prefix, after, limit), Held { until, marks: held });
+                let (page, held) = (
+                    page(prefix, after, limit),
+                    PeerPage {
+                        until,
+                        digests: held,
+                    },
+                );
                 self.bucket
                     .load_differing(&mut self.cx, from, call, page, held);
                 return;
             }
             RingCall::Relay(request) => {
-                self.calls.relay(&mut self.cx, from, call, request);
+                self.calls
+                    .handle_forwarded(&mut self.cx, from, call, request);
                 return;
             }
-            RingCall::Ask { cluster, request } => self.answer_ask(&from, cluster, request),
-            RingCall::Count { cluster } => self.member.answer_count(&self.cx, cluster),
+            RingCall::Ask { cluster, request } => {
+                self.handle_pointer_request(&from, cluster, request)
+            }
+            RingCall::Count { cluster } => self.member.handle_census_request(&self.cx, cluster),
             RingCall::Operate(operate) => {
-                match self.bucket.operate_for(&mut self.cx, from, call, operate) {
+                match self
+                    .bucket
+                    .handle_delegated(&mut self.cx, from, call, operate)
+                {
                     Some(refused) => RingReply::Operated(refused),
                     None => return,
                 }
@@ -384,7 +397,7 @@ impl Board {
             .send_after(&from, &Message::RingReply { call, body: reply }, after);
     }
 
-    /// A board asks to be admitted; in mode `partial` it may be sent on to a nearer one.
+    /// Handles a join request. In mode `partial` it may be redirected to a nearer board.
     pub(super) fn admit(
         &mut self,
         from: Id,
@@ -396,40 +409,42 @@ impl Board {
         member.admit(&mut self.cx, from, membership, diskless, nearer)
     }
 
-    /// Where a board is reached, as far as anybody has said.
+    /// Returns the best known address of a board.
     pub(super) fn endpoint_of(&self, id: &Id) -> Option<SocketAddr> {
         let contact = self.cx.roster_contact(id);
-        let says = contact
+        let announced = contact
             .or_else(|| self.routing.contact(id))
             .map(|contact| contact.endpoint);
         let hinted = self.member.membership.hinted(id);
-        let says = says.filter(|endpoint| hinted.is_none() || is_of_use(endpoint));
-        says.map(|there| self.links.ways.to(id, there)).or(hinted)
+        let announced = announced.filter(|endpoint| hinted.is_none() || is_routable(endpoint));
+        announced
+            .map(|address| self.links.routes.resolve(id, address))
+            .or(hinted)
     }
 
-    /// Connects to a member that has nothing to be sent yet.
+    /// Opens a link to a member without queuing a message for it.
     pub(super) fn connect(&mut self, id: &Id) {
         if let Some(endpoint) = self.endpoint_of(id) {
             self.links.open_link(&mut self.cx, endpoint, Some(*id));
         }
     }
 
-    /// The board cannot be reached: whatever waits for it goes on without.
-    pub(super) fn peer_failed(&mut self, peer: &Id) {
+    /// Fails everything that waits for an unreachable board.
+    pub(super) fn on_peer_failed(&mut self, peer: &Id) {
         self.member.hint_failed(&mut self.cx, Some(peer));
-        for call in self.calls.to(peer) {
-            let ended = self.calls.late(call);
-            self.call_ended(ended);
+        for call in self.calls.pending_to(peer) {
+            let finished = self.calls.abort(call);
+            self.on_call_finished(finished);
         }
         self.repair.fail_comparisons(&mut self.cx, peer);
-        self.repair.handover_failed(&mut self.cx, peer);
-        self.bucket.peer_failed(&mut self.cx, peer);
+        self.repair.on_handoff_peer_failed(&mut self.cx, peer);
+        self.bucket.on_peer_failed(&mut self.cx, peer);
         self.strong.handle_offline(&mut self.cx, peer);
-        self.program.gone(&mut self.cx, peer);
+        self.program.on_peer_failed(&mut self.cx, peer);
     }
 
-    /// A request for another board's service.
-    pub(super) fn relay(
+    /// Forwards a request to another board's service.
+    pub(super) fn forward(
         &mut self,
         call: CallId,
         dest: Id,
@@ -440,7 +455,7 @@ impl Board {
         if !self.cx.is_member(&dest) && !beyond {
             return Err(CallError::UnknownNode(dest));
         }
-        let room = RELAYED_BYTES_MAX;
+        let room = FORWARDED_BYTES_MAX;
         if request.len() > room {
             return Err(CallError::TooLarge {
                 what: "the request",
@@ -448,18 +463,18 @@ impl Board {
                 max: room,
             });
         }
-        if self.cx.is_member(&dest) && !self.cx.is_present(&dest) {
+        if self.cx.is_member(&dest) && !self.cx.is_online(&dest) {
             let name = self.cx.name_of(&dest);
             return Err(Unavailability::BoardOffline(name).into());
         }
-        self.ring_call(&dest, RingCall::Relay(request), CallPurpose::Relay(call));
+        self.ring_call(&dest, RingCall::Relay(request), CallPurpose::Forward(call));
         Ok(None)
     }
 
-    /// This board's service answered a request another board relayed.
+    /// Handles the service's response to a request that another board forwarded.
     pub fn handle_relayed(&mut self, now: Now, token: u64, answer: Option<bytes::Bytes>) {
         self.cx.now = now;
-        self.calls.relayed(&mut self.cx, token, answer);
+        self.calls.reply_to_forwarded(&mut self.cx, token, answer);
         self.settle();
     }
 }

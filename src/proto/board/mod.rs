@@ -1,48 +1,52 @@
-//! The board: the composite machine that joins roster, ring, detector, placement and replication.
-//! What the driver runs on flash is what the simulator runs in memory.
+//! The board: the composite state machine that combines roster, ring, failure detector, placement
+//! and replication. The driver runs it on real storage, and the simulator runs the same code in
+//! memory.
 //!
 //! ```text
 //! inputs ──▶ Board ──▶ a part, with the Context ──▶ outputs (queues of the Outbox)
 //!              ▲                  │
-//!              ╰───── Notice ◀────╯   handed on once the part has returned
+//!              ╰───── Notice ◀────╯   dispatched after the part has returned
 //! ```
 //!
 //! | Part | Owns |
 //! |---|---|
-//! | `link` | streams to other boards, what waits for them, and the ways there |
-//! | `call` | questions to other boards until they are answered |
-//! | `member` | founding, joining, merging, leaving, and how rosters travel |
-//! | `bucket` | operations on keys, and what others ask of this board's copy |
-//! | `repair` | hand-over, comparison of copies, collection of tombstones |
-//! | `strong` | strong keys: who votes, what clients want of them |
-//! | `program` | what the ring's owner has defined, the same on every board |
-//! | `duty` | timers and triggers: who runs them, and when |
+//! | `link` | streams to other boards, their send queues, and the routes to those boards |
+//! | `call` | requests to other boards that await a reply |
+//! | `member` | founding, joining, merging, leaving, and roster gossip |
+//! | `bucket` | operations on keys, and requests to this board's replica |
+//! | `repair` | handoff, anti-entropy, tombstone collection |
+//! | `strong` | strong keys: the voters, and client requests |
+//! | `program` | the owner's definitions, replicated to every board |
+//! | `schedule` | timers and triggers: which board runs them, and when |
 //!
-//! A part never calls another. It reads in the [`context::Context`] what the board knows, and
-//! leaves a [`context::Notice`] for the others. The files beside the parts are the board itself:
-//! `client` and `medium` hand on calls and what the store answers, `message` says who is told what,
-//! `hello`, `key`, `code`, `rotation`, `owner`, `privacy` and `fingerprint` tend the cluster's
-//! keys, `routing`, `pointers` and `walk` the ring's pointers.
+//! A part never calls another part. It reads shared state from the [`context::Context`] and queues
+//! a [`context::Notice`] for the others. The files next to the parts implement `Board` itself.
+//! `client` and `storage` dispatch client calls and store results, and `message` dispatches peer
+//! messages and notices. `hello`, `key`, `code`, `rotation`, `owner`, `privacy` and `fingerprint`
+//! manage the cluster keys. `routing`, `pointers` and `walk` maintain the ring pointers.
 //!
-//! Start: [`Board::new`], then [`Board::handle_opened`] with what the store holds. With a roster on
-//! flash the board is back in its ring at once and looks for the others. Without one it listens for
-//! hints, and the lowest id among boards that belong to nothing founds. Steady state: client calls
-//! become operations on the copies, rosters are exchanged when they differ, and items that lie in
-//! the wrong place are handed over. Distress: absent boards keep their place; operations go on with
-//! hints. End: an orderly leave hands everything over, or the board simply stops and is absent.
+//! A board starts with [`Board::new`], followed by [`Board::handle_opened`] with the stored state.
+//! With a stored roster it resumes its membership at once and reconnects to the other members.
+//! Without one it listens for discovery hints, and the lowest id among the boards without a ring
+//! founds one.
+//!
+//! In normal operation, client calls become operations on replicas, differing rosters are
+//! exchanged, and misplaced items are handed off. Offline boards stay in the roster, and operations
+//! continue with hinted writes. An orderly leave hands off all items. A board that simply stops
+//! counts as offline.
 //!
 //! Polling order: after any `handle_*`, drain `poll_store`, `poll_load`, `poll_link`,
-//! `poll_transmit`, `poll_keyring`, `poll_reply`, `poll_relayed`, `poll_event`,
-//! `poll_program`, `poll_due`, `poll_incident`, then sleep until `poll_timeout`.
+//! `poll_transmit`, `poll_keyring`, `poll_reply`, `poll_relayed`, `poll_event`, `poll_program`,
+//! `poll_due`, `poll_misfire`, then sleep until `poll_timeout`.
 
 mod bucket;
 mod call;
 mod context;
-mod duty;
 mod link;
 mod member;
 mod program;
 mod repair;
+mod schedule;
 mod strong;
 
 mod client;
@@ -50,7 +54,6 @@ mod code;
 mod fingerprint;
 mod hello;
 mod key;
-mod medium;
 mod message;
 mod outbox;
 mod overview;
@@ -59,6 +62,7 @@ mod pointers;
 mod privacy;
 mod rotation;
 mod routing;
+mod storage;
 mod walk;
 
 #[cfg(test)]
@@ -90,7 +94,7 @@ use roundel_base::hint::{Hint, HintKind};
 use roundel_base::id::Id;
 use roundel_base::owner::Credential;
 use roundel_base::program::Program;
-use roundel_base::program::occasion::{Incident, Occasion};
+use roundel_base::program::firing::{Firing, Misfire};
 use roundel_base::rng::{Rng, RngExt};
 use roundel_base::store::{
     Batch, Load, LoadId, META_DAMAGE, META_DUTY, META_OTHERS, META_PROGRAM, META_RECONCILED,
@@ -101,21 +105,21 @@ use roundel_base::version::Stamp;
 use roundel_security::identity::Signer;
 use roundel_wire::peer::Message;
 
-/// A board that has just started is compared with others after this, unless something asks first.
+/// Delay from the start to the first anti-entropy round. A request can cause an earlier comparison.
 const SYNC_DELAY: Duration = Duration::from_secs(10);
 
-/// One board.
+/// The state machine of one board. It performs no I/O itself.
 pub struct Board {
     cx: Context,
     signer: Box<dyn Signer>,
     links: link::Links,
     keys: Keys,
-    /// The owner's credential, as far as this board knows.
+    /// The newest credential of the owner that this board knows.
     owner: Option<Credential>,
     key_store: key::KeyStore,
     privacy: privacy::PrivacySync,
     rotation: Option<rotation::Rotation>,
-    join_code: code::Joining,
+    join_code: code::CodeJoin,
     fingerprint: Fingerprint,
     fingerprint_basis: Option<fingerprint::Basis>,
     datagrams: Datagrams,
@@ -124,16 +128,16 @@ pub struct Board {
     bucket: bucket::Bucket,
     repair: repair::Repair,
     strong: strong::Strong,
-    program: program::Keeper,
-    /// Until the driver has taken it.
-    program_news: Option<Arc<Program>>,
-    duty: duty::Duty,
+    program: program::ProgramReplica,
+    /// The changed program, until the driver polls it.
+    changed_program: Option<Arc<Program>>,
+    scheduler: schedule::Scheduling,
     routing: routing::Routing,
     finger_next: u32,
 }
 
 impl Board {
-    /// A board whose store is not open yet.
+    /// Creates a board whose store is not open yet.
     pub fn new(mut settings: Settings, signer: Box<dyn Signer>, now: Now, mut rng: Rng) -> Self {
         let me = signer.id();
         let origin = std::mem::take(&mut settings.keys);
@@ -152,7 +156,7 @@ impl Board {
             keys,
             key_store: key::KeyStore::default(),
             rotation: None,
-            join_code: code::Joining::default(),
+            join_code: code::CodeJoin::default(),
             fingerprint: Fingerprint::new(me, roundel_base::rng::seeded(detector_seed, 2)),
             fingerprint_basis: None,
             datagrams: Datagrams::new(party),
@@ -162,16 +166,16 @@ impl Board {
             bucket: bucket::Bucket::default(),
             repair: repair::Repair::default(),
             strong: strong::Strong::default(),
-            program: program::Keeper::default(),
-            program_news: None,
-            duty: duty::Duty::new(me, now.time),
+            program: program::ProgramReplica::default(),
+            changed_program: None,
+            scheduler: schedule::Scheduling::new(me, now.time),
             routing: routing::Routing::new(me),
             finger_next: 0,
         }
     }
 
-    /// Sets the numbers that the board lists in its hello; see [`protocols`]. The default is that
-    /// of a processor without AES instructions.
+    /// Sets the protocol numbers that the board lists in its hello; see [`protocols`]. The default
+    /// suits a processor without AES instructions.
     ///
     /// [`protocols`]: crate::session::protocols
     #[must_use]
@@ -180,7 +184,7 @@ impl Board {
         self
     }
 
-    /// The store is open: these are the metas and the high-water stamp it holds.
+    /// Restores the board from the metas and the high-water timestamp of the opened store.
     pub fn handle_opened(
         &mut self,
         now: Now,
@@ -202,13 +206,13 @@ impl Board {
             self.strong.restore_stray_mark(&mark);
         }
         let program = metas.remove(META_PROGRAM);
-        self.program.begin(&mut self.cx, program.as_ref());
-        if let Some(kept) = metas.remove(META_DUTY) {
-            self.duty.begin(&kept);
+        self.program.restore(&mut self.cx, program.as_ref());
+        if let Some(stored) = metas.remove(META_DUTY) {
+            self.scheduler.restore(&stored);
         }
         let roster = metas.remove(META_ROSTER).map(|bytes| {
-            let (roster, apart) = Roster::from_bytes(&bytes)?;
-            self.member.restore_apart(&mut self.cx, apart);
+            let (roster, partition) = Roster::from_bytes(&bytes)?;
+            self.member.restore_partition(&mut self.cx, partition);
             Ok::<Roster, RosterError>(roster)
         });
         match roster.transpose() {
@@ -220,26 +224,26 @@ impl Board {
         self.settle();
     }
 
-    /// The store cannot be opened; the reason is shown to whoever asks.
+    /// Records that the store cannot be opened. Calls and the status then report `reason`.
     pub fn handle_open_failed(&mut self, reason: String) {
         self.cx.phase = Phase::Failed(reason);
     }
 
-    /// Discovery heard something.
+    /// Handles an unverified hint from discovery about another board.
     pub fn handle_hint(&mut self, now: Now, hint: &Hint) {
         self.cx.now = now;
         let is_ours = hint.cluster == self.cx.settings.cluster_name;
         if !is_ours || hint.kind == HintKind::ByeBye || self.cx.phase == Phase::Departed {
             return;
         }
-        if self.links.is_ourselves(&hint.endpoint) || self.is_passed_over(hint) {
+        if self.links.is_own_address(&hint.endpoint) || self.should_ignore_hint(hint) {
             return;
         }
         if let SocketAddr::V6(v6) = hint.endpoint
             && v6.ip().is_unicast_link_local()
             && v6.scope_id() == 0
         {
-            // It means something on one link only, and which one is not told.
+            // A link-local address is useless without the interface that it belongs to.
             return;
         }
         if hint.node == self.cx.me {
@@ -249,22 +253,22 @@ impl Board {
         } else {
             let member = &mut self.member;
             member.note_hint(now, hint.node, hint.endpoint);
-            self.note_for_code(hint.node);
+            self.note_code_candidate(hint.node);
             let member = &mut self.member;
             member.follow_hint(&mut self.cx, hint.node);
         }
         self.settle();
     }
 
-    /// An orderly leave; without a call the event [`Event::Departed`] says when it is done.
+    /// Starts an orderly leave that takes at most `time_max`. [`Event::Departed`] signals its end.
     pub fn handle_stop(&mut self, now: Now, time_max: Duration) {
         self.cx.now = now;
         self.member.stop(&mut self.cx, time_max);
         self.settle();
     }
 
-    /// A datagram that is a frame. Anything but a SWIM packet or a part of the fingerprint, of a
-    /// known member and with a tag that verifies, is dropped.
+    /// Handles a datagram that contains a frame. Only failure detector and fingerprint messages
+    /// from a known member with a valid tag are accepted; all others are dropped.
     pub fn handle_datagram(&mut self, now: Now, bytes: &[u8]) {
         self.cx.now = now;
         match self.open_datagram(bytes) {
@@ -279,12 +283,18 @@ impl Board {
                 self.cx.peer_clocks.note(now.time, peer, WallTime(wall_ms));
                 match &self.cx.roster {
                     Some(roster) if self.cx.is_partial() => {
-                        let concern = |id: &Id| roster.has(id);
-                        (self.cx.detector).handle_packet_about(now.time, &peer, &packet, concern);
+                        let is_relevant = |id: &Id| roster.has(id);
+                        (self.cx.detector).handle_packet_about(
+                            now.time,
+                            &peer,
+                            &packet,
+                            is_relevant,
+                        );
                     }
                     _ => self.cx.detector.handle_packet(now.time, &peer, &packet),
                 }
-                self.member.knowledge_heard(&mut self.cx, &peer, knowledge);
+                self.member
+                    .handle_probe_digest(&mut self.cx, &peer, knowledge);
             }
             Some((from, Message::Suspect(suspicion))) if self.cx.phase == Phase::Joined => {
                 self.cx
@@ -299,7 +309,7 @@ impl Board {
         self.settle();
     }
 
-    /// Runs what is due.
+    /// Runs all timers that have expired.
     pub fn handle_timeout(&mut self, now: Now) {
         self.cx.now = now;
         if self.cx.phase != Phase::Departed {
@@ -312,64 +322,66 @@ impl Board {
             }
             self.cx.timers.pop_first();
             match timer {
-                Timer::LinkOpen(link) => self.links.link_open_late(&mut self.cx, link),
+                Timer::LinkOpen(link) => self.links.on_open_timeout(&mut self.cx, link),
                 Timer::LinkIdle => self.links.sweep_links(&mut self.cx),
-                Timer::Operation(operation) => self.bucket.operation_late(&mut self.cx, operation),
+                Timer::Operation(operation) => {
+                    self.bucket.on_operation_timer(&mut self.cx, operation)
+                }
                 Timer::RingCall(call) => {
-                    let ended = self.calls.late(call);
-                    self.call_ended(ended);
+                    let ended = self.calls.abort(call);
+                    self.on_call_finished(ended);
                 }
-                Timer::Consider => {
-                    let opening = self.links.opening();
-                    self.member.consider(&mut self.cx, opening);
+                Timer::Bootstrap => {
+                    let opening = self.links.opening_count();
+                    self.member.bootstrap(&mut self.cx, opening);
                 }
-                Timer::Greet(id) => self.member.greet(&mut self.cx, id),
+                Timer::Connect(id) => self.member.connect_hinted(&mut self.cx, id),
                 Timer::Reconnect => self.member.reconnect(&mut self.cx),
                 Timer::Gossip => self.member.gossip_round(&mut self.cx),
                 Timer::Flush => self.member.flush_changes(&mut self.cx),
-                Timer::Handover => self.repair.start_handover(&mut self.cx),
-                Timer::Ask => self.member.ask_holders(&mut self.cx),
-                Timer::LeaveDeadline => self.member.leave_late(&mut self.cx),
+                Timer::Handoff => self.repair.start_handoff(&mut self.cx),
+                Timer::RequestRanges => self.member.request_ranges(&mut self.cx),
+                Timer::LeaveDeadline => self.member.on_leave_deadline(&mut self.cx),
                 Timer::Persist => self.member.persist_roster(&mut self.cx),
                 Timer::Tick => self.tick_ring(),
                 Timer::Enter => self.enter_ring(),
-                Timer::GiveUp => self.member.give_up_due(&mut self.cx),
+                Timer::Removal => self.member.on_removal_timer(&mut self.cx),
                 Timer::Pace => self.repair.advance_pass(&mut self.cx),
-                Timer::HintReview => self.repair.want_handover(&mut self.cx),
-                Timer::Discard => self.repair.load_to_discard(&mut self.cx),
-                Timer::AntiEntropy => self.repair.sync_round(&mut self.cx),
+                Timer::HintReview => self.repair.request_handoff(&mut self.cx),
+                Timer::Discard => self.repair.load_discard_page(&mut self.cx),
+                Timer::AntiEntropy => self.repair.anti_entropy_round(&mut self.cx),
                 Timer::Comparison(operation) => {
-                    self.repair.comparison_late(&mut self.cx, operation)
+                    self.repair.on_comparison_timer(&mut self.cx, operation)
                 }
-                Timer::Keys => self.keys_due(),
-                Timer::Keep => self.keep_due(),
-                Timer::Rotation => self.rotation_due(),
+                Timer::Keys => self.on_keys_timer(),
+                Timer::KeyringRetry => self.retry_keyring_write(),
+                Timer::Rotation => self.finish_rotation(),
                 Timer::Privacy => self.answer_privacy_calls(),
-                Timer::Unknown => self.unknown_due(),
-                Timer::CallBack => self.links.call_back_due(&mut self.cx),
-                Timer::Code => self.code_due(),
+                Timer::VerifyUnknown => self.on_verify_timer(),
+                Timer::CallBack => self.links.on_call_back_timer(&mut self.cx),
+                Timer::Code => self.on_code_timer(),
                 Timer::Strong => self.strong.handle_timeout(&mut self.cx),
                 Timer::Program => self.program.timeout(&mut self.cx),
-                Timer::Duty => self.duty.timeout(&mut self.cx),
-                // What follows from every input reads the next page.
+                Timer::Schedule => self.scheduler.timeout(&mut self.cx),
+                // Only a wake-up: `settle` loads the next page.
                 Timer::Sweep => {}
             }
         }
         self.settle();
     }
 
-    /// The driver's loop ran this late: suspicions are given more time.
+    /// Reports that the driver's loop ran late by `lag`, which extends the suspicion timeouts.
     pub fn handle_lag(&mut self, now: Now, lag: Duration) {
         self.cx.now = now;
         self.cx.detector.note_lag(now.time, lag);
     }
 
-    /// The board is now reached at another address.
+    /// Handles a change of this board's own address.
     pub fn handle_endpoint(&mut self, now: Now, endpoint: SocketAddr) {
         self.cx.now = now;
         if self.cx.settings.endpoint != endpoint {
             self.cx.settings.endpoint = endpoint;
-            // Streams from the old address lead nowhere and would not say so for minutes.
+            // Streams from the old address are dead, but would take minutes to time out.
             self.links.drop_links(&mut self.cx);
             self.cx.detector.set_endpoint(now.time, endpoint);
             self.member.contact_changed(&mut self.cx);
@@ -377,15 +389,15 @@ impl Board {
         self.settle();
     }
 
-    /// What to read.
+    /// Returns the next read for the store.
     pub fn poll_load(&mut self) -> Option<(LoadId, Load)> {
         self.cx.out.loads.pop_front()
     }
 
-    /// What must become durable.
+    /// Returns the next batch that the store must make durable.
     ///
     /// # Panics
-    /// When the board contradicts itself: such a board writes nothing.
+    /// If an invariant is broken. A board in that state must not write.
     pub fn poll_store(&mut self) -> Option<(StoreId, Batch)> {
         if self.strong.flush(&mut self.cx) {
             self.settle();
@@ -395,70 +407,70 @@ impl Board {
         Some(next)
     }
 
-    /// Which streams to open and close.
+    /// Returns the next command to open or close a stream.
     pub fn poll_link(&mut self) -> Option<LinkCommand> {
         self.cx.out.links.pop_front()
     }
 
-    /// What to send.
+    /// Returns the next frame to send.
     pub fn poll_transmit(&mut self) -> Option<Transmit> {
         let mut next = self.cx.out.transmits.pop_front()?;
-        if let Route::Datagram(there, id) = &mut next.to {
-            *there = self.links.ways.to(id, *there);
+        if let Route::Datagram(endpoint, id) = &mut next.to {
+            *endpoint = self.links.routes.resolve(id, *endpoint);
         }
         Some(next)
     }
 
-    /// The next reply to a call.
+    /// Returns the next reply to a client call.
     pub fn poll_reply(&mut self) -> Option<Answer> {
         self.cx.out.answers.pop_front()
     }
 
-    /// The next request another board relayed to this one's service.
+    /// Returns the next request that another board forwarded to this board's service.
     pub fn poll_relayed(&mut self) -> Option<RelayedRequest> {
         self.cx.out.relayed.pop_front()
     }
 
-    /// What happened.
+    /// Returns the next event.
     pub fn poll_event(&mut self) -> Option<Event> {
         self.cx.out.events.pop_front()
     }
 
-    /// The ring's program, whenever it has changed, and once the store was opened if something is
-    /// defined.
+    /// Returns the ring's program after each change, and after the store opens if it is not empty.
     pub fn poll_program(&mut self) -> Option<Arc<Program>> {
-        self.program_news.take()
+        self.changed_program.take()
     }
 
-    /// A run that is due here; [`Ran`](roundel_base::call::Call::Ran) says how it ended.
-    pub fn poll_due(&mut self) -> Option<Occasion> {
-        self.duty.poll_due()
+    /// Returns the next firing to run on this board. The caller reports the result with
+    /// [`Ran`](roundel_base::call::Call::Ran).
+    pub fn poll_due(&mut self) -> Option<Firing> {
+        self.scheduler.poll_due()
     }
 
-    /// An occasion that was skipped or interrupted, for the record of runs.
-    pub fn poll_incident(&mut self) -> Option<Incident> {
-        self.duty.poll_incident()
+    /// Returns the next firing that was skipped or interrupted, for the run history.
+    pub fn poll_misfire(&mut self) -> Option<Misfire> {
+        self.scheduler.poll_misfire()
     }
 
-    /// When [`Board::handle_timeout`] is due.
+    /// Returns the time at which [`Board::handle_timeout`] must be called next.
     pub fn poll_timeout(&self) -> Option<Time> {
         let own = self.cx.timers.first().map(|(at, _)| *at);
-        // A board that has left probes nobody.
+        // A board that has left sends no probes.
         let detector = self.cx.detector.poll_timeout();
         let detector = detector.filter(|_| self.cx.phase != Phase::Departed);
         let fingerprint = self.fingerprint.poll_timeout();
         (own.into_iter().chain(detector).chain(fingerprint)).min()
     }
 
-    /// This board's id.
+    /// Returns this board's id.
     pub fn id(&self) -> Id {
         self.cx.me
     }
 
-    /// Breaks loudly when the board contradicts itself.
+    /// Asserts that the board's state is consistent.
     ///
     /// # Panics
-    /// When an invariant of ours is broken.
+    /// If an invariant is broken.
     pub fn check_invariants(&self) {
         if self.cx.phase == Phase::Joined {
             let roster = self
@@ -477,43 +489,43 @@ impl Board {
             );
         }
         assert!(
-            self.cx.is_discarding || !self.repair.handover.is_discarding(),
+            self.cx.is_discarding || !self.repair.handoff.is_discarding(),
             "whoever drops all it holds asks for no place meanwhile"
         );
         self.links.check_invariants(&self.cx.linked);
         self.bucket.check_invariants();
         self.repair.check_invariants();
         self.strong.check_invariants();
-        self.duty.check_invariants();
+        self.scheduler.check_invariants();
         if self.cx.is_partial() {
             self.routing.ring.check_invariants();
         }
     }
 
-    /// Hands on what an input has come to, until nobody has anything to tell.
+    /// Processes the consequences of an input until no notices remain.
     fn settle(&mut self) {
         loop {
-            self.hand_on_notices();
+            self.dispatch_notices();
             while let Some(finding) = self.cx.detector.poll_finding() {
-                let placed = self.cx.roster_digest();
+                let digest_before = self.cx.roster_digest();
                 self.member.handle_finding(&mut self.cx, finding);
                 assert_eq!(
                     self.cx.roster_digest(),
-                    placed,
+                    digest_before,
                     "liveness never changes the roster"
                 );
             }
             self.settle_ring();
             self.settle_fingerprint();
             self.bucket.answer_delegated(&mut self.cx);
-            self.bucket.end_errands(&mut self.cx);
+            self.bucket.finish_background(&mut self.cx);
             self.strong.poll_scans(&mut self.cx);
             if let Some(program) = self.program.poll() {
                 let program = Arc::new(program);
-                self.duty.program_changed(&mut self.cx, &program);
-                self.program_news = Some(program);
+                self.scheduler.program_changed(&mut self.cx, &program);
+                self.changed_program = Some(program);
             }
-            self.duty.work(&mut self.cx);
+            self.scheduler.work(&mut self.cx);
             if self.cx.notices.is_empty() {
                 break;
             }
@@ -541,3 +553,11 @@ impl Board {
 
 #[doc(hidden)]
 pub use self::strong::DryRun as Rehearsal;
+
+// Released names, kept for programs that use them.
+impl Board {
+    #[doc(hidden)]
+    pub fn poll_incident(&mut self) -> Option<Misfire> {
+        self.poll_misfire()
+    }
+}

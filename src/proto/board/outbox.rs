@@ -1,4 +1,4 @@
-//! What a board wants done: the queues behind its `poll_*` methods.
+//! The board's output queues, which its `poll_*` methods drain.
 
 use std::collections::VecDeque;
 
@@ -10,64 +10,64 @@ use roundel_base::id::Id;
 use roundel_base::store::{Batch, Load, LoadId, StoreId};
 use roundel_wire::peer::Message;
 
-/// Names one stream to another board; drawn by the board for outgoing ones, by the driver (with
-/// the top bit set) for incoming ones.
+/// Identifies a stream to another board. The board allocates the ids of outgoing streams. The
+/// driver allocates those of incoming streams, with the top bit set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct LinkId(pub u64);
 
 impl LinkId {
-    /// Set in the ids of streams the other side opened.
+    /// The bit that is set in the ids of incoming streams.
     pub const INCOMING: u64 = 1 << 63;
 }
 
-/// Where bytes go.
+/// The destination of a frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Route {
-    /// One datagram from the node's port, for this board.
+    /// One datagram from this board's port to the given address and board.
     Datagram(SocketAddr, Id),
-    /// A stream that is open.
+    /// An open stream.
     Link(LinkId),
 }
 
-/// Bytes to send.
+/// A frame to send.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Transmit {
-    /// Where to.
+    /// The destination.
     pub to: Route,
-    /// One frame; [`super::Board::seal`] authenticates it when it goes.
+    /// One frame. [`super::Board::seal`] authenticates it at the moment of sending.
     pub bytes: Bytes,
-    /// Held back until this store has returned (dropped if it failed).
+    /// The frame is held until this store completes, and dropped if the store fails.
     pub after: Option<StoreId>,
 }
 
-/// What to do with a stream.
+/// A command to the driver about a stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LinkCommand {
-    /// Connect; answered by opened or closed.
+    /// Connect to the address. The driver reports `Opened` or `Closed`.
     Open(LinkId, SocketAddr),
-    /// Close it after what was sent; no answer.
+    /// Close the stream after the frames already sent. The driver reports nothing.
     Close(LinkId),
 }
 
-/// A reply to a call.
+/// The reply to a client call.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Answer {
-    /// Whose.
+    /// The call that is answered.
     pub call: CallId,
-    /// What.
+    /// The reply, or the reason for the failure.
     pub result: Result<Reply, CallError>,
 }
 
-/// A JSON-RPC request another board relayed to this one's service.
+/// A JSON-RPC request that another board forwarded to this board's service.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RelayedRequest {
-    /// To be returned with the answer.
+    /// Identifies the request. Pass it back with the response.
     pub token: u64,
-    /// The request.
+    /// The encoded request.
     pub request: Bytes,
 }
 
-/// The queues.
+/// The output queues of a board.
 #[derive(Debug, Default)]
 pub struct Outbox {
     pub(super) loads: VecDeque<(LoadId, Load)>,
@@ -77,17 +77,17 @@ pub struct Outbox {
     pub(super) answers: VecDeque<Answer>,
     pub(super) events: VecDeque<Event>,
     pub(super) relayed: VecDeque<RelayedRequest>,
-    next: u64,
+    last_id: u64,
 }
 
 impl Outbox {
-    /// A number not used before.
-    pub(super) fn draw(&mut self) -> u64 {
-        self.next += 1;
-        self.next
+    /// Returns a number that has not been used before.
+    pub(super) fn next_id(&mut self) -> u64 {
+        self.last_id += 1;
+        self.last_id
     }
 
-    /// Sends a message by a link.
+    /// Queues a message on a link.
     pub(super) fn transmit(&mut self, link: LinkId, message: &Message) {
         self.transmits.push_back(Transmit {
             to: Route::Link(link),
@@ -97,13 +97,13 @@ impl Outbox {
     }
 
     pub(super) fn load(&mut self, load: Load) -> LoadId {
-        let id = LoadId(self.draw());
+        let id = LoadId(self.next_id());
         self.loads.push_back((id, load));
         id
     }
 
     pub(super) fn store(&mut self, batch: Batch) -> StoreId {
-        let id = StoreId(self.draw());
+        let id = StoreId(self.next_id());
         self.stores.push_back((id, batch));
         id
     }

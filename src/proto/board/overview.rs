@@ -1,8 +1,8 @@
-//! What a board can say about itself: members, health, counters.
+//! The board's status report: members, health and counters.
 
 use super::{Board, Phase};
 use roundel_base::call::{
-    EVERY_ITEM, Health, MemberView, NodeState, Overview, Reply, Risk, Trouble,
+    EVERY_ITEM, Health, HealthProblem, MemberView, NodeState, Overview, Reply, Risk,
 };
 use roundel_base::id::Id;
 use roundel_base::member::Standing;
@@ -76,7 +76,7 @@ impl Board {
             suspect: self.cx.detector.is_suspect(id),
             for_time: self.cx.now.time.since(since),
             boot: contact.map_or(0, |contact| contact.boot),
-            giving_up: self.member.giving_up(&self.cx, id),
+            giving_up: self.member.removal_status(&self.cx, id),
             clone: self
                 .cx
                 .counters
@@ -96,60 +96,70 @@ impl Board {
         }
     }
 
-    fn why_in_no_ring(&self) -> Vec<Trouble> {
+    fn phase_problems(&self) -> Vec<HealthProblem> {
         match &self.cx.phase {
-            Phase::Failed(reason) => vec![Trouble::StoreUnusable(reason.clone())],
-            Phase::Alone if self.cx.is_diskless() => self.member.why_waiting(),
-            Phase::Alone if self.member.membership.is_in_doubt() => vec![Trouble::InDoubt],
-            Phase::Alone => vec![Trouble::NoRing],
+            Phase::Failed(reason) => vec![HealthProblem::StoreUnusable(reason.clone())],
+            Phase::Alone if self.cx.is_diskless() => self.member.waiting_problems(),
+            Phase::Alone if self.member.membership.is_quarantined() => vec![HealthProblem::InDoubt],
+            Phase::Alone => vec![HealthProblem::NoRing],
             Phase::Departed => {
-                let handed_over = self.cx.has_handed_over();
-                vec![Trouble::Left { handed_over }]
+                let handed_over = self.cx.has_handed_off();
+                vec![HealthProblem::Left { handed_over }]
             }
             Phase::Starting | Phase::Joined => vec![],
         }
     }
 
-    /// The store's own figures are filled in by the driver.
+    /// Builds the health report. The driver fills in the store's statistics.
     fn health(&self, members: &[MemberView], settled: bool) -> Health {
         let now = self.cx.now;
-        let (handover_pending, under_replicated) = self.repair.handover.pending();
+        let (handover_pending, under_replicated) = self.repair.handoff.pending();
         let absent: Vec<String> = members
             .iter()
             .filter(|m| !m.alive)
             .map(|m| self.cx.name_of(&m.id))
             .collect();
-        let mut troubles = self.why_in_no_ring();
+        let mut troubles = self.phase_problems();
         if !absent.is_empty() {
-            let gone = members.iter().filter(|m| !m.alive);
-            troubles.push(Trouble::Absent {
+            let offline = members.iter().filter(|m| !m.alive);
+            troubles.push(HealthProblem::Absent {
                 names: absent,
-                alone: self.cx.is_left_alone(),
-                giving_up: gone.filter_map(|m| m.giving_up).min_by_key(|it| it.after),
-                holders: members.iter().filter(|m| m.standing.holds()).count(),
+                alone: self.cx.may_write_alone(),
+                giving_up: offline
+                    .filter_map(|m| m.giving_up)
+                    .min_by_key(|it| it.after),
+                holders: members
+                    .iter()
+                    .filter(|m| m.standing.is_storage_member())
+                    .count(),
             });
         }
         troubles.extend(self.strong.troubles(&self.cx));
-        troubles.extend(self.program.trouble(&self.cx));
-        troubles.extend(self.duty.troubles(now));
-        troubles.extend(self.member.diskless_troubles(&self.cx, members));
-        troubles.extend(self.links.unreached_troubles(&self.cx));
-        troubles.extend(self.unencrypted_trouble());
-        let refused = self.member.membership.refused_lately(now.time);
+        troubles.extend(self.program.problem(&self.cx));
+        troubles.extend(self.scheduler.problems(now));
+        troubles.extend(self.member.diskless_problems(&self.cx, members));
+        troubles.extend(self.links.unreachable_problems(&self.cx));
+        troubles.extend(self.unencrypted_problem());
+        let refused = self.member.membership.recent_refusal(now.time);
         let refused = refused.filter(|_| !self.cx.is_diskless());
-        troubles.extend(refused.map(|reason| Trouble::NotAdmitted(reason.to_owned())));
-        troubles.extend(self.cx.counters.clone_at(now.time).map(Trouble::Clone));
+        troubles.extend(refused.map(|reason| HealthProblem::NotAdmitted(reason.to_owned())));
+        troubles.extend(
+            self.cx
+                .counters
+                .clone_at(now.time)
+                .map(HealthProblem::Clone),
+        );
         let roster = self.cx.counters.roster_problem.clone();
-        troubles.extend(roster.map(Trouble::RosterNotStored));
+        troubles.extend(roster.map(HealthProblem::RosterNotStored));
         let keys = self.key_store.problem().map(ToString::to_string);
-        troubles.extend(keys.map(Trouble::KeysNotStored));
+        troubles.extend(keys.map(HealthProblem::KeysNotStored));
         let mut health = Health {
             items: 0,
             tombstones: 0,
             tree_digest: 0,
             handover_pending,
             under_replicated,
-            filling: self.filling(),
+            filling: self.resyncing(),
             risk: self.risk(members, settled),
             troubles,
             store: match self.cx.is_diskless() {
@@ -161,13 +171,14 @@ impl Board {
         health
     }
 
-    /// Boards that are there and may lack some of what they should hold.
-    fn filling(&self) -> Vec<String> {
-        let others = self.cx.present_holders();
+    /// Returns the names of online boards that may lack items that they should hold.
+    fn resyncing(&self) -> Vec<String> {
+        let others = self.cx.online_storage_peers();
         let mine = self.cx.phase == Phase::Joined && !self.cx.is_diskless() && !others.is_empty();
-        let me = (mine && (self.cx.is_behind() || self.cx.is_emptied)).then_some(self.cx.me);
-        let lacks =
-            |id: &Id| self.repair.handover.is_asked_by(id) || self.member.membership.is_doubted(id);
+        let me = (mine && (self.cx.is_behind() || self.cx.is_resyncing)).then_some(self.cx.me);
+        let lacks = |id: &Id| {
+            self.repair.handoff.is_requested_by(id) || self.member.membership.is_resyncing(id)
+        };
         let asking = others.into_iter().filter(lacks);
         me.into_iter()
             .chain(asking)
@@ -175,22 +186,22 @@ impl Board {
             .collect()
     }
 
-    /// The reason why this board should not be unplugged now.
+    /// Returns the reason why this board should not be unplugged now, if any.
     fn risk(&self, members: &[MemberView], settled: bool) -> Option<Risk> {
         if self.cx.is_diskless() {
             return None;
         }
         match self.cx.phase {
-            Phase::Departed if self.cx.has_handed_over() => return None,
+            Phase::Departed if self.cx.has_handed_off() => return None,
             Phase::Departed => return Some(Risk::LeftAtOnce),
             Phase::Joined => {}
             _ => return Some(Risk::NoRing),
         }
-        let holders = members.iter().filter(|m| m.standing.holds());
+        let holders = members.iter().filter(|m| m.standing.is_storage_member());
         let absent = holders.clone().filter(|m| !m.alive);
         let absent: Vec<String> = absent.map(|m| self.cx.name_of(&m.id)).collect();
-        let filling = self.filling();
-        let (handover_pending, under_replicated) = self.repair.handover.pending();
+        let resyncing = self.resyncing();
+        let (handover_pending, under_replicated) = self.repair.handoff.pending();
         let left = handover_pending.saturating_add(under_replicated);
         if holders.count() < 2 {
             Some(Risk::OnlyHolder)
@@ -198,11 +209,11 @@ impl Board {
             Some(Risk::Absent(absent))
         } else if !settled {
             Some(Risk::Unsettled)
-        } else if !filling.is_empty() {
-            Some(Risk::Filling(filling))
+        } else if !resyncing.is_empty() {
+            Some(Risk::Filling(resyncing))
         } else if under_replicated == EVERY_ITEM || self.strong.is_sole_voter(&self.cx) {
             Some(Risk::Copying(None))
-        } else if self.repair.handover.is_busy() || left > 0 {
+        } else if self.repair.handoff.is_busy() || left > 0 {
             Some(Risk::Copying(Some(left)))
         } else {
             None

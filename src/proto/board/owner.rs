@@ -1,14 +1,14 @@
-//! The owner's credential travels: told to each member, sealed for it alone, so that the page of
-//! every board lets the owner in.
+//! Replicates the owner's credential, so that the owner can log in on every board's page. The
+//! credential is sealed separately for each member.
 //!
-//! The newer credential stands, on every board alike. Who has one tells it to a member when their
-//! link comes up, when it changes, and in a round of gossip to the member that the round is with;
-//! on one link the same credential is told once. A board that takes another ring's key forgets its
+//! The newer credential wins on every board. A board sends its credential to a member when their
+//! link comes up, when the credential changes, and in a gossip round with that member. The same
+//! credential is sent only once on a link. A board that adopts another ring's key discards its
 //! credential (`keyring/authority.rs`). When two rings with the same key merge, the credential of
 //! the surviving ring takes precedence.
 //!
-//! A credential that came from elsewhere goes out as [`Event::OwnerChanged`]; whoever keeps it says
-//! what it holds with [`Board::handle_owner`]. Nothing is kept here.
+//! This module persists nothing. It emits a received credential as [`Event::OwnerChanged`], and the
+//! component that stores it reports its contents with [`Board::handle_owner`].
 
 use super::link::State;
 use super::outbox::{LinkId, Route, Transmit};
@@ -21,26 +21,27 @@ use roundel_base::time::Now;
 use roundel_wire::peer::Message;
 
 impl Board {
-    /// This board keeps that credential: at the start, and when its password was changed here.
+    /// Sets the credential that this board has stored. Called at startup and after a local password
+    /// change.
     pub fn handle_owner(&mut self, now: Now, credential: Credential) {
         self.cx.now = now;
         if self.owner.as_ref().is_none_or(|ours| credential > *ours) {
             self.owner = Some(credential);
-            self.tell_owner_to_all();
+            self.broadcast_credential();
         }
         self.settle();
     }
 
-    /// Forgets the credential after this board's authority has become void. `giver` is the link
-    /// that brought the new key.
-    pub(super) fn forget_owner(&mut self, giver: LinkId) {
+    /// Discards the credential after this board's authority has become void. `giver` is the link
+    /// that delivered the new key.
+    pub(super) fn clear_credential(&mut self, giver: LinkId) {
         self.owner = None;
         let events = &mut self.cx.out.events;
         events.retain(|event| !matches!(event, Event::OwnerChanged(_)));
         for link in self.links.links.values_mut() {
-            if let Some(talk) = &mut link.talk {
-                talk.is_untrusted = true;
-                talk.owner = None;
+            if let Some(session) = &mut link.session {
+                session.is_untrusted = true;
+                session.owner = None;
             }
         }
         // The ring's credential needs a link under the new key. A pairing link is reopened anyway.
@@ -50,24 +51,25 @@ impl Board {
         }
     }
 
-    /// The link to a board, if it may carry the owner's credential and the setting "private".
+    /// Returns the link to a board, if it may carry the owner's credential and the setting
+    /// "private".
     pub(super) fn trusted_link_to(&mut self, peer: &Id) -> Option<LinkId> {
         let id = self.cx.link_to(peer)?;
-        (!self.links.talk(id)?.is_untrusted).then_some(id)
+        (!self.links.session(id)?.is_untrusted).then_some(id)
     }
 
-    /// Brings a member up to date in a round of gossip.
-    pub(super) fn remind_of_owner(&mut self, peer: &Id) {
+    /// Sends the credential to a member during a gossip round.
+    pub(super) fn gossip_credential(&mut self, peer: &Id) {
         let has_settings = self.owner.is_some() || self.keys.privacy() != Privacy::default();
         match self.trusted_link_to(peer) {
-            Some(id) => self.tell_owner(id, peer),
+            Some(id) => self.send_credential(id, peer),
             None if has_settings && self.cx.is_linked(peer) => self.connect(peer),
             None => {}
         }
     }
 
-    /// This board came into a ring that has, or may have, an owner of its own.
-    pub(super) fn owner_joined(&mut self) {
+    /// Lets the credential of a ring that this board has just joined take precedence over its own.
+    pub(super) fn yield_credential(&mut self) {
         if let Some(ours) = &mut self.owner
             && ours.version > 0
         {
@@ -77,52 +79,52 @@ impl Board {
                 .events
                 .push_back(Event::OwnerChanged(ours.clone()));
         }
-        // A member may have told its own before this board was one, and tells it once.
+        // A member may have sent its credential before this board joined, and does not resend it.
         let members = self
             .cx
             .linked_peers()
             .into_iter()
             .filter(|id| self.cx.is_member(id));
         let links: Vec<LinkId> = members.filter_map(|id| self.cx.link_to(&id)).collect();
-        let told = links
+        let received = links
             .into_iter()
-            .filter_map(|id| self.links.talk(id)?.owner.clone());
-        let newest = told.max().filter(|it| self.owner.as_ref() < Some(it));
+            .filter_map(|id| self.links.session(id)?.owner.clone());
+        let newest = received.max().filter(|it| self.owner.as_ref() < Some(it));
         if let Some(theirs) = newest {
             self.owner = Some(theirs.clone());
             self.cx.out.events.push_back(Event::OwnerChanged(theirs));
         }
     }
 
-    fn tell_owner_to_all(&mut self) {
-        for member in self.cx.present_others() {
+    fn broadcast_credential(&mut self) {
+        for member in self.cx.online_peers() {
             match self.trusted_link_to(&member) {
-                Some(id) => self.tell_owner(id, &member),
-                // The link tells it when it comes up.
+                Some(id) => self.send_credential(id, &member),
+                // The credential is sent when the link comes up.
                 None => self.connect(&member),
             }
         }
     }
 
-    /// Tells the credential on a link, to a member that may not have it.
-    pub(super) fn tell_owner(&mut self, id: LinkId, peer: &Id) {
+    /// Sends the credential to a member, unless it was already exchanged on this link.
+    pub(super) fn send_credential(&mut self, id: LinkId, peer: &Id) {
         if self.cx.phase != Phase::Joined || !self.cx.is_member(peer) {
             return;
         }
         let Some(credential) = &self.owner else {
             return;
         };
-        let Some(talk) = self.links.talk(id) else {
+        let Some(session) = self.links.session(id) else {
             return;
         };
-        if talk.is_untrusted || talk.owner.as_ref() == Some(credential) {
+        if session.is_untrusted || session.owner.as_ref() == Some(credential) {
             return;
         }
-        talk.owner = Some(credential.clone());
+        session.owner = Some(credential.clone());
         let plain = zeroize::Zeroizing::new(
             postcard::to_allocvec(credential).expect("a credential has a layout"),
         );
-        let Some((number, sealed)) = talk.seal(self.keys.secret(), &plain) else {
+        let Some((number, sealed)) = session.seal(self.keys.secret(), &plain) else {
             return self.cx.counters.count("shares_refused");
         };
         self.cx.out.transmits.push_back(Transmit {
@@ -132,12 +134,12 @@ impl Board {
         });
     }
 
-    /// Another board told the credential it has.
-    pub(super) fn owner_heard(&mut self, id: LinkId, peer: Id, number: u64, sealed: &[u8]) {
-        let Some(talk) = self.links.talk(id) else {
+    /// Handles a sealed credential from another board.
+    pub(super) fn handle_credential(&mut self, id: LinkId, peer: Id, number: u64, sealed: &[u8]) {
+        let Some(session) = self.links.session(id) else {
             return;
         };
-        let opened = talk.open_sealed(self.keys.secret(), number, sealed);
+        let opened = session.open_sealed(self.keys.secret(), number, sealed);
         let read = |plain: Vec<u8>| {
             let plain = zeroize::Zeroizing::new(plain);
             postcard::from_bytes::<Credential>(&plain).ok()
@@ -147,20 +149,20 @@ impl Board {
             self.cx.counters.count("owners_malformed");
             return self.links.drop_link(&mut self.cx, id, true);
         };
-        if talk.is_untrusted {
+        if session.is_untrusted {
             return;
         }
-        talk.owner = Some(theirs.clone());
+        session.owner = Some(theirs.clone());
         if self.cx.phase != Phase::Joined || !self.cx.is_member(&peer) {
             return;
         }
         if self.owner.as_ref().is_none_or(|ours| theirs > *ours) {
             self.owner = Some(theirs.clone());
             self.cx.out.events.push_back(Event::OwnerChanged(theirs));
-            self.tell_owner_to_all();
+            self.broadcast_credential();
         } else {
-            // It has an older one.
-            self.tell_owner(id, &peer);
+            // The peer's credential is not newer.
+            self.send_credential(id, &peer);
         }
     }
 }

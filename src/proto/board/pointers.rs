@@ -1,9 +1,9 @@
-//! Lookups and the ring's pointers, as Chord's messages ask for them.
+//! Answers Chord's calls for lookups and ring pointers.
 //!
-//! In mode `full` every board knows the roster, so a lookup takes one hop: the path is this board
-//! and the answer. A lookup by id asks the ring of the boards' own ids, among the live ones; a
-//! lookup by key asks who holds its copies, by the roster, whether alive or not. In mode
-//! `partial` the pointers are learned and a lookup is a walk (`routing.rs`).
+//! In mode `full` every board knows the whole roster, so a lookup takes one hop: the path consists
+//! of this board and the result. A lookup by id searches the ids of the online boards. A lookup by
+//! key returns the key's replicas according to the roster, online or not. In mode `partial` the
+//! pointers are learned, and a lookup takes several hops (`routing.rs`).
 
 use super::Board;
 use crate::ring::structure::Row;
@@ -13,7 +13,8 @@ use roundel_base::id::Id;
 use roundel_base::limit;
 
 impl Board {
-    /// A board as the ring's pointers name it: one the detector does not watch is believed.
+    /// Describes the target of a pointer. A board that the detector does not watch is assumed to be
+    /// online.
     pub(super) fn pointer_ref(&self, id: &Id) -> NodeRef {
         let node = self.cx.node_ref(id);
         match (self.cx.is_member(id), self.routing.contact(id)) {
@@ -27,11 +28,11 @@ impl Board {
         }
     }
 
-    /// What a call to join is answered.
+    /// Builds the reply to a successful join call.
     pub(super) fn joined_reply(&mut self) -> Reply {
         let (mut predecessor, mut successors) = self.own_pointers();
         if !self.cx.is_in_ring() {
-            // The pointers follow within a moment; the roster names the same boards.
+            // The pointers are set up shortly. Until then the roster yields the same boards.
             let near = self.cx.pointers();
             predecessor = near.predecessor();
             successors = near.successors(limit::SUCCESSORS_MAX);
@@ -60,11 +61,11 @@ impl Board {
             Some(Target::Key(key)) => {
                 let view = self.cx.view().ok_or(Unavailability::NoRoster)?;
                 let copies = view.copy_sets(&key.point()).target().to_vec();
-                let owner = copies[0];
+                let primary = copies[0];
                 let node = if successor {
-                    owner
+                    primary
                 } else {
-                    pointers.predecessor_of(&owner)
+                    pointers.predecessor_of(&primary)
                 };
                 (node, copies)
             }
@@ -80,16 +81,16 @@ impl Board {
         })
     }
 
-    fn rows(&mut self) -> Vec<Row> {
+    fn finger_rows(&mut self) -> Vec<Row> {
         if self.cx.is_partial() {
-            return self.rows_partial();
+            return self.finger_rows_partial();
         }
         let pointers = self.cx.pointers();
         self.cx.settings.structure.rows(&self.cx.me, &pointers)
     }
 
-    /// Chord's fingers as far as they are known: within the successors, or learned.
-    fn rows_partial(&self) -> Vec<Row> {
+    /// Returns the known fingers: those within the successor list, and those that were learned.
+    fn finger_rows_partial(&self) -> Vec<Row> {
         let ring = &self.routing.ring;
         let fingers = ring.fingers();
         let node_of = |index: u32, start: &Id| {
@@ -119,7 +120,7 @@ impl Board {
     pub(super) fn fingers(&mut self) -> Result<Reply, CallError> {
         self.cx.check_ring()?;
         let (predecessor, successors) = self.own_pointers();
-        let rows = self.rows();
+        let rows = self.finger_rows();
         Ok(Reply::Fingers {
             predecessor: self.pointer_ref(&predecessor),
             successors: successors.iter().map(|id| self.pointer_ref(id)).collect(),
@@ -127,8 +128,7 @@ impl Board {
         })
     }
 
-    /// In mode `full` stabilising is computing the pointers anew and comparing rosters with the
-    /// successor.
+    /// In mode `full`, stabilising recomputes the pointers and compares rosters with the successor.
     pub(super) fn stabilize(&mut self) -> Result<Reply, CallError> {
         self.cx.check_ring()?;
         let before = self.cx.pointers();
@@ -152,13 +152,13 @@ impl Board {
             self.routing.ring.fix_every_finger();
         }
         Ok(Reply::FingersInitialized {
-            count: self.rows().len(),
+            count: self.finger_rows().len(),
         })
     }
 
     pub(super) fn fix_fingers(&mut self) -> Result<Reply, CallError> {
         self.cx.check_ring()?;
-        let rows = self.rows();
+        let rows = self.finger_rows();
         if rows.is_empty() {
             return Err(Unavailability::NoFingers.into());
         }
@@ -167,14 +167,14 @@ impl Board {
         Ok(Reply::FingerFixed(self.finger(&row)))
     }
 
-    pub(super) fn notified_by(&mut self, node: SocketAddr) -> Result<Reply, CallError> {
+    pub(super) fn handle_notify(&mut self, node: SocketAddr) -> Result<Reply, CallError> {
         self.cx.check_ring()?;
         let contacts = self
             .cx
             .roster
             .iter()
             .flat_map(|roster| roster.state().contacts);
-        let learnt = self.routing.at(&node).cloned();
+        let learnt = self.routing.contact_at(&node).cloned();
         let known = contacts
             .into_iter()
             .chain(learnt)

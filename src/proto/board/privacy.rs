@@ -1,6 +1,6 @@
 //! The ring-wide setting "private": how the owner changes it and how it reaches every board.
 //!
-//! The setting is a last-writer-wins register ([`Privacy`]) in the keyring's file. A board sends it
+//! The setting is a last-writer-wins register ([`Privacy`]) in the keyring file. A board sends it
 //! first on every encrypted link, so a new member has it before it receives any value. The board
 //! sends it again when it changes and once it is stored. A ring that never changed the setting
 //! sends nothing.
@@ -14,7 +14,7 @@ use std::time::Duration;
 use super::outbox::LinkId;
 use super::{Board, Timer};
 use crate::session::VERSION_ENCRYPTED;
-use roundel_base::call::{CallError, CallId, Rejection, Reply, Trouble};
+use roundel_base::call::{CallError, CallId, HealthProblem, Rejection, Reply};
 use roundel_base::endpoint::Name;
 use roundel_base::id::Id;
 use roundel_base::keys::Privacy;
@@ -23,7 +23,7 @@ use roundel_wire::peer::{Hello, Message};
 
 /// Online members have this long to acknowledge a change before the caller is answered.
 const ACKNOWLEDGE_TIME_MAX: Duration = Duration::from_secs(4);
-/// A refused board is reported for this long. It retries sooner while it runs.
+/// A refused board is reported for this long. While it runs, it retries more often than this.
 const REFUSAL_SHOWN_TIME: Duration = Duration::from_secs(120);
 
 /// Progress of the current value of the setting.
@@ -65,7 +65,7 @@ impl Board {
         }
         self.keys.set_private(is_on);
         self.privacy_changed();
-        for member in self.cx.present_others() {
+        for member in self.cx.online_peers() {
             if self.trusted_link_to(&member).is_none() {
                 self.connect(&member);
             }
@@ -92,7 +92,7 @@ impl Board {
         }
     }
 
-    /// Names of the members, online or not, whose software last ran without protocol 5.
+    /// Returns the names of the members, online or not, whose software last ran without protocol 5.
     pub(super) fn outdated(&self) -> Vec<Name> {
         let Some(roster) = &self.cx.roster else {
             return Vec::new();
@@ -107,14 +107,18 @@ impl Board {
     }
 
     /// Handles the value that another board sent.
-    pub(super) fn privacy_received(
+    pub(super) fn handle_privacy(
         &mut self,
         id: LinkId,
         peer: Id,
         privacy: Privacy,
         is_stored: bool,
     ) {
-        if !self.links.talk(id).is_some_and(|talk| talk.has_privacy()) {
+        if !self
+            .links
+            .session(id)
+            .is_some_and(|session| session.has_privacy())
+        {
             return;
         }
         if self.keys.merge_privacy(privacy) {
@@ -126,7 +130,7 @@ impl Board {
         }
     }
 
-    /// Notes that the keyring's file was written, or that the write failed.
+    /// Handles the end of a write of the keyring file, successful or not.
     pub(super) fn privacy_written(&mut self) {
         if self.is_keyring_settled() && self.key_store.problem().is_none() {
             self.privacy.stored = self.keys.privacy();
@@ -139,7 +143,8 @@ impl Board {
         self.privacy.acknowledged.clear();
         if self.keys.is_private() {
             let links = self.links.links.iter();
-            let plain = links.filter(|(_, it)| it.talk.as_ref().is_some_and(|it| !it.can_encrypt));
+            let plain =
+                links.filter(|(_, it)| it.session.as_ref().is_some_and(|it| !it.can_encrypt));
             for id in plain.map(|(id, _)| *id).collect::<Vec<_>>() {
                 self.links.drop_link(&mut self.cx, id, true);
             }
@@ -159,17 +164,22 @@ impl Board {
     pub(super) fn send_privacy(&mut self, id: LinkId) {
         let privacy = self.keys.privacy();
         let is_stored = self.privacy.stored == privacy;
-        let Some(talk) = self.links.talk(id).filter(|talk| talk.has_privacy()) else {
+        let Some(session) = self
+            .links
+            .session(id)
+            .filter(|session| session.has_privacy())
+        else {
             return;
         };
-        if privacy != Privacy::default() && talk.privacy_sent != Some((privacy, is_stored)) {
-            talk.privacy_sent = Some((privacy, is_stored));
+        if privacy != Privacy::default() && session.privacy_sent != Some((privacy, is_stored)) {
+            session.privacy_sent = Some((privacy, is_stored));
             let message = Message::Privacy { privacy, is_stored };
             self.cx.out.transmit(id, &message);
         }
     }
 
-    /// Answers waiting calls once the change is stored here and on every online member, or late.
+    /// Answers waiting calls once the change is stored here and on every online member, or the
+    /// deadline has passed.
     pub(super) fn answer_privacy_calls(&mut self) {
         if self.privacy.calls.is_empty() || !self.is_keyring_settled() {
             return;
@@ -177,7 +187,7 @@ impl Board {
         let mut waiting = self.cx.member_ids();
         waiting.retain(|id| *id != self.cx.me && !self.privacy.acknowledged.contains(id));
         if self.cx.now.time < self.privacy.deadline
-            && waiting.iter().any(|id| self.cx.is_present(id))
+            && waiting.iter().any(|id| self.cx.is_online(id))
         {
             return;
         }
@@ -203,11 +213,11 @@ impl Board {
     }
 
     /// Reports the board that was last refused, until it has joined with newer software.
-    pub(super) fn unencrypted_trouble(&self) -> Option<Trouble> {
+    pub(super) fn unencrypted_problem(&self) -> Option<HealthProblem> {
         let (name, at) = self.privacy.refused.as_ref()?;
         let is_linked = self.cx.linked.values().any(|it| it.contact.name == *name);
         let is_recent = self.cx.now.time.since(*at) < REFUSAL_SHOWN_TIME;
         (self.keys.is_private() && is_recent && !is_linked)
-            .then(|| Trouble::Unencrypted(name.clone()))
+            .then(|| HealthProblem::Unencrypted(name.clone()))
     }
 }

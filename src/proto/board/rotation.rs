@@ -1,18 +1,18 @@
-//! Rotation: the cluster's key is replaced while everybody goes on, and a board is kept out.
+//! Rotation of the cluster key without downtime, and revocation of boards.
 //!
-//! Start: the board that was asked draws the next key, keeps it, and gives it, sealed, to each
-//! member that is there; members keep it, accept it from then on, and say so. Steady state: once
-//! all have said so, or [`ROTATION_TIME_MAX`] has passed, the next key is the current one, and
-//! whoever is linked is told; the replaced key is accepted for a day. A member that was away is
-//! given the current key on its next link. Distress: should this board stop halfway, the members
-//! hold a next key that nobody signs with, and another rotation replaces it.
+//! The initiating board generates the next key, persists it, and sends it sealed to each online
+//! member. Members persist the key, accept it from then on, and acknowledge it. When all have
+//! acknowledged, or after [`ROTATION_TIME_MAX`], the next key becomes the current one and all
+//! linked boards are informed. The previous key is accepted for another day. A member that was
+//! offline receives the current key on its next link. If the initiator stops halfway, the members
+//! hold an unused next key, which a later rotation replaces.
 //!
-//! The owner's word for a ring that paired is a rotation, too: whoever was let in while boards
-//! paired, or stood between two of them, may hold the key they agreed on. The next one is sealed
-//! for the identities that belong at this moment, which are those that the fingerprint covers.
+//! Confirming a paired ring is also a rotation. Any board admitted during pairing, or a man in the
+//! middle, may know the key that the boards agreed on. The next key is sealed only for the current
+//! members, which are the boards that the fingerprint covers.
 //!
-//! A revocation is a rotation that leaves a board out: it is struck from the roster, its links end
-//! at once, no hello of it is answered, and the replaced key goes after half a minute.
+//! A revocation is a rotation that excludes a board. The board is removed from the roster, its
+//! links close at once, and its hellos are refused. The previous key expires after half a minute.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -21,37 +21,38 @@ use super::{Board, LinkId, Phase, Timer};
 use roundel_base::access::Access;
 use roundel_base::call::{CallError, CallId, Rejection, Reply, Unavailability};
 use roundel_base::id::Id;
-use roundel_base::keys::{AskingView, Digits, KeyName, KeyView};
+use roundel_base::keys::{Digits, JoinRequestView, KeyName, KeyView};
 use roundel_base::member::{Entry, Standing};
 use roundel_base::rng::RngExt;
 use roundel_security::key::{ClusterKey, Kid};
 
-/// Members that nobody knows are met again after this, so often, before they are struck off.
-const QUESTION_TIME: Duration = Duration::from_millis(500);
-const QUESTIONS_MAX: u32 = 5;
-/// Members that are there have this long to say that they hold the next key.
+/// Interval between attempts to verify unknown members. They are removed after
+/// `VERIFY_ATTEMPTS_MAX` attempts.
+const VERIFY_PERIOD: Duration = Duration::from_millis(500);
+const VERIFY_ATTEMPTS_MAX: u32 = 5;
+/// Time that online members have to acknowledge the next key.
 pub(super) const ROTATION_TIME_MAX: Duration = Duration::from_secs(4);
 
-/// A rotation under way.
+/// A rotation in progress.
 #[derive(Debug)]
 pub(super) struct Rotation {
-    /// The next key.
+    /// The id of the next key.
     kid: Kid,
-    /// Members that have not said that they hold it.
+    /// Members that have not acknowledged the next key.
     waiting: BTreeSet<Id>,
     call: CallId,
     purpose: Purpose,
 }
 
-/// What a rotation is for.
+/// The reason for a rotation.
 #[derive(Debug)]
 enum Purpose {
-    /// A fresh key, for the same boards.
-    Renews,
-    /// Somebody is left out, who may know any other key.
-    Revokes,
-    /// Pairing ends, for these members; others may know any other key.
-    Confirms(Vec<Id>),
+    /// Replaces the key for the same boards.
+    Renew,
+    /// Excludes a board, which may know all earlier keys.
+    Revoke,
+    /// Ends pairing for these members. Other boards may know all earlier keys.
+    Confirm(Vec<Id>),
 }
 
 fn name(key: &ClusterKey) -> KeyName {
@@ -62,15 +63,18 @@ fn name(key: &ClusterKey) -> KeyName {
 }
 
 impl Board {
-    /// The call that shows the keys.
+    /// Builds the reply that describes the state of the keys.
     pub(super) fn key_state(&self) -> Reply {
         let keyring = self.keys.keyring();
-        let asking = self.keys.asking().map(|(id, asking)| AskingView {
-            id: *id,
-            name: asking.name.clone(),
-            endpoint: asking.endpoint,
-            ago: self.cx.now.time.since(asking.at),
-        });
+        let asking = self
+            .keys
+            .join_requests()
+            .map(|(id, asking)| JoinRequestView {
+                id: *id,
+                name: asking.name.clone(),
+                endpoint: asking.endpoint,
+                ago: self.cx.now.time.since(asking.at),
+            });
         let waiting = self.rotation.iter().flat_map(|it| it.waiting.iter());
         Reply::Keys(Box::new(KeyView {
             access: match (self.keys.is_open(), self.keys.is_confirmed()) {
@@ -92,7 +96,7 @@ impl Board {
         }))
     }
 
-    /// The owner lets a board in that asks, or will.
+    /// Admits a board that has requested to join, or will do so.
     pub(super) fn accept(&mut self, id: Id) -> Result<Reply, CallError> {
         if self.keys.is_open() {
             return Err(Rejection::OpenClusterAcceptsAll.into());
@@ -114,25 +118,25 @@ impl Board {
         Ok(self.key_state())
     }
 
-    /// The owner wants this board in another ring, whose owner lets it in there.
-    pub(super) fn ask_in(&mut self, call: CallId) -> Result<Option<Reply>, CallError> {
+    /// Makes this board request admission to another ring, whose owner must accept it there.
+    pub(super) fn request_admission(&mut self, call: CallId) -> Result<Option<Reply>, CallError> {
         if self.cx.member_ids().len() > 1 {
             return Err(Rejection::NotAlone.into());
         }
         if self.keys.is_open() || self.keys.is_given() {
             return Err(Rejection::KeyFromFile.into());
         }
-        self.keys.give_up();
+        self.keys.release_key();
         self.keys_changed();
         let links = self.cx.linked_peers();
         for peer in links {
             self.links.drop_link_to(&mut self.cx, &peer);
         }
-        self.answer_once_kept(call);
+        self.answer_when_stored(call);
         Ok(None)
     }
 
-    /// The owner's word: the ring is theirs, and gets a key that nobody else has seen.
+    /// Confirms the ring on the owner's behalf, and rotates to a key that no outsider has seen.
     pub(super) fn confirm(
         &mut self,
         call: CallId,
@@ -142,7 +146,7 @@ impl Board {
             return Err(Rejection::NoKeyToConfirm.into());
         }
         if self.keys.is_confirmed() {
-            self.answer_once_kept(call);
+            self.answer_when_stored(call);
             return Ok(None);
         }
         let shown = self.fingerprint_view().digits();
@@ -157,19 +161,19 @@ impl Board {
             return Err(Unavailability::RotationInProgress.into());
         }
         if self.cx.phase != Phase::Joined {
-            // Nobody else is in its ring.
+            // The board is not in a ring with others.
             self.keys.confirm();
             self.keys_changed();
-            self.answer_once_kept(call);
+            self.answer_when_stored(call);
             return Ok(None);
         }
         let kid = self.keys.begin_closed(self.cx.rng.random());
         let members = self.cx.member_ids();
-        self.begin_rotation(call, kid, Purpose::Confirms(members));
+        self.begin_rotation(call, kid, Purpose::Confirm(members));
         Ok(None)
     }
 
-    /// Begins to replace the key, without `revoked` if that is given.
+    /// Starts a rotation that excludes `revoked`, if given.
     pub(super) fn rotate(
         &mut self,
         call: CallId,
@@ -186,102 +190,104 @@ impl Board {
             return Err(Rejection::RevokesItself.into());
         }
         if let Some(id) = revoked {
-            self.strike(id);
+            self.remove_from_roster(id);
         }
         let kid = self.keys.begin(self.cx.rng.random(), revoked);
         if revoked.is_some() {
-            self.keys.know(self.cx.member_ids());
+            self.keys.record_members(self.cx.member_ids());
         }
         let purpose = match revoked {
-            Some(_) => Purpose::Revokes,
-            None => Purpose::Renews,
+            Some(_) => Purpose::Revoke,
+            None => Purpose::Renew,
         };
         self.begin_rotation(call, kid, purpose);
         Ok(None)
     }
 
-    /// The next key, which this board holds, goes to the others.
+    /// Starts distributing the next key, which is already in this board's keyring.
     fn begin_rotation(&mut self, call: CallId, kid: Kid, purpose: Purpose) {
         self.keys.sign(self.signer.as_ref());
         self.rotation = Some(Rotation {
             kid,
-            waiting: self.cx.present_others().into_iter().collect(),
+            waiting: self.cx.online_peers().into_iter().collect(),
             call,
             purpose,
         });
         self.cx.counters.count("rotations");
-        self.expel();
+        self.expel_revoked();
         self.cx
             .arm(self.cx.now.time + ROTATION_TIME_MAX, Timer::Rotation);
-        self.tell_next();
-        self.rotate_if_held();
+        self.send_next_key();
+        self.rotate_if_acked();
     }
 
-    /// Strikes a board off, there or not.
-    fn strike(&mut self, id: Id) {
+    /// Removes a board from the roster, whether it is online or not.
+    fn remove_from_roster(&mut self, id: Id) {
         let entry = self.cx.roster_entry(&id);
-        // One that is no member may hold the key all the same: it was here once, or was let in
-        // elsewhere.
+        // A non-member may still hold the key: it was a member once, or was admitted elsewhere.
         if let Some(entry) = entry.filter(|entry| entry.standing.belongs()).cloned() {
-            let standing = entry.standing.struck_off();
+            let standing = entry.standing.after_removal();
             self.member
                 .change_entry(&mut self.cx, Entry { standing, ..entry });
         }
     }
 
-    /// Ends what goes on with boards that are not let in again. They may be members still: another
-    /// ring has revoked them, and has come to this one since.
-    pub(super) fn expel(&mut self) {
+    /// Expels all revoked boards. They may still be members, if they were revoked by another ring
+    /// that has since merged with this one.
+    pub(super) fn expel_revoked(&mut self) {
         let revoked: Vec<Id> = self.keys.revoked().copied().collect();
         for id in revoked {
-            self.cast_out(id);
+            self.expel_board(id);
         }
     }
 
-    fn cast_out(&mut self, id: Id) {
+    fn expel_board(&mut self, id: Id) {
         if self.cx.phase == Phase::Joined {
-            self.strike(id);
+            self.remove_from_roster(id);
         }
         self.links.drop_link_to(&mut self.cx, &id);
         self.cx.detector.remove(self.cx.now.time, &id);
     }
 
-    /// This board did not know that another was revoked, and whoever came in meanwhile is struck
-    /// off; one that holds the key of today comes back by itself. Told `by` a board of another ring
-    /// it would mean all of this one, and two of them would strike each other off: those have to
-    /// show that key first. Links under older ones end at once.
-    pub(super) fn question_unknown(&mut self, by: Option<Id>) {
-        // One that has just come from another ring is joining.
+    /// Handles a revocation that this board missed: members that joined meanwhile are not trusted.
+    /// If `by` is a member, they are removed, and those with the current key rejoin by themselves.
+    ///
+    /// If `by` comes from another ring, every member of this ring is unknown, and two of them would
+    /// remove each other. They get time to prove the current key instead. Links under older keys
+    /// close at once.
+    pub(super) fn verify_unknown_members(&mut self, by: Option<Id>) {
+        // A board that has just arrived from another ring is still joining.
         let is_ours = by.is_some_and(|id| self.cx.standing_of(&id) == Some(Standing::Member));
         for id in self.unknown_members() {
             match is_ours {
-                true => self.cast_out(id),
+                true => self.expel_board(id),
                 false => self.links.drop_link_to(&mut self.cx, &id),
             }
         }
-        self.member.membership.questions = 0;
+        self.member.membership.verify_attempts = 0;
         self.cx
-            .rearm(self.cx.now.time + QUESTION_TIME, Timer::Unknown);
+            .rearm(self.cx.now.time + VERIFY_PERIOD, Timer::VerifyUnknown);
     }
 
-    /// Meets them again, and strikes off who has not shown it by the last time. Two boards of
-    /// another ring are unknown to each other until then, and each has the key from this one.
-    pub(super) fn unknown_due(&mut self) {
+    /// Reconnects to unknown members, and removes those that have not proved the current key by the
+    /// last attempt. Until then two boards from another ring are unknown to each other, although
+    /// both received the key from this ring.
+    pub(super) fn on_verify_timer(&mut self) {
         let unknown = self.unknown_members();
         if unknown.is_empty() {
             return;
         }
-        self.member.membership.questions += 1;
-        let is_last = self.member.membership.questions > QUESTIONS_MAX;
+        self.member.membership.verify_attempts += 1;
+        let is_last = self.member.membership.verify_attempts > VERIFY_ATTEMPTS_MAX;
         for id in unknown {
             match is_last {
-                true => self.cast_out(id),
+                true => self.expel_board(id),
                 false => self.connect(&id),
             }
         }
         if !is_last {
             self.cx
-                .rearm(self.cx.now.time + QUESTION_TIME, Timer::Unknown);
+                .rearm(self.cx.now.time + VERIFY_PERIOD, Timer::VerifyUnknown);
         }
     }
 
@@ -297,52 +303,53 @@ impl Board {
         others.filter(|id| self.keys.is_unknown(id)).collect()
     }
 
-    /// Strangers may be members now: those that are revoked are none, and the others hear who is.
+    /// Handles new members: expels those that are revoked, and sends the revocation list to the
+    /// others.
     pub(super) fn members_changed(&mut self) {
         if self.keys.revoked().next().is_none() {
             return;
         }
-        self.expel();
+        self.expel_revoked();
         let links: Vec<LinkId> = self.links.links.keys().copied().collect();
         for id in links {
-            self.tell_key(id, false);
+            self.send_key(id, false);
         }
     }
 
-    /// Gives the next key to every member that has not said that it holds it.
-    fn tell_next(&mut self) {
+    /// Sends the next key to every member that has not acknowledged it.
+    fn send_next_key(&mut self) {
         let waiting = self.rotation.iter().flat_map(|it| it.waiting.iter());
         let waiting: Vec<Id> = waiting.copied().collect();
         for id in waiting {
             let endpoint = self.cx.roster_contact(&id);
             match (self.cx.link_to(&id), endpoint.map(|c| c.endpoint)) {
-                (Some(link), _) => self.tell_key(link, false),
+                (Some(link), _) => self.send_key(link, false),
                 (None, Some(endpoint)) => self.links.open_link(&mut self.cx, endpoint, Some(id)),
                 (None, None) => {}
             }
         }
     }
 
-    /// A member holds this key, in its file.
-    pub(super) fn rekey_held(&mut self, from: Id, kid: [u8; 8]) {
+    /// Handles a member's acknowledgement that it has persisted a key.
+    pub(super) fn handle_key_ack(&mut self, from: Id, kid: [u8; 8]) {
         if let Some(rotation) = self.rotation.as_mut().filter(|it| it.kid.0 == kid) {
             rotation.waiting.remove(&from);
         }
-        self.rotate_if_held();
+        self.rotate_if_acked();
     }
 
-    fn rotate_if_held(&mut self) {
-        let held = self
+    fn rotate_if_acked(&mut self) {
+        let all_acked = self
             .rotation
             .as_ref()
             .is_some_and(|it| it.waiting.is_empty());
-        if held && self.key_store.is_idle() {
-            self.rotation_due();
+        if all_acked && self.key_store.is_idle() {
+            self.finish_rotation();
         }
     }
 
-    /// The next key is the current one from here on.
-    pub(super) fn rotation_due(&mut self) {
+    /// Ends the rotation by making the next key current.
+    pub(super) fn finish_rotation(&mut self) {
         let Some(rotation) = self.rotation.take() else {
             return;
         };
@@ -351,17 +358,17 @@ impl Board {
             .retain(|(_, timer)| *timer != Timer::Rotation);
         let keyring = self.keys.keyring();
         let newest = keyring.next.as_ref().unwrap_or(&keyring.current);
-        let is_renewed = matches!(rotation.purpose, Purpose::Renews);
+        let is_renewed = matches!(rotation.purpose, Purpose::Renew);
         if !is_renewed && newest.kid() != rotation.kid {
             return self.cx.out.answer(
                 rotation.call,
                 Err(Unavailability::RotationSuperseded.into()),
             );
         }
-        if let Purpose::Confirms(members) = rotation.purpose {
+        if let Purpose::Confirm(members) = rotation.purpose {
             if self.cx.member_ids() != members {
-                // Whoever came in would be given the key, and nobody has counted it. The next
-                // key is left as when this board stops halfway.
+                // A new member would receive the key without the owner having checked it. The next
+                // key stays unused, as if this board had stopped halfway.
                 return self
                     .cx
                     .out
@@ -372,19 +379,19 @@ impl Board {
         if self.keys.advance(self.cx.now.time) {
             self.keys_changed();
         }
-        self.answer_once_kept(rotation.call);
+        self.answer_when_stored(rotation.call);
     }
 
-    /// This board's keys are others than before: whoever it is linked with hears of it, and those
-    /// it could not speak with are met again once they are kept.
+    /// Handles a change of this board's keys. Linked boards are informed, and pairing links are
+    /// reopened once the keyring is persisted.
     pub(super) fn keys_changed(&mut self) {
-        self.pass_on_key();
-        self.keys_moved();
+        self.broadcast_key();
+        self.keys_changed_quietly();
     }
 
-    /// As [`Board::keys_changed`], where others hear of it elsewhere.
-    pub(super) fn keys_moved(&mut self) {
-        self.expel();
+    /// Like [`Board::keys_changed`], for changes that other boards learn from another source.
+    pub(super) fn keys_changed_quietly(&mut self) {
+        self.expel_revoked();
         self.arm_keys();
     }
 
@@ -397,8 +404,8 @@ impl Board {
         }
     }
 
-    /// A replaced key may be due to go, and with it the links that were made under it.
-    pub(super) fn keys_due(&mut self) {
+    /// Expires the previous key when it is due, and closes the links that were made under it.
+    pub(super) fn on_keys_timer(&mut self) {
         if self.keys.handle_timeout(self.cx.now.time) {
             self.drop_stale_links();
         }

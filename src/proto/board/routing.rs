@@ -1,16 +1,17 @@
-//! Mode `partial`: what the board does around the machine of Zave's rules (`proto/ring/partial`).
+//! Mode `partial`: drives the Chord machine with Zave's rules (`proto/ring/partial`).
 //!
-//! Start: the founder is a ring of one; a joiner is sent from board to board until it asks the
-//! one its place follows, is admitted to that board's roster, and joins the ring of pointers
-//! there; a board that comes back goes on with the neighbours its roster names. Steady state: a
-//! round of stabilising a tick, its questions carried as ring calls, silence reported as such. An
-//! answer names boards, so it tells where they are; addresses of boards outside the roster are
-//! kept in a bounded table. Distress: a board whose list is dead joins anew at any neighbour that
-//! answers. End: the neighbours are told, or find out.
+//! The founder is a ring of one. A joiner is redirected from board to board until it reaches its
+//! future predecessor. That board admits it to its roster, and the joiner enters the pointer ring
+//! there. A restarted board resumes with the neighbours in its roster.
 //!
-//! What this mode leaves to others: who holds copies is the roster's word (`placement`), never
-//! the pointers'; an operation on a key whose copies are elsewhere goes to them in
-//! `bucket/delegate.rs`.
+//! Each tick runs one stabilisation round. Its requests are sent as ring calls, and timeouts are
+//! reported to the machine. A reply includes the addresses of the boards that it names. Addresses
+//! of boards outside the roster are cached in a bounded table. A board whose successors have all
+//! failed rejoins at any neighbour that answers. When a board leaves, its neighbours are notified
+//! or detect it.
+//!
+//! The roster (`placement`), never the pointers, determines the replicas of a key.
+//! `bucket/delegate.rs` delegates an operation on a key whose replicas are elsewhere.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,19 +25,19 @@ use roundel_base::id::Id;
 use roundel_base::item::Key;
 use roundel_base::limit;
 use roundel_base::member::{ClusterId, Contact};
-use roundel_base::pointer::{self, AskId, Request};
+use roundel_base::pointer::{self, QueryId, Request};
 use roundel_base::table::Table;
 use roundel_wire::peer::{RingCall, RingReply};
 
-/// Between two rounds of stabilising.
+/// Range of the interval between stabilisation rounds, in milliseconds.
 const TICK_MS: (u64, u64) = (800, 1_200);
-/// A board that could not enter the ring of pointers tries again after this.
+/// Range of the delay before another attempt to enter the pointer ring, in milliseconds.
 const ENTER_MS: (u64, u64) = (100, 300);
 
-/// What a lookup was for.
+/// The purpose of a lookup.
 #[derive(Debug)]
-enum Wanted {
-    Found {
+enum LookupPurpose {
+    Client {
         call: CallId,
         key: Option<Key>,
         successor: bool,
@@ -49,17 +50,17 @@ enum Wanted {
     Operation(u64),
 }
 
-/// The pointers of a board, and what it waits for of them.
+/// A board's ring pointers, and the requests that wait for them.
 #[derive(Debug)]
 pub(super) struct Routing {
     pub(super) ring: Partial,
     learnt: Table<Id, Contact>,
-    wanted: BTreeMap<u64, Wanted>,
-    /// Calls to stabilise, and the successors before.
+    lookups: BTreeMap<u64, LookupPurpose>,
+    /// Pending stabilise calls, each with the successor list from before the round.
     rounds: Vec<(CallId, Vec<Id>)>,
-    /// The roster's boards, as the detector has been told.
+    /// The roster's members as last passed to the failure detector.
     watched: BTreeSet<Id>,
-    /// Walks round the ring, each before a scan.
+    /// Ring walks in progress, one for each scan.
     pub(super) walks: BTreeMap<u64, Walk>,
 }
 
@@ -68,25 +69,25 @@ impl Routing {
         Routing {
             ring: Partial::new(me, limit::SUCCESSORS_MAX),
             learnt: Table::new(),
-            wanted: BTreeMap::new(),
+            lookups: BTreeMap::new(),
             rounds: Vec::new(),
             watched: BTreeSet::new(),
             walks: BTreeMap::new(),
         }
     }
 
-    /// Where a board is that the roster does not know.
+    /// Returns the cached contact of a board outside the roster.
     pub(super) fn contact(&self, id: &Id) -> Option<&Contact> {
         self.learnt.get(id)
     }
 
-    /// The board that said it is there.
-    pub(super) fn at(&self, endpoint: &SocketAddr) -> Option<&Contact> {
+    /// Returns the cached contact with this address.
+    pub(super) fn contact_at(&self, endpoint: &SocketAddr) -> Option<&Contact> {
         let mut learnt = self.learnt.values();
         learnt.find(|contact| contact.endpoint == *endpoint)
     }
 
-    /// Remembers where a board is; a full table forgets one that no pointer needs.
+    /// Caches a contact. A full table evicts a contact that no pointer needs.
     pub(super) fn learn(&mut self, contact: Contact) {
         let rank = |contact: &Contact| (contact.boot, contact.renewal);
         let known = self.learnt.get(&contact.id);
@@ -106,8 +107,8 @@ impl Routing {
         self.learnt.insert(contact.id, contact);
     }
 
-    pub(super) fn heard_of(&mut self, id: Id) {
-        self.ring.heard_of(id);
+    pub(super) fn note_alive(&mut self, id: Id) {
+        self.ring.handle_hint(id);
     }
 
     pub(super) fn leave(&mut self, orderly: bool) {
@@ -126,7 +127,7 @@ impl Board {
         }
     }
 
-    /// Back from flash: the roster says who was next to this board.
+    /// Restores the pointers after a restart from this board's neighbours in the roster.
     pub(super) fn resume_ring(&mut self) {
         if !self.cx.is_partial() {
             return;
@@ -144,7 +145,7 @@ impl Board {
         self.cx.rearm(self.cx.now.time, Timer::Tick);
     }
 
-    /// Admitted by `sponsor`, whom this board's place follows.
+    /// Enters the pointer ring after admission by `sponsor`, this board's predecessor.
     pub(super) fn join_ring_at(&mut self, sponsor: Id, anew: bool) {
         let mode = self.cx.roster.as_ref().map(|roster| roster.cluster().mode);
         if let Some(mode) = mode.filter(|mode| *mode != self.cx.settings.ring_mode) {
@@ -153,29 +154,29 @@ impl Board {
                 .events
                 .push_back(roundel_base::call::Event::ModeAdopted(mode));
         }
-        // Admitted twice, it keeps its place.
+        // A board that is admitted twice keeps its pointers.
         if self.cx.is_partial() && (anew || !self.routing.ring.is_member()) {
             self.routing.ring.join(sponsor);
             self.cx.rearm(self.cx.now.time, Timer::Tick);
         }
     }
 
-    /// Joining the pointers failed, or all of them are dead: another try.
+    /// Retries entering the pointer ring after a failed join, or after all successors have failed.
     pub(super) fn enter_ring(&mut self) {
         let ring = &self.routing.ring;
         let is_in = ring.is_member() && !ring.successors().is_empty();
         if self.cx.phase != Phase::Joined || !self.cx.is_partial() || is_in {
             return;
         }
-        // A member that is cut off stays one: if all of a small ring gave their places up at once
-        // there would be nobody left to join.
+        // An isolated member stays a member. If all boards of a small ring left the pointer ring at
+        // once, there would be nothing left to join.
         let isolated = ring.is_member();
         let before = self.cx.pointers().predecessor();
         if before == self.cx.me {
             let wait = self.cx.jitter_ms(TICK_MS.0, TICK_MS.1);
             self.cx.rearm(self.cx.now.time + wait, Timer::Enter);
         } else if isolated {
-            self.routing.ring.heard_of(before);
+            self.routing.ring.handle_hint(before);
         } else {
             self.routing.ring.join(before);
         }
@@ -186,8 +187,8 @@ impl Board {
             return;
         }
         self.routing.ring.handle_tick();
-        // Who is next to this board by the pointers is next to it by the roster, or the two have
-        // not compared theirs: a joiner may have been admitted too far from its place.
+        // A neighbour by the pointers must also be one by the roster. Otherwise the two have not
+        // compared rosters yet: a joiner may have been admitted far from its position.
         let ring = &self.routing.ring;
         let next = (ring.successors().iter().copied()).chain(ring.predecessor());
         let unknown: Vec<Id> = next.filter(|id| !self.cx.is_member(id)).collect();
@@ -198,7 +199,7 @@ impl Board {
         self.cx.rearm(self.cx.now.time + wait, Timer::Tick);
     }
 
-    /// Where a board is: the roster's word, a hello's, or another board's.
+    /// Returns a board's contact from the roster, or as learned from a hello or another board.
     fn contact_of(&self, id: &Id) -> Option<Contact> {
         if *id == self.cx.me {
             return Some(self.cx.my_contact());
@@ -207,8 +208,8 @@ impl Board {
         known.or_else(|| self.routing.contact(id)).cloned()
     }
 
-    /// Another board's question.
-    pub(super) fn answer_ask(
+    /// Handles another board's pointer request.
+    pub(super) fn handle_pointer_request(
         &mut self,
         from: &Id,
         cluster: ClusterId,
@@ -227,17 +228,18 @@ impl Board {
         }
     }
 
-    /// The answer to this board's question, or silence.
-    pub(super) fn told(&mut self, ask: AskId, reply: Option<RingReply>) {
-        let reply = self.learn_told(reply);
+    /// Handles the reply to a pointer request, or its timeout.
+    pub(super) fn on_pointer_reply(&mut self, ask: QueryId, reply: Option<RingReply>) {
+        let reply = self.learn_contacts(reply);
         self.routing.ring.handle_reply(ask, reply);
     }
 
-    /// Takes from an answer where the boards are that it names.
-    pub(super) fn learn_told(&mut self, reply: Option<RingReply>) -> Option<pointer::Reply> {
+    /// Caches the contacts in a reply, and returns the pointer reply itself.
+    pub(super) fn learn_contacts(&mut self, reply: Option<RingReply>) -> Option<pointer::Reply> {
         match reply {
             Some(RingReply::Told { reply, contacts }) => {
-                // Nobody names more boards than a reply has room for.
+                // Only contacts of boards that the reply names are accepted, which bounds their
+                // number.
                 let named: BTreeSet<Id> = reply.boards().copied().collect();
                 let of_named = |contact: &Contact| named.contains(&contact.id);
                 for contact in contacts.into_iter().filter(of_named) {
@@ -251,11 +253,11 @@ impl Board {
         }
     }
 
-    /// Carries the machine's questions and takes what it says, after every input.
+    /// Sends the machine's requests and handles its events. Runs after every input.
     pub(super) fn settle_ring(&mut self) {
         loop {
-            self.settle_ring_asks();
-            self.cx.has_place = self.routing.ring.is_member();
+            self.send_pointer_requests();
+            self.cx.in_pointer_ring = self.routing.ring.is_member();
             let Some(event) = self.routing.ring.poll_event() else {
                 break;
             };
@@ -265,7 +267,7 @@ impl Board {
                     let wait = self.cx.jitter_ms(ENTER_MS.0, ENTER_MS.1);
                     self.cx.rearm(self.cx.now.time + wait, Timer::Enter);
                 }
-                Event::Lookup(number, found) => self.looked_up(number, found),
+                Event::Lookup(number, found) => self.on_lookup_done(number, found),
             }
         }
         if !self.routing.rounds.is_empty() && !self.routing.ring.is_stabilising() {
@@ -273,22 +275,22 @@ impl Board {
         }
     }
 
-    pub(super) fn settle_ring_asks(&mut self) {
+    pub(super) fn send_pointer_requests(&mut self) {
         while let Some((ask, to, request)) = self.routing.ring.poll_ask() {
-            self.ask_pointers(&to, request, CallPurpose::Ask(ask));
+            self.send_pointer_request(&to, request, CallPurpose::Pointers(ask));
         }
     }
 
-    /// Carries a question about pointers to another board.
-    pub(super) fn ask_pointers(&mut self, to: &Id, request: Request, purpose: CallPurpose) {
+    /// Sends a pointer request to another board.
+    pub(super) fn send_pointer_request(&mut self, to: &Id, request: Request, purpose: CallPurpose) {
         if let Some(roster) = &self.cx.roster {
             let cluster = roster.cluster().id;
             self.ring_call(to, RingCall::Ask { cluster, request }, purpose);
         }
     }
 
-    /// A board nearer before `joiner`'s place than this one, in mode `partial`: only the last
-    /// board before the place admits.
+    /// In mode `partial`, returns a board that precedes `joiner` more closely than this one. Only
+    /// the immediate predecessor may admit a joiner.
     pub(super) fn nearer_to(&self, joiner: &Id) -> Option<Contact> {
         if !self.cx.is_partial() {
             return None;
@@ -296,10 +298,10 @@ impl Board {
         let ring = &self.routing.ring;
         let pointers = ring.successors().iter().chain(ring.fingers().values());
         let mut known: Vec<Id> = pointers
-            .filter(|id| !self.cx.is_member(id) || self.cx.is_present(id))
+            .filter(|id| !self.cx.is_member(id) || self.cx.is_online(id))
             .copied()
             .collect();
-        known.extend(self.cx.present_others());
+        known.extend(self.cx.online_peers());
         known.retain(|id| id.is_in_open(&self.cx.me, joiner));
         let nearest = known
             .into_iter()
@@ -310,7 +312,7 @@ impl Board {
         nearest.and_then(|id| self.contact_of(&id))
     }
 
-    /// After every change of the roster: the detector watches the neighbourhood only.
+    /// Restricts the failure detector to the neighbourhood after a roster change.
     pub(super) fn watch_neighbourhood(&mut self) {
         if !self.cx.is_partial() {
             return;
@@ -322,14 +324,14 @@ impl Board {
         let beyond: Vec<Id> = watched.iter().filter(beyond).copied().collect();
         for id in beyond {
             self.cx.detector.forget(self.cx.now.time, &id);
-            self.member.heard_enough(&mut self.cx);
+            self.member.check_caught_up(&mut self.cx);
         }
-        for id in self.cx.present_others() {
-            self.routing.heard_of(id);
+        for id in self.cx.online_peers() {
+            self.routing.note_alive(id);
         }
     }
 
-    /// This board's own pointers: predecessor and successors, itself when alone.
+    /// Returns this board's predecessor and successors. A board that is alone is its own neighbour.
     pub(super) fn own_pointers(&mut self) -> (Id, Vec<Id>) {
         if !self.cx.is_partial() {
             let pointers = self.cx.pointers();
@@ -344,7 +346,7 @@ impl Board {
         (ring.predecessor().unwrap_or(self.cx.me), successors)
     }
 
-    /// Both lookups, for a point or a key.
+    /// Starts a lookup of the successor or predecessor of an id or key.
     pub(super) fn look_up(
         &mut self,
         call: CallId,
@@ -356,52 +358,56 @@ impl Board {
             Target::Id(id) => (id, None),
             Target::Key(key) => (key.point(), Some(key)),
         };
-        let wanted = Wanted::Found {
+        let wanted = LookupPurpose::Client {
             call,
             key,
             successor,
         };
-        self.want_lookup(point, wanted)?;
+        self.start_lookup(point, wanted)?;
         Ok(None)
     }
 
-    fn want_lookup(&mut self, point: Id, wanted: Wanted) -> Result<(), CallError> {
+    fn start_lookup(&mut self, point: Id, wanted: LookupPurpose) -> Result<(), CallError> {
         let number = self
             .routing
             .ring
             .find(point)
             .ok_or(Unavailability::NoSuccessorYet)?;
-        self.routing.wanted.insert(number, wanted);
+        self.routing.lookups.insert(number, wanted);
         Ok(())
     }
 
-    /// Looks up who coordinates an operation. False: it cannot be asked yet.
-    pub(super) fn look_up_for(&mut self, operation: u64, key: &Key) -> bool {
-        let wanted = Wanted::Operation(operation);
-        self.want_lookup(key.point(), wanted).is_ok()
+    /// Starts a lookup of an operation's coordinator. Returns false if lookups are not possible
+    /// yet.
+    pub(super) fn look_up_coordinator(&mut self, operation: u64, key: &Key) -> bool {
+        let wanted = LookupPurpose::Operation(operation);
+        self.start_lookup(key.point(), wanted).is_ok()
     }
 
-    fn looked_up(&mut self, number: u64, found: Option<Found>) {
-        let Some(wanted) = self.routing.wanted.remove(&number) else {
+    fn on_lookup_done(&mut self, number: u64, found: Option<Found>) {
+        let Some(wanted) = self.routing.lookups.remove(&number) else {
             return;
         };
         match (wanted, found) {
-            (Wanted::Operation(operation), found) => {
-                self.bucket
-                    .owner_found(&mut self.cx, operation, found.map(|found| found.owner));
+            (LookupPurpose::Operation(operation), found) => {
+                self.bucket.on_primary_found(
+                    &mut self.cx,
+                    operation,
+                    found.map(|found| found.owner),
+                );
             }
-            (Wanted::Found { call, .. } | Wanted::Finger { call, .. }, None) => {
+            (LookupPurpose::Client { call, .. } | LookupPurpose::Finger { call, .. }, None) => {
                 self.cx
                     .out
                     .answer(call, Err(Unavailability::LookupFailed.into()));
             }
-            (Wanted::Finger { call, index, start }, Some(found)) => {
+            (LookupPurpose::Finger { call, index, start }, Some(found)) => {
                 let node = self.pointer_ref(&found.owner);
                 let finger = Finger { index, start, node };
                 self.cx.out.answer(call, Ok(Reply::FingerFixed(finger)));
             }
             (
-                Wanted::Found {
+                LookupPurpose::Client {
                     call,
                     key,
                     successor,
@@ -428,7 +434,7 @@ impl Board {
             (Some(key), Some(view)) if view.is_known_to(&self.cx.me, &key.point()) => {
                 view.copy_sets(&key.point()).target().to_vec()
             }
-            // Its other copies are known to its neighbourhood alone.
+            // Only the primary's neighbourhood knows the other replicas.
             (Some(_), _) => vec![found.owner],
         };
         let copies = copies.iter().map(|id| self.pointer_ref(id)).collect();
@@ -440,7 +446,7 @@ impl Board {
         }
     }
 
-    /// One round of stabilising, answered when it is over.
+    /// Runs one stabilisation round, and answers the call when it ends.
     pub(super) fn stabilize_partial(&mut self, call: CallId) -> Result<Option<Reply>, CallError> {
         self.cx.check_ring()?;
         let before = self.own_pointers().1;
@@ -460,13 +466,13 @@ impl Board {
         }
     }
 
-    /// The next row of the finger table, looked up anew.
+    /// Refreshes the next row of the finger table by a lookup.
     pub(super) fn fix_finger_partial(&mut self, call: CallId) -> Result<Option<Reply>, CallError> {
         self.cx.check_ring()?;
         let index = self.finger_next % Id::BITS;
         self.finger_next = (index + 1) % Id::BITS;
         let start = self.cx.me.plus_power_of_two(index);
-        self.want_lookup(start, Wanted::Finger { call, index, start })?;
+        self.start_lookup(start, LookupPurpose::Finger { call, index, start })?;
         self.routing.ring.fix_finger();
         Ok(None)
     }

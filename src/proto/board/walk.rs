@@ -1,6 +1,6 @@
-//! A scan of the whole ring in mode `partial`: the boards are found first, by walking from the last
-//! successor known to its successors, until the walk is round. A ring of more boards than mode
-//! `full` allows is too large to be scanned.
+//! Starts a scan of the whole ring. In mode `partial` the boards must be discovered first: the walk
+//! asks the last known board for its successors until it has gone round the ring. A ring with more
+//! boards than mode `full` allows is too large to scan.
 
 use super::{Board, CallPurpose};
 use roundel_base::call::{CallError, CallId, PageRequest, Reply, Unavailability};
@@ -9,12 +9,12 @@ use roundel_base::limit;
 use roundel_base::pointer;
 use roundel_wire::peer::RingReply;
 
-/// A walk round the ring before a scan.
+/// A walk round the ring that precedes a scan.
 #[derive(Debug)]
 pub(super) struct Walk {
     call: CallId,
     page: PageRequest,
-    /// In ring order from this board.
+    /// The boards found so far, in ring order from this board.
     boards: Vec<Id>,
     degraded: bool,
 }
@@ -26,8 +26,8 @@ impl Board {
         page: PageRequest,
     ) -> Result<Option<Reply>, CallError> {
         self.cx.check_ring()?;
-        let id = self.cx.out.draw();
-        let degraded = !self.cx.absent_holders().is_empty();
+        let id = self.cx.out.next_id();
+        let degraded = !self.cx.offline_storage_peers().is_empty();
         if self.cx.is_partial() {
             let (_, boards) = self.own_pointers();
             let walk = Walk {
@@ -37,12 +37,12 @@ impl Board {
                 degraded,
             };
             self.routing.walks.insert(id, walk);
-            self.walk_on(id);
+            self.continue_walk(id);
         } else {
-            let others = self.cx.present_holders();
+            let others = self.cx.online_storage_peers();
             let has_strong = self.strong.covers_page(call, &page);
             let (cx, bucket) = (&mut self.cx, &mut self.bucket);
-            bucket.scan_of(cx, id, call, &page, others, (degraded, has_strong));
+            bucket.start_scan(cx, id, call, &page, others, (degraded, has_strong));
             if has_strong {
                 self.strong.scan_page(cx, id, page);
             }
@@ -50,8 +50,8 @@ impl Board {
         Ok(None)
     }
 
-    /// Asks the last board the walk has come to for its successors.
-    fn walk_on(&mut self, id: u64) {
+    /// Requests the successors of the last board found.
+    fn continue_walk(&mut self, id: u64) {
         let Some(walk) = self.routing.walks.get(&id) else {
             return;
         };
@@ -59,7 +59,7 @@ impl Board {
         match walk.boards.last().copied() {
             Some(last) if last != self.cx.me && !too_many => {
                 let purpose = CallPurpose::Walk { scan: id };
-                self.ask_pointers(&last, pointer::Request::State, purpose);
+                self.send_pointer_request(&last, pointer::Request::State, purpose);
             }
             Some(last) if last == self.cx.me => self.end_walk(id),
             _ => {
@@ -74,34 +74,34 @@ impl Board {
         }
     }
 
-    /// The walk heard from the board it had come to, or did not.
-    pub(super) fn walked(&mut self, from: Id, id: u64, reply: Option<RingReply>) {
-        let reply = self.learn_told(reply);
+    /// Handles the reply to a step of the walk, or its timeout.
+    pub(super) fn on_walk_reply(&mut self, from: Id, id: u64, reply: Option<RingReply>) {
+        let reply = self.learn_contacts(reply);
         let me = self.cx.me;
         let Some(walk) = self.routing.walks.get_mut(&id) else {
             return;
         };
         let Some(pointer::Reply::State { successors, .. }) = reply else {
-            // It failed; the one before knows who follows it, if this board does not.
+            // The board failed. Its predecessor knows who follows it, even if this board does not.
             walk.degraded = true;
             walk.boards.retain(|board| *board != from);
-            return self.walk_on(id);
+            return self.continue_walk(id);
         };
         let before = walk.boards.len();
         let ahead = |board: &Id| board.is_in_open(&from, &me);
         walk.boards
             .extend(successors.iter().take_while(|board| ahead(board)));
-        let round = successors.len() > walk.boards.len() - before;
-        match round || walk.boards.len() == before {
+        let wrapped = successors.len() > walk.boards.len() - before;
+        match wrapped || walk.boards.len() == before {
             true => self.end_walk(id),
-            false => self.walk_on(id),
+            false => self.continue_walk(id),
         }
     }
 
     fn end_walk(&mut self, id: u64) {
         if let Some(mut walk) = self.routing.walks.remove(&id) {
             walk.boards.retain(|board| *board != self.cx.me);
-            self.bucket.scan_of(
+            self.bucket.start_scan(
                 &mut self.cx,
                 id,
                 walk.call,

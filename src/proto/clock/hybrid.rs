@@ -1,61 +1,63 @@
-//! The hybrid logical clock that stamps every write (Kulkarni et al. 2014, "Logical Physical
+//! The hybrid logical clock that timestamps every write (Kulkarni et al. 2014, "Logical Physical
 //! Clocks").
 //!
-//! Intuition: a stamp is the wall clock where that is ahead, and one more than the highest stamp
-//! seen where it is not. Boards have no battery, so the wall clock may say 1970. A clock below
-//! [`UNSET_BELOW_MS`] is *unset* and adds nothing. The median of this board's clock and the clocks
-//! of the others (`others`) tells whether a stamp is too far ahead. The high-water mark is stored
-//! with each commit and restored at start, so that a stamp is never drawn twice.
+//! A new timestamp is the wall clock if that is ahead, and otherwise one more than the highest
+//! timestamp seen. Boards have no clock battery, so the wall clock may read 1970. A clock below
+//! [`UNSET_BELOW_MS`] is *unset* and is ignored. The median of this board's clock and its peers'
+//! clocks (`others`) decides whether a timestamp is too far ahead. The high-water mark is stored
+//! with each commit and restored at start, so a timestamp is never issued twice.
 //!
-//! [`Hybrid::is_future`] judges the stamps of other boards; `proto/replication` refuses them.
+//! [`Hybrid::is_future`] checks the timestamps of other boards; `proto/replication` refuses those
+//! that are too far ahead.
 
-use super::others::Others;
+use super::others::PeerClocks;
 use roundel_base::limit;
 use roundel_base::time::{Now, UNSET_BELOW_MS, WallTime};
 use roundel_base::version::Stamp;
 
-/// The highest stamp that the clock follows, thousands of years ahead. It leaves room to draw later
-/// ones, whatever a faulty board sends.
+/// The highest timestamp that the clock follows, thousands of years ahead. The cap leaves room to
+/// issue later ones, whatever a faulty board sends.
 const OBSERVED_MAX: Stamp = Stamp(u64::MAX - (1 << 48));
 
-/// The clock of one board.
+/// The hybrid logical clock of one board.
 #[derive(Clone, Debug, Default)]
 pub struct Hybrid {
-    /// The highest stamp drawn.
-    drawn: Stamp,
-    /// The highest stamp of another board.
+    /// The highest timestamp issued here.
+    issued: Stamp,
+    /// The highest timestamp received from another board or restored from disk.
     observed: Stamp,
-    /// The high-water mark before it last leapt further than clocks may drift.
-    before: Stamp,
-    /// The highest stamp another board has drawn or taken.
-    proven: Stamp,
-    /// Where the quorum's clocks showed ours to be too far ahead: milliseconds to take off.
+    /// The high-water mark before its last jump of more than the allowed clock drift.
+    before_jump: Stamp,
+    /// The highest timestamp that another board has issued or accepted.
+    confirmed: Stamp,
+    /// Milliseconds to subtract from the wall clock, after the quorum's clocks showed it to be too
+    /// far ahead.
     correction_ms: u64,
 }
 
 impl Hybrid {
-    /// Restores the clock from the high-water mark kept on flash.
+    /// Restores the clock from the persisted high-water mark.
     pub fn restored(high_water: Stamp) -> Self {
         Hybrid {
-            drawn: Stamp::default(),
+            issued: Stamp::default(),
             observed: high_water,
-            before: Stamp::default(),
-            proven: Stamp::default(),
+            before_jump: Stamp::default(),
+            confirmed: Stamp::default(),
             correction_ms: 0,
         }
     }
 
-    /// The highest stamp drawn or seen.
+    /// Returns the highest timestamp issued or seen.
     pub fn high_water(&self) -> Stamp {
-        self.drawn.max(self.observed)
+        self.issued.max(self.observed)
     }
 
-    /// Draws a stamp above all drawn and seen.
+    /// Issues a timestamp higher than all that were issued or seen.
     pub fn draw(&mut self, wall: WallTime) -> Stamp {
         let stamp = self.next(wall);
         assert!(stamp > self.high_water(), "a stamp is never drawn twice");
-        self.note_leap(stamp);
-        self.drawn = stamp;
+        self.record_jump(stamp);
+        self.issued = stamp;
         stamp
     }
 
@@ -64,66 +66,69 @@ impl Hybrid {
         self.high_water().next().max(physical.unwrap_or_default())
     }
 
-    /// Takes notice of a stamp of another board.
+    /// Advances the clock to a timestamp that another board issued.
     pub fn observe(&mut self, stamp: Stamp) {
         let stamp = stamp.min(OBSERVED_MAX);
-        self.note_leap(stamp);
+        self.record_jump(stamp);
         self.observed = self.observed.max(stamp);
         self.prove(stamp);
     }
 
-    /// Another board says how far stamps have come; that proves nothing about clocks.
-    pub fn hear(&mut self, stamp: Stamp) {
+    /// Advances the clock to another board's high-water mark. Unlike [`Hybrid::observe`], this does
+    /// not count as evidence that the time is right.
+    pub fn observe_high_water(&mut self, stamp: Stamp) {
         let stamp = stamp.min(OBSERVED_MAX);
-        self.note_leap(stamp);
+        self.record_jump(stamp);
         self.observed = self.observed.max(stamp);
     }
 
-    /// The wall clock has been set, so that what is drawn after a restart lies above what was drawn
-    /// before it.
+    /// Returns whether the wall clock is set. If so, timestamps issued after a restart are higher
+    /// than those issued before it.
     pub fn is_set(&self, wall: WallTime) -> bool {
         self.physical(wall).is_some()
     }
 
-    /// Another board has taken a stamp of this one.
+    /// Records that another board has accepted a timestamp of this board.
     pub fn prove(&mut self, stamp: Stamp) {
-        self.proven = self.proven.max(stamp);
+        self.confirmed = self.confirmed.max(stamp);
     }
 
-    /// No other board has come near this stamp: should this board's clock be wrong, they refuse it.
+    /// Returns whether the timestamp is far ahead of all that other boards have issued or accepted.
+    /// They will refuse it if this board's clock is wrong.
     pub fn is_untested(&self, stamp: Stamp) -> bool {
-        stamp.wall_ms() > latest_ms(self.proven.wall_ms())
+        stamp.wall_ms() > latest_ms(self.confirmed.wall_ms())
     }
 
-    fn note_leap(&mut self, to: Stamp) {
+    fn record_jump(&mut self, to: Stamp) {
         let mark = self.high_water();
         if to.wall_ms() > latest_ms(mark.wall_ms()) {
-            self.before = mark;
+            self.before_jump = mark;
         }
     }
 
-    /// The stamp is further ahead than [`limit::CLOCK_DRIFT_MAX`] of the time that this board and
-    /// the others tell together. When none of them is set the answer is no; so it is when other
-    /// boards were seen as far ahead since the start. What was on flash proves nothing: this board
-    /// may have drawn it itself.
-    pub fn is_future(&self, stamp: Stamp, now: Now, others: &Others) -> bool {
+    /// Returns whether the timestamp is more than [`limit::CLOCK_DRIFT_MAX`] ahead of the median
+    /// time of this board and its peers.
+    ///
+    /// Returns false if no clock is set, or if other boards have been seen that far ahead since the
+    /// start. The persisted mark is no evidence, because this board may have issued it itself.
+    pub fn is_future(&self, stamp: Stamp, now: Now, others: &PeerClocks) -> bool {
         let is_later = |ms| stamp.wall_ms() > latest_ms(ms);
-        self.is_untested(stamp) && self.told_ms(now, others).is_some_and(is_later)
+        self.is_untested(stamp) && self.median_ms(now, others).is_some_and(is_later)
     }
 
-    /// The time that this board and the others tell together: milliseconds since 1970.
-    pub fn told_ms(&self, now: Now, others: &Others) -> Option<u64> {
+    /// Returns the median time of this board and its peers, in milliseconds since 1970.
+    pub fn median_ms(&self, now: Now, others: &PeerClocks) -> Option<u64> {
         others.median_ms(now.time, self.physical(now.wall))
     }
 
-    /// Takes back what the clock of this board or its mark on flash is ahead of others, when at
-    /// least so many of them say so, before anything is drawn from it. Returns whether it was.
-    pub fn align(&mut self, now: Now, others: &Others, enough: usize) -> bool {
+    /// Corrects the clock before a timestamp is issued, if the wall clock or the persisted mark is
+    /// too far ahead of at least `enough` peers. Returns whether it did.
+    pub fn align(&mut self, now: Now, others: &PeerClocks, enough: usize) -> bool {
         let next = self.next(now.wall);
         if !self.is_untested(next) {
             return false;
         }
-        let mut behind_ms = others.told_ms(now.time);
+        let mut behind_ms = others.times_ms(now.time);
         behind_ms.retain(|ms| next.wall_ms() > latest_ms(*ms));
         if behind_ms.len() < enough.max(1) || !self.is_future(next, now, others) {
             return false;
@@ -132,24 +137,26 @@ impl Hybrid {
         true
     }
 
-    /// Copies refused our stamp as too far ahead: draws from their clock's median on, and above
-    /// whatever was drawn before the leap ahead, so that no stamp is drawn twice.
+    /// Corrects the clock after replicas refused a timestamp as too far ahead. It continues from
+    /// the median of their clocks, but above the mark before the jump, so that no timestamp is
+    /// issued twice.
     pub fn correct(&mut self, wall: WallTime, median_ms: u64) {
         self.correction_ms = wall.0.saturating_sub(median_ms);
         let latest_ms = latest_ms(median_ms);
         if self.high_water().wall_ms() <= latest_ms {
-            // Another stamp that was refused has led to the same correction already.
+            // Another refused timestamp has already caused the same correction.
             return;
         }
-        // What was drawn too far ahead was refused by the others and is taken back here.
-        let before = Some(self.before).filter(|before| before.wall_ms() <= latest_ms);
-        self.drawn = Stamp::new(median_ms, 0).max(before.unwrap_or_default());
-        self.observed = self.observed.min(self.drawn);
+        // The other boards refused the timestamps that were too far ahead, so it is safe to go
+        // back.
+        let before = Some(self.before_jump).filter(|before| before.wall_ms() <= latest_ms);
+        self.issued = Stamp::new(median_ms, 0).max(before.unwrap_or_default());
+        self.observed = self.observed.min(self.issued);
     }
 
     fn physical(&self, wall: WallTime) -> Option<u64> {
         let corrected_ms = wall.0.saturating_sub(self.correction_ms);
-        // A clock that was set right since needs no correction.
+        // Skip the correction if the clock has since been set to the right time.
         let wall_ms = match corrected_ms < UNSET_BELOW_MS {
             true => wall.0,
             false => corrected_ms,
@@ -160,9 +167,22 @@ impl Hybrid {
     }
 }
 
-/// The latest a clock may say when another says this.
+/// Returns the highest acceptable reading of one clock when another reads `wall_ms`.
 fn latest_ms(wall_ms: u64) -> u64 {
     wall_ms + limit::CLOCK_DRIFT_MAX.as_millis() as u64
+}
+
+// Released names, kept for programs that use them.
+impl Hybrid {
+    #[doc(hidden)]
+    pub fn hear(&mut self, stamp: Stamp) {
+        self.observe_high_water(stamp)
+    }
+
+    #[doc(hidden)]
+    pub fn told_ms(&self, now: Now, others: &PeerClocks) -> Option<u64> {
+        self.median_ms(now, others)
+    }
 }
 
 #[cfg(test)]
@@ -204,9 +224,9 @@ mod tests {
         }
     }
 
-    /// What so many other boards' clocks say.
-    fn told(walls_ms: &[u64]) -> Others {
-        let mut others = Others::default();
+    /// Returns peer clocks with these readings.
+    fn peer_clocks(walls_ms: &[u64]) -> PeerClocks {
+        let mut others = PeerClocks::default();
         for (n, wall_ms) in walls_ms.iter().enumerate() {
             others.note(Time(0), Id::of(&[n as u8]), WallTime(*wall_ms));
         }
@@ -214,23 +234,23 @@ mod tests {
     }
 
     #[test]
-    fn clocks_judge_together_and_those_not_set_not_at_all() {
+    fn median_of_set_clocks_decides_what_is_future() {
         let clock = Hybrid::default();
         let (far_ms, near) = (SET_MS * 2, Stamp::new(SET_MS + 1_000, 0));
         let far = Stamp::new(far_ms, 0);
-        assert!(!clock.is_future(far, at(5), &told(&[])));
-        assert!(clock.is_future(far, at(SET_MS), &told(&[])));
-        assert!(clock.is_future(far, at(5), &told(&[SET_MS])));
-        assert!(clock.is_future(far, at(far_ms), &told(&[SET_MS, SET_MS])));
-        assert!(!clock.is_future(near, at(SET_MS), &told(&[])));
-        assert!(!clock.is_future(near, at(5), &told(&[SET_MS])));
-        // A clock that is behind alone refuses nobody.
+        assert!(!clock.is_future(far, at(5), &peer_clocks(&[])));
+        assert!(clock.is_future(far, at(SET_MS), &peer_clocks(&[])));
+        assert!(clock.is_future(far, at(5), &peer_clocks(&[SET_MS])));
+        assert!(clock.is_future(far, at(far_ms), &peer_clocks(&[SET_MS, SET_MS])));
+        assert!(!clock.is_future(near, at(SET_MS), &peer_clocks(&[])));
+        assert!(!clock.is_future(near, at(5), &peer_clocks(&[SET_MS])));
+        // One board whose clock is behind refuses no timestamp.
         let behind = at(SET_MS - 86_400_000);
-        assert!(!clock.is_future(near, behind, &told(&[SET_MS, SET_MS])));
+        assert!(!clock.is_future(near, behind, &peer_clocks(&[SET_MS, SET_MS])));
     }
 
     #[test]
-    fn clock_or_mark_ahead_of_the_others_is_taken_back_before_it_is_drawn_from() {
+    fn clock_or_mark_ahead_of_peers_is_corrected_before_use() {
         let (ahead, right) = (at(SET_MS * 2), at(SET_MS));
         let mark = Stamp::new(SET_MS * 2, 7);
         for (mut clock, now) in [
@@ -238,21 +258,24 @@ mod tests {
             (Hybrid::restored(mark), right),
             (Hybrid::restored(mark), at(5)),
         ] {
-            assert!(!clock.align(now, &told(&[SET_MS, SET_MS * 2]), 2));
-            assert!(clock.align(now, &told(&[SET_MS, SET_MS]), 2));
+            assert!(!clock.align(now, &peer_clocks(&[SET_MS, SET_MS * 2]), 2));
+            assert!(clock.align(now, &peer_clocks(&[SET_MS, SET_MS]), 2));
             assert_eq!(clock.draw(now.wall).wall_ms(), SET_MS);
-            assert!(!clock.align(now, &told(&[SET_MS, SET_MS]), 2), "once");
+            assert!(
+                !clock.align(now, &peer_clocks(&[SET_MS, SET_MS]), 2),
+                "once"
+            );
         }
         let mut clock = Hybrid::default();
-        assert!(!clock.align(right, &told(&[SET_MS, SET_MS]), 2));
+        assert!(!clock.align(right, &peer_clocks(&[SET_MS, SET_MS]), 2));
         assert!(
-            !clock.align(right, &told(&[SET_MS - 900_000]), 2),
+            !clock.align(right, &peer_clocks(&[SET_MS - 900_000]), 2),
             "too few"
         );
     }
 
     #[test]
-    fn clock_ahead_of_the_quorum_is_taken_back() {
+    fn clock_ahead_of_the_quorum_is_corrected() {
         let mut clock = Hybrid::default();
         let wall = WallTime(SET_MS * 2);
         clock.correct(wall, SET_MS);
@@ -260,7 +283,7 @@ mod tests {
     }
 
     #[test]
-    fn correcting_twice_draws_no_stamp_twice() {
+    fn correcting_twice_issues_no_stamp_twice() {
         let mut clock = Hybrid::default();
         let before = clock.draw(WallTime(SET_MS + 2_000));
         let wall = WallTime(SET_MS * 2);
@@ -275,13 +298,13 @@ mod tests {
     }
 
     #[test]
-    fn mark_that_was_ahead_when_it_was_stored_is_taken_back_as_well() {
+    fn persisted_mark_that_is_ahead_is_corrected() {
         let mut clock = Hybrid::restored(Stamp::new(SET_MS * 2, 7));
         let wall = WallTime(SET_MS);
         assert!(clock.draw(wall).wall_ms() > SET_MS);
         clock.correct(wall, SET_MS);
         assert_eq!(clock.draw(wall).wall_ms(), SET_MS);
-        assert!(clock.is_future(Stamp::new(SET_MS * 2, 7), at(SET_MS), &told(&[])));
+        assert!(clock.is_future(Stamp::new(SET_MS * 2, 7), at(SET_MS), &peer_clocks(&[])));
     }
 
     #[test]
@@ -294,7 +317,7 @@ mod tests {
     }
 
     #[test]
-    fn stamp_is_untested_until_another_board_has_come_near_it() {
+    fn stamp_is_untested_until_a_peer_accepts_a_close_one() {
         let mut clock = Hybrid::restored(Stamp::new(SET_MS, 0));
         let stamp = clock.draw(WallTime(SET_MS + 1_000));
         assert!(clock.is_untested(stamp));

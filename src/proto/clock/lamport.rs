@@ -1,7 +1,7 @@
-//! The Lamport clock that `ts` members of JSON-RPC carry.
+//! The Lamport clock behind the `ts` member of JSON-RPC messages.
 //!
-//! It orders messages for clients that ask for it and nothing else: versions of items come from
-//! the hybrid clock. It starts at zero with each start of the board.
+//! The clock only orders messages for clients that request it; item versions come from the hybrid
+//! clock. It restarts at zero with the board.
 //!
 //! Source: Lamport 1978, "Time, Clocks, and the Ordering of Events", rules IR1 and IR2.
 
@@ -10,18 +10,18 @@
 pub struct Lamport(u64);
 
 impl Lamport {
-    /// The time, without advancing it.
+    /// Returns the time without advancing it.
     pub fn now(self) -> u64 {
         self.0
     }
 
-    /// Takes note of a message stamped `ts`: max(local, ts) + 1.
+    /// Advances the clock to max(local, `ts`) + 1 for a received message, and returns the new time.
     pub fn receive(&mut self, ts: u64) -> u64 {
         self.0 = self.0.max(ts).saturating_add(1);
         self.0
     }
 
-    /// Advances the clock for a message to send, and returns its stamp.
+    /// Advances the clock for an outgoing message, and returns its timestamp.
     pub fn send(&mut self) -> u64 {
         self.0 = self.0.saturating_add(1);
         self.0

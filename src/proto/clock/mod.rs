@@ -1,4 +1,4 @@
-//! Logical clocks: they order by cause what wall clocks cannot.
+//! Logical clocks, which order events by causality where wall clocks cannot.
 
 pub mod hybrid;
 pub mod lamport;

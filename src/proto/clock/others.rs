@@ -1,59 +1,70 @@
-//! What the other boards' wall clocks say.
+//! Samples of the other boards' wall clocks.
 //!
-//! Intuition: no board knows whether its own clock is right, so it judges stamps by its own and by
-//! those it hears. It takes the lower median, so that of two clocks the one that ran ahead never
-//! decides: a stamp that is refused wrongly is drawn anew lower, one that is accepted wrongly
-//! stays on top for years.
+//! No board knows whether its own clock is right, so it checks timestamps against the median of its
+//! own clock and its peers'. It uses the lower median, so that of two clocks the faster one never
+//! decides. A wrongly refused timestamp is simply reissued lower, whereas a wrongly accepted one
+//! wins for years.
 //!
-//! Start: nobody was heard, and a board's own clock judges alone. Steady state: each probe and
-//! hello says a time. Distress: what a board said longer ago than
-//! [`limit::CLOCK_HEARD_TIME_MAX`] counts nothing.
+//! Until the first sample arrives, the board's own clock decides alone. Each probe and hello
+//! carries a sample. Samples older than [`limit::CLOCK_SAMPLE_AGE_MAX`] are ignored.
 
 use roundel_base::id::Id;
 use roundel_base::limit;
 use roundel_base::table::Table;
 use roundel_base::time::{Time, UNSET_BELOW_MS, WallTime};
 
-/// The clocks of the boards heard, by board.
+/// The latest wall clock sample of each peer.
 #[derive(Clone, Debug, Default)]
-pub struct Others {
-    heard: Table<Id, (Time, WallTime)>,
+pub struct PeerClocks {
+    samples: Table<Id, (Time, WallTime)>,
 }
 
-impl Others {
-    /// A board said this time. One that is not set says nothing.
+impl PeerClocks {
+    /// Records a board's wall clock. An unset clock removes that board's sample.
     pub fn note(&mut self, now: Time, board: Id, wall: WallTime) {
         if !(UNSET_BELOW_MS..1 << 48).contains(&wall.0) {
-            self.heard.remove(&board);
+            self.samples.remove(&board);
             return;
         }
-        if self.heard.len() >= limit::ROSTER_MAX && !self.heard.contains_key(&board) {
-            let oldest = self.heard.iter().min_by_key(|(_, (at, _))| *at);
+        if self.samples.len() >= limit::ROSTER_MAX && !self.samples.contains_key(&board) {
+            let oldest = self.samples.iter().min_by_key(|(_, (at, _))| *at);
             let oldest = oldest.map(|(id, _)| *id);
-            oldest.and_then(|id| self.heard.remove(&id));
+            oldest.and_then(|id| self.samples.remove(&id));
         }
-        self.heard.insert(board, (now, wall));
+        self.samples.insert(board, (now, wall));
     }
 
-    /// The times of the boards heard lately, lowest first: milliseconds since 1970.
-    pub fn told_ms(&self, now: Time) -> Vec<u64> {
-        let fresh = |(at, _): &&(Time, WallTime)| now.since(*at) < limit::CLOCK_HEARD_TIME_MAX;
+    /// Returns the current time according to each recent sample, in ascending order, in
+    /// milliseconds since 1970.
+    pub fn times_ms(&self, now: Time) -> Vec<u64> {
+        let fresh = |(at, _): &&(Time, WallTime)| now.since(*at) < limit::CLOCK_SAMPLE_AGE_MAX;
         let ago_ms = |at: Time| now.since(at).as_millis() as u64;
-        let said = self.heard.values().filter(fresh);
-        let mut told: Vec<u64> = said.map(|(at, wall)| wall.0 + ago_ms(*at)).collect();
-        told.sort_unstable();
-        told
+        let samples = self.samples.values().filter(fresh);
+        let mut times: Vec<u64> = samples.map(|(at, wall)| wall.0 + ago_ms(*at)).collect();
+        times.sort_unstable();
+        times
     }
 
-    /// The lower median of those and of this board's own time, where that is set.
+    /// Returns the lower median of the peers' times and this board's own, if that is set.
     pub fn median_ms(&self, now: Time, own_ms: Option<u64>) -> Option<u64> {
-        let mut told = self.told_ms(now);
-        told.extend(own_ms);
-        told.sort_unstable();
-        let middle = told.len().checked_sub(1)? / 2;
-        Some(told[middle])
+        let mut times = self.times_ms(now);
+        times.extend(own_ms);
+        times.sort_unstable();
+        let middle = times.len().checked_sub(1)? / 2;
+        Some(times[middle])
     }
 }
+
+// Released names, kept for programs that use them.
+impl PeerClocks {
+    #[doc(hidden)]
+    pub fn told_ms(&self, now: Time) -> Vec<u64> {
+        self.times_ms(now)
+    }
+}
+
+#[doc(hidden)]
+pub use self::PeerClocks as Others;
 
 #[cfg(test)]
 mod tests {
@@ -66,8 +77,8 @@ mod tests {
         Time(seconds * 1_000_000)
     }
 
-    fn heard(walls: &[WallTime]) -> Others {
-        let mut others = Others::default();
+    fn with_samples(walls: &[WallTime]) -> PeerClocks {
+        let mut others = PeerClocks::default();
         for (n, wall) in walls.iter().enumerate() {
             others.note(at(0), Id::of(&[n as u8]), *wall);
         }
@@ -75,8 +86,8 @@ mod tests {
     }
 
     #[test]
-    fn one_clock_ahead_does_not_decide_against_another() {
-        let median = |walls: &[WallTime], own| heard(walls).median_ms(at(0), own);
+    fn one_fast_clock_does_not_outvote_another() {
+        let median = |walls: &[WallTime], own| with_samples(walls).median_ms(at(0), own);
         assert_eq!(median(&[], None), None);
         assert_eq!(median(&[WallTime(5)], None), None, "not set");
         assert_eq!(median(&[AHEAD], None), Some(AHEAD.0));
@@ -86,16 +97,16 @@ mod tests {
     }
 
     #[test]
-    fn what_was_said_goes_on_and_grows_old() {
-        let mut others = heard(&[SET]);
-        assert_eq!(others.told_ms(at(7)), [SET.0 + 7_000]);
+    fn samples_advance_and_expire() {
+        let mut others = with_samples(&[SET]);
+        assert_eq!(others.times_ms(at(7)), [SET.0 + 7_000]);
         assert!(
             others
-                .told_ms(at(0) + limit::CLOCK_HEARD_TIME_MAX)
+                .times_ms(at(0) + limit::CLOCK_SAMPLE_AGE_MAX)
                 .is_empty()
         );
-        // A clock that is lost says nothing from then on.
+        // A peer whose clock has become unset no longer counts.
         others.note(at(8), Id::of(&[0]), WallTime(0));
-        assert!(others.told_ms(at(8)).is_empty());
+        assert!(others.times_ms(at(8)).is_empty());
     }
 }

@@ -1,7 +1,8 @@
-//! The vector clock that `vts` members of JSON-RPC carry, where the owner wants one.
+//! The vector clock behind the `vts` member of JSON-RPC messages, if the owner enables it.
 //!
-//! Of two answers it tells whether one board knew of the other when it gave its own. It orders
-//! nothing that is stored. A board's own number begins anew above all earlier ones with each start.
+//! Given two responses, the clock shows whether one board knew of the other response when it sent
+//! its own. It does not order stored data. After a restart, a board's own counter resumes above all
+//! its earlier values.
 //!
 //! Source: Fidge 1988, "Timestamps in Message-Passing Systems"; Mattern 1989.
 
@@ -9,8 +10,8 @@ use std::collections::BTreeMap;
 
 use roundel_base::id::Id;
 
-/// Numbers that a board has for one start.
-const NUMBERS_BITS: u32 = 32;
+/// The low bits of a counter, which count events within one boot.
+const COUNTER_BITS: u32 = 32;
 
 /// A vector clock.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -21,16 +22,16 @@ pub struct Vector {
 }
 
 impl Vector {
-    /// That of a board in this start. It remembers so many boards at most.
+    /// Creates the clock for this boot of a board. It tracks at most `boards_max` boards.
     pub fn new(me: Id, boot: u64, boards_max: usize) -> Self {
         Vector {
             me,
-            times: BTreeMap::from([(me, boot << NUMBERS_BITS)]),
+            times: BTreeMap::from([(me, boot << COUNTER_BITS)]),
             boards_max,
         }
     }
 
-    /// Takes note of what another one knew. Boards that there is no room for are passed over.
+    /// Merges a received vector. Boards beyond the capacity are ignored.
     pub fn receive(&mut self, theirs: &BTreeMap<Id, u64>) {
         for (id, time) in theirs.iter().filter(|(id, _)| **id != self.me) {
             if self.times.len() < self.boards_max || self.times.contains_key(id) {
@@ -40,7 +41,7 @@ impl Vector {
         }
     }
 
-    /// Advances the board's own number for something that happens here, and returns all.
+    /// Increments this board's counter for a local event, and returns the vector.
     pub fn tick(&mut self) -> &BTreeMap<Id, u64> {
         *self.times.entry(self.me).or_default() += 1;
         &self.times
@@ -58,12 +59,12 @@ mod tests {
 
     proptest! {
         #[test]
-        fn stamps_tell_who_knew_of_whom(
+        fn vectors_capture_causality(
             events in prop::collection::vec((0usize..4, prop::option::of(0usize..40)), 1..40),
         ) {
             let ids: Vec<Id> = (0u8..4).map(|board| Id::of(&[board])).collect();
             let mut clocks: Vec<Vector> = ids.iter().map(|id| Vector::new(*id, 1, 64)).collect();
-            // Each event: its stamp, and the events that its board knew of.
+            // For each event: its vector, and the events that its board knew of.
             let mut past: Vec<(BTreeMap<Id, u64>, Vec<bool>)> = Vec::new();
             let mut known = vec![vec![false; events.len()]; 4];
             for (number, (board, heard)) in events.iter().copied().enumerate() {
@@ -85,12 +86,12 @@ mod tests {
     }
 
     #[test]
-    fn numbers_go_on_after_a_start_and_strangers_are_bounded() {
+    fn counter_increases_across_restarts_and_size_is_bounded() {
         let me = Id::of(b"me");
         let mut clock = Vector::new(me, 3, 2);
         let before = clock.tick()[&me];
-        let strangers = (0u8..9).map(|board| (Id::of(&[board]), 7)).collect();
-        clock.receive(&strangers);
+        let unknown = (0u8..9).map(|board| (Id::of(&[board]), 7)).collect();
+        clock.receive(&unknown);
         assert_eq!(clock.tick().len(), 2);
         assert!(Vector::new(me, 4, 2).tick()[&me] > before + (1 << 31));
     }

@@ -1,12 +1,12 @@
-//! The log of one voter in memory: a snapshot's end, and the entries after it.
+//! The in-memory log of one voter: a snapshot's metadata, and the entries after it.
 
 use std::collections::VecDeque;
 
-use roundel_base::strong::{Ballot, Command, End, Entry, Snapshot, Voter, Voters};
+use roundel_base::strong::{Ballot, Command, Entry, LogPosition, Snapshot, Voter, Voters};
 
 use super::voters::Quorum;
 
-/// What an entry takes in a message, at most.
+/// Returns an upper bound of an entry's encoded size.
 fn size(entry: &Entry) -> usize {
     const HEAD: usize = size_of::<Entry>();
     match &entry.command {
@@ -18,26 +18,26 @@ fn size(entry: &Entry) -> usize {
     }
 }
 
-/// Entries that are kept for boards that are behind, and bytes of them.
-const GONE_MAX: usize = 4_096;
-const GONE_BYTES_MAX: usize = 1_024 * 1_024;
+/// The number and the bytes of compacted entries that are retained for lagging boards.
+const RETAINED_MAX: usize = 4_096;
+const RETAINED_BYTES_MAX: usize = 1_024 * 1_024;
 
-/// Entries by their places.
+/// The log entries, addressed by log index.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Log {
     start: Snapshot,
     entries: VecDeque<Entry>,
-    /// The places of those that change the voters: they are looked up with every message.
+    /// The indexes of the entries that change the voters, which every message needs.
     changes: VecDeque<u64>,
-    /// What all entries take.
+    /// The total size of `entries`.
     bytes: usize,
-    /// The last entries before the snapshot's end. No card has them any more: they are for boards
-    /// that are a little behind, which would be sent all keys without them.
-    gone: VecDeque<Entry>,
+    /// The last entries before the snapshot, in memory only. They serve boards that lag a little,
+    /// which would otherwise need a full snapshot.
+    retained: VecDeque<Entry>,
 }
 
 impl Log {
-    /// The log with these entries after a snapshot.
+    /// Creates a log from a snapshot and the entries after it.
     pub fn new(start: Snapshot, entries: impl IntoIterator<Item = Entry>) -> Self {
         let mut log = Log {
             start,
@@ -47,103 +47,112 @@ impl Log {
         log
     }
 
-    /// What the entries take in memory.
+    /// The size of the entries in memory, in bytes.
     pub fn bytes(&self) -> usize {
         self.bytes
     }
 
-    /// What stands for the entries that are gone.
+    /// The snapshot that replaces the compacted entries.
     pub fn start(&self) -> &Snapshot {
         &self.start
     }
 
-    /// Where it ends.
-    pub fn end(&self) -> End {
-        self.entries.back().map_or(self.start.end, |entry| End {
-            ballot: entry.ballot,
-            place: self.start.end.place + self.entries.len() as u64,
-        })
+    /// The position of the last entry.
+    pub fn end(&self) -> LogPosition {
+        self.entries
+            .back()
+            .map_or(self.start.end, |entry| LogPosition {
+                ballot: entry.ballot,
+                place: self.start.end.place + self.entries.len() as u64,
+            })
     }
 
-    /// The entry at a place; none: it is gone, or is not there yet.
-    pub fn entry(&self, place: u64) -> Option<&Entry> {
-        let index = place.checked_sub(self.start.end.place)?.checked_sub(1)?;
-        self.entries.get(usize::try_from(index).ok()?)
+    /// Returns the entry at `index`, or `None` if it is compacted or does not exist yet.
+    pub fn entry(&self, index: u64) -> Option<&Entry> {
+        let offset = index.checked_sub(self.start.end.place)?.checked_sub(1)?;
+        self.entries.get(usize::try_from(offset).ok()?)
     }
 
-    /// The ballot of the entry at a place; that of the last one that is gone is known, too.
-    pub fn ballot(&self, place: u64) -> Option<Ballot> {
-        match place == self.start.end.place {
+    /// Returns the ballot of the entry at `index`. It is also known for the last compacted entry.
+    pub fn ballot(&self, index: u64) -> Option<Ballot> {
+        match index == self.start.end.place {
             true => Some(self.start.end.ballot),
-            false => self.entry(place).map(|entry| entry.ballot),
+            false => self.entry(index).map(|entry| entry.ballot),
         }
     }
 
-    /// Where a board's log ends that has everything up to a place; none: what would follow is gone.
-    pub fn end_at(&self, place: u64) -> Option<End> {
-        let behind = self.start.end.place.checked_sub(place);
+    /// Returns the position of the entry at `index`, or `None` if the entries after it are no
+    /// longer available.
+    pub fn end_at(&self, index: u64) -> Option<LogPosition> {
+        let behind = self.start.end.place.checked_sub(index);
         let ballot = match behind.filter(|behind| *behind > 0) {
-            None => self.ballot(place),
+            None => self.ballot(index),
             Some(behind) => {
-                let entry = self.gone.iter().nth_back(usize::try_from(behind).ok()?);
+                let entry = self.retained.iter().nth_back(usize::try_from(behind).ok()?);
                 entry.map(|entry| entry.ballot)
             }
         };
-        ballot.map(|ballot| End { ballot, place })
+        ballot.map(|ballot| LogPosition {
+            ballot,
+            place: index,
+        })
     }
 
-    /// The entries after a place; none: some of them are gone.
-    pub fn after(&self, place: u64) -> Option<impl Iterator<Item = &Entry>> {
-        let skipped = place.checked_sub(self.start.end.place)?;
+    /// Returns the entries after `index`, or `None` if some of them are compacted.
+    pub fn after(&self, index: u64) -> Option<impl Iterator<Item = &Entry>> {
+        let skipped = index.checked_sub(self.start.end.place)?;
         Some(self.entries.iter().skip(usize::try_from(skipped).ok()?))
     }
 
-    /// The next entries after a place: as many as fit, and at least one.
-    pub fn part(&self, place: u64, bytes_max: usize) -> Vec<Entry> {
+    /// Returns the next entries after `index`: as many as fit `bytes_max`, and at least one.
+    pub fn part(&self, index: u64, bytes_max: usize) -> Vec<Entry> {
         let mut bytes = 0;
-        let behind = self.start.end.place.saturating_sub(place);
-        let first = (self.gone.len() as u64).saturating_sub(behind) as usize;
-        let later = self.after(place.max(self.start.end.place));
-        let entries = self.gone.range(first..).chain(later.into_iter().flatten());
-        let fitting = entries.enumerate().take_while(|(index, entry)| {
+        let behind = self.start.end.place.saturating_sub(index);
+        let first = (self.retained.len() as u64).saturating_sub(behind) as usize;
+        let later = self.after(index.max(self.start.end.place));
+        let entries = self
+            .retained
+            .range(first..)
+            .chain(later.into_iter().flatten());
+        let fitting = entries.enumerate().take_while(|(offset, entry)| {
             bytes += size(entry);
-            *index == 0 || bytes <= bytes_max
+            *offset == 0 || bytes <= bytes_max
         });
         fitting.map(|(_, entry)| entry.clone()).collect()
     }
 
-    /// Who votes by the whole log, and the place that says so.
+    /// Returns the latest voter configuration and its log index.
     pub fn voters(&self) -> (&Voters, u64) {
         self.voters_until(u64::MAX)
     }
 
-    /// Who votes by the log up to a place, and the place that says so.
-    pub fn voters_until(&self, place: u64) -> (&Voters, u64) {
-        let last = self.changes().rev().find(|(_, at)| *at <= place);
+    /// Returns the voter configuration in effect at `index`, and its log index.
+    pub fn voters_until(&self, index: u64) -> (&Voters, u64) {
+        let last = self.changes().rev().find(|(_, at)| *at <= index);
         last.unwrap_or((&self.start.voters, self.start.end.place))
     }
 
-    /// The log has a vote by what is decided up to a place, or by a later change that may be. A
-    /// change under way can leave the best log with a board that votes no longer.
-    pub fn may_lead(&self, voter: &Voter, decided: u64) -> bool {
-        let settled = self.voters_until(decided);
+    /// Whether a voter is in the committed configuration or in a later one, which may be committed
+    /// too. A change in progress can leave the best log on a board that no longer votes.
+    pub fn may_lead(&self, voter: &Voter, commit_index: u64) -> bool {
+        let settled = self.voters_until(commit_index);
         let later = self.changes().filter(|(_, at)| *at > settled.1);
         std::iter::once(settled)
             .chain(later)
-            .any(|(voters, _)| voters.names(voter))
+            .any(|(voters, _)| voters.includes(voter))
     }
 
     fn changes(&self) -> impl DoubleEndedIterator<Item = (&Voters, u64)> {
-        self.changes.iter().filter_map(|place| {
-            let entry = self.entry(*place)?;
+        self.changes.iter().filter_map(|index| {
+            let entry = self.entry(*index)?;
             match &entry.command {
-                Command::Voters(voters) => Some((voters, *place)),
+                Command::Voters(voters) => Some((voters, *index)),
                 Command::Begin | Command::Act(_) => None,
             }
         })
     }
 
-    /// Adds an entry at the end.
+    /// Appends an entry.
     pub fn push(&mut self, entry: Entry) {
         self.bytes += size(&entry);
         let is_change = matches!(entry.command, Command::Voters(_));
@@ -153,44 +162,50 @@ impl Log {
         }
     }
 
-    /// Drops everything after a place.
+    /// Truncates the log after `index`.
     ///
     /// # Panics
-    /// When that place is gone: what a snapshot stands for is decided.
-    pub fn cut(&mut self, place: u64) {
-        let left = place.checked_sub(self.start.end.place);
+    /// When `index` is before the snapshot, whose entries are committed.
+    pub fn cut(&mut self, index: u64) {
+        let left = index.checked_sub(self.start.end.place);
         let left = left.expect("what is decided is never cut off");
-        let gone = self.entries.drain(self.entries.len().min(left as usize)..);
-        self.bytes -= gone.map(|entry| size(&entry)).sum::<usize>();
-        while self.changes.back().is_some_and(|at| *at > place) {
+        let dropped = self.entries.drain(self.entries.len().min(left as usize)..);
+        self.bytes -= dropped.map(|entry| size(&entry)).sum::<usize>();
+        while self.changes.back().is_some_and(|at| *at > index) {
             self.changes.pop_back();
         }
     }
 
-    /// The snapshot that stands for everything up to a place; none: that is gone, or is not there.
-    pub fn snapshot(&self, place: u64) -> Option<Snapshot> {
-        let ballot = self.ballot(place)?;
+    /// Returns the snapshot metadata for all entries up to `index`, or `None` if that entry is
+    /// compacted or does not exist.
+    pub fn snapshot(&self, index: u64) -> Option<Snapshot> {
+        let ballot = self.ballot(index)?;
         Some(Snapshot {
-            end: End { ballot, place },
-            voters: self.voters_until(place).0.clone(),
+            end: LogPosition {
+                ballot,
+                place: index,
+            },
+            voters: self.voters_until(index).0.clone(),
         })
     }
 
-    /// Has a snapshot stand for the entries up to its end.
+    /// Replaces the entries up to the snapshot's position by the snapshot.
     pub fn compact(&mut self, start: Snapshot) {
-        let gone = start.end.place.saturating_sub(self.start.end.place);
-        let gone = self.entries.drain(..self.entries.len().min(gone as usize));
-        let before = self.gone.len();
-        self.gone.extend(gone);
-        self.bytes -= self.gone.range(before..).map(size).sum::<usize>();
+        let dropped = start.end.place.saturating_sub(self.start.end.place);
+        let dropped = self
+            .entries
+            .drain(..self.entries.len().min(dropped as usize));
+        let before = self.retained.len();
+        self.retained.extend(dropped);
+        self.bytes -= self.retained.range(before..).map(size).sum::<usize>();
         let mut bytes = 0;
-        let newest = self.gone.iter().rev().take(GONE_MAX);
-        let kept = newest.take_while(|entry| {
+        let newest = self.retained.iter().rev().take(RETAINED_MAX);
+        let fitting = newest.take_while(|entry| {
             bytes += size(entry);
-            bytes <= GONE_BYTES_MAX
+            bytes <= RETAINED_BYTES_MAX
         });
-        let kept = kept.count();
-        self.gone.drain(..self.gone.len() - kept);
+        let fitting = fitting.count();
+        self.retained.drain(..self.retained.len() - fitting);
         while self
             .changes
             .front()

@@ -1,53 +1,56 @@
-//! Strong keys: the boards that vote keep one log, and agree on its order.
+//! Consensus for the strong keys: the voters replicate one log and agree on its order.
 //!
 //! ```text
-//! Asking ──all have answered──▶ Following ──campaign──▶ Standing ──a quorum──▶ Leading
+//! check-in ──all have replied──▶ Follower ──campaign──▶ Candidate ──a quorum──▶ Leader
 //!    ╰─they remember more─▶ (an empty log) ▲───────────a higher ballot────────────╯
 //! ```
 //!
-//! Start: a voter asks the others what they remember of it. Whatever its card has forgotten it
-//! finds out so, and begins an empty log, which has no vote. Steady state: the leader appends, the
-//! others store and say so, and what a quorum has is decided. Nobody sends or writes while nobody
-//! wants anything. Distress: whoever misses the leader calls [`Group::campaign`]. The better log is
-//! the one that ends later. A candidate that meets a better one than its own takes it over (Paxos)
-//! or gives up (Raft); that is the only difference, and boards of both kinds vote together.
+//! At start, a voter asks the others what they remember of it. If that shows that its storage has
+//! lost data, it starts an empty log, which has no vote.
 //!
-//! The machine has no clock. Its caller says when an answer is overdue.
+//! In the steady state the leader appends entries, the followers persist and acknowledge them, and
+//! an entry that a quorum has is committed. An idle group sends and writes nothing.
+//!
+//! A board that misses the leader calls [`Group::campaign`]. The log with the later last position
+//! is more up to date. A candidate that meets a more up-to-date log adopts it (Paxos) or withdraws
+//! (Raft). That is the only difference, and boards of both kinds can vote together.
+//!
+//! The machine has no clock. Its caller reports when a reply is overdue.
 
-mod ballot;
-mod card;
-mod follow;
-mod lead;
+mod check_in;
+mod electability;
+mod election;
+mod follower;
+mod leader;
 mod log;
-mod rule;
-mod start;
+mod safety;
 pub mod state;
 #[cfg(test)]
 mod tests;
-mod verdict;
 mod voters;
+mod write_queue;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use roundel_base::id::Id;
 use roundel_base::rng::{Rng, RngExt};
-use roundel_base::strong::{Ballot, Command, End, Entry, LogId, Snapshot, Voter, Voters};
+use roundel_base::strong::{Ballot, Command, Entry, LogId, LogPosition, Snapshot, Voter, Voters};
 use roundel_wire::peer::strong::Consensus;
 
-use ballot::Vote;
-use card::Card;
-use lead::Lead;
-use start::{Asking, Memory};
+use check_in::{CheckInState, VoterRecord};
+use election::Vote;
+use leader::LeaderState;
+use write_queue::WriteQueue;
 
-pub use card::Write;
+pub use electability::Logs;
 pub use log::Log;
 pub use roundel_base::strong::Election;
-pub use verdict::Logs;
+pub use write_queue::Write;
 
-/// Rounds and places that no group reaches: a message that names one is damaged. Whoever took such
-/// a ballot over could never follow another leader.
+/// Bounds on rounds and log indexes that no group reaches; a message that exceeds them is corrupt.
+/// A board that adopted such a ballot could never follow another leader.
 const ROUNDS_MAX: u64 = 1 << 53;
-const PLACES_MAX: u64 = 1 << 40;
+const INDEX_MAX: u64 = 1 << 40;
 
 fn is_damaged(message: &Consensus) -> bool {
     match message {
@@ -59,50 +62,50 @@ fn is_damaged(message: &Consensus) -> bool {
     }
 }
 
-/// What a card has of a log.
+/// The persistent state of a voter: its vote and its log.
 #[derive(Clone, Debug)]
-pub struct Kept {
-    /// Its name.
+pub struct DurableState {
+    /// The id of the log.
     pub log: LogId,
-    /// The highest ballot that it has promised.
+    /// The highest ballot that the voter has promised.
     pub promised: Ballot,
-    /// The log.
+    /// The snapshot metadata and the entries.
     pub entries: Log,
 }
 
-impl Kept {
-    /// A log that has just begun.
+impl DurableState {
+    /// Creates an empty log with a new id.
     pub fn empty(rng: &mut Rng) -> Self {
-        Kept {
+        DurableState {
             log: LogId(rng.random()),
             promised: Ballot::default(),
             entries: Log::default(),
         }
     }
 
-    /// The log of the board that founds a group, of which it is the only voter.
+    /// Creates the log of the board that bootstraps a group, with that board as the only voter.
     pub fn founder(board: Id, rng: &mut Rng) -> Self {
-        let mut kept = Kept::empty(rng);
-        kept.promised = Ballot { round: 1, board };
-        let log = kept.log;
-        kept.entries.push(Entry {
-            ballot: kept.promised,
+        let mut durable = DurableState::empty(rng);
+        durable.promised = Ballot { round: 1, board };
+        let log = durable.log;
+        durable.entries.push(Entry {
+            ballot: durable.promised,
             command: Command::Voters(Voters {
                 before: Vec::new(),
                 now: vec![Voter { board, log }],
             }),
         });
-        kept
+        durable
     }
 
     /// A log that starts with a snapshot at `end`. The board of that ballot is its only voter.
-    pub fn sole_voter(log: LogId, end: End) -> Self {
+    pub fn sole_voter(log: LogId, end: LogPosition) -> Self {
         let board = end.ballot.board;
         let voters = Voters {
             before: Vec::new(),
             now: vec![Voter { board, log }],
         };
-        Kept {
+        DurableState {
             log,
             promised: end.ballot,
             entries: Log::new(Snapshot { end, voters }, []),
@@ -113,53 +116,56 @@ impl Kept {
 /// A message for another board.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Send {
-    /// The board.
+    /// The destination board.
     pub to: Id,
-    /// The message.
+    /// The message to send.
     pub message: Consensus,
-    /// The batch of writes that has to return first.
+    /// The batch of writes that must be durable before the message is sent.
     pub after: Option<u64>,
 }
 
-/// What the caller has to know.
+/// An event that the caller must handle.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event {
-    /// All that was decided before the read of this number was asked for is decided here.
+    /// The read with this number may proceed: everything committed before it was requested is
+    /// committed here.
     Read(u64),
-    /// A board lacks entries that are gone: it needs the state, by [`Group::install`].
+    /// A board lacks compacted entries and needs a snapshot, sent with [`Group::install`].
     Lacks(Id),
-    /// This board stands, and that one could lead in its place.
+    /// This board is a candidate, and the given board has a more up-to-date log and could lead
+    /// instead.
     Ahead(Id),
 }
 
 #[derive(Debug)]
 enum Role {
-    Following,
-    /// Waits for votes; those that have come.
-    Standing(BTreeMap<Voter, Vote>),
-    Leading(Lead),
+    Follower,
+    /// Waiting for votes; holds those received so far.
+    Candidate(BTreeMap<Voter, Vote>),
+    Leader(LeaderState),
 }
 
-/// The machine of one board.
+/// The consensus state machine of one board.
 #[derive(Debug)]
 pub struct Group {
     me: Id,
     election: Election,
-    name: LogId,
+    log_id: LogId,
     promised: Ballot,
     log: Log,
-    decided: u64,
+    commit_index: u64,
     role: Role,
-    card: Card,
-    /// What others have said that their cards have, for the day when one of them has forgotten it.
-    memory: BTreeMap<Voter, Memory>,
-    /// Some: the others have not all said what they remember.
-    asking: Option<Asking>,
-    /// The longest log that the others spoke of at the start. None behind it leads.
-    floor: End,
-    /// What a leader said before all had answered. It may not say more.
-    early: Option<(Id, Consensus)>,
-    /// The boards that keep copies, whether they vote or not.
+    writes: WriteQueue,
+    /// The state that other voters have reported as durable, in case one of them loses it.
+    voter_records: BTreeMap<Voter, VoterRecord>,
+    /// `Some` until all other voters have replied to the check-in.
+    check_in: Option<CheckInState>,
+    /// The latest log position that the others reported at check-in. A log behind it cannot lead.
+    floor: LogPosition,
+    /// An `Append` received during the check-in. It is saved because the leader may not send
+    /// another.
+    early_append: Option<(Id, Consensus)>,
+    /// The other storage members, whether they vote or not.
     boards: BTreeSet<Id>,
     rng: Rng,
     sends: VecDeque<Send>,
@@ -167,124 +173,124 @@ pub struct Group {
 }
 
 impl Group {
-    /// A board that starts with what its card has. `boards` are all that keep copies; those of
-    /// `voters` are asked what they remember, beside those who vote by its own log.
+    /// Creates the machine from a board's durable state. `boards` are all storage members. The
+    /// check-in goes to `voters` and to the voters in the board's own log.
     pub fn new(
         me: Id,
         election: Election,
-        kept: Kept,
+        durable: DurableState,
         boards: impl IntoIterator<Item = Id>,
         voters: impl IntoIterator<Item = Id>,
         rng: Rng,
     ) -> Self {
-        let decided = kept.entries.start().end.place;
-        let card = Card::new(kept.promised, kept.entries.end());
+        let decided = durable.entries.start().end.place;
+        let writes = WriteQueue::new(durable.promised, durable.entries.end());
         let mut group = Group {
             me,
             election,
-            name: kept.log,
-            promised: kept.promised,
-            log: kept.entries,
-            decided,
-            role: Role::Following,
-            card,
-            memory: BTreeMap::new(),
-            asking: Some(Asking::default()),
-            floor: End::default(),
-            early: None,
+            log_id: durable.log,
+            promised: durable.promised,
+            log: durable.entries,
+            commit_index: decided,
+            role: Role::Follower,
+            writes,
+            voter_records: BTreeMap::new(),
+            check_in: Some(CheckInState::default()),
+            floor: LogPosition::default(),
+            early_append: None,
             boards: boards.into_iter().filter(|board| *board != me).collect(),
             rng,
             sends: VecDeque::new(),
             events: VecDeque::new(),
         };
-        group.ask(voters);
+        group.send_check_in(voters);
         group
     }
 
-    /// This board's log, which may have a vote.
+    /// Returns this board's identity as a voter, whether or not it has a vote.
     pub fn voter(&self) -> Voter {
         Voter {
             board: self.me,
-            log: self.name,
+            log: self.log_id,
         }
     }
 
-    /// Everything up to this place is decided, as far as this board knows.
-    pub fn decided(&self) -> u64 {
-        self.decided
+    /// The highest log index that this board knows to be committed.
+    pub fn commit_index(&self) -> u64 {
+        self.commit_index
     }
 
-    /// The log.
+    /// Returns this board's log.
     pub fn log(&self) -> &Log {
         &self.log
     }
 
-    /// This board leads.
+    /// Whether this board is the leader.
     pub fn is_leading(&self) -> bool {
-        matches!(self.role, Role::Leading(_))
+        matches!(self.role, Role::Leader(_))
     }
 
-    /// Whoever leads by the highest ballot that this board knows of; none: nobody does.
+    /// Returns the leader of the highest ballot that this board knows, if there is one.
     pub fn leader(&self) -> Option<Id> {
         let board = self.promised.board;
         let is_known = self.promised.round > 0 && (board != self.me || self.is_leading());
         is_known.then_some(board)
     }
 
-    /// The others have not all said what they remember of this board.
-    pub fn is_asking(&self) -> bool {
-        self.asking.is_some()
+    /// Whether this board still waits for replies to its check-in.
+    pub fn is_checking_in(&self) -> bool {
+        self.check_in.is_some()
     }
 
-    /// These boards are to have the log beside the voters.
-    pub fn invite(&mut self, boards: impl IntoIterator<Item = Id>) {
+    /// Sets the boards that receive the log in addition to the voters.
+    pub fn set_learners(&mut self, boards: impl IntoIterator<Item = Id>) {
         self.boards = boards
             .into_iter()
             .filter(|board| *board != self.me)
             .collect();
     }
 
-    /// A message of another board.
+    /// Handles a message from another board.
     pub fn handle(&mut self, from: Id, message: Consensus) {
-        self.take_early();
-        self.take(from, message);
-        self.take_early();
+        self.dispatch_early();
+        self.dispatch(from, message);
+        self.dispatch_early();
     }
 
-    /// What came too early is heard once the others have answered.
-    fn take_early(&mut self) {
-        if self.asking.is_none()
-            && let Some((from, message)) = self.early.take()
+    /// Handles the saved `Append` once the check-in is complete.
+    fn dispatch_early(&mut self) {
+        if self.check_in.is_none()
+            && let Some((from, message)) = self.early_append.take()
         {
-            self.take(from, message);
+            self.dispatch(from, message);
         }
     }
 
     // Long function: one arm for each message.
-    fn take(&mut self, from: Id, message: Consensus) {
+    fn dispatch(&mut self, from: Id, message: Consensus) {
         match message {
             _ if is_damaged(&message) => {}
             Consensus::CheckIn { voter } => {
-                self.tell_memory(from, voter);
-                self.say_who_leads();
+                self.on_check_in(from, voter);
+                self.request_heartbeat();
             }
             Consensus::Known {
                 voter,
                 promised,
                 acked,
                 end,
-            } => self.on_memory(from, voter, &Memory { promised, acked }, end),
-            Consensus::Append { .. } if self.asking.is_some() => {
-                self.early = Some((from, message));
+            } => self.on_check_in_reply(from, voter, &VoterRecord { promised, acked }, end),
+            Consensus::Append { .. } if self.check_in.is_some() => {
+                self.early_append = Some((from, message));
             }
-            // A board that does not know what it has promised promises and confirms nothing.
-            _ if self.asking.is_some() => {}
+            // A board that does not know what it has promised must not vote or acknowledge.
+            _ if self.check_in.is_some() => {}
             Consensus::RequestVote {
                 ballot,
                 voter,
                 end,
                 decided,
-            } => self.on_request(from, ballot, voter, end, decided),
+            } => self.on_request_vote(from, ballot, voter, end, decided),
             Consensus::Vote {
                 ballot,
                 voter,
@@ -292,21 +298,21 @@ impl Group {
                 from,
                 tail,
             } => {
-                self.note(voter, ballot, End::default());
+                self.remember(voter, ballot, LogPosition::default());
                 self.on_vote(ballot, voter, Vote { end, from, tail });
             }
             Consensus::Append {
                 ballot,
                 voter,
-                kept,
+                kept: durable,
                 before,
                 entries,
                 decided,
                 round,
             } => {
-                self.note(voter, ballot, kept);
-                if self.follows(from, ballot) {
-                    self.on_entries(from, before, entries, decided, round);
+                self.remember(voter, ballot, durable);
+                if self.accept_leader(from, ballot) {
+                    self.on_append(from, before, entries, decided, round);
                 }
             }
             Consensus::Install {
@@ -316,9 +322,9 @@ impl Group {
                 state,
                 round,
             } => {
-                self.note(voter, ballot, End::default());
-                if self.follows(from, ballot) {
-                    self.on_state(from, snapshot, state, round);
+                self.remember(voter, ballot, LogPosition::default());
+                if self.accept_leader(from, ballot) {
+                    self.on_install(from, snapshot, state, round);
                 }
             }
             Consensus::Appended {
@@ -336,56 +342,62 @@ impl Group {
         }
     }
 
-    /// A batch of writes has returned, and all before it.
+    /// Handles the completion of a batch of writes, and of all batches before it.
     pub fn handle_stored(&mut self, ticket: u64) {
-        self.card.returned(ticket);
-        // A candidate is its own voter and a leader its own copy, once the card has that.
-        if self.card.promised() == self.promised && self.promised.board == self.me {
-            self.count();
-            self.advance();
+        self.writes.on_stored(ticket);
+        // A candidate's own vote and a leader's own entries count once they are durable.
+        if self.writes.promised() == self.promised && self.promised.board == self.me {
+            self.tally_votes();
+            self.advance_commit();
         }
     }
 
-    /// Has a snapshot stand for what is decided up to a place. The caller has stored what that did.
-    pub fn compact(&mut self, place: u64) {
-        let is_new = place > self.log.start().end.place && place <= self.decided;
-        if let Some(start) = self.log.snapshot(place).filter(|_| is_new) {
-            self.card.write(Write::Compact(start.clone()));
+    /// Replaces the committed entries up to `index` by a snapshot. The caller must have persisted
+    /// their effects.
+    pub fn compact(&mut self, index: u64) {
+        let is_new = index > self.log.start().end.place && index <= self.commit_index;
+        if let Some(start) = self.log.snapshot(index).filter(|_| is_new) {
+            self.writes.write(Write::Compact(start.clone()));
             self.log.compact(start);
         }
     }
 
-    /// The next writes, and the number that [`Group::handle_stored`] takes. The caller asks for
-    /// them once all inputs of a turn are in, then for the events, then for the messages.
+    /// Returns the next batch of writes, with the ticket for [`Group::handle_stored`]. After all
+    /// inputs of a turn, the caller polls the writes, then the events, then the messages.
     pub fn poll_store(&mut self) -> Option<(u64, Vec<Write>)> {
         self.replicate();
         self.check_invariants();
-        self.card.batch(self.promised, self.log.end())
+        self.writes.take_batch(self.promised, self.log.end())
     }
 
-    /// The next message.
+    /// Returns the next message to send.
     pub fn poll_send(&mut self) -> Option<Send> {
         self.sends.pop_front()
     }
 
-    /// The next event.
+    /// Returns the next event.
     pub fn poll_event(&mut self) -> Option<Event> {
         self.events.pop_front()
     }
 
+    /// Checks the machine's invariants.
+    ///
     /// # Panics
-    /// When the machine contradicts itself.
+    /// When an invariant is broken.
     pub fn check_invariants(&self) {
         let (start, end) = (self.log.start().end, self.log.end());
-        assert!(start.place <= self.decided, "what is gone was decided");
-        assert!(self.decided <= end.place, "what is decided is in the log");
+        assert!(start.place <= self.commit_index, "what is gone was decided");
+        assert!(
+            self.commit_index <= end.place,
+            "what is decided is in the log"
+        );
         assert!(
             end.ballot <= self.promised,
             "entries are of promised ballots"
         );
         let is_own = self.promised.board == self.me;
         assert!(
-            is_own || matches!(self.role, Role::Following),
+            is_own || matches!(self.role, Role::Follower),
             "one leads by its own ballot"
         );
     }
@@ -398,31 +410,52 @@ impl Group {
         });
     }
 
-    /// Sends what tells of the state as it is now, once the card has that.
-    fn send_kept(&mut self, to: Id, message: Consensus) {
+    /// Sends a message that depends on the current state, once that state is durable.
+    fn send_after_sync(&mut self, to: Id, message: Consensus) {
         self.sends.push_back(Send {
             to,
             message,
-            after: self.card.mark(),
+            after: self.writes.sync_ticket(),
         });
     }
 
     fn push(&mut self, entry: Entry) {
-        let place = self.log.end().place + 1;
-        self.card.write(Write::Entry(place, entry.clone()));
+        let index = self.log.end().place + 1;
+        self.writes.write(Write::Entry(index, entry.clone()));
         self.log.push(entry);
     }
 
-    fn cut(&mut self, place: u64) {
-        assert!(place >= self.decided, "what is decided stays");
-        self.log.cut(place);
-        self.card.write(Write::Cut(self.log.end()));
+    fn truncate(&mut self, index: u64) {
+        assert!(index >= self.commit_index, "what is decided stays");
+        self.log.cut(index);
+        self.writes.write(Write::Cut(self.log.end()));
     }
 
     fn promise(&mut self, ballot: Ballot) {
         if ballot != self.promised {
             self.promised = ballot;
-            self.card.write(Write::Vote(self.name, ballot));
+            self.writes.write(Write::Vote(self.log_id, ballot));
         }
     }
 }
+
+// Released names, kept for programs that use them.
+impl Group {
+    #[doc(hidden)]
+    pub fn decided(&self) -> u64 {
+        self.commit_index()
+    }
+
+    #[doc(hidden)]
+    pub fn is_asking(&self) -> bool {
+        self.is_checking_in()
+    }
+
+    #[doc(hidden)]
+    pub fn invite(&mut self, boards: impl IntoIterator<Item = Id>) {
+        self.set_learners(boards)
+    }
+}
+
+#[doc(hidden)]
+pub use self::DurableState as Kept;

@@ -1,19 +1,20 @@
-//! Who is a quorum.
+//! Quorum rules for a voter configuration.
 
 use roundel_base::id::Id;
 use roundel_base::strong::{Voter, Voters};
 
-use super::rule::{Rule, holds};
+use super::safety::{SafetyRule, is_enforced};
 
-/// Decides by the voters of a log.
+/// Quorum checks on the voters of a log.
 pub(super) trait Quorum {
-    /// These voters may decide, and choose a leader.
+    /// Whether the voters that satisfy `has` may commit and elect a leader.
     fn is_quorum(&self, has: impl Fn(&Voter) -> bool) -> bool;
-    /// An entry that these have is on two cards, if two vote.
-    fn is_safe(&self, has: impl Fn(&Voter) -> bool) -> bool;
-    /// The log has a vote, or had it before the change that is under way.
-    fn names(&self, voter: &Voter) -> bool;
-    /// Their boards.
+    /// Whether at least two voters satisfy `has`, or the only one, so that an entry survives the
+    /// loss of a disk.
+    fn is_redundant(&self, has: impl Fn(&Voter) -> bool) -> bool;
+    /// Whether the voter is in the current configuration, or in the old one during a change.
+    fn includes(&self, voter: &Voter) -> bool;
+    /// Iterates over the boards of all old and new voters.
     fn boards(&self) -> impl Iterator<Item = Id>;
 }
 
@@ -22,21 +23,21 @@ impl Quorum for Voters {
         let is_majority = |voters: &[Voter]| {
             let count = voters.iter().filter(|voter| has(voter)).count();
             match voters {
-                // Either of them alone would decide otherwise than the other.
-                [casting, _] if holds(Rule::CastingVote) => has(casting),
+                // If either could commit alone, the two could commit different entries.
+                [casting, _] if is_enforced(SafetyRule::CastingVote) => has(casting),
                 [_, _] => count > 0,
                 _ => count > voters.len() / 2,
             }
         };
-        let is_settled = self.before.is_empty() || !holds(Rule::BothMajorities);
+        let is_settled = self.before.is_empty() || !is_enforced(SafetyRule::BothMajorities);
         is_majority(&self.now) && (is_settled || is_majority(&self.before))
     }
 
-    fn is_safe(&self, has: impl Fn(&Voter) -> bool) -> bool {
+    fn is_redundant(&self, has: impl Fn(&Voter) -> bool) -> bool {
         self.now.iter().filter(|voter| has(voter)).count() >= self.now.len().min(2)
     }
 
-    fn names(&self, voter: &Voter) -> bool {
+    fn includes(&self, voter: &Voter) -> bool {
         self.now.contains(voter) || self.before.contains(voter)
     }
 

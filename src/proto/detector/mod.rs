@@ -1,22 +1,25 @@
-//! Failure detection: SWIM (Das, Gupta, Motivala 2002) by foca, with the settings measured for a
-//! LAN of boards, and votes on what a single board cannot know.
+//! Failure detection: SWIM (Das, Gupta, Motivala 2002) as implemented by foca, tuned for a LAN of
+//! boards. Voting is added because one board alone cannot tell whether another has failed.
 //!
-//! Start: every board of the roster is told to the detector as alive. Steady state: one probe a
-//! period, an indirect one through three others when it is not answered in time. Distress: whom
-//! this board's strategy (`strategy.rs`) holds suspect it votes so, and tells every member (at
-//! most 128); the suspect refutes under a newer incarnation. When there are enough votes
-//! (`vote.rs`) and the time to refute is over, it is down, and whoever voted tells that to every
-//! member, since the slowest member is the one the gossip missed. A board that learns it was
-//! declared down renews its identity and comes back. End: the board leaves, which its entry in the
-//! roster tells.
+//! At start, every board of the roster is added as alive. The detector sends one probe per period.
+//! If the reply is late, it probes indirectly through three other boards.
 //!
-//! foca carries probes and gossip; of its own it takes nobody down: when it would, that is one
-//! suspicion. A board that decides alone, since it hears nobody, keeps that to itself.
+//! When the strategy (`strategy.rs`) suspects a board, this board sends a vote to every member (at
+//! most 128). The suspect refutes it with a newer incarnation. With enough votes (`vote.rs`) and no
+//! refutation in time, the suspect is declared down. Each voter then notifies every member
+//! directly, because the slowest member to learn is the one that gossip missed. A board that learns
+//! it was declared down renews its identity and rejoins. A graceful leave is signalled by the
+//! board's roster entry.
 //!
-//! Own stalls are not the others' fault: while this board's timers fire late, its suspicions take
-//! longer to ripen (Lifeguard, Dadgar et al. 2017). Liveness only: who belongs is the roster's.
+//! foca handles probes and gossip but never declares a board down by itself: where it would, that
+//! counts as one suspicion. A board that decides alone because it receives nothing does not gossip
+//! its decision.
+//!
+//! While this board's own timers fire late, it extends its suspicion timeout, so that it does not
+//! blame others for its stalls (Lifeguard, Dadgar et al. 2017). The detector tracks liveness only;
+//! the roster decides membership.
 
-mod layout;
+mod codec;
 pub mod phi;
 pub mod strategy;
 mod suspicion;
@@ -32,7 +35,7 @@ use bytes::Bytes;
 use foca::Codec;
 use serde::{Deserialize, Serialize};
 
-use layout::Layout;
+use codec::SwimCodec;
 use roundel_base::endpoint::SocketAddr;
 use roundel_base::id::Id;
 use roundel_base::limit;
@@ -45,29 +48,31 @@ use strategy::Strategy;
 use timers::Timers;
 use vote::{Subject, Votes};
 
-/// One probe a period.
+/// The interval between probes.
 const PROBE_PERIOD: Duration = Duration::from_millis(300);
-/// A direct probe is answered within this, or indirect ones follow.
+/// Indirect probes start if a direct probe has no reply after this time.
 const PROBE_ROUND_TRIP: Duration = Duration::from_millis(120);
-/// A board that is down is voted suspect again, when somebody asks, no more often than this.
-const SECOND_INTERVAL_MIN: Duration = Duration::from_millis(300);
-/// A timer this late means the board itself stalls.
-const LAG_NOTICED: Duration = Duration::from_millis(100);
-/// The board's own stalls stretch suspicion by at most 1 + this / 2.
-const STRESS_MAX: u32 = 8;
-/// The measure of own stalls falls by one after so long without one.
-const STRESS_DECAY: Duration = Duration::from_secs(2);
+/// The minimum interval at which this board repeats its vote on a down board in reply to other
+/// boards' votes.
+const REVOTE_INTERVAL_MIN: Duration = Duration::from_millis(300);
+/// A timer that fires this late means that this board is stalling.
+const LAG_THRESHOLD: Duration = Duration::from_millis(100);
+/// The cap on the stall score. Stalls extend the suspicion timeout by a factor of at most 1 + this
+/// / 2.
+const STALL_SCORE_MAX: u32 = 8;
+/// The stall score drops by one after each such period without a stall.
+const STALL_SCORE_DECAY: Duration = Duration::from_secs(2);
 
-/// A board as the detector names it.
+/// A board's identity in SWIM.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Peer {
-    /// Whose.
+    /// The board's id.
     pub id: Id,
-    /// Durable count of its starts.
+    /// The board's persisted boot count.
     pub boot: u64,
-    /// Rises when it refutes its own death.
+    /// Incremented when the board rejoins after being declared down, or changes its address.
     pub renewal: u32,
-    /// Where its datagrams go.
+    /// The address for the board's datagrams.
     pub endpoint: SocketAddr,
 }
 
@@ -101,64 +106,65 @@ impl foca::Identity for Peer {
     }
 }
 
-/// What the detector found out.
+/// An event reported by the detector.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Finding {
     /// The board is alive.
     Up(Id),
     /// The board is down.
     Down(Id),
-    /// This board was thought down and renewed itself.
+    /// This board was declared down and renewed its identity. Carries the new renewal count.
     Renewed(u32),
-    /// Enough boards vote this one suspect.
+    /// Enough boards have voted that this board is suspect.
     Suspected(Id),
-    /// A vote of this board's, or a death it voted for: tell the members.
+    /// This board voted, or declared down a board that it had voted on. Send this to the members.
     Voted(Suspicion),
 }
 
-/// The detector of one board.
+/// The failure detector of one board.
 pub struct Detector {
-    foca: foca::Foca<Peer, Layout, Rng, foca::NoCustomBroadcast>,
+    foca: foca::Foca<Peer, SwimCodec, Rng, foca::NoCustomBroadcast>,
     runtime: foca::AccumulatingRuntime<Peer>,
     strategy: Box<dyn Strategy>,
     votes: Votes,
-    /// Suspicions of this board that can still be refuted, and since when they stand.
-    ripening: Table<Id, (Subject, Time)>,
-    /// Boards that are down, as which start and renewal, and when others were last told so.
+    /// This board's suspicions that can still be refuted, each with its start time.
+    pending_suspicions: Table<Id, (Subject, Time)>,
+    /// Boards that are down, each with its boot count and renewal, and when this board last
+    /// repeated its vote.
     down: Table<Id, ((u64, u32), Option<Time>)>,
     timers: Timers,
     findings: VecDeque<Finding>,
     transmits: VecDeque<(Id, SocketAddr, Bytes)>,
     alive: BTreeSet<Id>,
-    stress: u32,
-    stress_since: Time,
+    stall_score: u32,
+    stall_score_since: Time,
 }
 
 impl Detector {
-    /// A detector that knows nobody yet.
+    /// Creates a detector without peers.
     pub fn new(me: Peer, rng: Rng, strategy: Box<dyn Strategy>) -> Self {
         Detector {
             strategy,
             votes: Votes::default(),
-            ripening: Table::new(),
+            pending_suspicions: Table::new(),
             down: Table::new(),
-            foca: foca::Foca::new(me, config(1), rng, Layout),
+            foca: foca::Foca::new(me, config(1), rng, SwimCodec),
             runtime: foca::AccumulatingRuntime::new(),
             timers: Timers::default(),
             findings: VecDeque::new(),
             transmits: VecDeque::new(),
             alive: BTreeSet::new(),
-            stress: 0,
-            stress_since: Time::ZERO,
+            stall_score: 0,
+            stall_score_since: Time::ZERO,
         }
     }
 
-    /// The identity this board probes under.
+    /// Returns this board's SWIM identity.
     pub fn me(&self) -> &Peer {
         self.foca.identity()
     }
 
-    /// This board moved to another address.
+    /// Changes this board's address.
     pub fn set_endpoint(&mut self, now: Time, endpoint: SocketAddr) {
         let me = self.foca.identity().clone();
         if me.endpoint != endpoint {
@@ -174,7 +180,7 @@ impl Detector {
         }
     }
 
-    /// This board counts its starts on from `boot`.
+    /// Changes this board's boot count and resets its renewal.
     pub fn set_boot(&mut self, now: Time, boot: u64) {
         let renewal = 0;
         let me = self.foca.identity().clone();
@@ -189,20 +195,20 @@ impl Detector {
     }
 
     fn change_identity(&mut self, now: Time, me: Peer) {
-        let done = self.foca.change_identity(me, &mut self.runtime);
-        self.settle(now, done);
-        self.probe_on(now);
+        let result = self.foca.change_identity(me, &mut self.runtime);
+        self.drain_foca(now, result);
+        self.resume_probing(now);
     }
 
-    /// Under a new identity foca probes nobody until somebody is heard, and they may all be gone by
-    /// then. No news at all has it look whom it knows.
-    fn probe_on(&mut self, now: Time) {
-        let news = std::iter::empty();
-        let done = self.foca.apply_many(news, true, &mut self.runtime);
-        self.settle(now, done);
+    /// Resumes probing after an identity change. foca would otherwise wait for a packet, which
+    /// never comes if all peers are offline. An empty update makes it check its member list again.
+    fn resume_probing(&mut self, now: Time) {
+        let updates = std::iter::empty();
+        let result = self.foca.apply_many(updates, true, &mut self.runtime);
+        self.drain_foca(now, result);
     }
 
-    /// Somebody trustworthy says this board is there: probe it from now on.
+    /// Starts probing a board that a trusted source reports as alive.
     pub fn add(&mut self, now: Time, peer: Peer) {
         if peer.id == self.me().id {
             return;
@@ -212,44 +218,45 @@ impl Detector {
             return;
         }
         let update = [foca::Member::alive(peer)];
-        let done = self
+        let result = self
             .foca
             .apply_many(update.into_iter(), true, &mut self.runtime);
-        self.settle(now, done);
+        self.drain_foca(now, result);
         let members =
             NonZeroU32::new(self.foca.num_members() as u32 + 1).unwrap_or(NonZeroU32::MIN);
-        let kept = self.foca.set_config(config(members.get()));
-        debug_assert!(kept.is_ok(), "only sizes change");
+        let output = self.foca.set_config(config(members.get()));
+        debug_assert!(output.is_ok(), "only sizes change");
     }
 
-    /// Says hello to a board thought down, so that both sides find out.
+    /// Sends an announcement to a board that is considered down, so that both sides discover each
+    /// other again.
     pub fn announce(&mut self, now: Time, peer: Peer) {
-        let done = self.foca.announce(peer, &mut self.runtime);
-        self.settle(now, done);
+        let result = self.foca.announce(peer, &mut self.runtime);
+        self.drain_foca(now, result);
     }
 
-    /// The board is down for certain: it left, or it was forgotten.
+    /// Marks a board as down without a vote, because it left or was removed.
     pub fn remove(&mut self, now: Time, id: &Id) {
         let Some(member) = self.state_of(id) else {
             return;
         };
         if member.state() != foca::State::Down {
             let down = foca::Member::down(member.id().clone());
-            self.take_down(now, id, down, true);
+            self.mark_down(now, id, down, true);
         }
     }
 
-    fn take_down(&mut self, now: Time, id: &Id, down: foca::Member<Peer>, tell: bool) {
+    fn mark_down(&mut self, now: Time, id: &Id, down: foca::Member<Peer>, gossip: bool) {
         self.votes.close(id);
-        self.ripening.remove(id);
+        self.pending_suspicions.remove(id);
         self.strategy.forget(id);
         let down = std::iter::once(down);
-        let done = self.foca.apply_many(down, tell, &mut self.runtime);
-        self.settle(now, done);
+        let result = self.foca.apply_many(down, gossip, &mut self.runtime);
+        self.drain_foca(now, result);
     }
 
-    /// A SWIM packet from a member's address, of which only news about boards that `concern` this
-    /// one are taken: in mode `partial` those of its neighbourhood.
+    /// Handles a SWIM packet from a member, but applies only the updates about boards for which
+    /// `concern` holds. In mode `partial` these are the neighbours.
     pub fn handle_packet_about(
         &mut self,
         now: Time,
@@ -257,118 +264,127 @@ impl Detector {
         packet: &[u8],
         concern: impl Fn(&Id) -> bool,
     ) {
-        if let Some(packet) = only(packet, |id| *id == self.me().id || concern(id)) {
+        if let Some(packet) = filter_updates(packet, |id| *id == self.me().id || concern(id)) {
             self.handle_packet(now, from, &packet);
         }
     }
 
-    /// The board is no neighbour any more: nothing is said against it.
+    /// Stops tracking a board that is no longer a neighbour, without gossiping that it is down.
     pub fn forget(&mut self, now: Time, id: &Id) {
         let member = self.state_of(id);
         if let Some(member) = member.filter(|member| member.state() != foca::State::Down) {
             let peer = member.id().clone();
-            self.take_down(now, id, foca::Member::down(peer.clone()), false);
+            self.mark_down(now, id, foca::Member::down(peer.clone()), false);
             self.down.remove(id);
-            // At once and wholly, so that it can be a neighbour again under the same name.
+            // Remove the entry immediately, so that the board can be added again with the same
+            // identity.
             let timer = foca::Timer::RemoveDown(peer);
-            let done = self.foca.handle_timer(timer, &mut self.runtime);
-            self.settle(now, done);
+            let result = self.foca.handle_timer(timer, &mut self.runtime);
+            self.drain_foca(now, result);
         }
     }
 
-    /// A SWIM packet from a member's address.
+    /// Handles a SWIM packet from a member.
     pub fn handle_packet(&mut self, now: Time, from: &Id, packet: &[u8]) {
         self.strategy.heard(now, from);
-        let is_answer = self.timers.is_probed(from) && is_answer(packet);
-        let done = self.foca.handle_data(packet, &mut self.runtime);
-        self.settle(now, done);
-        if is_answer && let Some(timer) = self.timers.take_probe_of(from) {
-            let done = self.foca.handle_timer(timer, &mut self.runtime);
-            self.settle(now, done);
+        let is_ack = self.timers.is_probed(from) && is_ack(packet);
+        let result = self.foca.handle_data(packet, &mut self.runtime);
+        self.drain_foca(now, result);
+        if is_ack && let Some(timer) = self.timers.take_probe_of(from) {
+            let result = self.foca.handle_timer(timer, &mut self.runtime);
+            self.drain_foca(now, result);
         }
-        self.judge(now);
+        self.tally_votes(now);
     }
 
-    /// A frame came from the board.
+    /// Records that a frame arrived from the board.
     pub fn heard(&mut self, now: Time, from: &Id) {
         self.strategy.heard(now, from);
     }
 
-    /// The driver's loop ran this late.
+    /// Records that the driver's loop ran `lag` late.
     pub fn note_lag(&mut self, now: Time, lag: Duration) {
-        if lag >= LAG_NOTICED {
+        if lag >= LAG_THRESHOLD {
             let steps = 1 + (lag.as_millis() / 500) as u32;
-            self.stress = (self.stress + steps).min(STRESS_MAX);
-            self.stress_since = now;
+            self.stall_score = (self.stall_score + steps).min(STALL_SCORE_MAX);
+            self.stall_score_since = now;
         }
     }
 
-    /// Runs what is due.
+    /// Runs the timers that are due.
     pub fn handle_timeout(&mut self, now: Time) {
-        while self.stress > 0 && now.since(self.stress_since) >= STRESS_DECAY {
-            self.stress -= 1;
-            self.stress_since = self.stress_since + STRESS_DECAY;
+        while self.stall_score > 0 && now.since(self.stall_score_since) >= STALL_SCORE_DECAY {
+            self.stall_score -= 1;
+            self.stall_score_since = self.stall_score_since + STALL_SCORE_DECAY;
         }
-        // One batch at a time: a timer that re-arms itself for now must not starve the loop.
+        // Run one batch only, so that a timer that re-arms itself for `now` cannot starve the loop.
         for timer in self.timers.take_due(now) {
-            let done = self.foca.handle_timer(timer, &mut self.runtime);
-            self.settle(now, done);
+            let result = self.foca.handle_timer(timer, &mut self.runtime);
+            self.drain_foca(now, result);
         }
-        self.ripen(now);
-        self.judge(now);
+        self.expire_suspicions(now);
+        self.tally_votes(now);
     }
 
-    /// Suspicions that had their time can be carried out. One that lacks votes is told once more:
-    /// the others may have missed it.
-    fn ripen(&mut self, now: Time) {
-        let patience = self.patience();
-        let is_due = |(_, (_, since)): &(&Id, &(Subject, Time))| *since + patience <= now;
-        let due: Vec<(Id, Subject)> = (self.ripening.iter().filter(is_due))
+    /// Marks suspicions whose timeout has passed as ready to act on. If one lacks votes, this
+    /// board's vote is resent, because the others may have missed it.
+    fn expire_suspicions(&mut self, now: Time) {
+        let suspicion_timeout = self.suspicion_timeout();
+        let is_due = |(_, (_, since)): &(&Id, &(Subject, Time))| *since + suspicion_timeout <= now;
+        let due: Vec<(Id, Subject)> = (self.pending_suspicions.iter().filter(is_due))
             .map(|(id, (subject, _))| (*id, *subject))
             .collect();
         for (id, subject) in due {
-            self.ripening.remove(&id);
-            self.votes.ripen(&id, subject);
+            self.pending_suspicions.remove(&id);
+            self.votes.mark_timed_out(&id, subject);
             let lacks = self.votes.count(&id) < self.votes_needed(&id);
-            if lacks && self.votes.ripe(&id) == Some(subject) {
+            if lacks && self.votes.timed_out(&id) == Some(subject) {
                 self.findings
                     .push_back(Finding::Voted(suspicion(id, subject, None)));
             }
         }
     }
 
-    /// A suspicion of this board's has so long to be refuted; longer while it stalls itself.
-    fn patience(&self) -> Duration {
-        let patience = self.strategy.patience();
-        patience + patience * self.stress / 2
+    /// Returns the time a suspect has to refute this board's suspicion. It is longer while this
+    /// board stalls.
+    fn suspicion_timeout(&self) -> Duration {
+        let suspicion_timeout = self.strategy.patience();
+        suspicion_timeout + suspicion_timeout * self.stall_score / 2
     }
 
-    /// Whom the next packet is for, where it goes, and its bytes.
+    /// Returns the next packet to send: the recipient, its address and the bytes.
     pub fn poll_transmit(&mut self) -> Option<(Id, SocketAddr, Bytes)> {
         self.transmits.pop_front()
     }
 
-    /// The next finding.
+    /// Returns the next event.
     pub fn poll_finding(&mut self) -> Option<Finding> {
         self.findings.pop_front()
     }
 
-    /// When [`Detector::handle_timeout`] is due.
+    /// Returns when [`Detector::handle_timeout`] is due.
     pub fn poll_timeout(&self) -> Option<Time> {
-        let patience = self.patience();
-        let ripening = self.ripening.values().map(|(_, since)| *since + patience);
-        (self.timers.poll_timeout().into_iter().chain(ripening))
-            .chain(self.votes.poll_timeout())
-            .chain(self.strategy.poll_timeout())
-            .min()
+        let suspicion_timeout = self.suspicion_timeout();
+        let pending_suspicions = self
+            .pending_suspicions
+            .values()
+            .map(|(_, since)| *since + suspicion_timeout);
+        (self
+            .timers
+            .poll_timeout()
+            .into_iter()
+            .chain(pending_suspicions))
+        .chain(self.votes.poll_timeout())
+        .chain(self.strategy.poll_timeout())
+        .min()
     }
 
-    /// The detector holds the board to be alive (suspects included).
+    /// Returns whether the board is considered alive. Suspects count as alive.
     pub fn is_alive(&self, id: &Id) -> bool {
         *id == self.me().id || self.alive.contains(id)
     }
 
-    /// Enough boards vote it suspect.
+    /// Returns whether enough boards have voted that the board is suspect.
     pub fn is_suspect(&self, id: &Id) -> bool {
         let votes = self.votes.count(id);
         votes > 0 && votes >= self.votes_needed(id)
@@ -380,10 +396,11 @@ impl Detector {
             .find(|member| member.id().id == *id)
     }
 
-    /// Takes what foca asked for. Its errors are packets it refused and bugs it recovered from;
-    /// either way its state is sound, and they are counted by the caller's datagram counters.
-    fn settle(&mut self, now: Time, done: Result<(), foca::Error>) {
-        if let Err(error) = done {
+    /// Drains foca's packets, timers and notifications. A foca error is a rejected packet or a bug
+    /// that it recovered from. Its state is sound in both cases, and the caller's datagram counters
+    /// count them.
+    fn drain_foca(&mut self, now: Time, result: Result<(), foca::Error>) {
+        if let Err(error) = result {
             tracing::debug!(%error, "detector");
         }
         while let Some((to, packet)) = self.runtime.to_send() {
@@ -391,7 +408,7 @@ impl Detector {
         }
         while let Some((after, timer)) = self.runtime.to_schedule() {
             match timer {
-                // foca arms it where its own probe failed.
+                // foca arms this timer when its own probe has failed.
                 foca::Timer::ChangeSuspectToDown { member_id, .. } => {
                     self.strategy.unanswered(now, &member_id.id);
                 }
@@ -401,7 +418,7 @@ impl Detector {
         let mut is_renewed = false;
         while let Some(notification) = self.runtime.to_notify() {
             match notification {
-                // A board that is heard of as down in a start it was not known in.
+                // A known board is reported as down under a newer identity.
                 foca::OwnedNotification::Rename(_, peer)
                     if self
                         .state_of(&peer.id)
@@ -414,7 +431,8 @@ impl Detector {
                 | foca::OwnedNotification::Rename(_, peer) => {
                     self.alive.insert(peer.id);
                     self.down.remove(&peer.id);
-                    // A board that was down and started anew is told of as both.
+                    // foca reports both `Rename` and `MemberUp` for a board that was down and
+                    // restarted.
                     if self.findings.back() != Some(&Finding::Up(peer.id)) {
                         self.findings.push_back(Finding::Up(peer.id));
                     }
@@ -437,41 +455,41 @@ impl Detector {
             }
         }
         if is_renewed {
-            self.probe_on(now);
+            self.resume_probing(now);
         }
     }
 }
 
-fn is_answer(mut packet: &[u8]) -> bool {
-    let header: Result<foca::Header<Peer>, _> = Layout.decode_header(&mut packet);
+fn is_ack(mut packet: &[u8]) -> bool {
+    let header: Result<foca::Header<Peer>, _> = SwimCodec.decode_header(&mut packet);
     header.is_ok_and(|header| matches!(header.message, foca::Message::Ack(_)))
 }
 
-/// The packet without its news about other boards than `wanted`; none: it is malformed.
-fn only(packet: &[u8], wanted: impl Fn(&Id) -> bool) -> Option<Vec<u8>> {
-    let mut codec = Layout;
+/// Returns the packet with only the updates about `wanted` boards, or `None` if it is malformed.
+fn filter_updates(packet: &[u8], wanted: impl Fn(&Id) -> bool) -> Option<Vec<u8>> {
+    let mut codec = SwimCodec;
     let mut rest = packet;
     let header: foca::Header<Peer> = codec.decode_header(&mut rest).ok()?;
-    let mut kept = Vec::new();
-    codec.encode_header(&header, &mut kept).ok()?;
+    let mut output = Vec::new();
+    codec.encode_header(&header, &mut output).ok()?;
     if rest.is_empty() || header.message == foca::Message::Broadcast {
         return Some(packet.to_vec());
     }
     let count = u16::from_be_bytes(*rest.split_first_chunk()?.0);
     rest = &rest[2..];
-    let at = kept.len();
-    kept.extend_from_slice(&[0; 2]);
+    let at = output.len();
+    output.extend_from_slice(&[0; 2]);
     let mut left = 0u16;
     for _ in 0..count {
         let member: foca::Member<Peer> = codec.decode_member(&mut rest).ok()?;
         if wanted(&member.id().id) {
-            codec.encode_member(&member, &mut kept).ok()?;
+            codec.encode_member(&member, &mut output).ok()?;
             left += 1;
         }
     }
-    kept[at..at + 2].copy_from_slice(&left.to_be_bytes());
-    kept.extend_from_slice(rest);
-    Some(kept)
+    output[at..at + 2].copy_from_slice(&left.to_be_bytes());
+    output.extend_from_slice(rest);
+    Some(output)
 }
 
 fn subject_of(member: &foca::Member<Peer>) -> Subject {

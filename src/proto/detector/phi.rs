@@ -1,12 +1,13 @@
-//! The φ accrual detector (Hayashibara, Défago, Yared, Katayama 2004): a board is suspect when it
-//! has been silent for longer than the times between its past arrivals make likely.
+//! The φ accrual failure detector (Hayashibara, Défago, Yared, Katayama 2004). A board is suspect
+//! when its silence is improbably long, given the intervals between its past arrivals.
 //!
-//! Arrivals are whatever is heard of a board; those that come together count once. φ is the
-//! negative decimal logarithm of the probability that the next arrival comes later still, under a
-//! normal distribution of the recent times between arrivals (§4.2); above [`THRESHOLD`] the board
-//! is suspect. Departures from the paper: there are no heartbeats of their own, since probes and
-//! their answers already come often; and the deviation has a floor, as a quiet LAN is so regular
-//! that a single late packet would be a suspicion.
+//! Any traffic from a board is an arrival, and a burst counts once. φ is the negative decimal
+//! logarithm of the probability that the next arrival comes even later, under a normal distribution
+//! fitted to the recent intervals (§4.2). Above [`THRESHOLD`] the board is suspect.
+//!
+//! There are two departures from the paper. No dedicated heartbeats are sent, because probes and
+//! their replies are frequent enough. And the standard deviation has a floor, because a quiet LAN
+//! is so regular that a single late packet would raise a suspicion.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -17,61 +18,61 @@ use roundel_base::limit;
 use roundel_base::table::Table;
 use roundel_base::time::Time;
 
-/// φ from which on a board is suspect: wrong once in 10^8 arrivals if the model holds.
+/// The φ at which a board becomes suspect: one false alarm in 10^8 arrivals if the model holds.
 pub const THRESHOLD: f64 = 8.0;
-/// Times between arrivals that are remembered.
+/// The number of intervals in the sliding window.
 const WINDOW: usize = 100;
-/// With fewer than these the first guess stands in for them.
+/// With fewer samples than this, the initial estimate is used.
 const SAMPLES_MIN: usize = 5;
-/// The first guess: mean and deviation, seconds.
-const GUESS: (f64, f64) = (1.0, 0.2);
-/// Deviations below this count as this, seconds.
+/// The initial estimate: mean and standard deviation, in seconds.
+const INITIAL_ESTIMATE: (f64, f64) = (1.0, 0.2);
+/// The floor of the standard deviation, in seconds.
 const DEVIATION_MIN: f64 = 0.1;
-/// Arrivals within this are one.
-const TOGETHER: Duration = Duration::from_millis(50);
-/// A suspect that stays so is told again after this.
-const REPEAT: Duration = Duration::from_secs(1);
-/// The suspect has this long to refute: waiting is in φ already.
-const PATIENCE: Duration = Duration::from_millis(500);
+/// Arrivals within this time count as one.
+const BURST_TIME: Duration = Duration::from_millis(50);
+/// The interval at which a continuing suspicion is reported again.
+const REPEAT_INTERVAL: Duration = Duration::from_secs(1);
+/// The time a suspect has to refute. It is short because φ already includes a wait.
+const SUSPICION_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// The arrivals of one board.
+/// The arrival history of one board.
 #[derive(Debug)]
 struct Arrivals {
     last: Time,
-    /// Where the time to the next arrival is counted from.
-    counted: Time,
+    /// The start of the current interval.
+    interval_start: Time,
     gaps: VecDeque<f64>,
-    told: Option<Time>,
+    reported_at: Option<Time>,
 }
 
 impl Arrivals {
     fn new(now: Time) -> Self {
         Arrivals {
             last: now,
-            counted: now,
+            interval_start: now,
             gaps: VecDeque::new(),
-            told: None,
+            reported_at: None,
         }
     }
 
-    fn note(&mut self, now: Time) {
+    fn record(&mut self, now: Time) {
         self.last = now;
-        self.told = None;
-        let gap = now.since(self.counted);
-        if gap < TOGETHER {
+        self.reported_at = None;
+        let gap = now.since(self.interval_start);
+        if gap < BURST_TIME {
             return;
         }
-        self.counted = now;
+        self.interval_start = now;
         if self.gaps.len() == WINDOW {
             self.gaps.pop_front();
         }
         self.gaps.push_back(gap.as_secs_f64());
     }
 
-    /// Mean and deviation of the times between arrivals.
+    /// Returns the mean and standard deviation of the intervals.
     fn distribution(&self) -> (f64, f64) {
         if self.gaps.len() < SAMPLES_MIN {
-            return GUESS;
+            return INITIAL_ESTIMATE;
         }
         let count = self.gaps.len() as f64;
         let mean = self.gaps.iter().sum::<f64>() / count;
@@ -85,17 +86,20 @@ impl Arrivals {
         phi_of((now.since(self.last).as_secs_f64() - mean) / deviation)
     }
 
-    /// When φ reaches the threshold if nothing is heard.
+    /// Returns when φ reaches the threshold if nothing arrives.
     fn due(&self) -> Time {
         let (mean, deviation) = self.distribution();
         let silence = mean + deviation * deviations_at(THRESHOLD);
         let due = self.last + Duration::from_secs_f64(silence);
-        due.max(self.told.map_or(due, |told| told + REPEAT))
+        due.max(
+            self.reported_at
+                .map_or(due, |reported_at| reported_at + REPEAT_INTERVAL),
+        )
     }
 }
 
-/// φ at so many deviations above the mean. The normal distribution's tail by its logistic
-/// approximation, whose error is nothing beside the model's own.
+/// Returns φ for a silence this many standard deviations above the mean. Uses the logistic
+/// approximation of the normal tail, whose error is negligible compared with the model's.
 fn phi_of(deviations: f64) -> f64 {
     let exponent = deviations * (1.5976 + 0.070566 * deviations * deviations);
     // -log10(e^-x / (1 + e^-x)), without underflow far out.
@@ -122,7 +126,7 @@ pub struct Phi {
 }
 
 impl Phi {
-    /// How unlikely the board's present silence is; none of a board never heard.
+    /// Returns φ for the board's current silence, or `None` for an unknown board.
     pub fn phi(&self, now: Time, board: &Id) -> Option<f64> {
         self.boards.get(board).map(|arrivals| arrivals.phi(now))
     }
@@ -145,11 +149,11 @@ impl Strategy for Phi {
 
     fn heard(&mut self, now: Time, board: &Id) {
         if let Some(arrivals) = self.arrivals(now, board) {
-            arrivals.note(now);
+            arrivals.record(now);
         }
     }
 
-    /// A board that was never heard is counted from its first unanswered probe on.
+    /// For a board that has never sent anything, silence counts from its first unanswered probe.
     fn unanswered(&mut self, now: Time, board: &Id) {
         self.arrivals(now, board);
     }
@@ -161,12 +165,12 @@ impl Strategy for Phi {
     fn poll_suspect(&mut self, now: Time) -> Option<Id> {
         let mut boards = self.boards.iter_mut();
         let (id, arrivals) = boards.find(|(_, arrivals)| arrivals.due() <= now)?;
-        arrivals.told = Some(now);
+        arrivals.reported_at = Some(now);
         Some(*id)
     }
 
     fn patience(&self) -> Duration {
-        PATIENCE
+        SUSPICION_TIMEOUT
     }
 
     fn poll_timeout(&self) -> Option<Time> {
@@ -183,8 +187,8 @@ mod tests {
         Id::of(b"board")
     }
 
-    /// A series of arrivals, each so many milliseconds after the one before.
-    fn heard(gaps_ms: impl IntoIterator<Item = u64>) -> (Phi, Time) {
+    /// Feeds a series of arrivals with these intervals in milliseconds.
+    fn with_arrivals(gaps_ms: impl IntoIterator<Item = u64>) -> (Phi, Time) {
         let (mut phi, mut now) = (Phi::default(), Time(0));
         phi.heard(now, &board());
         for gap in gaps_ms {
@@ -215,11 +219,11 @@ mod tests {
     }
 
     #[test]
-    fn regular_arrivals_make_a_quick_suspicion_and_irregular_ones_a_patient_one() {
-        let (regular, last) = heard([300; 100]);
+    fn regular_arrivals_are_suspected_sooner_than_irregular_ones() {
+        let (regular, last) = with_arrivals([300; 100]);
         assert!(silence(&regular, last) < Duration::from_millis(1_000));
         let mut rng = seeded([7; 32], 1);
-        let (irregular, last) = heard((0..100).map(|_| rng.random_range(100..=900)));
+        let (irregular, last) = with_arrivals((0..100).map(|_| rng.random_range(100..=900)));
         let patient = silence(&irregular, last);
         assert!(patient > Duration::from_millis(1_500), "{patient:?}");
         assert!(patient < Duration::from_millis(3_000), "{patient:?}");
@@ -227,13 +231,13 @@ mod tests {
 
     #[test]
     fn an_uneven_series_raises_no_alarm_until_it_ends() {
-        // Milliseconds between arrivals: probe periods, answers between them, and probes that skip.
+        // Intervals in milliseconds: probe periods, replies in between, and skipped periods.
         let gaps_ms = [
             300, 412, 188, 600, 95, 505, 300, 301, 710, 189, 299, 301, 812, 90, 300, 598, 301, 210,
             389, 301, 900, 299, 120, 481, 300, 601, 299, 302, 98, 500, 303, 597, 301, 300, 688,
             212, 300, 299, 601, 300,
         ];
-        let (mut phi, last) = heard(gaps_ms);
+        let (mut phi, last) = with_arrivals(gaps_ms);
         let due = phi.poll_timeout().unwrap();
         assert!(phi.phi(last, &board()).unwrap() < 1.0);
         assert_eq!(phi.poll_suspect(Time(due.0 - 1_000)), None);
@@ -241,14 +245,14 @@ mod tests {
         assert!(phi.phi(due, &board()).unwrap() >= THRESHOLD - 0.01);
         assert!(due.since(last) < Duration::from_millis(2_500), "{due:?}");
         assert_eq!(phi.poll_suspect(due), None, "it is told with pauses");
-        assert_eq!(phi.poll_suspect(due + REPEAT), Some(board()));
-        phi.heard(due + REPEAT, &board());
-        assert_eq!(phi.poll_suspect(due + REPEAT), None);
+        assert_eq!(phi.poll_suspect(due + REPEAT_INTERVAL), Some(board()));
+        phi.heard(due + REPEAT_INTERVAL, &board());
+        assert_eq!(phi.poll_suspect(due + REPEAT_INTERVAL), None);
     }
 
     #[test]
-    fn arrivals_that_come_together_do_not_shorten_the_patience() {
-        let (apart, last) = heard([300; 50]);
+    fn bursts_do_not_shorten_the_timeout() {
+        let (apart, last) = with_arrivals([300; 50]);
         let mut bursts = Phi::default();
         let mut now = Time(0);
         for _ in 0..51 {
@@ -263,7 +267,7 @@ mod tests {
     }
 
     #[test]
-    fn board_never_heard_is_suspect_in_time() {
+    fn board_that_never_replies_becomes_suspect() {
         let mut phi = Phi::default();
         assert_eq!(phi.poll_timeout(), None);
         phi.unanswered(Time(0), &board());

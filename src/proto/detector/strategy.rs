@@ -1,31 +1,32 @@
-//! When one board takes another for suspect: the strategy, behind one trait.
+//! The trait for strategies that decide when this board suspects another.
 //!
-//! A strategy makes this board's own suspicions from what it hears and from probes that failed.
-//! What several boards' suspicions amount to is `vote.rs`. The implementations, `swim.rs` and
-//! `phi.rs`, are named in `node/registry.rs` alone.
+//! A strategy derives this board's own suspicions from received traffic and failed probes.
+//! `vote.rs` combines the suspicions of several boards. Only `node/registry.rs` refers to the
+//! implementations, `swim.rs` and `phi.rs`.
 
 use std::time::Duration;
 
 use roundel_base::id::Id;
 use roundel_base::time::Time;
 
-/// A way to suspect boards.
+/// A rule for suspecting boards.
 pub trait Strategy: Send + Sync {
-    /// Its name in the configuration.
+    /// Returns the strategy's name in the configuration.
     fn name(&self) -> &'static str;
-    /// One of the same kind that has heard nobody yet.
+    /// Returns a new instance of the same strategy, without history.
     fn fresh(&self) -> Box<dyn Strategy>;
-    /// Something came from the board: an answer, a packet of its own, a frame on a link.
+    /// Records traffic from the board: a reply, a packet of its own or a frame on a link.
     fn heard(&mut self, now: Time, board: &Id);
-    /// A probe of the board, direct and through others, was not answered in its time.
+    /// Records that both the direct and the indirect probes of the board timed out.
     fn unanswered(&mut self, now: Time, board: &Id);
-    /// The board is down, is a member no more, or shows a newer incarnation.
+    /// Drops the board's history, because it is down, is no longer a member or has a newer
+    /// incarnation.
     fn forget(&mut self, board: &Id);
-    /// The next board that is suspect. It is returned again as long as it stays so, with a pause
-    /// between, so that a vote that was lost on the way is cast again.
+    /// Returns the next suspect. A board that remains suspect is returned again at intervals, so
+    /// that a lost vote is cast again.
     fn poll_suspect(&mut self, now: Time) -> Option<Id>;
-    /// A suspicion has so long to be refuted before votes may hold the board down.
+    /// Returns the time a suspect has to refute before votes may declare it down.
     fn patience(&self) -> Duration;
-    /// When [`Strategy::poll_suspect`] is due although nothing happened.
+    /// Returns when [`Strategy::poll_suspect`] is due even without further input.
     fn poll_timeout(&self) -> Option<Time>;
 }

@@ -1,8 +1,8 @@
-//! SWIM's suspicion (Das, Gupta, Motivala 2002 §4.2): one unanswered probe makes a suspect, which
-//! then has a fixed time to refute.
+//! SWIM's suspicion mechanism (Das, Gupta, Motivala 2002 §4.2): one unanswered probe makes a board
+//! suspect, and it then has a fixed time to refute.
 //!
-//! Probes are datagrams, the first that a busy network loses. A board whose frames go on arriving
-//! is there all the same.
+//! Probes are datagrams, which a busy network drops first. A board whose frames still arrive is
+//! therefore not suspected.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -12,19 +12,20 @@ use roundel_base::id::Id;
 use roundel_base::table::Table;
 use roundel_base::time::Time;
 
-/// A suspect has this long to refute: measured with 30 boards, all know of a death after 2.3 s
-/// (p50) without a false alarm in 157,500 node-seconds.
+/// The time a suspect has to refute. Measured with 30 boards: all learn of a failure after 2.3 s
+/// (p50), with no false alarm in 157,500 node-seconds.
 pub(super) const SUSPECT_TIME: Duration = Duration::from_millis(1_500);
 
-/// Whoever was heard so shortly before is there. It is less than a probe takes to fail, so that a
-/// death in the middle of traffic is noticed no later.
-const HEARD_TIME: Duration = Duration::from_millis(120);
+/// A board that sent traffic within this time is not suspected. It is shorter than a probe takes to
+/// fail, so a crash in the middle of traffic is detected just as quickly.
+const RECENT_TRAFFIC_TIME: Duration = Duration::from_millis(120);
 
 /// The strategy `swim`.
 #[derive(Debug, Default)]
 pub struct Swim {
-    /// Without those that fell silent before the last newcomer, who may be gone for good.
-    heard: Table<Id, Time>,
+    /// When each board last sent traffic. Stale entries are dropped whenever a board is added,
+    /// because those boards may never return.
+    last_seen: Table<Id, Time>,
     suspects: VecDeque<Id>,
 }
 
@@ -38,24 +39,25 @@ impl Strategy for Swim {
     }
 
     fn heard(&mut self, now: Time, board: &Id) {
-        if let Some(at) = self.heard.get_mut(board) {
+        if let Some(at) = self.last_seen.get_mut(board) {
             *at = now;
             return;
         }
-        self.heard.retain(|_, at| now.since(*at) < HEARD_TIME);
-        self.heard.insert(*board, now);
+        self.last_seen
+            .retain(|_, at| now.since(*at) < RECENT_TRAFFIC_TIME);
+        self.last_seen.insert(*board, now);
     }
 
     fn unanswered(&mut self, now: Time, board: &Id) {
-        let heard = self.heard.get(board);
-        let is_there = heard.is_some_and(|at| now.since(*at) < HEARD_TIME);
-        if !is_there && !self.suspects.contains(board) {
+        let heard = self.last_seen.get(board);
+        let is_active = heard.is_some_and(|at| now.since(*at) < RECENT_TRAFFIC_TIME);
+        if !is_active && !self.suspects.contains(board) {
             self.suspects.push_back(*board);
         }
     }
 
     fn forget(&mut self, board: &Id) {
-        self.heard.remove(board);
+        self.last_seen.remove(board);
         self.suspects.retain(|suspect| suspect != board);
     }
 
@@ -90,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn a_board_that_is_heard_is_no_suspect_when_its_answers_are_lost() {
+    fn board_with_recent_traffic_is_not_suspected() {
         let (mut swim, board) = (Swim::default(), Id::of(b"board"));
         let at = |ms: u64| Time::ZERO + Duration::from_millis(ms);
         swim.heard(at(100), &board);
@@ -101,12 +103,12 @@ mod tests {
     }
 
     #[test]
-    fn boards_that_came_and_went_leave_nothing_behind() {
+    fn stale_entries_are_dropped() {
         let mut swim = Swim::default();
         for board in 0..1_000_u64 {
             let now = Time::ZERO + Duration::from_millis(50 * board);
             swim.heard(now, &Id::of(&board.to_le_bytes()));
         }
-        assert_eq!(swim.heard.len(), 3);
+        assert_eq!(swim.last_seen.len(), 3);
     }
 }

@@ -1,4 +1,4 @@
-//! Detectors of several boards together, with packets delivered at once.
+//! Tests of several detectors on a network with instant delivery.
 
 use std::collections::BTreeMap;
 
@@ -9,11 +9,11 @@ use roundel_base::rng::seeded;
 struct World {
     now: Time,
     boards: BTreeMap<SocketAddr, (Detector, bool)>,
-    /// What the first sends does not reach the second.
+    /// Directed pairs (from, to) whose packets are dropped.
     lost: BTreeSet<(SocketAddr, SocketAddr)>,
-    /// Boards that were found suspect, each time by one board.
+    /// One entry for each time that a detector reported a board as suspect.
     suspected: Vec<Id>,
-    /// How often a board voted another suspect or down.
+    /// The number of votes cast, suspect or down.
     votes: usize,
 }
 
@@ -67,8 +67,8 @@ impl World {
         self.boards.get_mut(&at).unwrap().1 = running;
     }
 
-    /// Boards that run and hold this one to be alive.
-    fn believers(&self, id: &Id) -> usize {
+    /// Counts the running boards that consider `id` alive.
+    fn count_seeing_alive(&self, id: &Id) -> usize {
         let running = self.boards.values().filter(|b| b.1);
         running.filter(|b| b.0.is_alive(id)).count()
     }
@@ -77,7 +77,7 @@ impl World {
         self.lost.contains(&(*from, *to))
     }
 
-    /// Everything that waits to be sent, with votes for everybody.
+    /// Collects all pending packets. Votes are addressed to every board.
     fn collect(&mut self) -> Vec<(SocketAddr, SocketAddr, Packet)> {
         let all: Vec<SocketAddr> = self.boards.keys().copied().collect();
         let mut packets = Vec::new();
@@ -102,7 +102,7 @@ impl World {
         sent.collect()
     }
 
-    /// Delivers what waits and what that brings, at once; how many packets those were.
+    /// Delivers packets until none is pending, and returns their number.
     fn deliver(&mut self) -> usize {
         let mut count = 0;
         loop {
@@ -150,10 +150,10 @@ impl World {
         }
     }
 
-    /// Runs until nobody believes in the board; how long that took.
-    fn until_gone(&mut self, id: &Id) -> Duration {
+    /// Runs until no board considers `id` alive, and returns the elapsed time.
+    fn run_until_down(&mut self, id: &Id) -> Duration {
         let start = self.now;
-        while self.believers(id) > 0 {
+        while self.count_seeing_alive(id) > 0 {
             assert!(self.now.since(start) < Duration::from_secs(30), "it stays");
             self.run(self.now + Duration::from_millis(10));
         }
@@ -166,13 +166,14 @@ fn seconds(s: u64) -> Time {
 }
 
 #[test]
-fn death_is_known_to_all_within_four_seconds_and_nobody_else_dies() {
+fn crash_is_detected_by_all_without_false_alarms() {
     let mut world = World::new(30);
     world.run(seconds(10));
     let dead = world.endpoint(7);
     world.boards.get_mut(&dead).unwrap().1 = false;
     let dead_id = world.boards[&dead].0.me().id;
-    // The direct message of the first to notice is the board's; here gossip alone must do.
+    // In production the first board to notice also sends a direct message. Here gossip alone must
+    // suffice.
     world.run(seconds(16));
     for (at, (detector, running)) in &world.boards {
         if *running {
@@ -237,7 +238,7 @@ fn own_stalls_give_suspects_more_time() {
 }
 
 #[test]
-fn death_is_known_to_all_of_thirty_in_the_time_that_was_measured() {
+fn thirty_boards_detect_a_crash_in_the_measured_time() {
     let mut took: Vec<Duration> = Vec::new();
     for round in 0..20 {
         let mut world = World::new(30);
@@ -245,7 +246,7 @@ fn death_is_known_to_all_of_thirty_in_the_time_that_was_measured() {
         let nth = (round * 7 % 30) as usize;
         let dead = world.id(nth);
         world.set_running(nth, false);
-        took.push(world.until_gone(&dead));
+        took.push(world.run_until_down(&dead));
         let suspects: BTreeSet<&Id> = world.suspected.iter().collect();
         assert_eq!(suspects, BTreeSet::from([&dead]));
     }
@@ -256,7 +257,7 @@ fn death_is_known_to_all_of_thirty_in_the_time_that_was_measured() {
 }
 
 #[test]
-fn board_that_alone_cannot_hear_another_takes_nobody_down() {
+fn single_vote_takes_no_board_down() {
     let mut world = World::new(5);
     world.run(seconds(3));
     // Nothing of board 1 reaches board 0, neither direct nor through the others.
@@ -277,7 +278,7 @@ fn board_that_alone_cannot_hear_another_takes_nobody_down() {
             detector.handle_suspicion(now, &voter, &vote);
         }
         world.run(seconds(second));
-        assert_eq!(world.believers(&suspect), 5);
+        assert_eq!(world.count_seeing_alive(&suspect), 5);
     }
     assert!(
         world.suspected.is_empty(),
@@ -286,14 +287,15 @@ fn board_that_alone_cannot_hear_another_takes_nobody_down() {
 }
 
 #[test]
-fn board_that_hears_nobody_judges_for_itself_alone() {
+fn deaf_board_marks_others_down_only_locally() {
     let mut world = World::new(5);
     world.run(seconds(3));
     let deaf = world.endpoint(0);
     for nth in 1..5 {
         world.lost.insert((world.endpoint(nth), deaf));
     }
-    // Its packets still arrive: it takes everybody down for itself, and nobody for the others.
+    // The deaf board's packets still arrive. It marks all others down locally, but convinces nobody
+    // else.
     for tenth in 31..200 {
         world.run(Time(tenth * 100_000));
         for nth in 1..5 {
@@ -307,12 +309,16 @@ fn board_that_hears_nobody_judges_for_itself_alone() {
     world.lost.clear();
     world.run(seconds(60));
     for nth in 0..5 {
-        assert_eq!(world.believers(&world.id(nth)), 5, "all see {nth} again");
+        assert_eq!(
+            world.count_seeing_alive(&world.id(nth)),
+            5,
+            "all see {nth} again"
+        );
     }
 }
 
 #[test]
-fn pair_that_is_cut_off_gives_up_the_others_and_the_others_the_pair() {
+fn both_sides_of_a_partition_mark_each_other_down() {
     let mut world = World::new(5);
     world.run(seconds(3));
     for a in 0..2 {
@@ -333,7 +339,7 @@ fn pair_that_is_cut_off_gives_up_the_others_and_the_others_the_pair() {
 }
 
 #[test]
-fn suspect_that_is_there_refutes_the_votes_of_any_two() {
+fn live_suspect_refutes_two_votes() {
     let mut world = World::new(5);
     world.run(seconds(3));
     let suspect = world.id(4);
@@ -350,14 +356,14 @@ fn suspect_that_is_there_refutes_the_votes_of_any_two() {
     }
     assert!(world.boards[&at].0.is_suspect(&suspect));
     world.run(seconds(20));
-    assert_eq!(world.believers(&suspect), 5);
+    assert_eq!(world.count_seeing_alive(&suspect), 5);
     let shown = subject_of(world.boards[&at].0.state_of(&suspect).unwrap());
     assert!(shown > known, "it shows a newer incarnation");
     assert!(!world.boards[&at].0.is_suspect(&suspect));
 }
 
 #[test]
-fn news_of_boards_that_are_no_concern_are_cut_out_of_a_packet() {
+fn updates_about_other_boards_are_filtered_out() {
     let mut world = World::new(6);
     world.run(Time(3_000_000));
     let at = |i: u16| SocketAddr::from(([10, 0, 0, 1], 1000 + i));
@@ -368,14 +374,14 @@ fn news_of_boards_that_are_no_concern_are_cut_out_of_a_packet() {
         renewal: 0,
         endpoint: at(9),
     };
-    let mut stranger = Detector::new(me.clone(), seeded([4; 32], 9), Box::new(Swim::default()));
-    // A member answers an announcement with everybody it knows.
+    let mut newcomer = Detector::new(me.clone(), seeded([4; 32], 9), Box::new(Swim::default()));
+    // A member replies to an announcement with all the members it knows.
     let known = world.boards[&at(0)].0.me().clone();
-    stranger.announce(Time(3_000_000), known);
+    newcomer.announce(Time(3_000_000), known);
     let mut heard = 0;
     let from = Id::of(&0u16.to_be_bytes());
     for _ in 0..4 {
-        while let Some((_, _, packet)) = stranger.poll_transmit() {
+        while let Some((_, _, packet)) = newcomer.poll_transmit() {
             let (member, _) = world.boards.get_mut(&at(0)).unwrap();
             member.handle_packet(Time(3_000_000), &me.id, &packet);
         }
@@ -383,24 +389,24 @@ fn news_of_boards_that_are_no_concern_are_cut_out_of_a_packet() {
         while let Some((_, to, packet)) = member.poll_transmit() {
             if to == me.endpoint {
                 heard += 1;
-                stranger.handle_packet_about(Time(3_000_000), &from, &packet, |id| *id != far);
+                newcomer.handle_packet_about(Time(3_000_000), &from, &packet, |id| *id != far);
             }
         }
     }
-    assert!(heard > 0 && stranger.is_alive(&near) && !stranger.is_alive(&far));
-    stranger.forget(Time(3_000_000), &near);
-    assert!(!stranger.is_alive(&near));
+    assert!(heard > 0 && newcomer.is_alive(&near) && !newcomer.is_alive(&far));
+    newcomer.forget(Time(3_000_000), &near);
+    assert!(!newcomer.is_alive(&near));
     let again = world.boards[&at(4)].0.me().clone();
-    stranger.add(Time(3_000_000), again);
+    newcomer.add(Time(3_000_000), again);
     assert!(
-        stranger.is_alive(&near),
+        newcomer.is_alive(&near),
         "a neighbour again under the same name"
     );
-    assert!(only(&[0xff; 3], |_| true).is_none());
+    assert!(filter_updates(&[0xff; 3], |_| true).is_none());
 }
 
 #[test]
-fn a_board_first_heard_of_as_down_in_a_newer_start_is_not_up() {
+fn board_reported_down_with_a_newer_boot_is_not_up() {
     let mut world = World::new(3);
     let (me, other) = (world.endpoint(0), world.endpoint(1));
     let other = world.boards[&other].0.me().clone();
@@ -415,14 +421,14 @@ fn a_board_first_heard_of_as_down_in_a_newer_start_is_not_up() {
         let done = detector
             .foca
             .apply_many(update, true, &mut detector.runtime);
-        detector.settle(Time::ZERO, done);
+        detector.drain_foca(Time::ZERO, done);
         assert!(!detector.is_alive(&other.id), "in start {boot}");
     }
     assert_eq!(detector.down[&other.id].0, (2, 0));
 }
 
 #[test]
-fn boards_at_rest_wake_once_a_probe() {
+fn idle_boards_wake_once_per_probe() {
     let mut world = World::new(2);
     world.run(seconds(10));
     let (first, second) = (world.endpoint(0), world.endpoint(1));
@@ -440,13 +446,13 @@ fn boards_at_rest_wake_once_a_probe() {
         }
         packets += world.deliver();
     }
-    // Thirty-four periods, of a probe and its answer for each board.
+    // 34 periods, each with one probe and one reply per board.
     assert!((60..=70).contains(&wakes), "{wakes} wakes");
     assert!((120..=140).contains(&packets), "{packets} packets");
 }
 
 #[test]
-fn probe_without_an_answer_is_handed_to_others_in_time() {
+fn unanswered_probe_is_retried_indirectly() {
     let mut world = World::new(3);
     world.run(seconds(10));
     let (one, other) = (world.endpoint(0), world.endpoint(1));
@@ -456,7 +462,7 @@ fn probe_without_an_answer_is_handed_to_others_in_time() {
 }
 
 #[test]
-fn a_board_under_a_new_name_notices_who_is_gone_from_then_on() {
+fn failures_are_detected_after_an_identity_change() {
     let renamed: [fn(&mut Detector, Peer); 2] = [
         |detector, _| detector.set_endpoint(seconds(1), SocketAddr::from(([10, 0, 0, 9], 9))),
         |detector, other| {
@@ -467,7 +473,7 @@ fn a_board_under_a_new_name_notices_who_is_gone_from_then_on() {
                 dst: detector.me().clone(),
                 message: foca::Message::TurnUndead,
             };
-            Layout.encode_header(&header, &mut packet).unwrap();
+            SwimCodec.encode_header(&header, &mut packet).unwrap();
             detector.handle_packet(seconds(1), &other.id, &packet);
         },
     ];
@@ -479,14 +485,14 @@ fn a_board_under_a_new_name_notices_who_is_gone_from_then_on() {
         let (detector, _) = world.boards.get_mut(&me).unwrap();
         rename(detector, other.clone());
         assert_eq!(detector.me().renewal, 1);
-        // The last it heard of the other was before that.
+        // The last packet from the other board arrived before the identity change.
         world.set_running(1, false);
-        assert!(world.until_gone(&other.id) < Duration::from_secs(4));
+        assert!(world.run_until_down(&other.id) < Duration::from_secs(4));
     }
 }
 
 #[test]
-fn a_vote_joins_those_on_an_incarnation_that_this_board_never_met() {
+fn vote_joins_those_on_a_newer_unknown_incarnation() {
     for (renewal, refuted) in [(0, 3), (2, 0)] {
         let mut world = World::new(3);
         let (voter, dead, at) = (world.id(1), world.id(2), world.endpoint(0));
@@ -499,7 +505,7 @@ fn a_vote_joins_those_on_an_incarnation_that_this_board_never_met() {
         detector.handle_suspicion(Time::ZERO, &voter, &suspicion(dead, subject, None));
         assert!(!detector.is_suspect(&dead));
         detector.strategy.unanswered(Time::ZERO, &dead);
-        detector.judge(Time::ZERO);
+        detector.tally_votes(Time::ZERO);
         assert!(detector.is_suspect(&dead), "two boards say so");
     }
 }

@@ -1,5 +1,5 @@
-//! What foca wants to be called back for. A board at rest wakes once a probe: what else comes round
-//! waits for the next one, and an answered probe has nothing left to wait for.
+//! foca's timers, coalesced so that an idle board wakes once per probe. Other periodic timers wait
+//! for the next probe, and the timeout of an answered probe is run early.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use super::Peer;
 use roundel_base::id::Id;
 use roundel_base::time::Time;
 
-/// Timers by when they are due.
+/// The armed timers, ordered by deadline.
 #[derive(Debug, Default)]
 pub(super) struct Timers {
     armed: BTreeMap<(Time, u64), Timer<Peer>>,
@@ -22,7 +22,7 @@ impl Timers {
         self.armed.insert((at, self.sequence), timer);
     }
 
-    /// Whatever is due, in the order foca wants it in.
+    /// Removes the timers that are due and returns them in the order that foca requires.
     pub(super) fn take_due(&mut self, now: Time) -> Vec<Timer<Peer>> {
         let later = self.armed.split_off(&(now, u64::MAX));
         let due = std::mem::replace(&mut self.armed, later);
@@ -31,12 +31,12 @@ impl Timers {
         due
     }
 
-    /// Whether that board is probed, and others will be asked to probe it.
+    /// Returns whether a direct probe of the board is pending, with indirect probes to follow.
     pub(super) fn is_probed(&self, board: &Id) -> bool {
         self.armed.values().any(|timer| is_probe_of(timer, board))
     }
 
-    /// The end of the direct probe of that board.
+    /// Removes and returns the timer that ends the direct probe of the board.
     pub(super) fn take_probe_of(&mut self, board: &Id) -> Option<Timer<Peer>> {
         let mut armed = self.armed.iter();
         let (key, _) = armed.find(|(_, timer)| is_probe_of(timer, board))?;
@@ -44,7 +44,7 @@ impl Timers {
         self.armed.remove(&key)
     }
 
-    /// When [`Timers::take_due`] is worth a wake.
+    /// Returns when to wake for [`Timers::take_due`]: at the next probe timer, if there is one.
     pub(super) fn poll_timeout(&self) -> Option<Time> {
         let mut armed = self.armed.iter();
         let probe = armed.find(|(_, timer)| {

@@ -1,13 +1,14 @@
-//! Failure votes (Round): a board is held suspect when enough boards say so, not when one does.
+//! Failure votes (from Round): a board becomes suspect only when enough boards vote so.
 //!
-//! Start: somebody votes that a board is suspect, another or itself. Steady state: nobody does and
-//! there is nothing here. Distress: votes gather; [`needed`] of them make the suspicion the ring's.
-//! End: the votes are refuted by a newer incarnation of the suspect, or expire.
+//! Any board may vote against another or against itself. In a healthy ring there are no votes and
+//! no state. With [`needed`] votes the suspicion counts for the whole ring. Votes end when a newer
+//! incarnation of the suspect refutes them, or when they expire.
 //!
-//! k of n: two votes, or a majority of the boards that can vote when those are fewer than three.
-//! Who can vote is everybody present whom this board does not itself suspect: a board that hears
-//! nobody at all decides alone, for itself, and a board that alone fails to hear one other decides
-//! nothing. It is not known here how a suspicion comes about (`strategy.rs`), nor what follows.
+//! The threshold (k of n) is two votes, or a majority if fewer than three boards can vote. The
+//! eligible voters are the online boards that this board does not itself suspect. A board that
+//! receives nothing therefore decides alone and only for itself, and a board that is the only one
+//! to miss another decides nothing. This module knows neither how suspicions arise (`strategy.rs`)
+//! nor what follows from them.
 
 use roundel_base::id::Id;
 use roundel_base::limit;
@@ -15,25 +16,25 @@ use roundel_base::member::Incarnation;
 use roundel_base::table::Table;
 use roundel_base::time::Time;
 
-/// Votes that make a suspicion the ring's, of so many boards that can vote (the counting board
-/// among them).
+/// Returns the votes needed for a suspicion among `voters` eligible boards, including the board
+/// that counts.
 pub fn needed(voters: usize) -> usize {
     limit::SUSPECT_VOTES.min(voters / 2 + 1)
 }
 
-/// What is suspected: a start, a renewal of it, and how many suspicions it has refuted since.
+/// The incarnation that a vote refers to. A higher one supersedes a lower one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Subject {
-    /// Durable count of starts.
+    /// The persisted boot count.
     pub boot: u64,
-    /// In-memory count within a start.
+    /// The renewal count within that boot; held in memory only.
     pub renewal: u32,
-    /// Suspicions refuted within the renewal.
+    /// The number of suspicions refuted within that renewal: SWIM's incarnation number.
     pub refuted: u16,
 }
 
 impl Subject {
-    /// As the messages name it.
+    /// Builds the subject from the fields of a message.
     pub fn of(incarnation: &Incarnation, refuted: u16) -> Self {
         Subject {
             boot: incarnation.boot,
@@ -47,30 +48,30 @@ impl Subject {
 struct Ballot {
     subject: Subject,
     votes: Table<Id, Time>,
-    /// A vote that was cast has had its time to be refuted.
-    ripe: bool,
-    said: bool,
+    /// The suspicion timeout of one of the votes has passed without a refutation.
+    timed_out: bool,
+    is_reported: bool,
 }
 
-/// The votes one board knows of.
+/// The votes known to one board.
 #[derive(Debug, Default)]
 pub struct Votes {
     ballots: Table<Id, Ballot>,
 }
 
 impl Votes {
-    /// Nobody is under suspicion.
+    /// Returns whether there are no votes.
     pub fn is_empty(&self) -> bool {
         self.ballots.is_empty()
     }
 
-    /// Boards somebody votes suspect.
+    /// Returns the boards with at least one vote against them.
     pub fn suspects(&self) -> Vec<Id> {
         self.ballots.keys().copied().collect()
     }
 
-    /// A vote. One on an older incarnation than others were cast on counts nothing, one on a newer
-    /// refutes those. Returns whether the voter had no vote there yet.
+    /// Records a vote. A vote on an older incarnation than the existing votes is ignored, and one
+    /// on a newer incarnation replaces them. Returns whether the vote is new and counts.
     pub fn cast(&mut self, now: Time, suspect: Id, subject: Subject, voter: Id) -> bool {
         if self.ballots.len() >= limit::ROSTER_MAX && !self.ballots.contains_key(&suspect) {
             return false;
@@ -78,44 +79,44 @@ impl Votes {
         let ballot = self.ballots.entry(suspect).or_insert_with(|| Ballot {
             subject,
             votes: Table::new(),
-            ripe: false,
-            said: false,
+            timed_out: false,
+            is_reported: false,
         });
         if ballot.subject < subject {
             *ballot = Ballot {
                 subject,
                 votes: Table::new(),
-                ripe: false,
-                said: false,
+                timed_out: false,
+                is_reported: false,
             };
         }
         ballot.subject == subject && ballot.votes.insert(voter, now).is_none()
     }
 
-    /// A vote that was cast on this incarnation has had its time to be refuted.
-    pub fn ripen(&mut self, suspect: &Id, subject: Subject) {
+    /// Records that the suspicion timeout of a vote on this incarnation has passed.
+    pub fn mark_timed_out(&mut self, suspect: &Id, subject: Subject) {
         if let Some(ballot) = self.ballots.get_mut(suspect) {
-            ballot.ripe |= ballot.subject == subject;
+            ballot.timed_out |= ballot.subject == subject;
         }
     }
 
-    /// The board shows this incarnation: votes on older ones are refuted.
-    pub fn refute(&mut self, suspect: &Id, shown: Subject) {
+    /// Drops the votes on incarnations older than the board's current one.
+    pub fn refute(&mut self, suspect: &Id, current: Subject) {
         if self
             .ballots
             .get(suspect)
-            .is_some_and(|ballot| ballot.subject < shown)
+            .is_some_and(|ballot| ballot.subject < current)
         {
             self.ballots.remove(suspect);
         }
     }
 
-    /// Everything about the board is settled: it is down, or is no member.
+    /// Drops all votes on a board that is down or no longer a member.
     pub fn close(&mut self, suspect: &Id) {
         self.ballots.remove(suspect);
     }
 
-    /// Votes older than [`limit::SUSPECT_VOTE_TIME_MAX`] count no more.
+    /// Drops votes older than [`limit::SUSPECT_VOTE_TIME_MAX`].
     pub fn expire(&mut self, now: Time) {
         for ballot in self.ballots.values_mut() {
             ballot
@@ -125,7 +126,7 @@ impl Votes {
         self.ballots.retain(|_, ballot| !ballot.votes.is_empty());
     }
 
-    /// When the next vote expires.
+    /// Returns when the next vote expires.
     pub fn poll_timeout(&self) -> Option<Time> {
         let votes = self
             .ballots
@@ -134,19 +135,19 @@ impl Votes {
         votes.min().map(|at| *at + limit::SUSPECT_VOTE_TIME_MAX)
     }
 
-    /// The incarnation that the votes on the board are about.
+    /// Returns the incarnation that the votes against the board refer to.
     pub fn subject(&self, suspect: &Id) -> Option<Subject> {
         self.ballots.get(suspect).map(|ballot| ballot.subject)
     }
 
-    /// Votes on the board.
+    /// Returns the number of votes against the board.
     pub fn count(&self, suspect: &Id) -> usize {
         self.ballots
             .get(suspect)
             .map_or(0, |ballot| ballot.votes.len())
     }
 
-    /// Who votes the board suspect.
+    /// Returns the boards that voted against the board.
     pub fn voters(&self, suspect: &Id) -> Vec<Id> {
         self.ballots
             .get(suspect)
@@ -154,25 +155,38 @@ impl Votes {
             .unwrap_or_default()
     }
 
-    /// This board votes that one suspect.
+    /// Returns whether `voter` has voted against `suspect`.
     pub fn has_voted(&self, voter: &Id, suspect: &Id) -> bool {
         self.ballots
             .get(suspect)
             .is_some_and(|ballot| ballot.votes.contains_key(voter))
     }
 
-    /// The incarnation under suspicion, once a vote on it has had its time to be refuted.
-    pub fn ripe(&self, suspect: &Id) -> Option<Subject> {
+    /// Returns the suspected incarnation, once the suspicion timeout of a vote on it has passed.
+    pub fn timed_out(&self, suspect: &Id) -> Option<Subject> {
         let ballot = self.ballots.get(suspect)?;
-        ballot.ripe.then_some(ballot.subject)
+        ballot.timed_out.then_some(ballot.subject)
     }
 
-    /// True once for each ballot that has so many votes: then it is told.
+    /// Returns true once per ballot, on the first call after it has reached `needed` votes.
     pub fn is_news(&mut self, suspect: &Id, needed: usize) -> bool {
         let Some(ballot) = self.ballots.get_mut(suspect) else {
             return false;
         };
-        ballot.votes.len() >= needed && !std::mem::replace(&mut ballot.said, true)
+        ballot.votes.len() >= needed && !std::mem::replace(&mut ballot.is_reported, true)
+    }
+}
+
+// Released names, kept for programs that use them.
+impl Votes {
+    #[doc(hidden)]
+    pub fn ripen(&mut self, suspect: &Id, subject: Subject) {
+        self.mark_timed_out(suspect, subject)
+    }
+
+    #[doc(hidden)]
+    pub fn ripe(&self, suspect: &Id) -> Option<Subject> {
+        self.timed_out(suspect)
     }
 }
 
@@ -261,16 +275,16 @@ mod tests {
     }
 
     #[test]
-    fn a_suspicion_is_ripe_only_for_the_incarnation_it_was_cast_on() {
+    fn timeout_applies_only_to_the_suspected_incarnation() {
         let mut votes = Votes::default();
         let (suspect, first) = (id("suspect"), subject(1, 0, 0));
         votes.cast(Time(0), suspect, first, id("a"));
-        assert_eq!(votes.ripe(&suspect), None);
-        votes.ripen(&suspect, subject(1, 0, 1));
-        assert_eq!(votes.ripe(&suspect), None);
-        votes.ripen(&suspect, first);
-        assert_eq!(votes.ripe(&suspect), Some(first));
+        assert_eq!(votes.timed_out(&suspect), None);
+        votes.mark_timed_out(&suspect, subject(1, 0, 1));
+        assert_eq!(votes.timed_out(&suspect), None);
+        votes.mark_timed_out(&suspect, first);
+        assert_eq!(votes.timed_out(&suspect), Some(first));
         votes.cast(Time(0), suspect, subject(1, 1, 0), id("a"));
-        assert_eq!(votes.ripe(&suspect), None);
+        assert_eq!(votes.timed_out(&suspect), None);
     }
 }

@@ -1,18 +1,19 @@
-//! The fingerprint machine: boards that paired by themselves come to show the same six digits.
+//! The fingerprint protocol: boards that paired automatically agree on six digits, which the owner
+//! compares.
 //!
 //! ```text
-//! members change ──1 s of calm──▶ committed ──everybody's commitment──▶ revealed
-//!                                                                          │ everybody's mark
-//!                        complete ◀──everybody has the same outcome── outcome told
+//! members change ──stable for 1 s──▶ committed ──all commitments──▶ revealed
+//!                                                                      │ all nonces
+//!                          complete ◀──all outcomes are equal── outcome sent
 //!
-//! a second commitment of a board, another outcome or a higher round heard ──▶ anew
+//! a second commitment of a board, a different outcome or a higher round ──▶ new round
 //! ```
 //!
-//! Start: once the set of members S has stood for [`SETTLE_TIME`], the board draws a fresh mark of
-//! 16 bytes and publishes a commitment to it. It reveals the mark only when it has a commitment of
-//! every member, and tells the outcome, a hash over all marks in the order of the ids, when it has
-//! these. The digits are shown once everybody has told the same outcome: no board is left behind
-//! with others.
+//! Once the member set S has been stable for [`SETTLE_TIME`], each board generates a 16-byte nonce
+//! (`mark` in the messages) and publishes a commitment to it. It reveals the nonce only when it has
+//! every member's commitment. With all nonces it publishes the outcome, a hash over them in id
+//! order. The digits are shown once all members have published the same outcome, so no board is
+//! left showing different ones.
 //!
 //! ```text
 //! set        = SHA-256("roundel members 1" ‖ ids in order)
@@ -20,27 +21,32 @@
 //! outcome    = SHA-256("roundel fingerprint 1" ‖ set ‖ kid ‖ round ‖ (id ‖ mark)…)
 //! ```
 //!
-//! The digits are the outcome's first eight bytes modulo a million. Steady state: nothing is sent
-//! once all is complete. Distress: each second a board asks whom it lacks something of; whoever is
-//! asked answers with its own. A board that started anew draws another mark for the same S: the
-//! others see a second commitment or another outcome, and begin the next round, which everybody
-//! that hears of it joins. So a restart gives new digits everywhere. An absent member is waited
-//! for. End: the owner confirms the ring, or it has one board only.
+//! The digits are the first eight bytes of the outcome, modulo one million. Nothing is sent once
+//! the round is complete. Until then, a board polls the members whose data it lacks once a second,
+//! and they reply with their own state. An offline member is waited for.
 //!
-//! Why it holds: somebody in between shows two boards A and B two rings of its own, and wants them
-//! to show the same digits. All that it adds to what A sees is fixed, by A's first-come record of
-//! commitments, before A reveals its mark, which it cannot know; likewise for B. Say A reveals
-//! first: what B will show depends on B's mark alone then, evenly over a million. It can hold its
-//! own marks back and force a round anew when it dislikes what it would come to, or change the
-//! set; each is one more try. So each draw, for whatever reason, takes one of
-//! [`limit::FINGERPRINT_DRAWS_MAX`] that come back one in [`limit::FINGERPRINT_DRAW_TIME`]. Draws
-//! are fresh each time and nothing is remembered of earlier rounds: what was revealed then says
-//! nothing about what comes.
+//! A restarted board generates a different nonce for the same S. The others see a second commitment
+//! or a different outcome and start the next round, which every board joins when it learns of it. A
+//! restart therefore changes the digits everywhere. The protocol ends when the owner confirms the
+//! ring, or when only one board remains.
 //!
-//! It shows that the boards see one set of identities. It does not show that nobody else holds the
-//! key: that is why the owner's word replaces it (`board/rotation.rs`). It does not run in mode
-//! `partial`, where no board knows the set, nor among more than
-//! [`limit::FINGERPRINT_MEMBERS_MAX`] boards, which nobody compares by eye.
+//! Security argument: a man in the middle presents a separate ring to each of two boards A and B,
+//! and wants both to show the same digits. A records only the first commitment of each member, so
+//! all of the attacker's input to A is fixed before A reveals its unpredictable nonce. The same
+//! holds for B. If A reveals first, B's digits depend only on B's nonce and are uniform over a
+//! million values.
+//!
+//! The attacker can withhold its nonces and force a new round when it dislikes the result, or
+//! change the member set. Each is one more attempt. Every new nonce, whatever the reason, therefore
+//! takes a token from a bucket of [`limit::FINGERPRINT_DRAWS_MAX`], refilled by one per
+//! [`limit::FINGERPRINT_DRAW_TIME`]. Nonces are fresh in each round and nothing carries over, so
+//! earlier rounds reveal nothing about later ones.
+//!
+//! Equal digits prove that the boards see the same set of identities. They do not prove that nobody
+//! else holds the cluster key, which is why the owner's confirmation rotates it
+//! (`board/rotation.rs`). The protocol does not run in mode `partial`, where no board knows the
+//! full set, nor with more than [`limit::FINGERPRINT_MEMBERS_MAX`] boards, which nobody would
+//! compare by eye.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -56,73 +62,74 @@ use roundel_base::time::Time;
 use roundel_security::key::Kid;
 use roundel_wire::peer::mark::{Mark, Note};
 
-/// The members stand for so long before a mark is drawn: thirty boards form a ring in 0.8 s.
+/// How long the member set must be stable before a nonce is generated. Thirty boards form a ring in
+/// 0.8 s.
 pub const SETTLE_TIME: Duration = Duration::from_secs(1);
-/// What is lacking is asked for this often.
-const ASK_TIME: Duration = Duration::from_secs(1);
+/// The interval at which missing data is requested.
+const REQUEST_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Whose fingerprint it is.
+/// The boards and the cluster key that a fingerprint covers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Group {
-    /// Every board of the ring, in the order of their ids.
+    /// All boards of the ring, ordered by id.
     pub members: Vec<Id>,
-    /// The name of their key.
+    /// The id of their cluster key.
     pub kid: Kid,
 }
 
-/// What it is about so far.
+/// The status of the fingerprint.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Progress {
     /// There is nothing to compare.
     Idle,
-    /// These have not sent what they are to send; empty: the draw is yet to come.
+    /// Waiting for data from these boards. An empty list means that the round has not started.
     Waiting(Vec<Id>),
-    /// Everybody shows these.
+    /// All boards show these digits.
     Complete(Digits),
 }
 
-/// The fingerprint of the ring of one board.
+/// One board's state in the fingerprint protocol.
 #[derive(Debug)]
 pub struct Fingerprint {
     me: Id,
     rng: Rng,
-    draws: Draws,
+    tokens: TokenBucket,
     group: Option<(Group, [u8; 32])>,
-    /// The members have changed: no mark is drawn before.
+    /// No nonce is generated before this time, which follows the last change of members.
     settled_at: Time,
-    /// The round that is to be begun as soon as a draw is to be had.
-    wanted: Option<u32>,
+    /// The round to start as soon as a token is available.
+    pending_round: Option<u32>,
     round: Option<Round>,
-    ask_at: Time,
+    request_at: Time,
     transmits: VecDeque<(Id, Note)>,
-    news: Option<Digits>,
+    completed: Option<Digits>,
     refused: u64,
 }
 
-/// Draws that are left.
+/// A token bucket that limits how often a new nonce is generated.
 #[derive(Debug)]
-struct Draws {
+struct TokenBucket {
     left: u32,
-    /// One comes back then, unless all are there.
+    /// When the next token is added, unless the bucket is full.
     next: Time,
 }
 
-/// One exchange of marks.
+/// One round of commit and reveal.
 #[derive(Debug)]
 struct Round {
     number: u32,
-    /// This board's.
-    mark: Mark,
-    /// The first of each board; this board's own among them.
+    /// This board's nonce.
+    nonce: Mark,
+    /// The first commitment of each board, including this one.
     commitments: Table<Id, [u8; 32]>,
-    /// Those that open them; this board's own once it is revealed.
-    marks: Table<Id, Mark>,
-    /// What each came to; this board's own once every mark is there.
+    /// The nonces that match their commitments; this board's own once it is revealed.
+    nonces: Table<Id, Mark>,
+    /// Each board's outcome; this board's own once all nonces are known.
     outcomes: Table<Id, [u8; 32]>,
     digits: Option<Digits>,
 }
 
-impl Draws {
+impl TokenBucket {
     fn refill(&mut self, now: Time) {
         while self.left < limit::FINGERPRINT_DRAWS_MAX && now >= self.next {
             self.left += 1;
@@ -130,7 +137,7 @@ impl Draws {
         }
     }
 
-    /// Takes one. False: none is left.
+    /// Takes a token. Returns false if none is left.
     fn take(&mut self, now: Time) -> bool {
         self.refill(now);
         if self.left == limit::FINGERPRINT_DRAWS_MAX {
@@ -141,7 +148,7 @@ impl Draws {
         any
     }
 
-    /// When one can be had.
+    /// Returns when a token is available.
     fn due(&self) -> Time {
         match self.left {
             0 => self.next,
@@ -151,33 +158,33 @@ impl Draws {
 }
 
 impl Fingerprint {
-    /// None yet.
+    /// Creates the state without a group.
     pub fn new(me: Id, rng: Rng) -> Self {
         Fingerprint {
             me,
             rng,
-            draws: Draws {
+            tokens: TokenBucket {
                 left: limit::FINGERPRINT_DRAWS_MAX,
                 next: Time::ZERO,
             },
             group: None,
             settled_at: Time::ZERO,
-            wanted: None,
+            pending_round: None,
             round: None,
-            ask_at: Time::ZERO,
+            request_at: Time::ZERO,
             transmits: VecDeque::new(),
-            news: None,
+            completed: None,
             refused: 0,
         }
     }
 
-    /// The ring has these members and this key; none: there is nothing to compare.
+    /// Sets the ring's members and cluster key. `None` means that there is nothing to compare.
     pub fn handle_group(&mut self, now: Time, group: Option<Group>) {
         let group = group.filter(|it| it.members.len() > 1);
         if self.group.as_ref().map(|(group, _)| group) == group.as_ref() {
             return;
         }
-        self.wanted = group.as_ref().map(|_| 0);
+        self.pending_round = group.as_ref().map(|_| 0);
         self.settled_at = now + SETTLE_TIME;
         self.abandon();
         self.group = group.map(|group| {
@@ -186,14 +193,14 @@ impl Fingerprint {
         });
     }
 
-    /// A member sent what it has.
+    /// Handles a member's message with its state in the round.
     pub fn handle_note(&mut self, now: Time, from: &Id, note: &Note) {
         let Some((group, set)) = &self.group else {
             return;
         };
         let member = group.members.binary_search(from).is_ok() && *from != self.me;
         if note.set != *set || note.kid != group.kid.0 || !member {
-            // Its view of the ring is another, for now.
+            // The sender currently has a different view of the ring.
             return;
         }
         if note.round > limit::FINGERPRINT_ROUND_MAX {
@@ -202,148 +209,153 @@ impl Fingerprint {
         }
         let current = self.round.as_ref().map(|round| round.number);
         if current.is_none_or(|number| note.round > number) {
-            self.want(now, note.round);
+            self.schedule_round(now, note.round);
         }
         match &mut self.round {
             Some(round) if round.number == note.round => {}
-            Some(_) if note.want => return self.answer(from),
+            Some(_) if note.want => return self.reply(from),
             _ => return,
         }
-        if !self.take_commitment(from, &note.commitment) {
-            // It started anew, and forgot what it had drawn.
+        if !self.record_commitment(from, &note.commitment) {
+            // The sender restarted and lost its nonce.
             self.refused += 1;
-            return self.want(now, note.round.saturating_add(1));
+            return self.schedule_round(now, note.round.saturating_add(1));
         }
-        self.take_mark(from, note.mark);
+        self.record_nonce(from, note.mark);
         if let (Some(outcome), Some(round)) = (note.outcome, &mut self.round) {
             round.outcomes.insert(*from, outcome);
         }
-        // A step ahead tells everybody all there is to tell.
+        // If the round advanced, all members were just sent this board's state.
         if !self.advance(now) && note.want {
-            self.answer(from);
+            self.reply(from);
         }
     }
 
-    /// Time passes.
+    /// Starts a pending round and requests missing data, if either is due.
     pub fn handle_timeout(&mut self, now: Time) {
-        self.begin(now);
-        if self.is_asking() && now >= self.ask_at {
-            self.ask_at = now + ASK_TIME;
-            for id in self.lacking() {
+        self.start_round(now);
+        if self.is_incomplete() && now >= self.request_at {
+            self.request_at = now + REQUEST_INTERVAL;
+            for id in self.missing_members() {
                 self.transmits.push_back((id, self.note(true)));
             }
         }
     }
 
-    /// When [`Fingerprint::handle_timeout`] is due.
+    /// Returns when [`Fingerprint::handle_timeout`] is due.
     pub fn poll_timeout(&self) -> Option<Time> {
-        let begin = self.wanted.map(|_| self.settled_at.max(self.draws.due()));
-        let ask = self.is_asking().then_some(self.ask_at);
-        begin.into_iter().chain(ask).min()
+        let start_round = self
+            .pending_round
+            .map(|_| self.settled_at.max(self.tokens.due()));
+        let request = self.is_incomplete().then_some(self.request_at);
+        start_round.into_iter().chain(request).min()
     }
 
-    /// What to send to whom, by whatever may be lost on the way.
+    /// Returns the next message and its recipient. Delivery need not be reliable.
     pub fn poll_transmit(&mut self) -> Option<(Id, Note)> {
         self.transmits.pop_front()
     }
 
-    /// Digits that everybody shows from now on, once.
+    /// Returns the agreed digits, once per completed round.
     pub fn poll_complete(&mut self) -> Option<Digits> {
-        self.news.take()
+        self.completed.take()
     }
 
-    /// How far it is.
+    /// Returns the current status.
     pub fn progress(&self) -> Progress {
         match (&self.group, &self.round) {
             (None, _) => Progress::Idle,
             (Some(_), None) => Progress::Waiting(Vec::new()),
             (Some(_), Some(round)) => match round.digits {
                 Some(digits) => Progress::Complete(digits),
-                None => Progress::Waiting(self.lacking()),
+                None => Progress::Waiting(self.missing_members()),
             },
         }
     }
 
-    /// Second commitments of a board, marks that opened none, other outcomes, impossible rounds.
+    /// Counts rejected input: second commitments, nonces that match no commitment, differing
+    /// outcomes and round numbers above the limit.
     pub fn refused(&self) -> u64 {
         self.refused
     }
 
-    /// A round from this number on is to be begun.
-    fn want(&mut self, now: Time, number: u32) {
+    /// Abandons the current round and schedules one with at least this number.
+    fn schedule_round(&mut self, now: Time, number: u32) {
         if number > limit::FINGERPRINT_ROUND_MAX {
             return;
         }
-        self.wanted = self.wanted.max(Some(number));
+        self.pending_round = self.pending_round.max(Some(number));
         self.abandon();
-        self.begin(now);
+        self.start_round(now);
     }
 
     fn abandon(&mut self) {
         self.round = None;
-        self.news = None;
+        self.completed = None;
         self.transmits.clear();
     }
 
-    /// Draws a mark, if that is wanted and due.
-    fn begin(&mut self, now: Time) {
+    /// Starts the scheduled round, if the members are stable and a token is available.
+    fn start_round(&mut self, now: Time) {
         let Some((group, set)) = &self.group else {
             return;
         };
-        let Some(number) = self.wanted.filter(|_| now >= self.settled_at) else {
+        let Some(number) = self.pending_round.filter(|_| now >= self.settled_at) else {
             return;
         };
-        if !self.draws.take(now) {
+        if !self.tokens.take(now) {
             return;
         }
-        self.wanted = None;
-        let mark = self.rng.random();
-        let context = Context {
+        self.pending_round = None;
+        let nonce = self.rng.random();
+        let context = HashContext {
             set,
             kid: &group.kid,
             round: number,
         };
-        let commitment = context.commitment(&self.me, &mark);
+        let commitment = context.commitment(&self.me, &nonce);
         self.round = Some(Round {
             number,
-            mark,
+            nonce,
             commitments: Table::from([(self.me, commitment)]),
-            marks: Table::new(),
+            nonces: Table::new(),
             outcomes: Table::new(),
             digits: None,
         });
-        self.tell_all(now, true);
+        self.broadcast(now, true);
     }
 
-    /// The board's first commitment of this round. False: it is another than the first.
-    fn take_commitment(&mut self, from: &Id, commitment: &[u8; 32]) -> bool {
+    /// Records a board's first commitment in this round. Returns false if it differs from an
+    /// earlier one.
+    fn record_commitment(&mut self, from: &Id, commitment: &[u8; 32]) -> bool {
         let Some(round) = &mut self.round else {
             return false;
         };
         *round.commitments.entry(*from).or_insert(*commitment) == *commitment
     }
 
-    fn take_mark(&mut self, from: &Id, mark: Option<Mark>) {
+    fn record_nonce(&mut self, from: &Id, nonce: Option<Mark>) {
         let (Some((group, set)), Some(round)) = (&self.group, &mut self.round) else {
             return;
         };
-        let Some(mark) = mark.filter(|_| !round.marks.contains_key(from)) else {
+        let Some(nonce) = nonce.filter(|_| !round.nonces.contains_key(from)) else {
             return;
         };
-        let context = Context {
+        let context = HashContext {
             set,
             kid: &group.kid,
             round: round.number,
         };
-        if round.commitments.get(from) == Some(&context.commitment(from, &mark)) {
-            round.marks.insert(*from, mark);
+        if round.commitments.get(from) == Some(&context.commitment(from, &nonce)) {
+            round.nonces.insert(*from, nonce);
         } else {
             self.refused += 1;
         }
     }
 
-    /// Reveals this board's mark once every commitment is there, tells the outcome once every mark
-    /// is, and shows the digits once everybody came to it. True: everybody was told more.
+    /// Advances the round: reveals the nonce once all commitments are known, publishes the outcome
+    /// once all nonces are, and completes once all outcomes agree. Returns true if no separate
+    /// reply is needed, because the state was broadcast or the round abandoned.
     fn advance(&mut self, now: Time) -> bool {
         let (Some((group, set)), Some(round)) = (&self.group, &mut self.round) else {
             return false;
@@ -352,50 +364,50 @@ impl Fingerprint {
         if round.commitments.len() < count || round.digits.is_some() {
             return false;
         }
-        let mut ahead = round.marks.insert(self.me, round.mark).is_none();
-        if round.marks.len() == count {
-            let context = Context {
+        let mut advanced = round.nonces.insert(self.me, round.nonce).is_none();
+        if round.nonces.len() == count {
+            let context = HashContext {
                 set,
                 kid: &group.kid,
                 round: round.number,
             };
-            let outcome = context.outcome(&round.marks);
-            ahead |= round.outcomes.insert(self.me, outcome).is_none();
+            let outcome = context.outcome(&round.nonces);
+            advanced |= round.outcomes.insert(self.me, outcome).is_none();
             if round.outcomes.values().any(|other| *other != outcome) {
-                // Somebody had drawn with another mark of a board that started anew.
+                // Some board used an earlier nonce of a board that has restarted.
                 self.refused += 1;
                 let next = round.number.saturating_add(1);
-                self.want(now, next);
+                self.schedule_round(now, next);
                 return true;
             }
             if round.outcomes.len() == count {
                 let digits = Digits::of(&outcome);
                 round.digits = Some(digits);
-                self.news = Some(digits);
+                self.completed = Some(digits);
             }
         }
-        if ahead {
-            self.tell_all(now, false);
+        if advanced {
+            self.broadcast(now, false);
         }
-        ahead
+        advanced
     }
 
-    /// Everybody is told what this board has, and asked for what they have if `want`.
-    fn tell_all(&mut self, now: Time, want: bool) {
+    /// Sends this board's state to all members. With `want`, it also requests theirs.
+    fn broadcast(&mut self, now: Time, want: bool) {
         let others = self.group.iter().flat_map(|(group, _)| &group.members);
         let others: Vec<Id> = others.filter(|id| **id != self.me).copied().collect();
         for id in others {
             self.transmits.push_back((id, self.note(want)));
         }
-        self.ask_at = now + ASK_TIME;
+        self.request_at = now + REQUEST_INTERVAL;
     }
 
-    fn answer(&mut self, to: &Id) {
+    fn reply(&mut self, to: &Id) {
         let note = self.note(false);
         self.transmits.push_back((*to, note));
     }
 
-    /// What this board says in the round that is under way.
+    /// Builds this board's message for the current round.
     fn note(&self, want: bool) -> Note {
         let (group, set) = self.group.as_ref().expect("a round has a group");
         let round = self.round.as_ref().expect("it is in a round");
@@ -404,18 +416,19 @@ impl Fingerprint {
             kid: group.kid.0,
             round: round.number,
             commitment: round.commitments[&self.me],
-            mark: round.marks.get(&self.me).copied(),
+            mark: round.nonces.get(&self.me).copied(),
             outcome: round.outcomes.get(&self.me).copied(),
             want,
         }
     }
 
-    fn is_asking(&self) -> bool {
+    fn is_incomplete(&self) -> bool {
         self.round.as_ref().is_some_and(|it| it.digits.is_none())
     }
 
-    /// Other members that this board waits for: for commitments, then marks, then outcomes.
-    fn lacking(&self) -> Vec<Id> {
+    /// Returns the members that this board is waiting for: first for commitments, then nonces, then
+    /// outcomes.
+    fn missing_members(&self) -> Vec<Id> {
         let (Some((group, _)), Some(round)) = (&self.group, &self.round) else {
             return Vec::new();
         };
@@ -423,8 +436,8 @@ impl Fingerprint {
         let lacks = |id: &&Id| {
             if round.commitments.len() < count {
                 !round.commitments.contains_key(id)
-            } else if round.marks.len() < count {
-                !round.marks.contains_key(id)
+            } else if round.nonces.len() < count {
+                !round.nonces.contains_key(id)
             } else {
                 !round.outcomes.contains_key(id)
             }
@@ -434,15 +447,15 @@ impl Fingerprint {
     }
 }
 
-/// What every hash of a round begins with.
-struct Context<'a> {
+/// The common prefix of all hashes in a round.
+struct HashContext<'a> {
     set: &'a [u8; 32],
     kid: &'a Kid,
     round: u32,
 }
 
-impl Context<'_> {
-    /// Every field is of a fixed length: no two inputs look alike.
+impl HashContext<'_> {
+    /// Starts a hash. All fields have a fixed length, so the encoding is unambiguous.
     fn hash(&self, domain: &[u8]) -> Sha256 {
         let mut hash = Sha256::new();
         hash.update(domain);
@@ -452,25 +465,25 @@ impl Context<'_> {
         hash
     }
 
-    fn commitment(&self, id: &Id, mark: &Mark) -> [u8; 32] {
+    fn commitment(&self, id: &Id, nonce: &Mark) -> [u8; 32] {
         let hash = self.hash(b"roundel mark 1");
         hash.chain_update(id.as_bytes())
-            .chain_update(mark)
+            .chain_update(nonce)
             .finalize()
             .into()
     }
 
-    fn outcome(&self, marks: &Table<Id, Mark>) -> [u8; 32] {
+    fn outcome(&self, nonces: &Table<Id, Mark>) -> [u8; 32] {
         let mut hash = self.hash(b"roundel fingerprint 1");
-        for (id, mark) in marks {
+        for (id, nonce) in nonces {
             hash.update(id.as_bytes());
-            hash.update(mark);
+            hash.update(nonce);
         }
         hash.finalize().into()
     }
 }
 
-/// Names a set of boards, which are in the order of their ids.
+/// Hashes a set of boards, which must be ordered by id.
 fn set_digest(members: &[Id]) -> [u8; 32] {
     let mut hash = Sha256::new();
     hash.update(b"roundel members 1");

@@ -1,5 +1,5 @@
-//! Boards that draw a fingerprint over a network that loses, repeats and reorders, and somebody in
-//! between who wants two of them to show the same.
+//! Tests of the fingerprint over a network that drops, duplicates and reorders, and against a man
+//! in the middle who wants two boards to show the same digits.
 
 use std::collections::BTreeSet;
 
@@ -13,8 +13,11 @@ use roundel_base::rng::seeded;
 const SECOND: Duration = Duration::from_secs(1);
 const KID: Kid = Kid([7; 8]);
 
-fn board(number: u8, life: u64) -> Fingerprint {
-    Fingerprint::new(Id::from_bytes([number; 32]), seeded([number; 32], life))
+fn board(number: u8, incarnation: u64) -> Fingerprint {
+    Fingerprint::new(
+        Id::from_bytes([number; 32]),
+        seeded([number; 32], incarnation),
+    )
 }
 
 fn group(numbers: impl IntoIterator<Item = u8>) -> Group {
@@ -34,16 +37,17 @@ fn digits(board: &Fingerprint) -> Option<Digits> {
     }
 }
 
-/// Boards with one view of the ring, and what is on its way between them.
+/// Boards with the same view of the ring, and the messages in flight between them.
 struct Net {
     now: Time,
     boards: Vec<Fingerprint>,
-    lives: u64,
+    incarnations: u64,
     group: Group,
     queue: Vec<(usize, usize, Note)>,
     sent: usize,
-    /// Whose commitments each board was handed, by round; a new life has none.
-    handed: Vec<Table<u32, BTreeSet<usize>>>,
+    /// For each board and round, the boards whose commitments it has received. A restart clears
+    /// this.
+    received: Vec<Table<u32, BTreeSet<usize>>>,
 }
 
 impl Net {
@@ -52,11 +56,11 @@ impl Net {
         let mut net = Net {
             now: Time::ZERO,
             boards: (0..count).map(|n| board(n, 1)).collect(),
-            lives: 1,
+            incarnations: 1,
             group: group.clone(),
             queue: Vec::new(),
             sent: 0,
-            handed: vec![Table::new(); usize::from(count)],
+            received: vec![Table::new(); usize::from(count)],
         };
         for index in 0..net.boards.len() {
             net.boards[index].handle_group(net.now, Some(group.clone()));
@@ -64,13 +68,16 @@ impl Net {
         net
     }
 
-    /// Takes what a board wants sent; no mark is among it before every commitment was handed over.
+    /// Queues a board's output, and asserts that it reveals no nonce before it has received all
+    /// commitments.
     fn collect(&mut self, from: usize) {
         while let Some((to, note)) = self.boards[from].poll_transmit() {
             let to = self.group.members.iter().position(|id| *id == to).unwrap();
             if note.mark.is_some() {
-                let heard = self.handed[from].get(&note.round).map_or(0, BTreeSet::len);
-                assert_eq!(heard, self.boards.len() - 1, "revealed too early");
+                let senders = self.received[from]
+                    .get(&note.round)
+                    .map_or(0, BTreeSet::len);
+                assert_eq!(senders, self.boards.len() - 1, "revealed too early");
             }
             self.sent += 1;
             self.queue.push((from, to, note));
@@ -79,14 +86,14 @@ impl Net {
 
     fn deliver(&mut self, at: usize) {
         let (from, to, note) = self.queue.remove(at);
-        let heard = self.handed[to].entry(note.round).or_default();
-        heard.insert(from);
+        let senders = self.received[to].entry(note.round).or_default();
+        senders.insert(from);
         let id = self.group.members[from];
         self.boards[to].handle_note(self.now, &id, &note);
         self.collect(to);
     }
 
-    fn pass(&mut self, time: Duration) {
+    fn advance_time(&mut self, time: Duration) {
         self.now = self.now + time;
         for index in 0..self.boards.len() {
             self.boards[index].handle_timeout(self.now);
@@ -94,17 +101,18 @@ impl Net {
         }
     }
 
-    /// What was sent to or by its former life verifies no more.
+    /// Restarts a board. Messages to or from its previous incarnation are dropped, as they would
+    /// fail verification.
     fn restart(&mut self, index: usize) {
-        self.lives += 1;
-        self.boards[index] = board(index as u8, self.lives);
+        self.incarnations += 1;
+        self.boards[index] = board(index as u8, self.incarnations);
         self.boards[index].handle_group(self.now, Some(self.group.clone()));
-        self.handed[index].clear();
+        self.received[index].clear();
         self.queue
             .retain(|(from, to, _)| *from != index && *to != index);
     }
 
-    /// Nothing is lost until nothing is due.
+    /// Runs without message loss until no timer is pending.
     fn settle(&mut self) {
         loop {
             while !self.queue.is_empty() {
@@ -117,12 +125,12 @@ impl Net {
                 .min();
             let Some(due) = due else { return };
             assert!(self.now < Time::ZERO + SECOND * 100_000, "it never ends");
-            self.pass(due.since(self.now));
+            self.advance_time(due.since(self.now));
         }
     }
 
-    /// The digits that all show.
-    fn shown(&self) -> Digits {
+    /// Returns the digits that all boards show.
+    fn agreed_digits(&self) -> Digits {
         let all: Vec<_> = self.boards.iter().map(digits).collect();
         assert!(
             all.iter().all(|it| it.is_some() && *it == all[0]),
@@ -137,7 +145,7 @@ fn every_board_shows_the_same_digits_and_falls_silent() {
     for count in [2, 3, 30] {
         let mut net = Net::new(count);
         net.settle();
-        net.shown();
+        net.agreed_digits();
         assert!(
             net.now < Time::ZERO + SECOND * 2,
             "nothing was asked for twice"
@@ -153,7 +161,7 @@ fn every_board_shows_the_same_digits_and_falls_silent() {
 }
 
 #[test]
-fn hashes_are_those_of_the_header() {
+fn hashes_match_the_documented_formulas() {
     // Computed by Python's hashlib from the formulas.
     let (a, b) = (Id::from_bytes([1; 32]), Id::from_bytes([2; 32]));
     let set = set_digest(&[a, b]);
@@ -162,7 +170,7 @@ fn hashes_are_those_of_the_header() {
         hex(&set),
         "7d6b3e38259b5ab55390d93c9ccc16d66c6ec82495a8207d6b05fb0438c29a31"
     );
-    let context = Context {
+    let context = HashContext {
         set: &set,
         kid: &Kid([0, 1, 2, 3, 4, 5, 6, 7]),
         round: 3,
@@ -172,21 +180,21 @@ fn hashes_are_those_of_the_header() {
         "96e933f9c77fdb7a513034528f58b755e9c3d5837fc7dee39b305bb48ba7bd61"
     );
     let marks = Table::from([(a, [0x11; 16]), (b, [0x22; 16])]);
-    let shown = Digits::of(&context.outcome(&marks));
+    let agreed_digits = Digits::of(&context.outcome(&marks));
     assert_eq!(
-        (shown.to_string(), shown.plain()),
+        (agreed_digits.to_string(), agreed_digits.plain()),
         ("467 499".into(), "467499".into())
     );
 }
 
 #[test]
-fn a_restart_a_member_and_a_key_each_make_new_digits() {
+fn restart_or_key_change_yields_new_digits() {
     let mut net = Net::new(3);
     net.settle();
-    let mut seen = vec![net.shown()];
+    let mut seen = vec![net.agreed_digits()];
     net.restart(1);
     net.settle();
-    seen.push(net.shown());
+    seen.push(net.agreed_digits());
     for changed in [
         Group {
             kid: Kid([8; 8]),
@@ -198,9 +206,9 @@ fn a_restart_a_member_and_a_key_each_make_new_digits() {
             board.handle_group(net.now, Some(changed.clone()));
             assert_eq!(board.progress(), Progress::Waiting(vec![]));
         }
-        net.handed.iter_mut().for_each(Table::clear);
+        net.received.iter_mut().for_each(Table::clear);
         net.settle();
-        seen.push(net.shown());
+        seen.push(net.agreed_digits());
     }
     let distinct: BTreeSet<_> = seen.iter().collect();
     assert_eq!(distinct.len(), seen.len(), "{seen:?}");
@@ -211,12 +219,12 @@ fn a_restart_a_member_and_a_key_each_make_new_digits() {
 }
 
 #[test]
-fn an_absent_member_is_waited_for_and_asked_once_a_second() {
+fn offline_member_is_polled_once_a_second() {
     let mut net = Net::new(3);
     // Nothing reaches board 2.
-    let mut asked = 0;
+    let mut requests = 0;
     for _ in 0..600 {
-        net.pass(SECOND / 10);
+        net.advance_time(SECOND / 10);
         while let Some(at) = net
             .queue
             .iter()
@@ -224,25 +232,26 @@ fn an_absent_member_is_waited_for_and_asked_once_a_second() {
         {
             net.deliver(at);
         }
-        asked += net.queue.iter().filter(|(from, ..)| *from == 0).count();
+        requests += net.queue.iter().filter(|(from, ..)| *from == 0).count();
         net.queue.clear();
     }
     let absent = Id::from_bytes([2; 32]);
     assert_eq!(net.boards[0].progress(), Progress::Waiting(vec![absent]));
-    assert!((58..=61).contains(&asked), "{asked} in a minute");
+    assert!((58..=61).contains(&requests), "{requests} in a minute");
     net.settle();
-    net.shown();
+    net.agreed_digits();
 }
 
 #[test]
-fn a_board_that_starts_anew_unheard_shows_nothing_until_all_agree() {
+fn restarted_board_shows_nothing_until_all_agree() {
     let mut net = Net::new(2);
     net.settle();
-    let before = net.shown();
+    let before = net.agreed_digits();
     net.restart(1);
-    // It hears the other, which has all it needs from its former life, and is not heard.
+    // The restarted board receives from the other, which completed the round with its previous
+    // incarnation. Its own messages are lost.
     for _ in 0..100 {
-        net.pass(SECOND / 10);
+        net.advance_time(SECOND / 10);
         let note = net.boards[0].note(false);
         net.queue.retain(|(from, ..)| *from == 0);
         net.queue.push((0, 1, note));
@@ -251,14 +260,14 @@ fn a_board_that_starts_anew_unheard_shows_nothing_until_all_agree() {
     }
     assert_eq!(digits(&net.boards[0]), Some(before));
     net.settle();
-    assert_ne!(net.shown(), before);
+    assert_ne!(net.agreed_digits(), before);
 }
 
 #[test]
-fn what_is_not_of_this_ring_changes_nothing() {
+fn messages_from_another_ring_are_ignored() {
     let mut net = Net::new(2);
     net.settle();
-    let shown = net.shown();
+    let agreed_digits = net.agreed_digits();
     let mut good = net.boards[1].note(true);
     good.commitment = [9; 32];
     let other_set = Note {
@@ -284,11 +293,11 @@ fn what_is_not_of_this_ring_changes_nothing() {
         net.boards[0].handle_note(net.now, &from, note);
         assert_eq!(net.boards[0].poll_transmit(), None);
     }
-    assert_eq!(net.shown(), shown);
+    assert_eq!(net.agreed_digits(), agreed_digits);
     assert_eq!(net.boards[0].refused(), 1);
 }
 
-/// An honest board whose only neighbour is somebody in between.
+/// An honest board whose only peer is a man in the middle.
 struct Victim {
     board: Fingerprint,
     group: Group,
@@ -309,17 +318,17 @@ impl Victim {
             other: Id::from_bytes([other; 32]),
             now: Time::ZERO,
         };
-        victim.pass(SETTLE_TIME);
+        victim.advance_time(SETTLE_TIME);
         victim
     }
 
-    fn pass(&mut self, time: Duration) {
+    fn advance_time(&mut self, time: Duration) {
         self.now = self.now + time;
         self.board.handle_timeout(self.now);
     }
 
-    /// What the other member sends, and the last that the board says then.
-    fn tell(&mut self, round: u32, commitment: [u8; 32], mark: Option<Mark>) -> Option<Note> {
+    /// Delivers a message from the peer, and returns the board's last resulting message.
+    fn send(&mut self, round: u32, commitment: [u8; 32], mark: Option<Mark>) -> Option<Note> {
         let note = Note {
             set: set_digest(&self.group.members),
             kid: KID.0,
@@ -335,19 +344,19 @@ impl Victim {
             .map(|(_, note)| note)
     }
 
-    /// The board's own mark, once it is out.
+    /// Returns the board's own nonce, once it is revealed.
     fn revealed(&self) -> Option<Mark> {
         self.board
             .round
             .as_ref()?
-            .marks
+            .nonces
             .get(&self.board.me)
             .copied()
     }
 
     fn commitment(&self, round: u32, mark: &Mark) -> [u8; 32] {
         let set = set_digest(&self.group.members);
-        let context = Context {
+        let context = HashContext {
             set: &set,
             kid: &KID,
             round,
@@ -355,14 +364,14 @@ impl Victim {
         context.commitment(&self.other, mark)
     }
 
-    /// What the board would show.
+    /// Returns the digits that the board would show.
     fn would_show(&self, round: u32, own: Mark, mark: Mark) -> Digits {
         Digits::of(&self.outcome(round, own, mark))
     }
 
     fn outcome(&self, round: u32, own: Mark, mark: Mark) -> [u8; 32] {
         let set = set_digest(&self.group.members);
-        let context = Context {
+        let context = HashContext {
             set: &set,
             kid: &KID,
             round,
@@ -370,57 +379,58 @@ impl Victim {
         context.outcome(&Table::from([(self.board.me, own), (self.other, mark)]))
     }
 
-    /// The whole exchange with this mark of the other's.
+    /// Runs a whole round in which the peer uses this nonce.
     fn complete(&mut self, mark: Mark) -> Digits {
         let commitment = self.commitment(0, &mark);
-        assert!(self.tell(0, commitment, None).unwrap().mark.is_some());
-        self.tell(0, commitment, Some(mark));
+        assert!(self.send(0, commitment, None).unwrap().mark.is_some());
+        self.send(0, commitment, Some(mark));
         digits(&self.board).unwrap()
     }
 }
 
 #[test]
-fn a_mark_that_was_ground_after_the_reveal_is_refused() {
+fn nonce_chosen_after_the_reveal_is_refused() {
     let (mut a, mut b) = (Victim::new(1, 2, 1), Victim::new(3, 4, 1));
-    let shown = a.complete([1; 16]);
+    let agreed_digits = a.complete([1; 16]);
     let committed = [2; 16];
     let commitment = b.commitment(0, &committed);
-    let own = b.tell(0, commitment, None).unwrap().mark.unwrap();
-    // With B's mark in hand there is one soon that makes both show the same.
+    let own = b.send(0, commitment, None).unwrap().mark.unwrap();
+    // Knowing B's nonce, the attacker quickly finds one that makes both boards show the same
+    // digits.
     let marks = (0u128..).map(u128::to_be_bytes);
-    let ground = marks
+    let brute_forced = marks
         .into_iter()
-        .find(|mark| b.would_show(0, own, *mark) == shown)
+        .find(|mark| b.would_show(0, own, *mark) == agreed_digits)
         .unwrap();
-    b.tell(0, commitment, Some(ground));
+    b.send(0, commitment, Some(brute_forced));
     assert_eq!(digits(&b.board), None, "it opens no commitment");
-    b.tell(0, commitment, Some(committed));
+    b.send(0, commitment, Some(committed));
     let honest = digits(&b.board).unwrap();
     assert_eq!(honest, b.would_show(0, own, committed));
-    assert_ne!(honest, shown);
-    // Another commitment is a new round, with a new mark of B's.
-    let fresh = b.commitment(0, &ground);
-    let answer = b.tell(0, fresh, Some(ground)).unwrap();
+    assert_ne!(honest, agreed_digits);
+    // A second commitment starts a new round, in which B uses a new nonce.
+    let fresh = b.commitment(0, &brute_forced);
+    let answer = b.send(0, fresh, Some(brute_forced)).unwrap();
     assert_eq!((answer.round, answer.mark), (1, None));
     assert_eq!(digits(&b.board), None);
     let own_now = b
-        .tell(1, b.commitment(1, &ground), None)
+        .send(1, b.commitment(1, &brute_forced), None)
         .unwrap()
         .mark
         .unwrap();
-    b.tell(1, b.commitment(1, &ground), Some(ground));
+    b.send(1, b.commitment(1, &brute_forced), Some(brute_forced));
     assert_ne!(own_now, own);
-    assert_ne!(digits(&b.board), Some(shown));
+    assert_ne!(digits(&b.board), Some(agreed_digits));
     assert_eq!(b.board.refused(), 2);
 }
 
 #[test]
-fn nothing_is_revealed_to_whoever_has_not_committed() {
+fn nonce_is_not_revealed_before_all_commitments() {
     let mut a = Victim::new(1, 2, 1);
     let sent: Vec<_> = std::iter::from_fn(|| a.board.poll_transmit()).collect();
     assert_eq!(sent.len(), 1);
     for _ in 0..100 {
-        a.pass(SECOND);
+        a.advance_time(SECOND);
         while let Some((_, note)) = a.board.poll_transmit() {
             assert_eq!(note.mark, None);
         }
@@ -429,22 +439,22 @@ fn nothing_is_revealed_to_whoever_has_not_committed() {
 
 #[test]
 fn two_views_agree_by_chance_only() {
-    // Whatever somebody in between picks: it knows what A shows before it commits to B. Counted
-    // by the last two digits, to be seen at all.
+    // The attacker knows A's digits before it commits to B, but gains nothing. Only the last two
+    // digits are compared, so that matches are frequent enough to count.
     let short = |digits: Digits| digits.plain()[4..].to_owned();
     let mut equal = 0;
     for seed in 0..5_000 {
         let (mut a, mut b) = (Victim::new(1, 2, seed), Victim::new(3, 4, seed));
-        let shown = a.complete([1; 16]);
+        let agreed_digits = a.complete([1; 16]);
         let mut mark = [0; 16];
-        mark[..6].copy_from_slice(shown.plain().as_bytes());
-        equal += usize::from(short(b.complete(mark)) == short(shown));
+        mark[..6].copy_from_slice(agreed_digits.plain().as_bytes());
+        equal += usize::from(short(b.complete(mark)) == short(agreed_digits));
     }
     assert!((20..=90).contains(&equal), "{equal} of 5000, 50 expected");
 }
 
-/// Marks that the board reveals to somebody that wants another round each time.
-fn tries(within: Duration, force: impl Fn(&mut Victim, u32) -> Option<Note>) -> usize {
+/// Counts the nonces that the board reveals to a peer that keeps forcing new rounds.
+fn count_attempts(within: Duration, force: impl Fn(&mut Victim, u32) -> Option<Note>) -> usize {
     let mut a = Victim::new(1, 2, 1);
     let mut seen = BTreeSet::new();
     let mut round = 0;
@@ -453,39 +463,39 @@ fn tries(within: Duration, force: impl Fn(&mut Victim, u32) -> Option<Note>) -> 
             round = note.round;
             seen.extend(note.mark);
         }
-        a.pass(SECOND / 2);
+        a.advance_time(SECOND / 2);
     }
     seen.len()
 }
 
 #[test]
-fn somebody_who_forces_rounds_gets_few_tries() {
-    // By a commitment that contradicts the one before.
+fn forcing_new_rounds_is_rate_limited() {
+    // Force rounds with contradicting commitments.
     let contradict = |a: &mut Victim, round| {
         let mark = a.now.0.to_be_bytes().repeat(2).try_into().unwrap();
-        a.tell(round, a.commitment(round, &mark), None)
+        a.send(round, a.commitment(round, &mark), None)
     };
-    // By ever higher rounds.
+    // Force rounds with ever higher round numbers.
     let climb = |a: &mut Victim, round: u32| {
         let mark = [3; 16];
-        a.tell(round + 1, a.commitment(round + 1, &mark), None)
+        a.send(round + 1, a.commitment(round + 1, &mark), None)
     };
-    // By members that come and go.
+    // Force rounds by changing the members.
     let change = |a: &mut Victim, round: u32| {
         let mark = [3; 16];
-        let note = a.tell(0, a.commitment(0, &mark), None);
+        let note = a.send(0, a.commitment(0, &mark), None);
         a.board.handle_group(a.now, Some(group([1, 2, 5])));
         a.board.handle_group(a.now, Some(a.group.clone()));
-        a.pass(SETTLE_TIME);
+        a.advance_time(SETTLE_TIME);
         note.map(|note| Note { round, ..note })
     };
     let window = limit::PAIRING_TIME;
     let day = SECOND * 24 * 3_600;
     for (within, most) in [(window, 33), (day, 176)] {
         let counts = [
-            tries(within, contradict),
-            tries(within, climb),
-            tries(within, change),
+            count_attempts(within, contradict),
+            count_attempts(within, climb),
+            count_attempts(within, change),
         ];
         for count in counts {
             assert!((most / 2..=most).contains(&count), "{counts:?} of {most}");
@@ -494,8 +504,8 @@ fn somebody_who_forces_rounds_gets_few_tries() {
 }
 
 #[test]
-fn draws_come_back_one_by_one_and_never_more_than_there_were() {
-    let mut draws = Draws {
+fn tokens_refill_one_at_a_time_up_to_the_limit() {
+    let mut draws = TokenBucket {
         left: limit::FINGERPRINT_DRAWS_MAX,
         next: Time::ZERO,
     };
@@ -532,7 +542,7 @@ fn step() -> impl Strategy<Value = Step> {
 
 proptest! {
     #[test]
-    fn digits_are_equal_in_the_end_whatever_the_network_does(
+    fn digits_converge_under_any_network_faults(
         count in 2u8..6,
         steps in proptest::collection::vec(step(), 0..200),
     ) {
@@ -540,7 +550,7 @@ proptest! {
         for step in steps {
             let waiting = net.queue.len();
             match step {
-                Step::Pass(ms) => net.pass(Duration::from_millis(ms)),
+                Step::Pass(ms) => net.advance_time(Duration::from_millis(ms)),
                 Step::Restart(index) => net.restart(index % usize::from(count)),
                 _ if waiting == 0 => {}
                 Step::Deliver(at) => net.deliver(at % waiting),
@@ -552,6 +562,6 @@ proptest! {
             }
         }
         net.settle();
-        net.shown();
+        net.agreed_digits();
     }
 }

@@ -1,20 +1,23 @@
-//! GENA as one machine: who subscribed to which service's events, and what each is to be sent.
+//! The GENA publisher: tracks subscriptions to each service's events and decides what to send to
+//! each subscriber.
 //!
-//! Owns no socket, clock or source of values, and delivers nothing itself. Start: no subscription,
-//! nothing to do and no deadline. A subscription is granted a SID and a time; a moment later its
-//! first event (SEQ 0) carries every variable of the service. Steady state:
-//! [`Publisher::handle_values`] says what the values are; a variable that changed is told to every
-//! subscriber of its service at once, or when 0.2 s have passed since it was told last. Distress:
-//! an event that reaches none of its subscriber's URLs is lost and SEQ shows the gap; after a few
-//! in a row, or when the subscriber disowns the SID, the subscription ends, and a slow subscriber
-//! loses its oldest event. End: cancelled, expired or dropped; with the last one gone there is
-//! nothing to do again.
+//! The machine owns no socket, clock or source of values, and delivers nothing itself. Without
+//! subscriptions it is idle and has no deadline.
+//!
+//! A subscription is granted a SID and a duration. Shortly afterwards its initial event (SEQ 0)
+//! carries every variable of the service. [`Publisher::handle_values`] supplies the current values.
+//! A changed variable is sent to all subscribers of its service, immediately or 0.2 s after it was
+//! last sent.
+//!
+//! An event that reaches none of the subscriber's URLs is lost, which shows as a gap in SEQ. A slow
+//! subscriber loses its oldest event. A subscription ends when it is cancelled or expires, after a
+//! few consecutive lost events, or when the subscriber rejects the SID.
 //!
 //! ```text
-//!            subscribe            first event            change
-//!   (none) ───────────▶ granted ─────────────▶ told ◀───────────╮
+//!            subscribe           initial event           change
+//!   (none) ───────────▶ granted ─────────────▶ active ◀─────────╮
 //!      ▲                   │                    │ ╰──────────────╯
-//!      ╰──── cancel · expiry · failures · disowned ──────────────
+//!      ╰──── cancel · expiry · failures · SID rejected ──────────
 //! ```
 //!
 //! Polling order after each `handle_*`: [`Publisher::poll_transmit`] until empty, then
@@ -36,45 +39,46 @@ use roundel_wire::ssdp::Location;
 #[cfg(test)]
 mod tests;
 
-/// Names a service by its place in what [`Publisher::new`] was given.
+/// Identifies a service by its index in the list passed to [`Publisher::new`].
 pub type Topic = usize;
 
-/// A request of a subscriber.
+/// A request to subscribe, renew or cancel.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Ask {
-    /// At which service.
+pub struct SubscribeRequest {
+    /// The service that the request addresses.
     pub topic: Topic,
-    /// Who asks.
+    /// The subscriber's address.
     pub from: SocketAddr,
-    /// What.
+    /// The parsed request.
     pub request: Request,
 }
 
-/// What a subscriber is granted.
+/// The result of a successful request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Granted {
-    /// Under which name.
+    /// The subscription id.
     pub sid: Sid,
-    /// For so long; 0: it is cancelled.
+    /// The duration of the subscription; 0 if it was cancelled.
     pub seconds: u32,
 }
 
-/// Why a request is not granted.
+/// The reason for refusing a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refused {
-    /// The subscriber's mistake: events go to the one who asked and to nobody else.
+    /// No callback URL points to the subscriber's own address. Events are never sent to third
+    /// parties.
     #[error("CALLBACK names another address than yours; events are sent to whoever subscribes")]
     Stranger,
-    /// The subscriber's mistake, or it came too late.
+    /// The SID is wrong, or the subscription has already ended.
     #[error("no such subscription; it was cancelled or has expired, subscribe again")]
     Unknown,
-    /// Nobody's mistake.
+    /// The total number of subscriptions is at its limit.
     #[error(
         "{max} subscriptions are all there can be; try again later",
         max = limit::GENA_SUBSCRIPTIONS_MAX
     )]
     Full,
-    /// The subscriber's host has its share: one host does not keep the others out.
+    /// The subscriber's host is at its limit, which keeps one host from using up all subscriptions.
     #[error(
         "your host has {max} subscriptions, all that one may have; cancel one, or let one expire",
         max = limit::GENA_SUBSCRIPTIONS_PER_SOURCE_MAX
@@ -85,68 +89,68 @@ pub enum Refused {
     Stopping,
 }
 
-/// Where events go.
+/// A delivery URL of a subscriber.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Callback {
-    /// The subscriber's address, with the zone it was heard in.
+    /// The subscriber's address, with the IPv6 zone on which its request arrived.
     pub to: SocketAddr,
-    /// The path there.
+    /// The path of the URL.
     pub path: String,
 }
 
-/// An event to deliver to one URL; its outcome is told by [`Publisher::handle_delivered`].
+/// An event to deliver to one URL. Report the outcome with [`Publisher::handle_delivered`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Notify {
-    /// Of which subscription.
+    /// The subscription id.
     pub sid: Sid,
-    /// Its number.
+    /// The event's sequence number.
     pub seq: u32,
-    /// Where to.
+    /// The delivery URL.
     pub to: Callback,
     /// The property set.
     pub body: Bytes,
 }
 
-/// What became of a [`Notify`].
+/// The outcome of delivering a [`Notify`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// The subscriber took it.
+    /// The subscriber accepted the event.
     Taken,
-    /// No answer in time, or one that is no success.
+    /// The request timed out or the response was an error.
     Failed,
-    /// The subscriber knows no such subscription (412).
+    /// The subscriber does not know the SID (412).
     Disowned,
 }
 
-/// An event that waits.
+/// A queued event.
 #[derive(Clone, Debug)]
 struct Event {
     seq: u32,
     body: Bytes,
 }
 
-/// An event on its way.
+/// An event being delivered.
 #[derive(Debug)]
-struct Flight {
+struct Delivery {
     event: Event,
-    /// The URL that is tried.
-    tried: usize,
-    /// It was handed out; the outcome is not known yet.
+    /// The index of the URL being tried.
+    url_index: usize,
+    /// The event was passed to the driver, and its outcome is pending.
     sent: bool,
 }
 
 #[derive(Debug)]
 struct Subscription {
     topic: Topic,
-    /// The host it was asked from, and where its events go.
+    /// The host that subscribed, which also receives the events.
     source: IpAddr,
     callbacks: Vec<Callback>,
     expires: Time,
-    /// When the first event is due; none once it was made.
-    first_at: Option<Time>,
+    /// When the initial event is due; `None` once it has been queued.
+    initial_at: Option<Time>,
     seq: u32,
     queue: VecDeque<Event>,
-    flight: Option<Flight>,
+    delivery: Option<Delivery>,
     failures: u32,
 }
 
@@ -157,35 +161,35 @@ impl Subscription {
         }
         let seq = self.seq;
         self.queue.push_back(Event { seq, body });
-        // 0 is the first event's alone (UDA 2.0 §4.3.2).
+        // SEQ 0 is reserved for the initial event (UDA 2.0 §4.3.2).
         self.seq = seq.checked_add(1).unwrap_or(1);
     }
 }
 
-/// A variable of a service.
+/// An evented state variable of a service.
 #[derive(Debug)]
 struct Variable {
     name: &'static str,
     value: Option<String>,
-    /// The value that subscribers know, and since when.
-    told: Option<(String, Time)>,
+    /// The value last sent to subscribers, and when.
+    published: Option<(String, Time)>,
 }
 
 impl Variable {
     fn changed(&self) -> bool {
-        self.value.as_ref() != self.told.as_ref().map(|(value, _)| value)
+        self.value.as_ref() != self.published.as_ref().map(|(value, _)| value)
     }
 
-    /// When the change may be told; none when there is none.
+    /// Returns when the change may be sent, or `None` if there is no change.
     fn due(&self) -> Option<Time> {
         self.changed().then(|| {
-            let told = self.told.as_ref();
+            let told = self.published.as_ref();
             told.map_or(Time::ZERO, |(_, at)| *at + limit::GENA_EVENT_INTERVAL_MIN)
         })
     }
 }
 
-/// The machine; see the file's header.
+/// The subscriptions and evented variables of all services.
 #[derive(Debug)]
 pub struct Publisher {
     topics: Vec<Vec<Variable>>,
@@ -194,12 +198,12 @@ pub struct Publisher {
 }
 
 impl Publisher {
-    /// A publisher of services with these evented variables.
+    /// Creates a publisher. Each topic lists the evented variables of one service.
     pub fn new(topics: impl IntoIterator<Item = Vec<&'static str>>, rng: Rng) -> Self {
         let variable = |name| Variable {
             name,
             value: None,
-            told: None,
+            published: None,
         };
         let topics = topics.into_iter();
         Publisher {
@@ -211,30 +215,35 @@ impl Publisher {
         }
     }
 
-    /// Nobody subscribes: values need not be looked at, and there is no deadline.
+    /// Returns whether there are no subscriptions. If so, values need not be sampled and there is
+    /// no deadline.
     pub fn is_idle(&self) -> bool {
         self.subscriptions.is_empty()
     }
 
-    /// The subscription has not ended: an event on its way to it is still wanted.
+    /// Returns whether the subscription still exists, so that an event in flight is still needed.
     pub fn has(&self, sid: &Sid) -> bool {
         self.subscriptions.contains_key(sid)
     }
 
-    /// Carries out a request.
+    /// Handles a request to subscribe, renew or cancel.
     ///
     /// # Errors
-    /// [`Refused`]; nothing has changed then.
+    /// [`Refused`]. No state has changed.
     ///
     /// # Panics
-    /// When there is no such topic.
-    pub fn handle_ask(&mut self, now: Time, ask: Ask) -> Result<Granted, Refused> {
+    /// If the topic does not exist.
+    pub fn handle_request(
+        &mut self,
+        now: Time,
+        incoming: SubscribeRequest,
+    ) -> Result<Granted, Refused> {
         self.expire(now);
-        let Ask {
+        let SubscribeRequest {
             topic,
             from,
             request,
-        } = ask;
+        } = incoming;
         assert!(topic < self.topics.len(), "a service of this publisher");
         match request {
             Request::Subscribe { callbacks, timeout } => {
@@ -244,7 +253,7 @@ impl Publisher {
                 let known = self.subscriptions.get_mut(&sid);
                 let known = known.filter(|known| known.topic == topic);
                 let seconds = timeout.seconds();
-                known.ok_or(Refused::Unknown)?.expires = now + span(seconds);
+                known.ok_or(Refused::Unknown)?.expires = now + duration(seconds);
                 Ok(Granted { sid, seconds })
             }
             Request::Cancel { sid } => {
@@ -283,7 +292,7 @@ impl Publisher {
             return Err(Refused::Full);
         }
         let callback = |url: &Location| {
-            // The subscriber's own address keeps the zone that a URL cannot carry.
+            // Start from the source address, which has the IPv6 zone that a URL cannot carry.
             let mut to = from;
             if from.ip() != own {
                 to.set_ip(own);
@@ -298,21 +307,21 @@ impl Publisher {
             topic,
             source: own,
             callbacks: callbacks.into_iter().map(callback).collect(),
-            expires: now + span(seconds),
-            first_at: Some(now + limit::GENA_FIRST_DELAY),
+            expires: now + duration(seconds),
+            initial_at: Some(now + limit::GENA_FIRST_DELAY),
             seq: 0,
             queue: VecDeque::new(),
-            flight: None,
+            delivery: None,
             failures: 0,
         };
         self.subscriptions.insert(sid.clone(), subscription);
         Ok(Granted { sid, seconds })
     }
 
-    /// Takes the values there are, each service's in the order of its variables.
+    /// Updates the current values: one list per service, in the order of its variables.
     ///
     /// # Panics
-    /// When they are not as many as there are variables.
+    /// If the number of values differs from the number of variables.
     pub fn handle_values(&mut self, now: Time, values: Vec<Vec<String>>) {
         assert_eq!(values.len(), self.topics.len(), "values of every service");
         for (topic, values) in self.topics.iter_mut().zip(values) {
@@ -324,29 +333,29 @@ impl Publisher {
         self.handle_timeout(now);
     }
 
-    /// Takes what became of an event.
+    /// Handles the outcome of a delivery.
     pub fn handle_delivered(&mut self, sid: &Sid, seq: u32, outcome: Outcome) {
-        // It may have been cancelled or have expired meanwhile.
+        // The subscription may have been cancelled or may have expired in the meantime.
         let Some(subscription) = self.subscriptions.get_mut(sid) else {
             return;
         };
-        let Some(flight) = subscription.flight.as_mut() else {
+        let Some(delivery) = subscription.delivery.as_mut() else {
             return;
         };
-        if flight.event.seq != seq || !flight.sent {
+        if delivery.event.seq != seq || !delivery.sent {
             return;
         }
         match outcome {
             Outcome::Taken => {
-                subscription.flight = None;
+                subscription.delivery = None;
                 subscription.failures = 0;
             }
-            Outcome::Failed if flight.tried + 1 < subscription.callbacks.len() => {
-                flight.tried += 1;
-                flight.sent = false;
+            Outcome::Failed if delivery.url_index + 1 < subscription.callbacks.len() => {
+                delivery.url_index += 1;
+                delivery.sent = false;
             }
             Outcome::Failed => {
-                subscription.flight = None;
+                subscription.delivery = None;
                 subscription.failures += 1;
                 if subscription.failures >= limit::GENA_FAILURES_MAX {
                     self.subscriptions.remove(sid);
@@ -358,25 +367,25 @@ impl Publisher {
         }
     }
 
-    /// Carries out what is due.
+    /// Expires subscriptions and queues the events that are due.
     pub fn handle_timeout(&mut self, now: Time) {
         self.expire(now);
         if self.is_idle() {
-            // Whoever subscribes next is told everything, and nothing that was true long ago.
+            // Clear the values, so that the next subscriber receives no stale ones.
             for variable in self.topics.iter_mut().flatten() {
                 variable.value = None;
-                variable.told = None;
+                variable.published = None;
             }
             return;
         }
         for topic in 0..self.topics.len() {
-            self.tell_changes(now, topic);
+            self.queue_changes(now, topic);
         }
-        self.tell_first(now);
+        self.queue_initial_events(now);
     }
 
-    /// Tells a service's changes that are due to those who had their first event.
-    fn tell_changes(&mut self, now: Time, topic: Topic) {
+    /// Queues a service's due changes for the subscribers that have had their initial event.
+    fn queue_changes(&mut self, now: Time, topic: Topic) {
         let due: Vec<_> = self.topics[topic]
             .iter_mut()
             .filter(|variable| variable.due().is_some_and(|at| at <= now))
@@ -387,22 +396,21 @@ impl Publisher {
         let mut values = Vec::with_capacity(due.len());
         for variable in due {
             let value = variable.value.clone().expect("what is due has a value");
-            variable.told = Some((value.clone(), now));
+            variable.published = Some((value.clone(), now));
             values.push((variable.name, value));
         }
         let body = Bytes::from(property_set(
             values.iter().map(|(name, value)| (*name, value.as_str())),
         ));
-        let told = self
-            .subscriptions
-            .values_mut()
-            .filter(|subscription| subscription.topic == topic && subscription.first_at.is_none());
+        let told = self.subscriptions.values_mut().filter(|subscription| {
+            subscription.topic == topic && subscription.initial_at.is_none()
+        });
         told.for_each(|subscription| subscription.push(body.clone()));
     }
 
-    fn tell_first(&mut self, now: Time) {
+    fn queue_initial_events(&mut self, now: Time) {
         for subscription in self.subscriptions.values_mut() {
-            if subscription.first_at.is_none_or(|at| at > now) {
+            if subscription.initial_at.is_none_or(|at| at > now) {
                 continue;
             }
             let topic = &self.topics[subscription.topic];
@@ -411,7 +419,7 @@ impl Publisher {
                 .map(|variable| Some((variable.name, variable.value.as_deref()?)))
                 .collect();
             if let Some(values) = values {
-                subscription.first_at = None;
+                subscription.initial_at = None;
                 subscription.push(property_set(values).into());
             }
         }
@@ -428,33 +436,35 @@ impl Publisher {
             .retain(|_, subscription| subscription.expires > now);
     }
 
-    /// The next event to deliver: at most one at a time to each subscriber.
+    /// Returns the next event to deliver. Each subscriber has at most one in flight.
     pub fn poll_transmit(&mut self) -> Option<Notify> {
         self.subscriptions.iter_mut().find_map(|(sid, it)| {
-            if it.flight.is_none() {
-                it.flight = it.queue.pop_front().map(|event| Flight {
+            if it.delivery.is_none() {
+                it.delivery = it.queue.pop_front().map(|event| Delivery {
                     event,
-                    tried: 0,
+                    url_index: 0,
                     sent: false,
                 });
             }
-            let flight = it.flight.as_mut().filter(|flight| !flight.sent)?;
-            flight.sent = true;
+            let delivery = it.delivery.as_mut().filter(|delivery| !delivery.sent)?;
+            delivery.sent = true;
             Some(Notify {
                 sid: sid.clone(),
-                seq: flight.event.seq,
-                to: it.callbacks[flight.tried].clone(),
-                body: flight.event.body.clone(),
+                seq: delivery.event.seq,
+                to: it.callbacks[delivery.url_index].clone(),
+                body: delivery.event.body.clone(),
             })
         })
     }
 
-    /// When [`Publisher::handle_timeout`] is to be called next.
+    /// Returns when [`Publisher::handle_timeout`] is due.
     pub fn poll_timeout(&self) -> Option<Time> {
         let known = |topic: &Topic| self.topics[*topic].iter().all(|v| v.value.is_some());
         let subscriptions = self.subscriptions.values().flat_map(|subscription| {
-            // Without values a first event waits for them, not for a time.
-            let first = subscription.first_at.filter(|_| known(&subscription.topic));
+            // An initial event that is waiting for values needs no timer.
+            let first = subscription
+                .initial_at
+                .filter(|_| known(&subscription.topic));
             [Some(subscription.expires), first]
         });
         let variables = self.topics.iter().flatten().map(Variable::due);
@@ -462,7 +472,7 @@ impl Publisher {
         subscriptions.chain(variables).flatten().min()
     }
 
-    /// Panics when a bound is passed or a subscription contradicts itself.
+    /// Panics if a limit is exceeded or a subscription is inconsistent.
     pub fn check_invariants(&self) {
         assert!(self.subscriptions.len() <= limit::GENA_SUBSCRIPTIONS_MAX);
         let mut taken = BTreeMap::<IpAddr, usize>::new();
@@ -471,7 +481,7 @@ impl Publisher {
             assert!((1..=limit::GENA_CALLBACKS_MAX).contains(&subscription.callbacks.len()));
             assert!(subscription.queue.len() <= limit::GENA_QUEUE_MAX);
             assert!(subscription.failures < limit::GENA_FAILURES_MAX);
-            if subscription.first_at.is_some() {
+            if subscription.initial_at.is_some() {
                 assert!(subscription.seq == 0 && subscription.queue.is_empty());
             }
         }
@@ -480,6 +490,21 @@ impl Publisher {
     }
 }
 
-fn span(seconds: u32) -> Duration {
+fn duration(seconds: u32) -> Duration {
     Duration::from_secs(seconds.into())
 }
+
+// Released names, kept for programs that use them.
+impl Publisher {
+    #[doc(hidden)]
+    pub fn handle_ask(
+        &mut self,
+        now: Time,
+        incoming: SubscribeRequest,
+    ) -> Result<Granted, Refused> {
+        self.handle_request(now, incoming)
+    }
+}
+
+#[doc(hidden)]
+pub use self::SubscribeRequest as Ask;

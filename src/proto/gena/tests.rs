@@ -1,4 +1,4 @@
-//! The publisher alone: no socket, no clock.
+//! Tests of the publisher without sockets or a real clock.
 
 use std::collections::BTreeMap;
 
@@ -14,18 +14,18 @@ const RING: Topic = 0;
 const BUCKET: Topic = 1;
 const SUBSCRIBER: &str = "192.0.2.7:40000";
 
-/// The machine, the time, and what it sent.
-struct Bench {
+/// A publisher with a virtual clock and the events that it has sent.
+struct Harness {
     publisher: Publisher,
     now: Time,
     sent: Vec<Notify>,
     values: Vec<Vec<String>>,
 }
 
-impl Bench {
+impl Harness {
     fn new() -> Self {
         let topics = [vec!["State", "Successor"], vec!["ItemCount"]];
-        Bench {
+        Harness {
             publisher: Publisher::new(topics, seeded([3; 32], 0)),
             now: Time(5_000_000),
             sent: Vec::new(),
@@ -33,18 +33,23 @@ impl Bench {
         }
     }
 
-    fn ask(&mut self, topic: Topic, request: Request) -> Result<Granted, Refused> {
-        self.ask_from(SUBSCRIBER, topic, request)
+    fn request(&mut self, topic: Topic, request: Request) -> Result<Granted, Refused> {
+        self.request_from(SUBSCRIBER, topic, request)
     }
 
-    fn ask_from(&mut self, from: &str, topic: Topic, request: Request) -> Result<Granted, Refused> {
+    fn request_from(
+        &mut self,
+        from: &str,
+        topic: Topic,
+        request: Request,
+    ) -> Result<Granted, Refused> {
         let from = from.parse().unwrap();
-        let ask = Ask {
+        let ask = SubscribeRequest {
             topic,
             from,
             request,
         };
-        let granted = self.publisher.handle_ask(self.now, ask);
+        let granted = self.publisher.handle_request(self.now, ask);
         self.drain();
         granted
     }
@@ -56,7 +61,7 @@ impl Bench {
             timeout: Some("Second-300"),
             sid: None,
         });
-        self.ask(topic, request.unwrap())
+        self.request(topic, request.unwrap())
     }
 
     fn subscribed(&mut self, topic: Topic) -> Sid {
@@ -67,19 +72,19 @@ impl Bench {
 
     fn renew(&mut self, topic: Topic, sid: &Sid) -> Result<Granted, Refused> {
         let (sid, timeout) = (sid.clone(), Timeout::read("Second-300"));
-        self.ask(topic, Request::Renew { sid, timeout })
+        self.request(topic, Request::Renew { sid, timeout })
     }
 
     fn cancel(&mut self, topic: Topic, sid: &Sid) -> Result<Granted, Refused> {
-        self.ask(topic, Request::Cancel { sid: sid.clone() })
+        self.request(topic, Request::Cancel { sid: sid.clone() })
     }
 
     fn set(&mut self, topic: Topic, variable: usize, value: &str) {
         self.values[topic][variable] = value.to_owned();
-        self.look();
+        self.sample();
     }
 
-    fn look(&mut self) {
+    fn sample(&mut self) {
         self.publisher.handle_values(self.now, self.values.clone());
         self.drain();
     }
@@ -91,7 +96,7 @@ impl Bench {
         self.publisher.check_invariants();
     }
 
-    /// Lets so much time go by, stopping at every deadline.
+    /// Advances the clock by `time`, stopping at every deadline.
     fn run(&mut self, time: Duration) {
         let end = self.now + time;
         while let Some(at) = self.publisher.poll_timeout().filter(|at| *at <= end) {
@@ -102,8 +107,8 @@ impl Bench {
         self.now = end;
     }
 
-    /// What was sent since the last look, each taken by its subscriber.
-    fn taken(&mut self) -> Vec<(u32, BTreeMap<String, String>)> {
+    /// Acknowledges and returns the events sent since the last call.
+    fn acknowledge(&mut self) -> Vec<(u32, BTreeMap<String, String>)> {
         self.deliver(Outcome::Taken)
     }
 
@@ -130,153 +135,153 @@ fn values<const N: usize>(pairs: [(&str, &str); N]) -> BTreeMap<String, String> 
 }
 
 #[test]
-fn first_event_has_every_variable_and_comes_after_the_answer() {
-    let mut bench = Bench::new();
-    bench.subscribed(RING);
-    bench.look();
-    assert!(bench.sent.is_empty(), "the answer comes first");
-    bench.run(limit::GENA_FIRST_DELAY);
+fn initial_event_has_every_variable_and_follows_the_response() {
+    let mut harness = Harness::new();
+    harness.subscribed(RING);
+    harness.sample();
+    assert!(harness.sent.is_empty(), "the answer comes first");
+    harness.run(limit::GENA_FIRST_DELAY);
     let all = values([("State", "active"), ("Successor", "a")]);
-    assert_eq!(bench.taken(), [(0, all)]);
-    bench.run(Duration::from_secs(60));
-    assert!(bench.sent.is_empty(), "nothing changed");
+    assert_eq!(harness.acknowledge(), [(0, all)]);
+    harness.run(Duration::from_secs(60));
+    assert!(harness.sent.is_empty(), "nothing changed");
 }
 
 #[test]
 fn first_event_waits_for_values() {
-    let mut bench = Bench::new();
-    bench.subscribed(BUCKET);
-    bench.run(Duration::from_secs(1));
-    assert!(bench.sent.is_empty());
-    bench.look();
-    assert_eq!(bench.taken(), [(0, values([("ItemCount", "0")]))]);
+    let mut harness = Harness::new();
+    harness.subscribed(BUCKET);
+    harness.run(Duration::from_secs(1));
+    assert!(harness.sent.is_empty());
+    harness.sample();
+    assert_eq!(harness.acknowledge(), [(0, values([("ItemCount", "0")]))]);
 }
 
 #[test]
-fn change_is_told_alone_and_to_its_service_only() {
-    let mut bench = Bench::new();
-    let ring = bench.subscribed(RING);
-    bench.subscribed(BUCKET);
-    bench.look();
-    bench.run(100 * MS);
-    assert_eq!(bench.taken().len(), 2);
-    bench.run(200 * MS);
-    bench.set(RING, 1, "b");
-    assert!(bench.sent.iter().all(|notify| notify.sid == ring));
-    assert_eq!(bench.taken(), [(1, values([("Successor", "b")]))]);
+fn change_is_sent_alone_and_only_for_its_service() {
+    let mut harness = Harness::new();
+    let ring = harness.subscribed(RING);
+    harness.subscribed(BUCKET);
+    harness.sample();
+    harness.run(100 * MS);
+    assert_eq!(harness.acknowledge().len(), 2);
+    harness.run(200 * MS);
+    harness.set(RING, 1, "b");
+    assert!(harness.sent.iter().all(|notify| notify.sid == ring));
+    assert_eq!(harness.acknowledge(), [(1, values([("Successor", "b")]))]);
 }
 
 #[test]
-fn variable_is_told_at_most_every_fifth_of_a_second() {
-    let mut bench = Bench::new();
-    bench.subscribed(BUCKET);
-    bench.look();
-    bench.run(Duration::from_secs(1));
-    bench.taken();
-    let mut told = Vec::new();
+fn variable_is_sent_at_most_every_200_ms() {
+    let mut harness = Harness::new();
+    harness.subscribed(BUCKET);
+    harness.sample();
+    harness.run(Duration::from_secs(1));
+    harness.acknowledge();
+    let mut events = Vec::new();
     for change in 1..=100 {
-        bench.set(BUCKET, 0, &change.to_string());
-        told.extend(bench.taken());
-        bench.run(10 * MS);
-        told.extend(bench.taken());
+        harness.set(BUCKET, 0, &change.to_string());
+        events.extend(harness.acknowledge());
+        harness.run(10 * MS);
+        events.extend(harness.acknowledge());
     }
-    bench.run(Duration::from_secs(1));
-    told.extend(bench.taken());
+    harness.run(Duration::from_secs(1));
+    events.extend(harness.acknowledge());
     assert!(
-        (5..=7).contains(&told.len()),
+        (5..=7).contains(&events.len()),
         "{} in one second",
-        told.len()
+        events.len()
     );
-    let numbers: Vec<_> = told.iter().map(|(seq, _)| *seq).collect();
-    assert_eq!(numbers, (1..=told.len() as u32).collect::<Vec<_>>());
+    let numbers: Vec<_> = events.iter().map(|(seq, _)| *seq).collect();
+    assert_eq!(numbers, (1..=events.len() as u32).collect::<Vec<_>>());
     assert_eq!(
-        told.last().unwrap().1["ItemCount"],
+        events.last().unwrap().1["ItemCount"],
         "100",
         "the last is told"
     );
 }
 
 #[test]
-fn value_that_comes_back_before_it_was_told_is_not_told() {
-    let mut bench = Bench::new();
-    bench.subscribed(BUCKET);
-    bench.look();
-    bench.run(Duration::from_secs(1));
-    bench.taken();
-    bench.set(BUCKET, 0, "1");
-    bench.taken();
-    bench.set(BUCKET, 0, "2");
-    bench.set(BUCKET, 0, "1");
-    bench.run(Duration::from_secs(1));
-    assert!(bench.sent.is_empty());
+fn change_reverted_before_sending_is_not_sent() {
+    let mut harness = Harness::new();
+    harness.subscribed(BUCKET);
+    harness.sample();
+    harness.run(Duration::from_secs(1));
+    harness.acknowledge();
+    harness.set(BUCKET, 0, "1");
+    harness.acknowledge();
+    harness.set(BUCKET, 0, "2");
+    harness.set(BUCKET, 0, "1");
+    harness.run(Duration::from_secs(1));
+    assert!(harness.sent.is_empty());
 }
 
 #[test]
-fn subscription_ends_at_its_time_unless_it_is_renewed() {
-    let mut bench = Bench::new();
-    let sid = bench.subscribed(RING);
-    bench.run(299 * 1_000 * MS);
-    assert_eq!(bench.renew(RING, &sid).unwrap().seconds, 300);
-    bench.run(299 * 1_000 * MS);
-    assert!(!bench.publisher.is_idle());
-    bench.run(2_000 * MS);
-    assert!(bench.publisher.is_idle());
+fn subscription_expires_unless_renewed() {
+    let mut harness = Harness::new();
+    let sid = harness.subscribed(RING);
+    harness.run(299 * 1_000 * MS);
+    assert_eq!(harness.renew(RING, &sid).unwrap().seconds, 300);
+    harness.run(299 * 1_000 * MS);
+    assert!(!harness.publisher.is_idle());
+    harness.run(2_000 * MS);
+    assert!(harness.publisher.is_idle());
     assert_eq!(
-        bench.publisher.poll_timeout(),
+        harness.publisher.poll_timeout(),
         None,
         "no timer without subscribers"
     );
-    assert_eq!(bench.renew(RING, &sid), Err(Refused::Unknown));
+    assert_eq!(harness.renew(RING, &sid), Err(Refused::Unknown));
 }
 
 #[test]
-fn cancelled_subscription_is_told_nothing_more() {
-    let mut bench = Bench::new();
-    let sid = bench.subscribed(RING);
-    bench.look();
-    assert_eq!(bench.cancel(BUCKET, &sid), Err(Refused::Unknown));
-    assert_eq!(bench.renew(BUCKET, &sid), Err(Refused::Unknown));
-    assert_eq!(bench.cancel(RING, &sid).unwrap().seconds, 0);
-    assert_eq!(bench.cancel(RING, &sid), Err(Refused::Unknown));
-    bench.run(Duration::from_secs(1));
-    assert!(bench.sent.is_empty());
+fn cancelled_subscription_gets_no_more_events() {
+    let mut harness = Harness::new();
+    let sid = harness.subscribed(RING);
+    harness.sample();
+    assert_eq!(harness.cancel(BUCKET, &sid), Err(Refused::Unknown));
+    assert_eq!(harness.renew(BUCKET, &sid), Err(Refused::Unknown));
+    assert_eq!(harness.cancel(RING, &sid).unwrap().seconds, 0);
+    assert_eq!(harness.cancel(RING, &sid), Err(Refused::Unknown));
+    harness.run(Duration::from_secs(1));
+    assert!(harness.sent.is_empty());
 }
 
 #[test]
-fn next_subscriber_is_told_nothing_that_was_true_long_ago() {
-    let mut bench = Bench::new();
-    let sid = bench.subscribed(BUCKET);
-    bench.look();
-    bench.cancel(BUCKET, &sid).unwrap();
-    assert!(!bench.publisher.has(&sid));
-    bench.publisher.handle_timeout(bench.now);
-    bench.subscribed(BUCKET);
-    bench.run(Duration::from_secs(1));
-    assert!(bench.sent.is_empty(), "no value is known");
-    bench.set(BUCKET, 0, "7");
-    assert_eq!(bench.taken(), [(0, values([("ItemCount", "7")]))]);
+fn next_subscriber_gets_no_stale_values() {
+    let mut harness = Harness::new();
+    let sid = harness.subscribed(BUCKET);
+    harness.sample();
+    harness.cancel(BUCKET, &sid).unwrap();
+    assert!(!harness.publisher.has(&sid));
+    harness.publisher.handle_timeout(harness.now);
+    harness.subscribed(BUCKET);
+    harness.run(Duration::from_secs(1));
+    assert!(harness.sent.is_empty(), "no value is known");
+    harness.set(BUCKET, 0, "7");
+    assert_eq!(harness.acknowledge(), [(0, values([("ItemCount", "7")]))]);
 }
 
 #[test]
-fn nobody_but_the_subscriber_is_sent_events() {
-    let mut bench = Bench::new();
+fn events_go_only_to_the_subscribing_host() {
+    let mut harness = Harness::new();
     for callback in [
         "<http://192.0.2.8:80/n>",
         "<http://127.0.0.1:80/n>",
         "<http://[2001:db8::1]/n>",
     ] {
-        let refused = bench.subscribe(RING, callback);
+        let refused = harness.subscribe(RING, callback);
         assert_eq!(refused, Err(Refused::Stranger), "{callback}");
     }
-    assert!(bench.publisher.is_idle());
-    // Of a subscriber with several addresses that names them all.
+    assert!(harness.publisher.is_idle());
+    // A subscriber with several addresses may list them all.
     let several = "<http://192.0.2.8:80/n><http://192.0.2.7:80/n>";
-    assert!(bench.subscribe(RING, several).is_ok());
+    assert!(harness.subscribe(RING, several).is_ok());
 }
 
 #[test]
-fn callback_keeps_the_zone_and_an_embedded_address_is_the_address() {
-    let mut bench = Bench::new();
+fn callback_keeps_the_zone_and_unmaps_ipv4() {
+    let mut harness = Harness::new();
     for (from, callback, expected) in [
         ("[fe80::7%3]:9", "<http://[fe80::7]:80/n>", "[fe80::7%3]:80"),
         (
@@ -290,23 +295,27 @@ fn callback_keeps_the_zone_and_an_embedded_address_is_the_address() {
             callback: Some(callback),
             ..Fields::default()
         });
-        let ask = Ask {
+        let ask = SubscribeRequest {
             topic: BUCKET,
             from: from.parse().unwrap(),
             request: request.unwrap(),
         };
-        let sid = bench.publisher.handle_ask(bench.now, ask).unwrap().sid;
-        bench.look();
-        bench.run(100 * MS);
-        let notify = bench.sent.pop().unwrap();
+        let sid = harness
+            .publisher
+            .handle_request(harness.now, ask)
+            .unwrap()
+            .sid;
+        harness.sample();
+        harness.run(100 * MS);
+        let notify = harness.sent.pop().unwrap();
         assert_eq!(notify.to.to, expected.parse().unwrap());
-        bench.cancel(BUCKET, &sid).unwrap();
+        harness.cancel(BUCKET, &sid).unwrap();
     }
 }
 
 #[test]
-fn thirty_two_subscriptions_are_all_and_an_ended_one_makes_room() {
-    let mut bench = Bench::new();
+fn subscriptions_are_limited_to_32_and_cancelling_frees_one() {
+    let mut harness = Harness::new();
     let mut of_host = |host: usize| {
         let callback = format!("<http://192.0.2.{host}:80/n>");
         let request = Request::subscribe(Fields {
@@ -315,119 +324,127 @@ fn thirty_two_subscriptions_are_all_and_an_ended_one_makes_room() {
             timeout: Some("Second-300"),
             sid: None,
         });
-        bench.ask_from(&format!("192.0.2.{host}:40000"), RING, request.unwrap())
+        harness.request_from(&format!("192.0.2.{host}:40000"), RING, request.unwrap())
     };
     let sids: Vec<_> = (0..32).map(|n| of_host(1 + n % 4).unwrap().sid).collect();
     assert_eq!(of_host(5), Err(Refused::Full));
-    bench.cancel(RING, &sids[9]).unwrap();
-    assert!(bench.subscribe(RING, "<http://192.0.2.7:80/n>").is_ok());
-    bench.publisher.check_invariants();
+    harness.cancel(RING, &sids[9]).unwrap();
+    assert!(harness.subscribe(RING, "<http://192.0.2.7:80/n>").is_ok());
+    harness.publisher.check_invariants();
 }
 
 #[test]
 fn one_host_has_eight_subscriptions_at_most() {
-    let mut bench = Bench::new();
-    let sids: Vec<_> = (0..8).map(|n| bench.subscribed(n % 2)).collect();
+    let mut harness = Harness::new();
+    let sids: Vec<_> = (0..8).map(|n| harness.subscribed(n % 2)).collect();
     let callback = "<http://192.0.2.7:81/other>";
-    assert_eq!(bench.subscribe(RING, callback), Err(Refused::Crowded));
-    // What it has can be renewed, and one that ended makes room.
-    bench.renew(1, &sids[1]).unwrap();
-    bench.cancel(RING, &sids[0]).unwrap();
-    assert!(bench.subscribe(RING, callback).is_ok());
-    bench.publisher.check_invariants();
+    assert_eq!(harness.subscribe(RING, callback), Err(Refused::Crowded));
+    // The host can still renew, and a cancelled subscription frees a slot.
+    harness.renew(1, &sids[1]).unwrap();
+    harness.cancel(RING, &sids[0]).unwrap();
+    assert!(harness.subscribe(RING, callback).is_ok());
+    harness.publisher.check_invariants();
 }
 
 #[test]
 fn urls_are_tried_in_order_for_each_event() {
-    let mut bench = Bench::new();
-    bench
+    let mut harness = Harness::new();
+    harness
         .subscribe(BUCKET, "<http://192.0.2.7:81/a><http://192.0.2.7:82/b>")
         .unwrap();
-    bench.look();
-    bench.run(300 * MS);
-    let port = |bench: &Bench| {
-        bench
+    harness.sample();
+    harness.run(300 * MS);
+    let port = |harness: &Harness| {
+        harness
             .sent
             .iter()
             .map(|n| n.to.to.port())
             .collect::<Vec<_>>()
     };
-    assert_eq!(port(&bench), [81]);
-    let first = bench.sent.remove(0);
-    bench
+    assert_eq!(port(&harness), [81]);
+    let first = harness.sent.remove(0);
+    harness
         .publisher
         .handle_delivered(&first.sid, first.seq, Outcome::Failed);
-    bench.drain();
-    assert_eq!(port(&bench), [82]);
-    assert_eq!(bench.sent[0].seq, 0, "it is the same event");
-    assert_eq!(bench.taken().len(), 1);
-    bench.set(BUCKET, 0, "1");
-    assert_eq!(port(&bench), [81], "the next begins with the first URL");
+    harness.drain();
+    assert_eq!(port(&harness), [82]);
+    assert_eq!(harness.sent[0].seq, 0, "it is the same event");
+    assert_eq!(harness.acknowledge().len(), 1);
+    harness.set(BUCKET, 0, "1");
+    assert_eq!(port(&harness), [81], "the next begins with the first URL");
 }
 
 #[test]
-fn subscriber_that_takes_nothing_is_dropped_after_three_events() {
-    let mut bench = Bench::new();
-    let sid = bench.subscribed(BUCKET);
-    bench.look();
+fn failing_subscriber_is_dropped_after_three_events() {
+    let mut harness = Harness::new();
+    let sid = harness.subscribed(BUCKET);
+    harness.sample();
     for change in 1..=3 {
-        assert!(!bench.publisher.is_idle());
-        bench.run(300 * MS);
-        assert_eq!(bench.deliver(Outcome::Failed).len(), 1);
-        bench.set(BUCKET, 0, &change.to_string());
+        assert!(!harness.publisher.is_idle());
+        harness.run(300 * MS);
+        assert_eq!(harness.deliver(Outcome::Failed).len(), 1);
+        harness.set(BUCKET, 0, &change.to_string());
     }
-    assert!(bench.publisher.is_idle());
-    assert_eq!(bench.renew(BUCKET, &sid), Err(Refused::Unknown));
+    assert!(harness.publisher.is_idle());
+    assert_eq!(harness.renew(BUCKET, &sid), Err(Refused::Unknown));
 }
 
 #[test]
 fn sequence_advances_although_an_event_was_lost() {
-    let mut bench = Bench::new();
-    bench.subscribed(BUCKET);
-    bench.look();
-    bench.run(300 * MS);
-    assert_eq!(bench.deliver(Outcome::Failed)[0].0, 0);
-    bench.set(BUCKET, 0, "1");
-    assert_eq!(bench.taken()[0].0, 1);
+    let mut harness = Harness::new();
+    harness.subscribed(BUCKET);
+    harness.sample();
+    harness.run(300 * MS);
+    assert_eq!(harness.deliver(Outcome::Failed)[0].0, 0);
+    harness.set(BUCKET, 0, "1");
+    assert_eq!(harness.acknowledge()[0].0, 1);
 }
 
 #[test]
-fn subscriber_that_disowns_its_subscription_is_dropped_at_once() {
-    let mut bench = Bench::new();
-    bench.subscribed(BUCKET);
-    bench.look();
-    bench.run(300 * MS);
-    bench.deliver(Outcome::Disowned);
-    assert!(bench.publisher.is_idle());
+fn subscriber_that_rejects_its_sid_is_dropped() {
+    let mut harness = Harness::new();
+    harness.subscribed(BUCKET);
+    harness.sample();
+    harness.run(300 * MS);
+    harness.deliver(Outcome::Disowned);
+    assert!(harness.publisher.is_idle());
 }
 
 #[test]
 fn slow_subscriber_holds_few_events_and_sees_the_gap() {
-    let mut bench = Bench::new();
-    bench.subscribed(BUCKET);
-    bench.look();
+    let mut harness = Harness::new();
+    harness.subscribed(BUCKET);
+    harness.sample();
     for change in 1..=30 {
-        bench.run(200 * MS);
-        bench.set(BUCKET, 0, &change.to_string());
+        harness.run(200 * MS);
+        harness.set(BUCKET, 0, &change.to_string());
     }
-    assert_eq!(bench.sent.len(), 1, "one event at a time");
-    let numbers: Vec<_> = bench.taken().into_iter().map(|(seq, _)| seq).collect();
+    assert_eq!(harness.sent.len(), 1, "one event at a time");
+    let numbers: Vec<_> = harness
+        .acknowledge()
+        .into_iter()
+        .map(|(seq, _)| seq)
+        .collect();
     assert_eq!(numbers.len(), 1 + limit::GENA_QUEUE_MAX);
     assert!(numbers[1] > 1 && numbers.is_sorted());
 }
 
 #[test]
 fn sequence_wraps_to_one() {
-    let mut bench = Bench::new();
-    let sid = bench.subscribed(BUCKET);
-    bench.look();
-    bench.run(300 * MS);
-    bench.taken();
-    bench.publisher.subscriptions.get_mut(&sid).unwrap().seq = u32::MAX;
-    bench.set(BUCKET, 0, "1");
-    bench.run(300 * MS);
-    bench.set(BUCKET, 0, "2");
-    let numbers: Vec<_> = bench.taken().into_iter().map(|(seq, _)| seq).collect();
+    let mut harness = Harness::new();
+    let sid = harness.subscribed(BUCKET);
+    harness.sample();
+    harness.run(300 * MS);
+    harness.acknowledge();
+    harness.publisher.subscriptions.get_mut(&sid).unwrap().seq = u32::MAX;
+    harness.set(BUCKET, 0, "1");
+    harness.run(300 * MS);
+    harness.set(BUCKET, 0, "2");
+    let numbers: Vec<_> = harness
+        .acknowledge()
+        .into_iter()
+        .map(|(seq, _)| seq)
+        .collect();
     assert_eq!(numbers, [u32::MAX, 1]);
 }
 
@@ -458,41 +475,41 @@ fn steps() -> impl Strategy<Value = Step> {
 }
 
 proptest! {
-    /// Whatever happens, each subscriber sees SEQ 0 first and rise after it, bounds hold, and
-    /// there is a deadline if and only if there is a subscriber.
+    /// In any sequence of steps, each subscriber sees SEQ start at 0 and increase, the limits hold,
+    /// and there is a deadline if and only if there is a subscriber.
     #[test]
     fn subscribers_see_rising_numbers(steps in prop::collection::vec(steps(), 1..80)) {
-        let mut bench = Bench::new();
+        let mut harness = Harness::new();
         let mut sids: Vec<(Topic, Sid)> = Vec::new();
         let mut last: BTreeMap<Sid, u32> = BTreeMap::new();
         for step in steps {
             match step {
                 Step::Subscribe(topic) => {
-                    if let Ok(granted) = bench.subscribe(topic, "<http://192.0.2.7/n>") {
+                    if let Ok(granted) = harness.subscribe(topic, "<http://192.0.2.7/n>") {
                         sids.push((topic, granted.sid));
                     }
                 }
                 Step::Renew(at) => if let Some((topic, sid)) = sids.get(at).cloned() {
-                    let _ = bench.renew(topic, &sid);
+                    let _ = harness.renew(topic, &sid);
                 },
                 Step::Cancel(at) => if let Some((topic, sid)) = sids.get(at).cloned() {
-                    let _ = bench.cancel(topic, &sid);
+                    let _ = harness.cancel(topic, &sid);
                 },
-                Step::Set(topic, value) => bench.set(topic, 0, &value.to_string()),
-                Step::Run(ms) => bench.run(Duration::from_millis(ms.into())),
+                Step::Set(topic, value) => harness.set(topic, 0, &value.to_string()),
+                Step::Run(ms) => harness.run(Duration::from_millis(ms.into())),
                 Step::Deliver(outcome) => {
-                    for notify in std::mem::take(&mut bench.sent) {
+                    for notify in std::mem::take(&mut harness.sent) {
                         let before = last.insert(notify.sid.clone(), notify.seq);
                         match before {
                             None => prop_assert_eq!(notify.seq, 0),
                             Some(before) => prop_assert!(notify.seq > before),
                         }
-                        bench.publisher.handle_delivered(&notify.sid, notify.seq, outcome);
-                        bench.drain();
+                        harness.publisher.handle_delivered(&notify.sid, notify.seq, outcome);
+                        harness.drain();
                     }
                 }
             }
-            prop_assert_eq!(bench.publisher.poll_timeout().is_none(), bench.publisher.is_idle());
+            prop_assert_eq!(harness.publisher.poll_timeout().is_none(), harness.publisher.is_idle());
         }
     }
 }

@@ -8,7 +8,7 @@
 //! - starts with a key file that differs from its stored key, or
 //! - learns of a revocation that it missed.
 
-use super::{Admission, Giver, Keys, Lineage};
+use super::{Admission, Keys, Lineage, OfferSender};
 use roundel_base::keys::Privacy;
 use roundel_security::key::{ClusterKey, Kid};
 
@@ -25,15 +25,24 @@ impl Keys {
     /// Returns whether this key was replaced in order to exclude somebody who has it.
     pub fn is_compromised(&self, kid: &Kid) -> bool {
         let previous = self.keyring.previous.as_ref();
-        self.previous_left_out && previous.is_some_and(|key| key.kid() == *kid)
+        self.previous_compromised && previous.is_some_and(|key| key.kid() == *kid)
     }
 
     /// Returns whether an offered key belongs to another ring than this board's.
     ///
     /// A board that this one had paired with passes such a key on as a member. Its signature shows
     /// that no member generated it.
-    pub(super) fn is_foreign(&self, key: &ClusterKey, told: &Lineage, giver: &Giver<'_>) -> bool {
-        let is_from_member = || told.drawer(key).is_some_and(|id| (giver.is_member)(&id));
+    pub(super) fn is_foreign(
+        &self,
+        key: &ClusterKey,
+        lineage: &Lineage,
+        giver: &OfferSender<'_>,
+    ) -> bool {
+        let is_from_member = || {
+            lineage
+                .creator(key)
+                .is_some_and(|id| (giver.is_member)(&id))
+        };
         giver.how != Admission::Member || !(self.confirmed || is_from_member())
     }
 
@@ -45,7 +54,7 @@ impl Keys {
         self.refused.clear();
         self.codes.cancel_made();
         self.privacy.version = 0;
-        self.unkept = true;
+        self.is_dirty = true;
     }
 
     /// Forgets the former ring, after this board has adopted the key of another.
@@ -54,7 +63,7 @@ impl Keys {
         self.privacy = Privacy::default();
         self.keyring.next = None;
         self.revoking = false;
-        self.previous_left_out = true;
+        self.previous_compromised = true;
         if how != Admission::Member {
             self.revoked.clear();
             self.lineage.known = None;

@@ -1,16 +1,16 @@
-//! Where a key comes from: which board drew it, and which keys it replaced.
+//! The lineage of a cluster key: which board generated it, and which keys it replaced.
 //!
-//! A board that was left out goes on with the key it had, and may draw others of any number. One
-//! that was away takes them, as it cannot know better, and carries them home. So a board that knows
-//! of a revocation takes a key from another member only
+//! A revoked board still has its old key and can generate new keys with any epoch. A board that was
+//! offline during the revocation accepts them and brings them back to the ring. A board that knows
+//! of a revocation therefore accepts a key from another member only
 //!
-//! - over a link that is proved by a key in force, or
-//! - when its ring held this board's key before, which is shown by a trace of it, or
-//! - when a member that is not revoked drew it, which its signature shows.
+//! - over a link that is authenticated with a valid key, or
+//! - if the sender's ring held this board's key before, as a digest of that key proves, or
+//! - if a member that is not revoked generated it, as that member's signature proves.
 //!
-//! And it gives its own key to a member that missed it only if that one was there before the
-//! revocation, or has held a key since. A board that was away may have let others in, with the key
-//! that the revoked one has.
+//! Such a board also gives its own key to a member that missed the rotation only if that member
+//! belonged to the ring before the revocation, or has held a valid key since. A board that was
+//! offline may have admitted others with the key that the revoked board holds.
 
 use std::collections::BTreeSet;
 
@@ -21,38 +21,39 @@ use roundel_base::limit;
 use roundel_security::identity::{self, Signer};
 use roundel_security::key::{ClusterKey, Kid};
 
-/// Traces remembered; a board that missed more rotations is given the key by hand.
+/// The number of replaced keys whose digests are remembered. A board that missed more rotations
+/// must be given the key manually.
 const PAST_MAX: usize = 32;
-/// Boards that are known; more than a ring has.
+/// The limit on known boards; larger than any ring.
 const KNOWN_MAX: usize = 2 * limit::ROSTER_MAX;
 
-/// A board's word that it drew a key.
+/// A board's signed statement that it generated a key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Drawn {
-    /// The key's name.
+pub struct KeySignature {
+    /// The key id.
     pub kid: [u8; 8],
     /// The board's public key.
     pub public_key: Vec<u8>,
-    /// Its signature of [`statement`].
+    /// The board's signature over the key's epoch and a value derived from the key.
     pub signature: Vec<u8>,
 }
 
-/// What a board knows of where its keys come from.
+/// A board's knowledge of where its keys come from.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Lineage {
-    /// Who drew its keys, as far as that is known.
-    pub drawn: Vec<Drawn>,
-    /// Traces of the keys before them, the oldest first.
+    /// The signatures of the boards that generated the keys, where known.
+    pub drawn: Vec<KeySignature>,
+    /// Digests of the earlier keys, oldest first.
     pub past: Vec<[u8; 32]>,
-    /// Since a revocation: the boards that were members then, and those that have proved a key that
-    /// was in force since.
+    /// Set after a revocation: the members at that time, and the boards that have proved a valid
+    /// key since.
     pub known: Option<BTreeSet<Id>>,
 }
 
 impl Lineage {
-    /// This board drew a key, or vouches for it.
+    /// Signs a key that this board generated or vouches for.
     pub fn sign(&mut self, key: &ClusterKey, signer: &dyn Signer) {
-        let drawn = Drawn {
+        let drawn = KeySignature {
             kid: key.kid().0,
             public_key: signer.public_key().to_vec(),
             signature: signer.sign(&statement(key)),
@@ -61,87 +62,106 @@ impl Lineage {
         self.drawn.push(drawn);
     }
 
-    /// The board that drew a key, if it says so itself.
-    pub fn drawer(&self, key: &ClusterKey) -> Option<Id> {
-        let drawn = self.of(key)?;
+    /// Returns the board that generated the key, if its signature is valid.
+    pub fn creator(&self, key: &ClusterKey) -> Option<Id> {
+        let drawn = self.signature_of(key)?;
         identity::verify(&drawn.public_key, &statement(key), &drawn.signature)
             .then(|| Id::of(&drawn.public_key))
     }
 
-    fn of(&self, key: &ClusterKey) -> Option<&Drawn> {
+    fn signature_of(&self, key: &ClusterKey) -> Option<&KeySignature> {
         self.drawn.iter().find(|it| it.kid == key.kid().0)
     }
 
-    /// The ring held this key before.
+    /// Returns whether the ring held this key before.
     pub fn replaced(&self, key: &ClusterKey) -> bool {
-        self.past.contains(&trace(key))
+        self.past.contains(&digest(key))
     }
 
-    /// A key is no longer the one this board signs with.
+    /// Records that this board no longer signs with the key.
     pub fn note_replaced(&mut self, key: &ClusterKey) {
-        self.learn(&[trace(key)]);
+        self.add_digests(&[digest(key)]);
     }
 
-    /// What another board is told with a key.
-    pub fn told_with(&self, key: &ClusterKey) -> Lineage {
+    /// Returns the lineage to send to another board together with the key.
+    pub fn for_offer(&self, key: &ClusterKey) -> Lineage {
         Lineage {
-            drawn: self.of(key).cloned().into_iter().collect(),
+            drawn: self.signature_of(key).cloned().into_iter().collect(),
             past: self.past.clone(),
             known: self.known.clone(),
         }
     }
 
-    /// A board has proved a key in force; true: that is news.
+    /// Records that a board has proved a valid key. Returns whether the board was added.
     pub fn note_known(&mut self, board: &Id) -> bool {
         let known = self.known.as_mut();
         let known = known.filter(|known| known.len() < KNOWN_MAX);
         known.is_some_and(|known| known.insert(*board))
     }
 
-    /// Whom somebody else knows, which this board believes; `anew`: it has missed a revocation.
-    pub fn note_told(&mut self, told: &Lineage, anew: bool) {
-        match (&mut self.known, &told.known) {
-            (Some(known), Some(told)) if !anew => {
-                known.extend(told.iter().take(KNOWN_MAX.saturating_sub(known.len())));
+    /// Merges the known boards of a trusted peer. With `missed_revocation`, the peer's list
+    /// replaces this board's.
+    pub fn merge_known(&mut self, theirs: &Lineage, missed_revocation: bool) {
+        match (&mut self.known, &theirs.known) {
+            (Some(known), Some(theirs)) if !missed_revocation => {
+                known.extend(theirs.iter().take(KNOWN_MAX.saturating_sub(known.len())));
             }
-            (known, told) if anew || known.is_none() => known.clone_from(told),
+            (known, theirs) if missed_revocation || known.is_none() => known.clone_from(theirs),
             _ => {}
         }
     }
 
-    /// A key was taken, with what its giver said of it.
-    pub fn take(&mut self, key: &ClusterKey, told: &Lineage) {
+    /// Records an adopted key, with the lineage that its sender supplied.
+    pub fn take(&mut self, key: &ClusterKey, theirs: &Lineage) {
         self.drawn.retain(|it| it.kid != key.kid().0);
-        if told.drawer(key).is_some() {
-            self.drawn.extend(told.of(key).cloned());
+        if theirs.creator(key).is_some() {
+            self.drawn.extend(theirs.signature_of(key).cloned());
         }
-        self.learn(&told.past);
+        self.add_digests(&theirs.past);
     }
 
-    fn learn(&mut self, traces: &[[u8; 32]]) {
-        for trace in traces {
-            if !self.past.contains(trace) {
-                self.past.push(*trace);
+    fn add_digests(&mut self, digests: &[[u8; 32]]) {
+        for digest in digests {
+            if !self.past.contains(digest) {
+                self.past.push(*digest);
             }
         }
         let surplus = self.past.len().saturating_sub(PAST_MAX);
         self.past.drain(..surplus);
     }
 
-    /// Forgets who drew keys that are gone.
+    /// Drops the signatures of all keys other than `keys`.
     pub fn keep<'a>(&mut self, keys: impl Iterator<Item = &'a ClusterKey>) {
         let kids: Vec<Kid> = keys.map(ClusterKey::kid).collect();
         self.drawn.retain(|it| kids.contains(&Kid(it.kid)));
     }
 }
 
-/// What the drawer of a key signs.
+/// Returns the message that the creator of a key signs.
 fn statement(key: &ClusterKey) -> Vec<u8> {
     let mark = key.derive(&[b"roundel drawn 1"]);
     [b"roundel drawn 1", &key.epoch().to_be_bytes()[..], &mark].concat()
 }
 
-/// What is left of a key that was replaced: enough to recognise it, and nothing to use.
-fn trace(key: &ClusterKey) -> [u8; 32] {
+/// Returns the digest of a replaced key, which identifies the key but cannot be used in its place.
+fn digest(key: &ClusterKey) -> [u8; 32] {
     key.derive(&[b"roundel past 1"])
+}
+
+// Released names, kept for programs that use them.
+impl Lineage {
+    #[doc(hidden)]
+    pub fn drawer(&self, key: &ClusterKey) -> Option<Id> {
+        self.creator(key)
+    }
+
+    #[doc(hidden)]
+    pub fn told_with(&self, key: &ClusterKey) -> Lineage {
+        self.for_offer(key)
+    }
+
+    #[doc(hidden)]
+    pub fn note_told(&mut self, theirs: &Lineage, missed_revocation: bool) {
+        self.merge_known(theirs, missed_revocation)
+    }
 }

@@ -1,33 +1,35 @@
-//! The keyring machine: which keys a board holds, whom it takes one from, whom it gives one to.
+//! The keyring state machine: which cluster keys a board holds, from which boards it accepts a key,
+//! and to which it gives one.
 //!
 //! ```text
-//! first start, no key ──draws one──▶ provisional, window open ──10 min──▶ provisional, closed
+//! first start, no key ──generates one──▶ provisional, window open ──10 min──▶ window closed
 //! provisional ──another board's key takes precedence──▶ provisional under that key
 //! provisional ──the owner confirms──▶ confirmed ◀── a key from a file
 //! ```
 //!
-//! Start: a board without a key draws one, so that it always has a ring, be it of one. Boards whose
-//! pairing windows are open and that share no key tell each other theirs, sealed, and agree on the
-//! one that takes precedence: the key of a board that is in a ring before that of one that is in
-//! none, the higher epoch, the higher name. So a crowd of fresh boards ends under one key, and two
-//! rings that meet in their windows likewise; each board passes on what it took.
+//! A board without a key generates one, so it always has a ring, even if only of itself. Boards
+//! with open pairing windows and no common key exchange their keys, encrypted, and agree on the one
+//! that takes precedence. The key of a board in a ring beats that of a board in none; then the
+//! higher epoch wins, then the higher key id. Each board passes on the key it adopted. A group of
+//! new boards therefore converges on one key, and so do two rings that meet while their windows are
+//! open.
 //!
-//! Steady state: a member that holds an older key of the ring is given the current one on its next
-//! link. A replaced key is accepted for [`limit::PREVIOUS_KEY_TIME`], from members only. Of two
-//! keys the one that comes with more revocations takes precedence, whatever its epoch; who knows of
-//! any asks where a key comes from ([`lineage`]).
+//! A member with an older key of the ring receives the current one on its next link. A replaced key
+//! remains valid for [`limit::PREVIOUS_KEY_TIME`], for members only. Of two keys, the one that
+//! comes with more revocations takes precedence, regardless of epoch. A board that knows of any
+//! revocation also checks where a key comes from ([`Lineage`]).
 //!
-//! Distress: a board that shares no key and comes after the window is remembered as asking, and
-//! given the key once a member let it in; it takes it if it is alone and unconfirmed. Nothing is
-//! persisted here: [`Keys::poll_kept`] says what to keep.
+//! A board without a common key that arrives after the window is recorded as a join request. It
+//! receives the key once a member admits it, and adopts the key if it is alone and unconfirmed.
+//! This module persists nothing itself: [`Keys::poll_persist`] returns the state to store.
 //!
-//! `door` decides who comes in, `offer` which key takes precedence, and `authority` what a board
-//! loses with its key. Rotations are here.
+//! `admission` decides which boards may connect, `offer` which key takes precedence, and
+//! `authority` what a board loses together with its key. This file implements key rotation.
 
+mod admission;
 mod authority;
 pub mod code;
-mod door;
-mod kept;
+mod file;
 mod lineage;
 mod offer;
 #[cfg(test)]
@@ -36,11 +38,11 @@ mod tests;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+pub use self::admission::{Admission, JoinRequest};
 use self::code::Codes;
-pub use self::door::{Admission, Asking};
-pub use self::kept::{Kept, KeptError};
-pub use self::lineage::{Drawn, Lineage};
-pub use self::offer::{Giver, Offer, Taken};
+pub use self::file::{KeyringFormatError, StoredKeyring};
+pub use self::lineage::{KeySignature, Lineage};
+pub use self::offer::{Offer, OfferResult, OfferSender};
 use roundel_base::endpoint::Name;
 use roundel_base::hint::HintMac;
 use roundel_base::id::Id;
@@ -53,46 +55,50 @@ use roundel_security::identity::Signer;
 use roundel_security::key::{ClusterKey, Keyring, Kid};
 use roundel_security::seal::Secret;
 
-/// The key of clusters that are open is the SHA-256 of this: no secret, but keyed and open boards
-/// have no key in common.
-const OPEN: &[u8] = b"roundel: open cluster";
+/// Open clusters use the SHA-256 of this string as their key. It is no secret, but it ensures that
+/// open and keyed boards have no key in common.
+const OPEN_KEY_SEED: &[u8] = b"roundel: open cluster";
 
-/// What a board starts with.
+/// The inputs from which a board's keys are initialised at start.
 #[derive(Clone, Debug, Default)]
 pub struct Origin {
-    /// The configuration says that the cluster is open.
+    /// The configuration declares the cluster open.
     pub open: bool,
-    /// What the keyring's file held.
-    pub kept: Option<Kept>,
-    /// How long ago the kept keys were written, and so the previous one replaced, the time among it
-    /// that the board was off. None: nobody knows, as after a start without a clock; then that key
-    /// is not accepted any more.
+    /// The contents of the keyring file.
+    pub kept: Option<StoredKeyring>,
+    /// The time since the keyring file was written, and thus since the previous key was replaced,
+    /// including time powered off. `None` if unknown, as after a start without a clock; the
+    /// previous key is then no longer accepted.
     pub kept_ago: Option<Duration>,
-    /// A key from a file.
+    /// A key supplied in a key file.
     pub given: Option<ClusterKey>,
-    /// What is left of the pairing window.
+    /// The remaining time of the pairing window.
     pub window: Duration,
-    /// A key was meant to be there and cannot be read. Without another the board draws one that no
-    /// other gets; whatever it has, it keeps none, so that the file counts once it is mended.
+    /// A key should exist but cannot be read. If the board has no other, it generates one that it
+    /// never shares. It persists no key in either case, so that the file takes effect once it is
+    /// repaired.
     pub withheld: bool,
     /// The setting "private" from a keyring file that is otherwise unusable.
     pub salvaged_privacy: Privacy,
 }
 
 impl Origin {
-    /// The keyring that the board starts with; `random` is its key if it has no other.
-    fn initial(&self, random: [u8; 32]) -> Kept {
-        let fresh = |key| Kept {
+    /// Returns the initial keyring. `random` becomes the key if there is no other.
+    fn initial(&self, random: [u8; 32]) -> StoredKeyring {
+        let fresh = |key| StoredKeyring {
             privacy: self.salvaged_privacy,
-            ..Kept::given(key, vec![])
+            ..StoredKeyring::given(key, vec![])
         };
         match (self.open, self.kept.clone(), self.given.clone()) {
-            (true, _, _) => Kept::given(ClusterKey::new(0, *Id::of(OPEN).as_bytes()), vec![]),
+            (true, _, _) => StoredKeyring::given(
+                ClusterKey::new(0, *Id::of(OPEN_KEY_SEED).as_bytes()),
+                vec![],
+            ),
             (false, Some(kept), Some(given)) => import(kept, given),
             (false, Some(kept), None) => kept,
             (false, None, Some(given)) => fresh(given),
-            (false, None, None) => Kept {
-                // Whoever's key is withheld trusts nobody instead of everybody.
+            (false, None, None) => StoredKeyring {
+                // A board whose key is unreadable trusts nobody rather than everybody.
                 confirmed: self.withheld,
                 ..fresh(ClusterKey::new(0, random))
             },
@@ -100,43 +106,45 @@ impl Origin {
     }
 }
 
-/// The keys of one board.
+/// The cluster keys and pairing state of one board.
 #[derive(Debug)]
 pub struct Keys {
     open: bool,
-    withheld: bool,
+    key_unreadable: bool,
     keyring: Keyring,
     lineage: Lineage,
-    /// Keys that this board is yet to sign, as it drew them or had them before it knew of lineages.
+    /// Keys that this board has yet to sign: it generated them, or loaded them from a file without
+    /// a lineage.
     unsigned: Vec<ClusterKey>,
-    /// A file has the key.
-    given: bool,
+    /// The key was supplied in a key file.
+    from_key_file: bool,
     confirmed: bool,
     window_until: Time,
     revoked: BTreeSet<Id>,
-    /// The key that comes next leaves a board out.
+    /// The next key excludes a board.
     revoking: bool,
     previous_until: Time,
-    /// It was replaced to leave somebody out that holds it.
-    previous_left_out: bool,
+    /// The previous key was replaced to exclude somebody who holds it.
+    previous_compromised: bool,
     secret: Secret,
-    asking: Table<Id, Asking>,
+    join_requests: Table<Id, JoinRequest>,
     accepted: BTreeSet<Id>,
-    /// Passed over when they ask.
+    /// Boards whose join requests are ignored.
     refused: BTreeSet<Id>,
-    /// One-time codes, made and entered.
+    /// The one-time codes generated or entered on this board.
     pub codes: Codes,
     privacy: Privacy,
     /// See [`Keys::generation`].
     generation: u64,
-    unkept: bool,
+    is_dirty: bool,
 }
 
 impl Keys {
-    /// The keys at a start; two draws of 32 random bytes.
-    pub fn new(origin: Origin, now: Time, drawn: [[u8; 32]; 2]) -> Self {
+    /// Initialises the keys at start. `random` supplies a new cluster key, if one is needed, and
+    /// the secret for sealed messages.
+    pub fn new(origin: Origin, now: Time, random: [[u8; 32]; 2]) -> Self {
         let before = origin.kept.clone();
-        let mut kept = origin.initial(drawn[0]);
+        let mut kept = origin.initial(random[0]);
         let Origin {
             open,
             kept_ago,
@@ -162,18 +170,18 @@ impl Keys {
             lineage: kept.lineage.clone().unwrap_or_default(),
             unsigned,
             open,
-            withheld,
-            given: is_given,
-            unkept: !open && before.as_ref() != Some(&kept),
+            key_unreadable: withheld,
+            from_key_file: is_given,
+            is_dirty: !open && before.as_ref() != Some(&kept),
             keyring: kept.keyring,
             confirmed: kept.confirmed,
             window_until: now + window,
             revoked: kept.revoked.into_iter().collect(),
             revoking: false,
             previous_until: now + previous_left,
-            previous_left_out: false,
-            secret: Secret::new(drawn[1]),
-            asking: Table::new(),
+            previous_compromised: false,
+            secret: Secret::new(random[1]),
+            join_requests: Table::new(),
             accepted: BTreeSet::new(),
             refused: BTreeSet::new(),
             codes: Codes::default(),
@@ -182,40 +190,40 @@ impl Keys {
         }
     }
 
-    /// The keys.
+    /// Returns the keyring.
     pub fn keyring(&self) -> &Keyring {
         &self.keyring
     }
 
-    /// The keys by which callers prove themselves: not one that was replaced to leave somebody
-    /// out, which only boards of the ring are to know a little longer.
-    pub fn callers(&self) -> Keyring {
+    /// Returns the keys with which clients may authenticate. This omits a key that was replaced to
+    /// exclude somebody, which only boards of the ring may use a little longer.
+    pub fn client_keyring(&self) -> Keyring {
         let previous = self.keyring.previous.clone();
         Keyring {
-            previous: previous.filter(|_| !self.previous_left_out),
+            previous: previous.filter(|_| !self.previous_compromised),
             ..self.keyring.clone()
         }
     }
 
-    /// Signs the keys that this board drew.
+    /// Signs the keys that this board generated.
     pub fn sign(&mut self, signer: &dyn Signer) {
         for key in std::mem::take(&mut self.unsigned) {
             self.lineage.sign(&key, signer);
-            self.unkept = true;
+            self.is_dirty = true;
         }
     }
 
-    /// The cluster is open: its key is known to everybody.
+    /// Returns whether the cluster is open, so that its key is public.
     pub fn is_open(&self) -> bool {
         self.open
     }
 
-    /// The owner gave the key, or has confirmed it.
+    /// Returns whether the owner supplied or confirmed the key.
     pub fn is_confirmed(&self) -> bool {
         self.confirmed && !self.open
     }
 
-    /// The ring's setting "private", as far as this board knows.
+    /// Returns this board's value of the ring's setting "private".
     pub fn privacy(&self) -> Privacy {
         self.privacy
     }
@@ -229,7 +237,7 @@ impl Keys {
     pub fn set_private(&mut self, is_on: bool) {
         let version = self.privacy.version.saturating_add(1);
         self.privacy = Privacy { version, is_on };
-        self.unkept = true;
+        self.is_dirty = true;
     }
 
     /// Takes another board's value of the setting if it is newer. Returns whether it was.
@@ -237,18 +245,18 @@ impl Keys {
         let is_newer = !self.open && theirs > self.privacy;
         if is_newer {
             self.privacy = theirs;
-            self.unkept = true;
+            self.is_dirty = true;
         }
         is_newer
     }
 
-    /// The secret that others seal for.
+    /// Returns the secret that opens messages sealed for this board.
     pub fn secret(&self) -> &Secret {
         &self.secret
     }
 
-    /// The pairing window is open for so long; not any more once a board was left out, which would
-    /// come back by it and bring a key of its own.
+    /// Returns the remaining time of the pairing window. A revocation closes the window, because
+    /// the revoked board could otherwise return through it with a key of its own.
     pub fn window_left(&self, now: Time) -> Duration {
         match self.confirmed || !self.revoked.is_empty() {
             true => Duration::ZERO,
@@ -256,150 +264,156 @@ impl Keys {
         }
     }
 
-    /// These boards are the members as one is revoked.
-    pub fn know(&mut self, members: impl IntoIterator<Item = Id>) {
+    /// Records the members at the time of a revocation.
+    pub fn record_members(&mut self, members: impl IntoIterator<Item = Id>) {
         let known = self.lineage.known.get_or_insert_default();
         known.extend(members);
-        self.unkept = true;
+        self.is_dirty = true;
     }
 
-    /// This board was away as another was revoked, and whoever is unknown to the others came in by
-    /// it since, perhaps with the key that the revoked one has.
+    /// Returns whether a board is neither among the members at the last revocation nor has proved a
+    /// valid key since. A board that was offline during the revocation may have admitted it,
+    /// perhaps with the key that the revoked board holds.
     pub fn is_unknown(&self, id: &Id) -> bool {
         let known = self.lineage.known.as_ref();
         known.is_some_and(|known| !known.contains(id))
     }
 
-    /// The key came from a file, which would bring it back at the next start.
+    /// Returns whether the key came from a key file, which would restore it at the next start.
     pub fn is_given(&self) -> bool {
-        self.given
+        self.from_key_file
     }
 
-    /// The owner gives this board's key up for that of a ring that lets it in.
-    pub fn give_up(&mut self) {
+    /// Releases this board's key at the owner's request, so that it can adopt the key of a ring
+    /// that admits it.
+    pub fn release_key(&mut self) {
         self.confirmed = false;
         self.window_until = Time::ZERO;
         self.accepted.clear();
         self.revoked.clear();
-        self.unkept = true;
+        self.is_dirty = true;
     }
 
-    /// The owner's word: this key is the cluster's. False: it was already.
+    /// Records the owner's confirmation that this is the cluster key. Returns false if it was
+    /// already confirmed.
     pub fn confirm(&mut self) -> bool {
-        let news = !self.confirmed;
+        let changed = !self.confirmed;
         self.confirmed = true;
-        self.unkept |= news;
-        news
+        self.is_dirty |= changed;
+        changed
     }
 
-    /// Draws the next key, which `without` does not get.
+    /// Starts a rotation by generating the next key. The board `without` is revoked and does not
+    /// receive it.
     pub fn begin(&mut self, random: [u8; 32], without: Option<Id>) -> Kid {
         if let Some(id) = without {
             self.revoked.insert(id);
             self.revoking = true;
-            self.asking.remove(&id);
+            self.join_requests.remove(&id);
             self.accepted.remove(&id);
         }
         let newest = self.keyring.keys().map(ClusterKey::epoch).max();
-        // Whoever is left out may learn a key that is drawn elsewhere meanwhile: this one wins.
+        // The revoked board may learn a key that is generated elsewhere at the same time. Skip an
+        // epoch, so that this key wins.
         let step = if self.revoking { 2 } else { 1 };
         let key = ClusterKey::new(newest.unwrap_or(0).saturating_add(step), random);
         let kid = key.kid();
         self.unsigned.push(key.clone());
         self.keyring.next = Some(key);
-        self.unkept = true;
+        self.is_dirty = true;
         kid
     }
 
-    /// Draws the next key, for the boards that belong at this moment and for nobody that was let
-    /// in besides.
+    /// Starts a rotation for the current members only. Boards that were admitted but have not
+    /// joined do not receive the new key.
     pub fn begin_closed(&mut self, random: [u8; 32]) -> Kid {
         self.revoking = true;
         self.accepted.clear();
         self.begin(random, None)
     }
 
-    /// The key before the current one is accepted for a while.
-    fn replaced(&mut self, now: Time, key: ClusterKey, leaves_out: bool) {
+    /// Stores a replaced key as the previous one, which remains valid for a limited time.
+    fn retire_key(&mut self, now: Time, key: ClusterKey, is_compromised: bool) {
         self.lineage.note_replaced(&key);
         self.keyring.previous = Some(key);
         self.previous_until = now
-            + match leaves_out {
+            + match is_compromised {
                 true => limit::REVOKED_KEY_TIME,
                 false => limit::PREVIOUS_KEY_TIME,
             };
-        self.previous_left_out = leaves_out;
-        self.unkept = true;
+        self.previous_compromised = is_compromised;
+        self.is_dirty = true;
     }
 
-    /// The next key is the current one. False: there was none.
+    /// Makes the next key current. Returns false if there is no next key.
     pub fn advance(&mut self, now: Time) -> bool {
         let Some(next) = self.keyring.next.take() else {
             return false;
         };
-        let leaves_out = std::mem::take(&mut self.revoking);
-        let replaced = std::mem::replace(&mut self.keyring.current, next);
-        self.replaced(now, replaced, leaves_out);
+        let is_compromised = std::mem::take(&mut self.revoking);
+        let old_key = std::mem::replace(&mut self.keyring.current, next);
+        self.retire_key(now, old_key, is_compromised);
         true
     }
 
-    /// Boards that are not let in again, in order.
+    /// Returns the revoked boards, ordered by id. They are never admitted again.
     pub fn revoked(&self) -> impl Iterator<Item = &Id> {
         self.revoked.iter()
     }
 
-    /// The board is not let in again.
+    /// Returns whether the board is revoked.
     pub fn is_revoked(&self, id: &Id) -> bool {
         self.revoked.contains(id)
     }
 
-    /// Something is to be kept that [`Keys::poll_kept`] has not told yet.
-    pub fn is_unkept(&self) -> bool {
-        self.unkept && !self.withheld
+    /// Returns whether there are changes that [`Keys::poll_persist`] has not yet returned.
+    pub fn needs_persist(&self) -> bool {
+        self.is_dirty && !self.key_unreadable
     }
 
-    /// What is to be kept could not be: [`Keys::poll_kept`] tells it once more.
-    pub fn keep_again(&mut self) {
-        self.unkept = true;
+    /// Makes [`Keys::poll_persist`] return the state again, after a failed write.
+    pub fn retry_persist(&mut self) {
+        self.is_dirty = true;
     }
 
-    /// What is to be kept, if it has changed.
-    pub fn poll_kept(&mut self) -> Option<Kept> {
-        (std::mem::take(&mut self.unkept) && !self.withheld).then(|| self.kept())
+    /// Returns the state to persist, if it has changed.
+    pub fn poll_persist(&mut self) -> Option<StoredKeyring> {
+        (std::mem::take(&mut self.is_dirty) && !self.key_unreadable).then(|| self.to_stored())
     }
 
-    /// What a file is to hold: no key that somebody holds who was left out. A restart would take it
-    /// for one that was replaced in good order, and accept it for a day.
-    fn kept(&self) -> Kept {
+    /// Returns the contents of the keyring file. It omits a key that an excluded board holds,
+    /// because after a restart that key would pass for a normally replaced one and be accepted for
+    /// a day.
+    fn to_stored(&self) -> StoredKeyring {
         let mut lineage = self.lineage.clone();
         lineage.keep(self.keyring.keys());
-        Kept {
+        StoredKeyring {
             lineage: Some(lineage),
-            keyring: self.callers(),
+            keyring: self.client_keyring(),
             confirmed: self.confirmed,
             revoked: self.revoked.iter().copied().collect(),
             privacy: self.privacy,
         }
     }
 
-    /// Time passes: the replaced key goes. True: it has gone.
+    /// Drops the previous key when it expires. Returns whether it did.
     pub fn handle_timeout(&mut self, now: Time) -> bool {
         let due = self.keyring.previous.is_some() && now >= self.previous_until;
         if due {
             self.keyring.previous = None;
-            self.unkept = true;
+            self.is_dirty = true;
         }
         due
     }
 
-    /// When [`Keys::handle_timeout`] is due.
+    /// Returns when [`Keys::handle_timeout`] is due.
     pub fn poll_timeout(&self) -> Option<Time> {
         (self.keyring.previous.as_ref()).map(|_| self.previous_until)
     }
 }
 
-/// What a board of this cluster announces to show, as far as announcements can, that it holds the
-/// key: half of HMAC(HKDF(key, "roundel hint 1"), id ‖ cluster).
+/// Returns the MAC that a board includes in its announcements as weak evidence that it holds the
+/// key: the first half of HMAC(HKDF(key, "roundel hint 1"), id ‖ cluster).
 pub fn hint_mac(key: &ClusterKey, node: &Id, cluster: &Name) -> HintMac {
     let mac = MacKey::new(&key.derive(&[b"roundel hint 1"]));
     let tag = mac.tag(&[node.as_bytes(), cluster.as_str().as_bytes()]);
@@ -408,15 +422,61 @@ pub fn hint_mac(key: &ClusterKey, node: &Id, cluster: &Name) -> HintMac {
     HintMac(half)
 }
 
-/// A key from a file is the cluster's, unless it was replaced since: files stay where they are
-/// while keys are rotated.
-fn import(kept: Kept, given: ClusterKey) -> Kept {
+/// Applies a key from a key file. It becomes the cluster key unless it has since been replaced,
+/// because rotation does not update key files.
+fn import(kept: StoredKeyring, given: ClusterKey) -> StoredKeyring {
     match kept {
         kept if kept.confirmed && kept.keyring.current.epoch() > given.epoch() => kept,
-        kept if kept.keyring.current == given => Kept {
+        kept if kept.keyring.current == given => StoredKeyring {
             confirmed: true,
             ..kept
         },
         kept => kept.imported(given),
     }
 }
+
+// Released names, kept for programs that use them.
+impl Keys {
+    #[doc(hidden)]
+    pub fn callers(&self) -> Keyring {
+        self.client_keyring()
+    }
+
+    #[doc(hidden)]
+    pub fn know(&mut self, members: impl IntoIterator<Item = Id>) {
+        self.record_members(members)
+    }
+
+    #[doc(hidden)]
+    pub fn give_up(&mut self) {
+        self.release_key()
+    }
+
+    #[doc(hidden)]
+    pub fn is_unkept(&self) -> bool {
+        self.needs_persist()
+    }
+
+    #[doc(hidden)]
+    pub fn keep_again(&mut self) {
+        self.retry_persist()
+    }
+
+    #[doc(hidden)]
+    pub fn poll_kept(&mut self) -> Option<StoredKeyring> {
+        self.poll_persist()
+    }
+}
+
+#[doc(hidden)]
+pub use self::JoinRequest as Asking;
+#[doc(hidden)]
+pub use self::KeySignature as Drawn;
+#[doc(hidden)]
+pub use self::KeyringFormatError as KeptError;
+#[doc(hidden)]
+pub use self::OfferResult as Taken;
+#[doc(hidden)]
+pub use self::OfferSender as Giver;
+#[doc(hidden)]
+pub use self::StoredKeyring as Kept;

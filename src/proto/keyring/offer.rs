@@ -1,4 +1,4 @@
-//! Keys that boards tell each other: what an offer holds, and which of two keys takes precedence.
+//! Key offers between boards: their content, and which of two keys takes precedence.
 
 use std::cmp::Ordering;
 use std::collections::BTreeSet;
@@ -12,42 +12,42 @@ use roundel_base::limit;
 use roundel_base::time::Time;
 use roundel_security::key::{ClusterKey, Kid};
 
-/// No key of a higher epoch is taken from a board without an owner's word: it could not be
-/// replaced any more.
+/// The highest epoch accepted from another board. A key near the end of the range could never be
+/// replaced.
 const EPOCH_MAX: u32 = u32::MAX / 2;
 
-/// The board that told a key.
+/// The board that sent an offer, and the context needed to evaluate it.
 #[derive(Clone, Copy)]
-pub struct Giver<'a> {
-    /// How it was admitted to the link.
+pub struct OfferSender<'a> {
+    /// The grounds on which the sender was admitted to the link.
     pub how: Admission,
-    /// The key that its frames are tagged with; none on a link that only carries keys.
+    /// The key that authenticates the sender's frames; `None` on a link that only carries keys.
     pub proved: Option<Kid>,
-    /// This board is in a ring.
+    /// The receiving board is in a ring.
     pub settled: bool,
-    /// Tells whether a board is a member of that ring.
+    /// Returns whether a board is a member of that ring.
     pub is_member: &'a dyn Fn(&Id) -> bool,
 }
 
-/// The result of taking a key that another board told.
+/// The result of handling a key offer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Taken {
-    /// Its name.
+pub struct OfferResult {
+    /// The id of the offered key.
     pub kid: Kid,
-    /// This board has adopted the key, or its key is confirmed by this.
+    /// The offer changed this board's state: it adopted the key, or its key became confirmed.
     pub is_news: bool,
-    /// The other board does not sign with it yet.
+    /// The key is the sender's next key, with which it does not sign yet.
     pub is_next: bool,
-    /// The other board knew of revocations that this one did not know of.
+    /// The sender knew of revocations that were new to this board.
     pub revokes: bool,
 }
 
-/// A key for another board, before it is sealed.
+/// A key offer for another board, before encryption.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct Offer {
     epoch: u32,
     secret: [u8; 32],
-    /// The receiver is to accept the key, and not yet to sign with it.
+    /// The receiver should accept the key, but not sign with it yet.
     next: bool,
     confirmed: bool,
     /// The sender is in a ring.
@@ -62,80 +62,86 @@ impl Drop for Offer {
 }
 
 impl Keys {
-    /// Makes the offer for another board. With `next` it is of the next key, if there is one.
+    /// Encodes an offer for another board. With `next`, it offers the next key if there is one.
     pub fn offer(&self, settled: bool, next: bool) -> Zeroizing<Vec<u8>> {
-        let coming = self.keyring.next.as_ref().filter(|_| next);
-        let key = coming.unwrap_or(&self.keyring.current);
+        let upcoming = self.keyring.next.as_ref().filter(|_| next);
+        let key = upcoming.unwrap_or(&self.keyring.current);
         let offer = Offer {
             epoch: key.epoch(),
             secret: *key.secret(),
-            next: coming.is_some(),
+            next: upcoming.is_some(),
             confirmed: self.confirmed,
             settled,
             revoked: self.revoked.iter().copied().collect(),
         };
-        // Boards that know nothing of lineages pass over what follows the offer.
-        let told = (&offer, self.lineage.told_with(key));
-        Zeroizing::new(postcard::to_allocvec(&told).expect("an offer's lengths are known"))
+        // Releases without lineages ignore the bytes after the offer.
+        let theirs = (&offer, self.lineage.for_offer(key));
+        Zeroizing::new(postcard::to_allocvec(&theirs).expect("an offer's lengths are known"))
     }
 
-    /// Takes the offer of another board. None when it cannot be read.
-    pub fn take(&mut self, now: Time, offer: &[u8], giver: &Giver<'_>) -> Option<Taken> {
+    /// Handles another board's offer. Returns `None` if it is malformed.
+    pub fn handle_offer(
+        &mut self,
+        now: Time,
+        offer: &[u8],
+        sender: &OfferSender<'_>,
+    ) -> Option<OfferResult> {
         let (offer, rest) = postcard::take_from_bytes::<Offer>(offer).ok()?;
         let lineage = postcard::from_bytes::<Lineage>(rest).unwrap_or_default();
         let key = ClusterKey::new(offer.epoch, offer.secret);
         let kid = key.kid();
         let before = self.revoked.len();
-        Some(Taken {
+        Some(OfferResult {
             kid,
-            is_news: self.weigh(now, key, &offer, &lineage, giver),
+            is_news: self.evaluate(now, key, &offer, &lineage, sender),
             is_next: offer.next,
             revokes: self.revoked.len() > before,
         })
     }
 
-    /// Returns whether a member's word on this key counts.
-    fn trusts(&self, key: &ClusterKey, lineage: &Lineage, giver: &Giver<'_>) -> bool {
-        let proved = |kid: &Kid| self.callers().find(kid).is_some();
-        let by_member = |id: &Id| !self.revoked.contains(id) && (giver.is_member)(id);
+    /// Returns whether this key may be accepted from a member.
+    fn trusts(&self, key: &ClusterKey, lineage: &Lineage, sender: &OfferSender<'_>) -> bool {
+        let proved = |kid: &Kid| self.client_keyring().find(kid).is_some();
+        let by_member = |id: &Id| !self.revoked.contains(id) && (sender.is_member)(id);
         self.revoked.is_empty()
-            || giver.proved.as_ref().is_some_and(proved)
+            || sender.proved.as_ref().is_some_and(proved)
             || lineage.replaced(&self.keyring.current)
-            || lineage.drawer(key).as_ref().is_some_and(by_member)
+            || lineage.creator(key).as_ref().is_some_and(by_member)
     }
 
-    /// Judges an offered key, and adopts it if it takes precedence. Returns whether something
+    /// Evaluates an offered key, and adopts it if it takes precedence. Returns whether anything
     /// changed.
-    fn weigh(
+    fn evaluate(
         &mut self,
         now: Time,
         key: ClusterKey,
         offer: &Offer,
         lineage: &Lineage,
-        giver: &Giver<'_>,
+        sender: &OfferSender<'_>,
     ) -> bool {
         if self.open || key.epoch() > EPOCH_MAX || offer.revoked.len() > limit::REVOKED_MAX {
             return false;
         }
-        let member = giver.how == Admission::Member;
-        if member && !self.trusts(&key, lineage, giver) {
+        let member = sender.how == Admission::Member;
+        if member && !self.trusts(&key, lineage, sender) {
             return false;
         }
-        let told: BTreeSet<Id> = offer.revoked.iter().copied().collect();
-        // Whoever does not know of a revocation may have the key from the very board.
+        let theirs: BTreeSet<Id> = offer.revoked.iter().copied().collect();
+        // A sender that has missed a revocation may have received its key from the revoked board.
         let (knows_less, knows_more) = match member {
             true => (
-                !told.is_superset(&self.revoked),
-                !told.is_subset(&self.revoked),
+                !theirs.is_superset(&self.revoked),
+                !theirs.is_subset(&self.revoked),
             ),
             false => (false, false),
         };
         if member {
-            self.note_revoked(now, &offer.revoked);
-            self.lineage.note_told(lineage, knows_more);
+            self.merge_revoked(now, &offer.revoked);
+            self.lineage.merge_known(lineage, knows_more);
             if knows_more {
-                // Told before this board knew of the revocation, perhaps by the revoked one.
-                self.unkept |= self.keyring.next.take().is_some();
+                // The next key arrived before this board knew of the revocation, perhaps from the
+                // revoked board.
+                self.is_dirty |= self.keyring.next.take().is_some();
             }
         }
         if knows_more && !knows_less && !offer.next && key != self.keyring.current {
@@ -143,99 +149,112 @@ impl Keys {
             self.void_authority();
         }
         if offer.next {
-            let news = member && self.note_next(&key);
-            if news {
+            let changed = member && self.accept_next(&key);
+            if changed {
                 self.lineage.take(&key, lineage);
             }
-            return news;
+            return changed;
         }
         if key == self.keyring.current {
-            let news = member && offer.confirmed && !self.confirmed;
-            self.confirmed |= news;
-            self.unkept |= news;
-            return news;
+            let changed = member && offer.confirmed && !self.confirmed;
+            self.confirmed |= changed;
+            self.is_dirty |= changed;
+            return changed;
         }
         let precedes = !knows_less && {
             let more = (offer.confirmed, offer.settled, knows_more);
             let mine = &self.keyring.current;
-            match more.cmp(&(self.confirmed, giver.settled, false)) {
-                Ordering::Equal => is_above(&key, mine),
+            match more.cmp(&(self.confirmed, sender.settled, false)) {
+                Ordering::Equal => supersedes(&key, mine),
                 order => order.is_gt(),
             }
         };
-        let takes = match giver.how {
+        let adopts = match sender.how {
             Admission::Member => precedes,
-            // The owner may have confirmed this board's since the hello.
+            // The owner may have confirmed this board's key since the hello.
             Admission::Window => precedes && !self.confirmed,
             Admission::Asked => !self.confirmed,
             Admission::Accepted | Admission::Code => false,
         };
-        if takes {
-            self.adopt(now, key, offer, lineage, giver);
+        if adopts {
+            self.adopt(now, key, offer, lineage, sender);
         }
-        takes
+        adopts
     }
 
-    /// Replaces this board's key by that of another board.
+    /// Replaces this board's key with that of another board.
     fn adopt(
         &mut self,
         now: Time,
         key: ClusterKey,
         offer: &Offer,
         lineage: &Lineage,
-        giver: &Giver<'_>,
+        sender: &OfferSender<'_>,
     ) {
-        let is_foreign = self.is_foreign(&key, lineage, giver);
-        // Whoever was there while boards paired may hold the key.
+        let is_foreign = self.is_foreign(&key, lineage, sender);
+        // Anybody who was on the LAN during pairing may hold the old key.
         let closes = offer.confirmed && !self.confirmed;
-        let leaves_out = self.revoking || closes;
-        // A rotation that replaces this key as well goes on.
+        let is_compromised = self.revoking || closes;
+        // Continue a rotation whose next key also supersedes the adopted one.
         let next = self.keyring.next.take();
-        self.keyring.next = next.filter(|next| is_above(next, &key));
+        self.keyring.next = next.filter(|next| supersedes(next, &key));
         self.revoking &= self.keyring.next.is_some();
         self.lineage.take(&key, lineage);
         let replaced = std::mem::replace(&mut self.keyring.current, key);
         self.confirmed = offer.confirmed;
-        // A ring that has stayed with an older key than this board's: some of its members may hold
-        // that one as their next. It would be taken for the newest key in common, which has been
-        // replaced here, so nobody would be let in by it.
-        let goes_back = is_above(&replaced, &self.keyring.current);
-        self.replaced(now, replaced, leaves_out || goes_back);
+        // If the ring has stayed on an older key than this board's, some members may hold this
+        // board's key as their next. It would be chosen as the newest common key, but it is
+        // replaced here and would admit nobody. Expire it early.
+        let goes_back = supersedes(&replaced, &self.keyring.current);
+        self.retire_key(now, replaced, is_compromised || goes_back);
         if is_foreign {
-            self.leave_former_ring(giver.how);
+            self.leave_former_ring(sender.how);
         }
     }
 
     /// Adds boards that a member knows to be revoked.
-    fn note_revoked(&mut self, now: Time, told: &[Id]) {
+    fn merge_revoked(&mut self, now: Time, theirs: &[Id]) {
         let before = self.revoked.len();
-        self.revoked.extend(told.iter().copied());
+        self.revoked.extend(theirs.iter().copied());
         while self.revoked.len() > limit::REVOKED_MAX {
             self.revoked.pop_first();
         }
         if self.revoked.len() > before {
             self.revoking = true;
-            self.unkept = true;
+            self.is_dirty = true;
             if self.keyring.previous.is_some() {
                 self.previous_until = self.previous_until.min(now + limit::REVOKED_KEY_TIME);
-                self.previous_left_out = true;
+                self.previous_compromised = true;
             }
         }
     }
 
-    /// Takes a next key if it is above all keys held. Returns whether it was.
-    fn note_next(&mut self, key: &ClusterKey) -> bool {
+    /// Stores a next key if it supersedes the current and the next one. Returns whether it did.
+    fn accept_next(&mut self, key: &ClusterKey) -> bool {
         let mut held = std::iter::once(&self.keyring.current).chain(&self.keyring.next);
-        let news = held.all(|held| is_above(key, held));
-        if news {
+        let changed = held.all(|held| supersedes(key, held));
+        if changed {
             self.keyring.next = Some(key.clone());
-            self.unkept = true;
+            self.is_dirty = true;
         }
-        news
+        changed
     }
 }
 
-/// Returns whether a key replaces the other one wherever the two meet.
-fn is_above(key: &ClusterKey, other: &ClusterKey) -> bool {
+/// Returns whether `key` wins over `other`: by epoch, then by key id.
+fn supersedes(key: &ClusterKey, other: &ClusterKey) -> bool {
     (key.epoch(), key.kid()) > (other.epoch(), other.kid())
+}
+
+// Released names, kept for programs that use them.
+impl Keys {
+    #[doc(hidden)]
+    pub fn take(
+        &mut self,
+        now: Time,
+        offer: &[u8],
+        sender: &OfferSender<'_>,
+    ) -> Option<OfferResult> {
+        self.handle_offer(now, offer, sender)
+    }
 }

@@ -1,15 +1,15 @@
-//! Whose key is taken, and when it is not any more.
+//! Tests of which key offers a board accepts and which it refuses.
 
 use std::time::Duration;
 
-use super::{Admission, Giver, Keys, Origin};
+use super::{Admission, Keys, OfferSender, Origin};
 use roundel_base::id::Id;
 use roundel_base::limit;
 use roundel_base::time::Time;
 use roundel_security::identity::{Identity, Signer};
 use roundel_security::key::ClusterKey;
 
-/// Keys of a board in its pairing window, drawn from this byte.
+/// Returns the keys of a board in its pairing window, generated from this byte.
 fn pairing(byte: u8) -> Keys {
     let origin = Origin {
         window: Duration::from_secs(600),
@@ -18,9 +18,9 @@ fn pairing(byte: u8) -> Keys {
     Keys::new(origin, Time::ZERO, [[byte; 32], [byte + 1; 32]])
 }
 
-/// Another board, without a key in common.
-fn giver(how: Admission, settled: bool) -> Giver<'static> {
-    Giver {
+/// Returns a sender without a common key.
+fn sender(how: Admission, settled: bool) -> OfferSender<'static> {
+    OfferSender {
         how,
         proved: None,
         settled,
@@ -28,7 +28,7 @@ fn giver(how: Admission, settled: bool) -> Giver<'static> {
     }
 }
 
-fn stranger() -> Keys {
+fn keyed_board() -> Keys {
     let origin = Origin {
         given: Some(ClusterKey::new(7, [9; 32])),
         ..Origin::default()
@@ -37,31 +37,31 @@ fn stranger() -> Keys {
 }
 
 #[test]
-fn a_window_link_made_before_the_owner_confirmed_changes_nothing_after() {
-    let offer = stranger().offer(true, false);
+fn window_link_cannot_replace_a_confirmed_key() {
+    let offer = keyed_board().offer(true, false);
     let mut before = pairing(1);
-    let taken = before.take(Time::ZERO, &offer, &giver(Admission::Window, false));
+    let result = before.handle_offer(Time::ZERO, &offer, &sender(Admission::Window, false));
     assert!(
-        taken.is_some_and(|taken| taken.is_news),
+        result.is_some_and(|result| result.is_news),
         "the LAN is trusted so far"
     );
     let mut keys = pairing(1);
     let own = keys.keyring().current.clone();
     assert!(keys.confirm());
     for settled in [false, true] {
-        let taken = keys.take(Time::ZERO, &offer, &giver(Admission::Window, settled));
-        assert!(taken.is_some_and(|taken| !taken.is_news));
+        let result = keys.handle_offer(Time::ZERO, &offer, &sender(Admission::Window, settled));
+        assert!(result.is_some_and(|result| !result.is_news));
     }
     assert_eq!(keys.keyring().current, own);
-    // A member's word on a later key is taken, as in a rotation.
-    let taken = keys.take(Time::ZERO, &offer, &giver(Admission::Member, false));
-    assert!(taken.is_some_and(|taken| taken.is_news));
+    // A later key from a member is accepted, as in a rotation.
+    let result = keys.handle_offer(Time::ZERO, &offer, &sender(Admission::Member, false));
+    assert!(result.is_some_and(|result| result.is_news));
 }
 
 #[test]
-fn a_restart_brings_no_key_back_that_a_revoked_board_holds() {
+fn restart_does_not_restore_a_revoked_key() {
     let restarted = |without: Option<Id>, kept_ago| {
-        let mut keys = stranger();
+        let mut keys = keyed_board();
         keys.begin([5; 32], without);
         assert!(keys.advance(Time::ZERO));
         assert!(
@@ -69,7 +69,7 @@ fn a_restart_brings_no_key_back_that_a_revoked_board_holds() {
             "for members on their way"
         );
         let origin = Origin {
-            kept: keys.poll_kept(),
+            kept: keys.poll_persist(),
             kept_ago,
             ..Origin::default()
         };
@@ -89,40 +89,40 @@ fn a_restart_brings_no_key_back_that_a_revoked_board_holds() {
     for ago in [Some(24 * hour), None] {
         let keys = restarted(None, ago);
         assert_eq!(keys.keyring().previous, None, "{ago:?}");
-        assert!(keys.is_unkept(), "the file loses it, too");
+        assert!(keys.needs_persist(), "the file loses it, too");
     }
 }
 
 #[test]
-fn a_key_that_leaves_a_board_out_outlives_a_rotation_that_ends_meanwhile() {
-    let mut keys = stranger();
+fn revoking_key_wins_over_a_concurrent_rotation() {
+    let mut keys = keyed_board();
     let kid = keys.begin([5; 32], Some(Id::of(b"thief")));
-    // Another board never heard of it, and the thief was given the key that this one drew.
-    let mut other = stranger();
+    // Another board missed the revocation and gave the key that it generated to the thief.
+    let mut other = keyed_board();
     let known = other.begin([6; 32], None);
     assert!(other.advance(Time::ZERO));
     let offer = other.offer(true, false);
-    let mut by_member = giver(Admission::Member, true);
+    let mut by_member = sender(Admission::Member, true);
     by_member.proved = Some(keys.keyring().current.kid());
-    let taken = keys.take(Time::ZERO, &offer, &by_member);
+    let result = keys.handle_offer(Time::ZERO, &offer, &by_member);
     assert_ne!(keys.keyring().current.kid(), known);
-    assert!(taken.is_some_and(|taken| !taken.is_news));
+    assert!(result.is_some_and(|result| !result.is_news));
     assert!(keys.advance(Time::ZERO));
     assert_eq!(keys.keyring().current.kid(), kid);
-    assert_eq!(keys.callers().previous, None, "the thief holds it");
-    // The other takes this one, although its own has been replaced more often since.
+    assert_eq!(keys.client_keyring().previous, None, "the thief holds it");
+    // The other board adopts this key, although its own has a higher epoch.
     for byte in 7..12 {
         other.begin([byte; 32], None);
         assert!(other.advance(Time::ZERO));
     }
     let offer = keys.offer(true, false);
-    let taken = other.take(Time::ZERO, &offer, &giver(Admission::Member, true));
-    assert!(taken.is_some_and(|taken| taken.is_news && taken.revokes));
+    let result = other.handle_offer(Time::ZERO, &offer, &sender(Admission::Member, true));
+    assert!(result.is_some_and(|result| result.is_news && result.revokes));
     assert_eq!(other.keyring().current.kid(), kid);
 }
 
 #[test]
-fn a_withheld_key_lets_nobody_in_and_is_never_kept() {
+fn unreadable_key_admits_nobody_and_is_never_persisted() {
     let origin = |given| Origin {
         given,
         withheld: true,
@@ -131,25 +131,28 @@ fn a_withheld_key_lets_nobody_in_and_is_never_kept() {
     let drawn = [[3; 32], [4; 32]];
     let mut keys = Keys::new(origin(None), Time::ZERO, drawn);
     assert!(keys.is_confirmed() && !keys.is_open());
-    assert_eq!(keys.door(Time::ZERO, true), roundel_wire::peer::Door::Shut);
-    assert!(!keys.is_unkept() && keys.poll_kept().is_none());
+    assert_eq!(
+        keys.pairing_state(Time::ZERO, true),
+        roundel_wire::peer::PairingState::Shut
+    );
+    assert!(!keys.needs_persist() && keys.poll_persist().is_none());
     keys.begin([5; 32], None);
     assert!(keys.advance(Time::ZERO));
-    assert!(!keys.is_unkept() && keys.poll_kept().is_none());
-    // Nor is one from a file, beside what cannot be read.
+    assert!(!keys.needs_persist() && keys.poll_persist().is_none());
+    // A key from a key file is not persisted either while the other is unreadable.
     let given = ClusterKey::new(7, [9; 32]);
     let mut keys = Keys::new(origin(Some(given.clone())), Time::ZERO, drawn);
     assert_eq!(keys.keyring().current, given);
-    assert!(keys.poll_kept().is_none());
+    assert!(keys.poll_persist().is_none());
 }
 
 #[test]
-fn who_knows_of_a_revocation_asks_where_a_key_comes_from() {
+fn key_lineage_is_checked_after_a_revocation() {
     let identity = || Identity::from_pkcs8(&Identity::generate().unwrap()).unwrap();
-    let (thief, stranger_board, member) = (identity(), identity(), identity());
-    // Each knows of the revocation, or says so, and has replaced the key more often.
+    let (thief, outsider, member) = (identity(), identity(), identity());
+    // Each sender knows of the revocation, or claims to, and offers a higher epoch.
     let offer = |signer: Option<&Identity>| {
-        let mut other = stranger();
+        let mut other = keyed_board();
         other.begin([1; 32], Some(thief.id()));
         assert!(other.advance(Time::ZERO));
         other.begin([2; 32], None);
@@ -160,47 +163,47 @@ fn who_knows_of_a_revocation_asks_where_a_key_comes_from() {
         other.offer(true, false)
     };
     let own = || {
-        let mut keys = stranger();
+        let mut keys = keyed_board();
         keys.begin([3; 32], Some(thief.id()));
         assert!(keys.advance(Time::ZERO));
         keys
     };
     let is_member = |id: &Id| [thief.id(), member.id()].contains(id);
-    let takes = |mut keys: Keys, offer: &[u8], proved| {
-        let giver = Giver {
+    let adopts = |mut keys: Keys, offer: &[u8], proved| {
+        let sender = OfferSender {
             proved,
             is_member: &is_member,
-            ..giver(Admission::Member, true)
+            ..sender(Admission::Member, true)
         };
-        let taken = keys.take(Time::ZERO, offer, &giver);
-        taken.is_some_and(|taken| taken.is_news)
+        let result = keys.handle_offer(Time::ZERO, offer, &sender);
+        result.is_some_and(|result| result.is_news)
     };
-    for signer in [None, Some(&thief), Some(&stranger_board)] {
-        assert!(!takes(own(), &offer(signer), None));
+    for signer in [None, Some(&thief), Some(&outsider)] {
+        assert!(!adopts(own(), &offer(signer), None));
     }
-    assert!(takes(own(), &offer(Some(&member)), None));
+    assert!(adopts(own(), &offer(Some(&member)), None));
     let keys = own();
     let (current, replaced) = (&keys.keyring().current, &keys.keyring().previous);
     let [current, replaced] = [current.kid(), replaced.as_ref().unwrap().kid()];
     assert!(
-        takes(own(), &offer(None), Some(current)),
+        adopts(own(), &offer(None), Some(current)),
         "by a key in force"
     );
     assert!(
-        !takes(own(), &offer(None), Some(replaced)),
+        !adopts(own(), &offer(None), Some(replaced)),
         "the thief has that one"
     );
-    // A board that shows that it had this one's key has gone on from there.
+    // A sender that proves it held this board's key is ahead in the same lineage.
     let mut later = own();
     later.begin([4; 32], None);
     assert!(later.advance(Time::ZERO));
-    assert!(takes(own(), &later.offer(true, false), None));
-    // Nobody has told a board that was away: it takes any member's word.
-    assert!(takes(stranger(), &offer(None), None));
+    assert!(adopts(own(), &later.offer(true, false), None));
+    // A board that was offline during the revocation accepts any member's key.
+    assert!(adopts(keyed_board(), &offer(None), None));
 }
 
 #[test]
-fn a_key_that_its_ring_never_took_is_soon_forgotten() {
+fn key_that_the_ring_never_adopted_expires_early() {
     let mut ring = pairing(1);
     let mut left = pairing(1);
     ring.confirm();
@@ -209,8 +212,8 @@ fn a_key_that_its_ring_never_took_is_soon_forgotten() {
     left.begin([2; 32], None);
     left.advance(Time::ZERO);
     let offer = ring.offer(true, false);
-    let taken = left.take(Time::ZERO, &offer, &giver(Admission::Member, false));
-    assert!(taken.is_some_and(|taken| taken.is_news));
+    let result = left.handle_offer(Time::ZERO, &offer, &sender(Admission::Member, false));
+    assert!(result.is_some_and(|result| result.is_news));
     assert_eq!(left.keyring().current, ring.keyring().current);
     assert!(left.keyring().previous.is_some(), "links are made under it");
     left.handle_timeout(Time::ZERO + limit::REVOKED_KEY_TIME);

@@ -5,19 +5,21 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use roundel_base::time::Time;
-use roundel_wire::mdns::{Asked, Data, Kind, Message, RawRecord, Received, Record, is_same};
+use roundel_wire::mdns::{Data, DnsQuestion, Kind, Message, RawRecord, Received, Record, is_same};
 
 use super::schedule::MULTICAST_INTERVAL;
 use super::{ANNOUNCEMENTS, Origin, Phase, Responder, record};
 
 /// The random delay before the first probe, for devices that are switched on together (§8.1).
 const PROBE_DELAY_MS: RangeInclusive<u64> = 0..=250;
-/// Between two probes, and how many there are (§8.1).
+/// The interval between probes, and their number (§8.1).
 const PROBE_PERIOD: Duration = Duration::from_millis(250);
 const PROBES: u32 = 3;
-/// The loser of a simultaneous probe tries again after this, when the winner has the name (§8.2).
+/// The loser of a simultaneous probe retries after this time, when the winner holds the name
+/// (§8.2).
 const DEFERRAL: Duration = Duration::from_secs(1);
-/// After so many conflicts, each within the window of the last, every attempt is delayed (§8.1).
+/// After this many conflicts, each within the window of the previous one, every attempt is delayed
+/// (§8.1).
 const CONFLICTS_MAX: u32 = 15;
 const CONFLICT_WINDOW: Duration = Duration::from_secs(10);
 const CONFLICT_DELAY: Duration = Duration::from_secs(5);
@@ -46,7 +48,7 @@ impl Conflicts {
     }
 }
 
-/// One of the two names.
+/// One of the two names that a board claims.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Claim {
     Host,
@@ -54,19 +56,19 @@ enum Claim {
 }
 
 impl Responder {
-    /// Probes after `delay` and a random time. The service's SRV record names the host, so the
-    /// service is always probed for when the host is.
+    /// Starts probing after `delay` plus a random time. The service's SRV record contains the host
+    /// name, so the service is probed whenever the host is.
     pub(super) fn start_probing(&mut self, now: Time, delay: Duration, holds_host: bool) {
         self.phase = Phase::Probing {
             sent: 0,
             holds_host,
         };
-        self.due = Some(now + delay + self.draw_delay(PROBE_DELAY_MS));
+        self.due = Some(now + delay + self.random_delay(PROBE_DELAY_MS));
         self.schedule
             .cancel(|record| !holds_host || !matches!(record.data, Data::Address(_)));
     }
 
-    /// Sends the next probe, or takes the names after the last.
+    /// Sends the next probe, or starts announcing after the last one.
     pub(super) fn probe(&mut self, now: Time, sent: u32, holds_host: bool) {
         if sent == PROBES {
             return self.announce(now, ANNOUNCEMENTS);
@@ -79,7 +81,7 @@ impl Responder {
         for link in self.link_indexes() {
             let mut probe = Message::default();
             for &claim in self.unconfirmed() {
-                probe.questions.push(Asked {
+                probe.questions.push(DnsQuestion {
                     name: self.name(claim),
                     kind: Kind::Any,
                     // A unicast reply could go to another responder on this machine (§15.1).
@@ -101,7 +103,8 @@ impl Responder {
         }
     }
 
-    /// Compares a probe with the board's own for the same name: the later data wins (§8.2).
+    /// Compares another host's probe with this board's for the same name. The lexicographically
+    /// later data wins (§8.2).
     pub(super) fn break_tie(&mut self, now: Time, origin: Origin, proposed: &[RawRecord]) {
         let Phase::Probing {
             sent: 1..,
@@ -110,7 +113,7 @@ impl Responder {
         else {
             return;
         };
-        // One name decides. Two boards that each lost one of the two would defer for ever.
+        // Only one name decides. Two boards that each lost one of the two would defer forever.
         let mut claims = self.unconfirmed().iter();
         let Some(&claim) = claims.find(|it| !self.foreign(**it, origin, proposed).is_empty())
         else {
@@ -124,8 +127,9 @@ impl Responder {
         }
     }
 
-    /// While probing, any foreign record of the name is a conflict, unless it comes before the
-    /// first probe and may be stale (§8.1). Later only one of a type that the board has is (§9).
+    /// Returns whether the records conflict with a claim. While probing, any foreign record of the
+    /// name does, unless it arrives before the first probe and may be stale (§8.1). Later, only a
+    /// record of a type that the board also has does (§9).
     fn conflicts_with(&self, claim: Claim, origin: Origin, records: &[RawRecord]) -> bool {
         let foreign = self.foreign(claim, origin, records);
         match self.phase {
@@ -141,8 +145,8 @@ impl Responder {
         }
     }
 
-    /// A name that was being probed for is taken, and the next is tried. A name that the board
-    /// holds is probed for again, and is lost only if the other device defends it.
+    /// Resolves a conflict. If the name was being probed, the next name is tried. A name that the
+    /// board holds is probed again, and is lost only if the other device defends it.
     fn resolve_conflict(&mut self, now: Time, claim: Claim) {
         let holds_host = claim == Claim::Service && !self.unconfirmed().contains(&Claim::Host);
         if self.unconfirmed().contains(&claim) {
@@ -169,8 +173,8 @@ impl Responder {
         }
     }
 
-    /// The records of a name that are neither the board's own nor withdrawn. Its own packets come
-    /// back, also from other interfaces on the same LAN.
+    /// Returns the records of a name that are neither this board's nor withdrawn. The board also
+    /// receives its own packets, including those from its other interfaces on the same LAN.
     fn foreign<'a>(
         &self,
         claim: Claim,
@@ -181,7 +185,7 @@ impl Responder {
         let named = all
             .iter()
             .filter(|it| it.ttl > 0 && is_same(&it.name, &name));
-        // Another responder on this machine, such as Avahi, leads to the same host.
+        // Another responder on this machine, such as Avahi, resolves to the same host.
         let is_same_host = claim == Claim::Host && self.is_own_address(origin.from.ip());
         if is_same_host || named.clone().next().is_none() {
             return Vec::new();
@@ -193,7 +197,7 @@ impl Responder {
         named.filter(|it| !is_ours(it)).collect()
     }
 
-    /// The names that are being probed for.
+    /// Returns the names that are being probed.
     fn unconfirmed(&self) -> &'static [Claim] {
         match self.phase {
             Phase::Probing {
@@ -211,7 +215,7 @@ impl Responder {
         }
     }
 
-    /// The records that the board has, or wants, under a name.
+    /// Returns the records that the board holds or proposes under a name.
     fn proposed(&self, claim: Claim, link: u32) -> Vec<Record> {
         let mut records = match claim {
             Claim::Host => record::addresses(&self.names.host(), self.addresses(link)),
@@ -222,7 +226,7 @@ impl Responder {
     }
 }
 
-/// The types and data of records, in the order in which a tie is broken (§8.2.1).
+/// Returns the types and data of the records in tie-breaking order (§8.2.1).
 fn sorted(records: impl Iterator<Item = RawRecord>) -> Vec<(u16, Vec<u8>)> {
     let mut keys: Vec<_> = records.map(|it| (it.type_code, it.data)).collect();
     keys.sort();

@@ -5,12 +5,12 @@ use std::net::IpAddr;
 
 use roundel_base::time::Time;
 
-/// Unicast replies to one address in a second: a resolver needs a few for each lookup.
+/// The limit on unicast replies to one address per second. A resolver needs a few for each lookup.
 pub(super) const REPLIES_PER_SOURCE_MAX: u32 = 32;
-/// Unicast replies in a second to all addresses, which can be forged.
+/// The limit on all unicast replies per second, because source addresses can be forged.
 pub(super) const REPLIES_MAX: u32 = 256;
 
-/// The replies of the last second.
+/// The reply counts of the current second.
 #[derive(Debug, Default)]
 pub(super) struct Limiter {
     second: u64,

@@ -1,4 +1,4 @@
-//! The multicast DNS responder: a phone that knows no UPnP finds the page by a name.
+//! The multicast DNS responder, which lets a phone without UPnP find the web page by name.
 //!
 //! ```text
 //!  Waiting ──a network──▶ Probing ──3 probes unanswered──▶ Announcing ──twice──▶ Quiet
@@ -7,15 +7,16 @@
 //!                          ╰────── a conflicting record, or other addresses ───────╯
 //! ```
 //!
-//! A board claims two names: its host, `NAME.local`, and its page, `NAME._http._tcp.local`. After a
-//! conflict they become `NAME-2` and `NAME (2)`. A board that holds a name defends it. On a quiet
-//! LAN nothing is sent. When the board stops, it withdraws its records.
+//! A board claims two names: its host name, `NAME.local`, and the service name of its web page,
+//! `NAME._http._tcp.local`. After a conflict they become `NAME-2` and `NAME (2)`. A board defends
+//! the names that it holds. Nothing is sent on a quiet LAN. When the board stops, it withdraws its
+//! records.
 //!
-//! `roundel.local` is a name that boards share: they agree on who answers for it (the live board
-//! with the lowest id), and nobody probes for it.
+//! `roundel.local` is shared by all boards. They agree that the live board with the lowest id
+//! answers for it, and none probes for it.
 //!
-//! `claim` probes and resolves conflicts, `query` answers, and `record` holds the names. `schedule`
-//! paces multicast, and `limiter` bounds unicast.
+//! `claim` probes and resolves conflicts, `query` answers queries, and `record` holds the names.
+//! `schedule` paces multicast, and `limiter` limits unicast.
 //!
 //! Source: RFC 6762, RFC 6763 (DNS-based service discovery).
 
@@ -42,39 +43,40 @@ mod schedule;
 #[cfg(test)]
 mod tests;
 
-/// The port of multicast DNS.
+/// The UDP port of multicast DNS.
 pub const PORT: u16 = 5353;
-/// The name of the whole ring.
+/// The host label that the whole ring shares.
 pub const RING_NAME: &str = "roundel";
-/// Between two announcements, and how many there are (§8.3).
+/// The interval between announcements, and their number (§8.3).
 const ANNOUNCE_PERIOD: Duration = Duration::from_secs(1);
 const ANNOUNCEMENTS: u32 = 2;
 
-/// What the page is announced as.
+/// The name and location under which the web page is announced.
 #[derive(Clone, Debug)]
 pub struct Settings {
     /// The board's name.
     pub name: String,
-    /// The port of the page.
+    /// The port of the web page.
     pub port: u16,
-    /// Its path.
+    /// The path of the web page.
     pub path: &'static str,
 }
 
-/// One interface, by its index, with our addresses there.
+/// An interface index with the board's addresses on that interface.
 pub type Link = (u32, Vec<IpAddr>);
 
 /// A network that an interface reaches without a router: our address in it and the prefix length.
 pub type Subnet = (IpAddr, u8);
 
-/// What to send.
+/// A packet to send.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Transmit {
-    /// By which interface.
+    /// The index of the outgoing interface.
     pub link: u32,
-    /// The sender of the packet that was just handled; none: to the group.
+    /// The unicast destination, which is the sender of the packet just handled. `None` means
+    /// multicast.
     pub to: Option<SocketAddr>,
-    /// The packet.
+    /// The encoded packet.
     pub bytes: Vec<u8>,
 }
 
@@ -82,17 +84,18 @@ pub struct Transmit {
 enum Phase {
     /// There is no network.
     Waiting,
-    /// `holds_host`: only the service name is in question, and the host name is still answered.
+    /// With `holds_host`, only the service name is being probed, and the host name is still
+    /// answered.
     Probing {
         sent: u32,
         holds_host: bool,
     },
-    /// So many announcements are left.
+    /// The number of announcements still to send.
     Announcing(u32),
     Quiet,
 }
 
-/// Where a packet came from.
+/// The source of a received packet.
 #[derive(Clone, Copy, Debug)]
 struct Origin {
     link: u32,
@@ -101,17 +104,17 @@ struct Origin {
     is_direct: bool,
 }
 
-/// The machine.
+/// The mDNS state of one board on all its interfaces.
 #[derive(Debug)]
 pub struct Responder {
     names: Names,
     links: Vec<Link>,
-    /// By interface index.
+    /// The subnets of each interface, by index.
     subnets: BTreeMap<u32, Vec<Subnet>>,
-    /// It answers for the ring.
-    speaks: bool,
+    /// This board answers for `roundel.local`.
+    answers_for_ring: bool,
     phase: Phase,
-    /// When the phase takes its next step.
+    /// When the next probe or announcement is due.
     due: Option<Time>,
     conflicts: Conflicts,
     schedule: Schedule,
@@ -121,18 +124,19 @@ pub struct Responder {
 }
 
 impl Responder {
-    /// One that knows of no network, and draws its delays from a fixed seed.
+    /// Creates a responder without interfaces, whose random delays come from a fixed seed.
     pub fn new(settings: Settings) -> Self {
         Responder::with_rng(settings, seeded([0; 32], 0))
     }
 
-    /// One that knows of no network. `rng` keeps the boards of a LAN from sending in step.
+    /// Creates a responder without interfaces. `rng` keeps the boards of a LAN from sending in
+    /// lockstep.
     pub fn with_rng(settings: Settings, rng: Rng) -> Self {
         Responder {
             names: Names::new(settings),
             links: Vec::new(),
             subnets: BTreeMap::new(),
-            speaks: false,
+            answers_for_ring: false,
             phase: Phase::Waiting,
             due: None,
             conflicts: Conflicts::default(),
@@ -143,7 +147,7 @@ impl Responder {
         }
     }
 
-    /// The first label of the board's host name, with the number that resolved a conflict.
+    /// Returns the first label of the board's host name, including any conflict suffix.
     pub fn host(&self) -> String {
         self.names.host().swap_remove(0)
     }
@@ -154,7 +158,7 @@ impl Responder {
         self.subnets = subnets;
     }
 
-    /// These are the interfaces from here on.
+    /// Sets the interfaces, and restarts probing if they changed.
     pub fn handle_links(&mut self, now: Time, links: Vec<Link>) {
         if links == self.links {
             return;
@@ -166,14 +170,14 @@ impl Responder {
         }
     }
 
-    /// This board answers for the ring, or another does.
-    pub fn handle_speaker(&mut self, now: Time, speaks: bool) {
-        if self.speaks == speaks {
+    /// Sets whether this board answers for `roundel.local`.
+    pub fn handle_speaker(&mut self, now: Time, answers_for_ring: bool) {
+        if self.answers_for_ring == answers_for_ring {
             return;
         }
-        self.speaks = speaks;
-        if !speaks {
-            // The next speaker's announcement replaces the records. A goodbye would leave a gap.
+        self.answers_for_ring = answers_for_ring;
+        if !answers_for_ring {
+            // The next board's announcement replaces the records. A goodbye would leave a gap.
             let ring = local(&[RING_NAME]);
             self.schedule.cancel(|record| is_same(&record.name, &ring));
         } else if matches!(self.phase, Phase::Announcing(_) | Phase::Quiet) {
@@ -182,7 +186,7 @@ impl Responder {
         }
     }
 
-    /// The board stops, and withdraws its records from all caches (§10.1).
+    /// Stops the responder and withdraws its records from all caches (§10.1).
     pub fn handle_stop(&mut self) {
         for link in self.link_indexes() {
             let mut answers = self.records(link);
@@ -194,7 +198,7 @@ impl Responder {
         self.halt();
     }
 
-    /// A packet was sent to the group on a link.
+    /// Handles a multicast packet received on a link.
     pub fn handle_datagram(&mut self, now: Time, link: u32, from: SocketAddr, bytes: &[u8]) {
         self.receive(
             now,
@@ -207,7 +211,7 @@ impl Responder {
         );
     }
 
-    /// A packet was sent to one of the board's addresses on a link (§5.5).
+    /// Handles a packet sent to one of the board's own addresses (§5.5).
     pub fn handle_unicast(&mut self, now: Time, link: u32, from: SocketAddr, bytes: &[u8]) {
         self.receive(
             now,
@@ -220,7 +224,7 @@ impl Responder {
         );
     }
 
-    /// Time passes.
+    /// Sends the probes, announcements and answers that are due.
     pub fn handle_timeout(&mut self, now: Time) {
         if self.due.is_some_and(|due| due <= now) {
             match self.phase {
@@ -232,12 +236,12 @@ impl Responder {
         self.send_due(now);
     }
 
-    /// When [`Responder::handle_timeout`] is due.
+    /// Returns when [`Responder::handle_timeout`] is due.
     pub fn poll_timeout(&self) -> Option<Time> {
         self.due.into_iter().chain(self.schedule.next_due()).min()
     }
 
-    /// What to send.
+    /// Returns the next packet to send.
     pub fn poll_transmit(&mut self) -> Option<Transmit> {
         self.out.pop_front()
     }
@@ -249,8 +253,8 @@ impl Responder {
         let Ok(packet) = Received::parse(bytes) else {
             return;
         };
-        // Only multicast from the mDNS port can contest a name: the board never asks for unicast
-        // responses, and those of other ports do not count (§6).
+        // Only multicast from the mDNS port can contest a name. The board never requests unicast
+        // responses, and responses from other ports do not count (§6).
         if !origin.is_direct && origin.from.port() == PORT {
             match packet.message.is_response {
                 true => self.check_response(now, origin, &packet),
@@ -302,7 +306,8 @@ impl Responder {
         }
     }
 
-    /// The records that the board may answer with on a link: those of the names that it holds.
+    /// Returns the records that the board may answer with on a link: those of the names that it
+    /// holds.
     fn records(&self, link: u32) -> Vec<Record> {
         let mut records = match self.phase {
             Phase::Waiting
@@ -313,7 +318,7 @@ impl Responder {
             Phase::Announcing(_) | Phase::Quiet => self.names.service_records(),
         };
         records.extend(record::addresses(&self.names.host(), self.addresses(link)));
-        if self.speaks && !self.host().eq_ignore_ascii_case(RING_NAME) {
+        if self.answers_for_ring && !self.host().eq_ignore_ascii_case(RING_NAME) {
             records.extend(record::addresses(
                 &local(&[RING_NAME]),
                 self.addresses(link),
@@ -331,14 +336,14 @@ impl Responder {
         found.map_or(&[], |(_, addresses)| addresses)
     }
 
-    /// Whether an address belongs to the machine that the board runs on.
+    /// Returns whether an address belongs to the machine that the board runs on.
     fn is_own_address(&self, address: IpAddr) -> bool {
         let announced = self.links.iter().flat_map(|(_, addresses)| addresses);
         let others = self.subnets.values().flatten().map(|(address, _)| address);
         announced.chain(others).any(|own| *own == address)
     }
 
-    fn draw_delay(&mut self, range_ms: RangeInclusive<u64>) -> Duration {
+    fn random_delay(&mut self, range_ms: RangeInclusive<u64>) -> Duration {
         Duration::from_millis(self.rng.random_range(range_ms))
     }
 }

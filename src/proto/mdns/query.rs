@@ -1,21 +1,22 @@
-//! Answers to queries: which records, to whom, and when. Source: RFC 6762 §5.4, §5.5, §6, §7, §11.
+//! Answering queries: which records to send, to whom and when. Source: RFC 6762 §5.4, §5.5, §6, §7,
+//! §11.
 
 use std::net::IpAddr;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use roundel_base::time::Time;
-use roundel_wire::mdns::{Asked, Kind, Message, Received, Record, is_same};
+use roundel_wire::mdns::{DnsQuestion, Kind, Message, Received, Record, is_same};
 
 use super::record::{additional_to, negative};
 use super::schedule::DEFENCE_INTERVAL;
 use super::{Origin, PORT, Responder, Subnet, response};
 
-/// Seconds for which clients of plain DNS may cache a record (§6.7).
+/// The TTL in seconds for legacy unicast DNS clients (§6.7).
 pub(super) const LEGACY_TTL: u32 = 10;
 /// The random delay of an answer when other responders may answer too (§6).
 const SHARED_DELAY_MS: RangeInclusive<u64> = 20..=120;
-/// The same when more known answers are to follow (§7.2).
+/// The random delay when the query is truncated and more known answers follow (§7.2).
 const TRUNCATED_DELAY_MS: RangeInclusive<u64> = 400..=500;
 
 impl Responder {
@@ -43,23 +44,23 @@ impl Responder {
         if answers.is_empty() {
             return;
         }
-        // Multicast reaches a host in another subnet of the link (§11), and a program that shares
-        // the port on this machine (§15.1).
-        let hears_unicast = is_on_link && !self.is_own_address(from.ip());
+        // Only multicast reaches a host in another subnet of the link (§11), or a program that
+        // shares the port on this machine (§15.1).
+        let unicast_reaches = is_on_link && !self.is_own_address(from.ip());
         let is_probe = !packet.claims.is_empty();
         let wants_unicast = query.questions.iter().all(|question| question.unicast);
-        if needs_unicast || wants_unicast && hears_unicast && !is_probe {
+        if needs_unicast || wants_unicast && unicast_reaches && !is_probe {
             let others = additional_to(&answers, &records);
             self.reply_directly(now, origin, query, response(answers, others));
         } else if is_probe {
-            // Always by multicast: the name is lost if the prober does not hear the defence.
+            // Always defend by multicast, because the name is lost if the prober misses the reply.
             for record in answers {
                 self.schedule.add_paced(now, link, record, DEFENCE_INTERVAL);
             }
         } else {
             let delay = match (packet.is_truncated, is_only_responder) {
-                (true, _) => self.draw_delay(TRUNCATED_DELAY_MS),
-                (false, false) => self.draw_delay(SHARED_DELAY_MS),
+                (true, _) => self.random_delay(TRUNCATED_DELAY_MS),
+                (false, false) => self.random_delay(SHARED_DELAY_MS),
                 (false, true) => Duration::ZERO,
             };
             answers.retain(|record| !self.schedule.is_recent(now, link, record));
@@ -102,8 +103,9 @@ impl Responder {
     }
 }
 
-/// The records that answer a question, or else the NSEC record that saves the querier a timeout.
-fn answers_to(question: &Asked, records: &[Record]) -> Vec<Record> {
+/// Returns the records that answer a question, or else the NSEC record that saves the querier a
+/// timeout.
+fn answers_to(question: &DnsQuestion, records: &[Record]) -> Vec<Record> {
     let named = records
         .iter()
         .filter(|it| is_same(&it.name, &question.name));
@@ -115,7 +117,7 @@ fn answers_to(question: &Asked, records: &[Record]) -> Vec<Record> {
     found
 }
 
-/// Whether the querier has the record, with at least half of its lifetime left (§7.1).
+/// Returns whether the querier already has the record with at least half of its TTL left (§7.1).
 fn is_known(query: &Message, record: &Record) -> bool {
     let mut known = query
         .answers

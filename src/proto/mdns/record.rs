@@ -6,10 +6,10 @@ use roundel_wire::mdns::{Data, Kind, LABEL_BYTES_MAX, Record, is_same};
 
 use super::Settings;
 
-/// Seconds for which records with a host name may be cached, and all others (§10).
+/// The TTL in seconds of records that contain a host name, and of all others (§10).
 pub(super) const HOST_TTL: u32 = 120;
 const OTHER_TTL: u32 = 4_500;
-/// The highest number after a name. The next attempt is the plain name again.
+/// The highest conflict suffix. After it, the plain name is tried again.
 const NUMBER_MAX: u32 = 99;
 
 /// The host name and the service name, each with the number that resolved its conflicts.
@@ -50,7 +50,7 @@ impl Names {
         self.service_number = self.service_number % NUMBER_MAX + 1;
     }
 
-    /// The records of the page: the shared pointers to it, and its own SRV and TXT.
+    /// Returns the web page's records: the shared PTR records and its own SRV and TXT.
     pub(super) fn service_records(&self) -> Vec<Record> {
         let (page, kind) = (self.service(), local(&["_http", "_tcp"]));
         let all = local(&["_services", "_dns-sd", "_udp"]);
@@ -65,7 +65,8 @@ impl Names {
     }
 }
 
-/// The label under which a board of this name is announced. A dot would make two labels of it.
+/// Returns the label under which a board with this name is announced. Dots are replaced because
+/// they would split the label.
 pub fn host_label(name: &str) -> String {
     name.replace('.', "-")
 }
@@ -82,7 +83,8 @@ pub(super) fn addresses(name: &[String], addresses: &[IpAddr]) -> Vec<Record> {
     addresses.iter().map(of).collect()
 }
 
-/// The NSEC record that lists the types of a name. None unless the name is the board's alone.
+/// Returns the NSEC record that lists the types of a name, or `None` unless the name is unique to
+/// this board.
 pub(super) fn negative(name: &[String], records: &[Record]) -> Option<Record> {
     let named = records.iter().filter(|it| is_same(&it.name, name));
     let first = named.clone().find(|it| it.unique)?;
@@ -92,8 +94,8 @@ pub(super) fn negative(name: &[String], records: &[Record]) -> Option<Record> {
     Some(record(&first.name, HOST_TTL, true, data))
 }
 
-/// The records that the receiver of these answers would ask for next: the service behind a pointer,
-/// the host of a service, and the addresses of the other family, or the NSEC that denies them.
+/// Returns the additional records for these answers, which the receiver would query next: the
+/// service of a PTR, the host of an SRV, and the other address family or the NSEC that denies it.
 pub(super) fn additional_to(answers: &[Record], records: &[Record]) -> Vec<Record> {
     let mut all = answers.to_vec();
     let mut next = 0;
@@ -127,7 +129,7 @@ fn record(name: &[String], ttl: u32, unique: bool, data: Data) -> Record {
     }
 }
 
-/// Appends a suffix to a label, which is cut to make room for it.
+/// Appends a suffix to a label, truncating the label to make room.
 fn with_suffix(mut label: String, suffix: Option<String>) -> String {
     let suffix = suffix.unwrap_or_default();
     while label.len() + suffix.len() > LABEL_BYTES_MAX {

@@ -1,6 +1,6 @@
-//! When records are multicast: those that wait for their turn, and those of the last second.
+//! Pacing of multicast records: tracks those waiting to be sent and those sent in the last second.
 //!
-//! Both lists hold only the board's own records, each once for a link, which bounds them.
+//! Both lists are bounded, because they hold only the board's own records, each once per link.
 //! Source: RFC 6762 §6 and §7.2.
 
 use std::collections::BTreeMap;
@@ -12,16 +12,16 @@ use roundel_wire::mdns::Record;
 
 /// A record is multicast on a link at most once in this time.
 pub(super) const MULTICAST_INTERVAL: Duration = Duration::from_secs(1);
-/// The same in reply to a probe, whose sender waits only 750 ms.
+/// The shorter interval for replies to a probe, whose sender waits only 750 ms.
 pub(super) const DEFENCE_INTERVAL: Duration = Duration::from_millis(250);
 
 #[derive(Debug)]
 struct Entry {
     link: u32,
     record: Record,
-    /// When it is due, or was sent.
+    /// When the record is due or was sent.
     at: Time,
-    /// The only host that waits for it, if there is exactly one.
+    /// The host that is waiting for the record, if there is exactly one.
     querier: Option<IpAddr>,
 }
 
@@ -38,13 +38,13 @@ pub(super) struct Schedule {
 }
 
 impl Schedule {
-    /// Whether the link has received the record in the last second.
+    /// Returns whether the record was multicast on the link in the last second.
     pub(super) fn is_recent(&self, now: Time, link: u32, record: &Record) -> bool {
         let sent = self.last_sent(link, record);
         sent.is_some_and(|at| now.since(at) < MULTICAST_INTERVAL)
     }
 
-    /// Schedules a record. One that already waits keeps the earlier time.
+    /// Schedules a record. If it is already scheduled, the earlier time applies.
     pub(super) fn add(&mut self, at: Time, link: u32, record: Record, querier: Option<IpAddr>) {
         match self.waiting.iter_mut().find(|it| it.is(link, &record)) {
             Some(entry) => {
@@ -82,7 +82,7 @@ impl Schedule {
         self.waiting.iter().map(|it| it.at).min()
     }
 
-    /// The records that are due, by link. They count as sent.
+    /// Removes and returns the records that are due, by link, and marks them as sent.
     pub(super) fn take_due(&mut self, now: Time) -> BTreeMap<u32, Vec<Record>> {
         let mut by_link: BTreeMap<u32, Vec<Record>> = BTreeMap::new();
         let due: Vec<Entry> = self.waiting.extract_if(.., |it| it.at <= now).collect();
@@ -93,7 +93,7 @@ impl Schedule {
         by_link
     }
 
-    /// Notes that a record is multicast now, which also serves whoever waits for it.
+    /// Records a multicast of the record, which also satisfies a scheduled one.
     pub(super) fn note_sent(&mut self, now: Time, link: u32, record: &Record) {
         self.waiting.retain(|it| !it.is(link, record));
         self.sent

@@ -1,20 +1,20 @@
-//! The code with which the owner claims the page: eight letters and digits that a person reads off
-//! a console or a card, in Crockford's alphabet (no I, L, O, U). 40 bits; attempts are counted
-//! elsewhere.
+//! The code with which the owner claims the web page: eight letters and digits in Crockford's
+//! alphabet (no I, L, O, U), which a person reads from a console or an SD card. It has 40 bits;
+//! `attempt.rs` limits guessing.
 
 use roundel_security::hmac::equal;
 
-/// Random bytes of a code.
+/// The number of random bytes in a code.
 pub const CODE_BYTES: usize = 5;
 
 const ALPHABET: &[u8; 32] = b"0123456789ABCDEFGHJKMNPQRSTVWXYZ";
 
-/// A code. It is not printed but by [`Code::text`].
+/// A claim code. Only [`Code::text`] reveals it; `Debug` does not.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Code([u8; 8]);
 
 impl Code {
-    /// The code of these random bytes.
+    /// Encodes random bytes as a code.
     pub fn new(random: [u8; CODE_BYTES]) -> Self {
         let bits = random
             .iter()
@@ -24,33 +24,33 @@ impl Code {
         }))
     }
 
-    /// As it is shown: two groups of four.
+    /// Formats the code for display, in two groups of four.
     pub fn text(&self) -> String {
         let text = std::str::from_utf8(&self.0).expect("the alphabet is ASCII");
         format!("{}-{}", &text[..4], &text[4..])
     }
 
-    /// The code of a text that a person may have typed; none where it is no code.
-    pub fn read(written: &str) -> Option<Self> {
-        let plain: [u8; 8] = plain(written).try_into().ok()?;
-        let is_code = plain.iter().all(|byte| ALPHABET.contains(byte));
-        is_code.then_some(Code(plain))
+    /// Parses a code as a person may have typed it. Returns `None` if it is invalid.
+    pub fn read(input: &str) -> Option<Self> {
+        let normalised: [u8; 8] = normalise(input).try_into().ok()?;
+        let is_code = normalised.iter().all(|byte| ALPHABET.contains(byte));
+        is_code.then_some(Code(normalised))
     }
 
-    /// A person wrote this code, in whatever case and grouping, and mistook what looks alike.
-    pub fn is(&self, written: &str) -> bool {
-        equal(&plain(written), &self.0)
+    /// Returns whether the input is this code, ignoring case, grouping and look-alike characters.
+    pub fn is(&self, input: &str) -> bool {
+        equal(&normalise(input), &self.0)
     }
 }
 
-fn plain(written: &str) -> Vec<u8> {
-    let letters = written.bytes().filter(|byte| !matches!(byte, b'-' | b' '));
-    let plain = letters.map(|byte| match byte.to_ascii_uppercase() {
+fn normalise(input: &str) -> Vec<u8> {
+    let letters = input.bytes().filter(|byte| !matches!(byte, b'-' | b' '));
+    let normalised = letters.map(|byte| match byte.to_ascii_uppercase() {
         b'O' => b'0',
         b'I' | b'L' => b'1',
         other => other,
     });
-    plain.collect()
+    normalised.collect()
 }
 
 impl std::fmt::Debug for Code {
@@ -67,22 +67,22 @@ mod tests {
     fn code_is_read_as_people_write_it() {
         let code = Code::new([0x00, 0x44, 0x32, 0x14, 0xc7]);
         assert_eq!(code.text(), "0123-4567");
-        for written in [
+        for input in [
             "0123-4567",
             "01234567",
             "o123 4567",
             "0i23-4567",
             "oL23-4567",
         ] {
-            assert!(code.is(written), "{written}");
+            assert!(code.is(input), "{input}");
         }
-        for written in ["", "0123-4568", "0123-456", "0123-45677"] {
-            assert!(!code.is(written), "{written}");
+        for input in ["", "0123-4568", "0123-456", "0123-45677"] {
+            assert!(!code.is(input), "{input}");
         }
         assert_eq!(Code::new([0xff; 5]).text(), "ZZZZ-ZZZZ");
         assert_eq!(Code::read("o123 45-67"), Some(code));
-        for written in ["", "0123-456", "0123-45677", "0123-456U", "0123-456é"] {
-            assert_eq!(Code::read(written), None, "{written}");
+        for input in ["", "0123-456", "0123-45677", "0123-456U", "0123-456é"] {
+            assert_eq!(Code::read(input), None, "{input}");
         }
     }
 }

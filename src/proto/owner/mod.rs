@@ -1,14 +1,16 @@
-//! The owner of the page: claimed once with a code, then known by a password, and by a session
-//! while the browser is open.
+//! Authentication of the owner on the web page. The owner claims the board once with a code, then
+//! logs in with a password, and is identified by a session while the browser is open.
 //!
-//! Start: nobody owns the board, and a code is drawn for its console. Whoever enters it chooses the
-//! password and is the owner. A board that runs from a card has a second code on the card's first
-//! partition, which always holds: whoever holds the card owns the board. Nobody needs a code there
-//! while nobody owns the board and its ring trusts the LAN. Steady state: the password opens
-//! sessions, which end by themselves when unused, or all at once when the password changes.
-//! Distress: attempts are counted ([`attempt`]) before anything else is looked at; who forgot the
-//! password draws a new code on the board itself, and claims it anew. Another board of the ring may
-//! know a newer password ([`Owner::is_to_replace`]). End: none; sessions die with the process.
+//! An unclaimed board generates a code for its console. Whoever enters it chooses the password and
+//! becomes the owner. A board that runs from an SD card has a second code on the card's first
+//! partition. That code is always valid, so whoever holds the card owns the board. Such a board
+//! needs no code at all while it is unclaimed and its ring trusts the LAN.
+//!
+//! The password opens sessions. A session expires when unused, and all end when the password
+//! changes or the process exits. Attempts are rate-limited (`attempt`) before anything else is
+//! checked. An owner who has forgotten the password generates a new code on the board itself and
+//! claims it again. Another board of the ring may have a newer password
+//! ([`Owner::is_superseded_by`]).
 //!
 //! ```text
 //!            claim (code)               log in (password)
@@ -16,9 +18,9 @@
 //!      ╰──── adopt ───────▶   │  claim (new code), change, adopt: all sessions end
 //! ```
 //!
-//! Passwords are hashed by the caller, away from its event loop: the machine says whether an
-//! attempt is allowed and takes the outcome. Session tokens are kept as their hashes, so that
-//! finding one tells nothing about the others.
+//! The caller hashes passwords outside its event loop; this machine only decides whether an attempt
+//! is allowed, and receives the result. Session tokens are stored as hashes, so looking one up
+//! reveals nothing about the others.
 
 mod attempt;
 mod code;
@@ -34,40 +36,41 @@ use roundel_base::time::Time;
 
 use attempt::Attempts;
 
-/// Random bytes of a session's token.
+/// The length of a session token, which is random.
 pub const TOKEN_BYTES: usize = 32;
 
-/// What a browser shows to be in a session.
+/// The token that a browser presents to identify its session.
 pub type Token = [u8; TOKEN_BYTES];
 
-/// The machine.
+/// The owner's credential, claim codes and sessions on one board.
 #[derive(Debug, Default)]
 pub struct Owner {
     credential: Option<Credential>,
     code: Option<Code>,
-    /// When the code runs out; none: it holds until it is used.
+    /// When the console code expires; `None` if it is valid until used.
     code_until: Option<Time>,
-    /// What is written on the card; it always holds.
-    card: Option<Code>,
+    /// The code on the SD card, which is always valid.
+    card_code: Option<Code>,
     sessions: Table<Id, Session>,
     attempts: Attempts,
 }
 
 #[derive(Clone, Copy, Debug)]
 struct Session {
-    begun: Time,
-    used: Time,
+    started_at: Time,
+    last_used: Time,
 }
 
 impl Session {
-    fn is_over(&self, now: Time) -> bool {
-        now.since(self.used) >= limit::OWNER_SESSION_IDLE_MAX
-            || now.since(self.begun) >= limit::OWNER_SESSION_TIME_MAX
+    fn is_expired(&self, now: Time) -> bool {
+        now.since(self.last_used) >= limit::OWNER_SESSION_IDLE_MAX
+            || now.since(self.started_at) >= limit::OWNER_SESSION_TIME_MAX
     }
 }
 
 impl Owner {
-    /// The owner as kept on flash; without one, whoever enters the code of these bytes.
+    /// Creates the state from the persisted credential. Without one, a claim code is derived from
+    /// `random`.
     pub fn new(credential: Option<Credential>, random: [u8; CODE_BYTES]) -> Self {
         Owner {
             code: credential.is_none().then(|| Code::new(random)),
@@ -76,39 +79,39 @@ impl Owner {
         }
     }
 
-    /// The same with the code that is written on its card.
+    /// Adds the code that is stored on the SD card.
     #[must_use]
-    pub fn with_card(self, card: Option<Code>) -> Self {
-        Owner { card, ..self }
+    pub fn with_card(self, card_code: Option<Code>) -> Self {
+        Owner { card_code, ..self }
     }
 
-    /// Its card has a code.
+    /// Returns whether the SD card has a code.
     pub fn has_card(&self) -> bool {
-        self.card.is_some()
+        self.card_code.is_some()
     }
 
-    /// Somebody owns the board.
+    /// Returns whether the board has an owner.
     pub fn is_claimed(&self) -> bool {
         self.credential.is_some()
     }
 
-    /// What is to be kept, and passed to the other boards.
+    /// Returns the credential to persist and to replicate to the other boards.
     pub fn credential(&self) -> Option<&Credential> {
         self.credential.as_ref()
     }
 
-    /// The code that claims the board; drawn from these bytes unless one holds. Only ever to be
-    /// shown on the board itself.
+    /// Returns the code that claims the board, generating one from `random` if none is valid. Show
+    /// it only on the board itself.
     pub fn code(&mut self, now: Time, random: [u8; CODE_BYTES]) -> String {
-        let holds = self.code_until.is_none_or(|until| now < until);
-        if !holds || self.code.is_none() {
+        let is_valid = self.code_until.is_none_or(|until| now < until);
+        if !is_valid || self.code.is_none() {
             self.code = Some(Code::new(random));
             self.code_until = Some(now + limit::OWNER_CODE_TIME_MAX);
         }
         self.code.as_ref().map(Code::text).unwrap_or_default()
     }
 
-    /// Counts an attempt at a password or code.
+    /// Counts an attempt at a password or code against the rate limits.
     ///
     /// # Errors
     /// [`Refused::TooMany`].
@@ -119,7 +122,8 @@ impl Owner {
         })
     }
 
-    /// Whether this code may set this password; without one, whether the first who comes may.
+    /// Checks whether this code may set this password. Without a code, checks whether the board can
+    /// be claimed by the first comer.
     ///
     /// # Errors
     /// [`Refused::Length`], [`Refused::WrongCode`].
@@ -130,16 +134,19 @@ impl Owner {
         password: &str,
     ) -> Result<(), Refused> {
         check_length(password)?;
-        let holds = self.code_until.is_none_or(|until| now < until);
-        let drawn = self.code.as_ref().filter(|_| holds);
-        let may = match code {
-            Some(code) => drawn.into_iter().chain(&self.card).any(|it| it.is(code)),
-            None => self.card.is_some() && self.credential.is_none(),
+        let is_valid = self.code_until.is_none_or(|until| now < until);
+        let console_code = self.code.as_ref().filter(|_| is_valid);
+        let is_allowed = match code {
+            Some(code) => console_code
+                .into_iter()
+                .chain(&self.card_code)
+                .any(|it| it.is(code)),
+            None => self.card_code.is_some() && self.credential.is_none(),
         };
-        may.then_some(()).ok_or(Refused::WrongCode)
+        is_allowed.then_some(()).ok_or(Refused::WrongCode)
     }
 
-    /// The hash that a password is to be checked against.
+    /// Returns the hash against which to check a password.
     ///
     /// # Errors
     /// [`Refused::Unclaimed`].
@@ -148,21 +155,23 @@ impl Owner {
         Ok(&credential.phc)
     }
 
-    /// The credential that a new hash makes; it counts once it is kept ([`Owner::handle_kept`]).
+    /// Builds the credential for a new password hash. It takes effect once persisted
+    /// ([`Owner::handle_persisted`]).
     pub fn next(&self, phc: String) -> Credential {
         let version = self.credential.as_ref().map_or(0, |it| it.version) + 1;
         Credential { version, phc }
     }
 
-    /// The password has changed and its hash is kept: the code is used up, every session is over.
-    pub fn handle_kept(&mut self, credential: Credential) {
+    /// Applies a new credential after it was persisted. This consumes the console code and ends all
+    /// sessions.
+    pub fn handle_persisted(&mut self, credential: Credential) {
         self.credential = Some(credential);
         self.code = None;
         self.code_until = None;
         self.sessions.clear();
     }
 
-    /// Forgets the password, the console's code and all sessions.
+    /// Clears the password, the console code and all sessions.
     pub fn reset(&mut self) {
         self.credential = None;
         self.code = None;
@@ -170,39 +179,40 @@ impl Owner {
         self.sessions.clear();
     }
 
-    /// Whether this credential of the ring replaces ours: it is newer, or it is ours and counts for
-    /// less since the board joined another ring.
-    pub fn is_to_replace(&self, theirs: &Credential) -> bool {
+    /// Returns whether the ring's credential replaces ours: it is newer, or it is ours with the
+    /// lower version that it got when the board joined another ring.
+    pub fn is_superseded_by(&self, theirs: &Credential) -> bool {
         let Some(ours) = &self.credential else {
             return true;
         };
-        let is_less = theirs.phc == ours.phc && theirs.version < ours.version;
-        theirs > ours || is_less
+        let is_demoted = theirs.phc == ours.phc && theirs.version < ours.version;
+        theirs > ours || is_demoted
     }
 
-    /// The owner has proved who they are: a session begins, and the source is forgiven.
+    /// Starts a session for the authenticated owner, and resets the rate limit of the source
+    /// address.
     pub fn begin(&mut self, now: Time, source: IpAddr, token: &Token) {
-        self.attempts.forgive(source);
+        self.attempts.record_login(source);
         self.expire(now);
         if self.sessions.len() >= limit::OWNER_SESSIONS_MAX {
-            let oldest = self.sessions.iter().min_by_key(|(_, it)| it.used);
+            let oldest = self.sessions.iter().min_by_key(|(_, it)| it.last_used);
             if let Some(oldest) = oldest.map(|(id, _)| *id) {
                 self.sessions.remove(&oldest);
             }
         }
         let session = Session {
-            begun: now,
-            used: now,
+            started_at: now,
+            last_used: now,
         };
         self.sessions.insert(Id::of(token), session);
     }
 
-    /// The token is of a session that lasts; asking prolongs it.
+    /// Returns whether the token belongs to an active session, and extends that session.
     pub fn is_in_session(&mut self, now: Time, token: &Token) -> bool {
         self.expire(now);
         match self.sessions.get_mut(&Id::of(token)) {
             Some(session) => {
-                session.used = now;
+                session.last_used = now;
                 true
             }
             None => false,
@@ -214,17 +224,17 @@ impl Owner {
         self.sessions.remove(&Id::of(token));
     }
 
-    /// Sessions that last.
+    /// Returns the number of sessions.
     pub fn sessions(&self) -> usize {
         self.sessions.len()
     }
 
     fn expire(&mut self, now: Time) {
-        self.sessions.retain(|_, session| !session.is_over(now));
+        self.sessions.retain(|_, session| !session.is_expired(now));
     }
 }
 
-/// A password may be of that length.
+/// Checks the length of a password.
 ///
 /// # Errors
 /// [`Refused::Length`].
@@ -239,6 +249,19 @@ pub fn check_length(password: &str) -> Result<(), Refused> {
 #[doc(hidden)]
 pub use roundel_base::owner::Refused;
 
+// Released names, kept for programs that use them.
+impl Owner {
+    #[doc(hidden)]
+    pub fn is_to_replace(&self, theirs: &Credential) -> bool {
+        self.is_superseded_by(theirs)
+    }
+
+    #[doc(hidden)]
+    pub fn handle_kept(&mut self, credential: Credential) {
+        self.handle_persisted(credential)
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -252,7 +275,7 @@ mod tests {
 
     fn claimed() -> Owner {
         let mut owner = Owner::new(None, [0; CODE_BYTES]);
-        owner.handle_kept(owner.next("hash".into()));
+        owner.handle_persisted(owner.next("hash".into()));
         owner
     }
 
@@ -269,14 +292,14 @@ mod tests {
             owner.check_claim(at(1), Some("0000-0000"), "password"),
             Ok(())
         );
-        owner.handle_kept(owner.next("hash".into()));
+        owner.handle_persisted(owner.next("hash".into()));
         assert_eq!((owner.is_claimed(), owner.hash()), (true, Ok("hash")));
         let again = owner.check_claim(at(1), Some("0000-0000"), "password");
         assert_eq!(again, Err(Refused::WrongCode), "the code is used up");
     }
 
     #[test]
-    fn forgotten_password_is_replaced_with_a_code_that_runs_out() {
+    fn forgotten_password_is_reset_with_an_expiring_code() {
         let mut owner = claimed();
         owner.begin(at(0), SOURCE.into(), &[1; TOKEN_BYTES]);
         let code = owner.code(at(100), [3; CODE_BYTES]);
@@ -285,20 +308,20 @@ mod tests {
         let late = owner.check_claim(at(700), Some(&code), "password");
         assert_eq!(late, Err(Refused::WrongCode));
         assert_ne!(owner.code(at(700), [4; CODE_BYTES]), code);
-        owner.handle_kept(owner.next("other".into()));
+        owner.handle_persisted(owner.next("other".into()));
         assert_eq!(owner.credential().map(|it| it.version), Some(2));
         assert!(!owner.is_in_session(at(701), &[1; TOKEN_BYTES]));
     }
 
     #[test]
-    fn who_holds_the_card_owns_the_board() {
-        let card = || Code::read("0000-0007");
+    fn sd_card_code_always_claims_the_board() {
+        let card_code = || Code::read("0000-0007");
         let fresh = || Owner::new(None, [0; CODE_BYTES]);
         let none = fresh().check_claim(at(0), None, "password");
         assert_eq!(none, Err(Refused::WrongCode), "it has no card");
-        let mut owner = fresh().with_card(card());
+        let mut owner = fresh().with_card(card_code());
         assert_eq!(owner.check_claim(at(0), None, "password"), Ok(()));
-        owner.handle_kept(owner.next("a stranger's".into()));
+        owner.handle_persisted(owner.next("a stranger's".into()));
         let none = owner.check_claim(at(1), None, "password");
         assert_eq!(none, Err(Refused::WrongCode), "somebody came first");
         for day in 0..3 {
@@ -307,7 +330,7 @@ mod tests {
             assert_eq!(taken_back, Ok(()));
             let wrong = owner.check_claim(now, Some("0000-0008"), "password");
             assert_eq!(wrong, Err(Refused::WrongCode));
-            owner.handle_kept(owner.next("mine".into()));
+            owner.handle_persisted(owner.next("mine".into()));
         }
     }
 
@@ -332,7 +355,7 @@ mod tests {
     }
 
     #[test]
-    fn sessions_are_bounded_and_the_one_unused_for_longest_gives_way() {
+    fn sessions_are_bounded_and_evicted_by_last_use() {
         let mut owner = claimed();
         let token = |number: u64| *Id::of(&number.to_be_bytes()).as_bytes();
         for number in 0..1_000 {
@@ -345,21 +368,21 @@ mod tests {
     }
 
     #[test]
-    fn of_two_credentials_the_later_counts_and_boards_agree_which() {
+    fn newer_credential_wins_deterministically() {
         let owner = claimed();
         let other = |version, phc: &str| Credential {
             version,
             phc: phc.into(),
         };
-        let replaces = |version, phc| owner.is_to_replace(&other(version, phc));
+        let replaces = |version, phc| owner.is_superseded_by(&other(version, phc));
         assert!(replaces(2, "a") && replaces(1, "hasi"));
         assert!(!replaces(1, "hash") && !replaces(1, "a") && !replaces(0, "a"));
         assert!(replaces(0, "hash"), "ours, which counts for less");
-        assert!(Owner::new(None, [0; CODE_BYTES]).is_to_replace(&other(0, "")));
+        assert!(Owner::new(None, [0; CODE_BYTES]).is_superseded_by(&other(0, "")));
     }
 
     #[test]
-    fn who_proved_the_password_is_forgiven_what_was_mistyped() {
+    fn login_resets_the_rate_limit() {
         let mut owner = claimed();
         let source = SOURCE.into();
         while owner.attempt(at(0), source).is_ok() {}

@@ -1,10 +1,10 @@
-//! The ring's circle of points, and whom one meets on it.
+//! The consistent-hashing circle: the boards' points, and clockwise walks over them.
 
 use std::collections::BTreeSet;
 
 use roundel_base::id::Id;
 
-/// The points of a set of boards, sorted.
+/// The sorted points of a set of boards.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Circle {
     pub(super) points: Vec<(Id, u16)>,
@@ -12,30 +12,31 @@ pub struct Circle {
 }
 
 impl Circle {
-    /// Lays out `boards` with `points` points each.
+    /// Creates a circle with `points` points for each board.
     pub fn new(boards: BTreeSet<Id>, points: u32) -> Self {
-        let nobody = Circle {
+        let empty = Circle {
             points: Vec::new(),
             boards: Vec::new(),
         };
-        nobody.with_boards(boards, points)
+        empty.with_boards(boards, points)
     }
 
-    /// Lays out `boards` with `points` points each, as many as this circle's have. Only the points
-    /// of boards that are not on this circle are computed.
+    /// Creates a circle for `boards`, computing only the points of boards that are not on this
+    /// circle. `points` must equal this circle's points per board.
     pub(super) fn with_boards(&self, boards: BTreeSet<Id>, points: u32) -> Self {
         let boards: Vec<Id> = boards.into_iter().collect();
         let stays = |id| boards.binary_search(id).ok().map(|board| board as u16);
         let stay: Vec<Option<u16>> = self.boards.iter().map(stays).collect();
         let mut circle = Vec::with_capacity(boards.len() * points as usize);
-        let kept = self.points.iter();
-        circle.extend(kept.filter_map(|&(point, board)| Some((point, stay[usize::from(board)]?))));
+        let reused = self.points.iter();
+        circle
+            .extend(reused.filter_map(|&(point, board)| Some((point, stay[usize::from(board)]?))));
         for (board, id) in boards.iter().enumerate() {
             if self.boards.binary_search(id).is_err() {
                 circle.extend((0..points).map(|index| (id.point(index), board as u16)));
             }
         }
-        // What was kept is in order, and a stable sort merges what is.
+        // The reused points are already sorted, and a stable sort merges sorted runs cheaply.
         circle.sort();
         Circle {
             points: circle,
@@ -43,7 +44,7 @@ impl Circle {
         }
     }
 
-    /// Lays out `boards` with their ids as their one point each (mode `partial`).
+    /// Creates a circle on which each board's only point is its id (mode `partial`).
     pub fn of_ids(boards: BTreeSet<Id>) -> Self {
         let boards: Vec<Id> = boards.into_iter().collect();
         let points = boards.iter().enumerate();
@@ -53,12 +54,12 @@ impl Circle {
         }
     }
 
-    /// The boards, in id order.
+    /// Returns the boards in id order.
     pub fn boards(&self) -> &[Id] {
         &self.boards
     }
 
-    /// Every board in the order met walking clockwise from `point`.
+    /// Returns every board once, in clockwise order from `point`.
     pub fn walk(&self, point: &Id) -> impl Iterator<Item = Id> + '_ {
         let mut seen = vec![false; self.boards.len()];
         let mut left = self.boards.len();
@@ -75,12 +76,12 @@ impl Circle {
         })
     }
 
-    /// The boards that hold the copies of a key at `point`: at most `copies`, owner first.
+    /// Returns at most `copies` replicas of the key at `point`, the primary first.
     pub fn copies(&self, point: &Id, copies: usize) -> Vec<Id> {
         self.copies_from(self.index_of(point), copies)
     }
 
-    /// The copies of what lies between the point before `index` and that one.
+    /// Returns the replicas of the range that ends at the point with this index.
     pub(super) fn copies_from(&self, index: usize, copies: usize) -> Vec<Id> {
         let copies = copies.min(self.boards.len());
         let mut found = Vec::with_capacity(copies);
@@ -95,13 +96,13 @@ impl Circle {
         found
     }
 
-    /// Where the first point at or behind `point` is; past the last one, there is none before the
-    /// circle closes.
+    /// Returns the index of the first point at or after `point`, or the number of points if there
+    /// is none before the circle wraps.
     pub(super) fn index_of(&self, point: &Id) -> usize {
         self.points.partition_point(|(at, _)| at < point)
     }
 
-    /// The board of each point, once round.
+    /// Returns the board index of each point, once round the circle from `index`.
     pub(super) fn boards_from(&self, index: usize) -> impl Iterator<Item = u16> + '_ {
         let ahead = self.points[index..].iter().chain(&self.points[..index]);
         ahead.map(|(_, board)| *board)

@@ -1,14 +1,14 @@
-//! Placement: which boards hold the copies of a key, computed from the roster and nothing else.
+//! Placement: computes the replicas of a key from the roster alone.
 //!
-//! Each board has a number of points on the ring (a cluster parameter; 128 in mode `full`). The
-//! copies of a key are the first N distinct boards met walking clockwise from the key's point;
-//! the first is its owner. A key lies at the start of its cell (`base/cell.rs`), so all keys of a
-//! cell have the same copies. Liveness has no say: a live view would shrink with every absence, and
-//! two sides of a partition would each believe they hold everything.
+//! Each board has a number of points on the ring (a ring parameter; 128 in mode `full`). The
+//! replicas of a key are the first N distinct boards clockwise from the key's point, and the first
+//! of them is the primary. A key lies at the start of its cell (`base/cell.rs`), so all keys of a
+//! cell have the same replicas. Liveness has no influence. Otherwise the view would shrink with
+//! every offline board, and both sides of a partition would believe that they hold everything.
 //!
-//! While boards join or leave there are two placements, old and new, and an operation needs its
-//! quorum in **both** ([`View`]). A joiner becomes a member only after it holds what it should
-//! (`proto/board/repair`), so that any two operations meet on some copy.
+//! While boards join or leave there is an old and a new placement, and an operation needs a quorum
+//! in **both** ([`View`]). A joiner becomes a member only after it has received its items
+//! (`proto/board/repair`), so any two operations share a replica.
 
 mod circle;
 
@@ -22,31 +22,31 @@ use roundel_base::id::Id;
 use roundel_base::limit;
 use roundel_base::member::{Entry, RingMode, Standing};
 use roundel_base::table::Table;
-use roundel_wire::peer::Agreement;
+use roundel_wire::peer::PlacementDigest;
 
-/// The placement by one state of the roster.
+/// The placement for one state of the roster.
 #[derive(Clone, Debug)]
 pub struct View {
-    digest: Agreement,
+    digest: PlacementDigest,
     copies: usize,
     points: u32,
     old: Arc<Circle>,
     new: Option<Arc<Circle>>,
-    /// Mode `partial`: how each board stands, for digests of single keys.
+    /// Mode `partial`: each board's generation and standing, for per-key digests.
     ranks: Option<Table<Id, (u32, Standing)>>,
-    /// Mode `partial`: the outermost boards known, before and after this one.
+    /// Mode `partial`: the outermost known boards before and after this one.
     ends: Option<(Id, Id)>,
 }
 
-/// Where one key's copies are.
+/// The replica sets of one key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CopySets {
-    /// One set when the roster is settled (or this key's copies do not change), else old and new.
+    /// The old and the new set while the key's replicas are changing, otherwise a single set.
     pub sets: Vec<Vec<Id>>,
 }
 
 impl CopySets {
-    /// Every board of any set, each once, in order.
+    /// Returns the boards of all sets in order, without duplicates.
     pub fn all(&self) -> Vec<Id> {
         let mut all: Vec<Id> = Vec::new();
         for id in self.sets.iter().flatten() {
@@ -57,25 +57,25 @@ impl CopySets {
         all
     }
 
-    /// The owner: the first copy of the newest set.
+    /// Returns the primary: the first replica of the newest set.
     pub fn owner(&self) -> Id {
         let newest = self.sets.last().expect("a view has at least one set");
         newest[0]
     }
 
-    /// The copies once the roster is settled.
+    /// Returns the replicas that the key has once the roster is settled.
     pub fn target(&self) -> &[Id] {
         self.sets.last().expect("a view has at least one set")
     }
 }
 
 impl View {
-    /// Lays out the roster. None when no board is counted on (nobody belongs).
+    /// Computes the placement for a roster. Returns `None` if no board is a member or leaving.
     pub fn of(roster: &Roster) -> Option<Self> {
         Self::after(None, roster)
     }
 
-    /// Lays out the roster as [`View::of`] does, from what `previous` had laid out of it.
+    /// Like [`View::of`], but reuses the points already computed in `previous`.
     pub fn after(previous: Option<&View>, roster: &Roster) -> Option<Self> {
         let pick = |wanted: &[Standing]| -> BTreeSet<Id> {
             roster
@@ -118,19 +118,19 @@ impl View {
         })
     }
 
-    /// The digest of the roster it was laid out from.
-    pub fn digest(&self) -> Agreement {
+    /// Returns the digest of the roster that the view was computed from.
+    pub fn digest(&self) -> PlacementDigest {
         self.digest
     }
 
-    /// Copies can be brought up to date by what comparing finds alone: nobody is joining or
-    /// leaving, and the boards lay all cells out over one roster, which in mode `partial` they do
-    /// not.
+    /// Returns whether hash tree comparison alone can repair replicas. This requires that no board
+    /// is joining or leaving, and that all boards place every cell by the same roster, which is not
+    /// so in mode `partial`.
     pub fn is_comparable(&self) -> bool {
         self.is_settled() && self.ranks.is_none()
     }
 
-    /// Boards that may hold copies together with `board`: in mode `full` all others.
+    /// Returns the boards that may share keys with `board`. In mode `full` these are all others.
     pub fn partners(&self, board: &Id) -> BTreeSet<Id> {
         let circles = [&self.old].into_iter().chain(&self.new);
         let mut partners = BTreeSet::new();
@@ -150,10 +150,11 @@ impl View {
         partners
     }
 
-    /// What two boards must agree on before they operate on the keys at `points` together. Mode
-    /// `full`: the roster. Mode `partial`, where neighbours' rosters differ at the far ends: each
-    /// key's copies, how they stand, and since which generation.
-    pub fn agreement<'a>(&self, points: impl IntoIterator<Item = &'a Id>) -> Agreement {
+    /// Returns the digest that two boards must agree on to operate together on the keys at
+    /// `points`. In mode `full` it is the roster's digest. In mode `partial`, where the rosters of
+    /// neighbours differ at the far ends, it covers each key's replicas with their standing and
+    /// generation.
+    pub fn agreement<'a>(&self, points: impl IntoIterator<Item = &'a Id>) -> PlacementDigest {
         let Some(ranks) = &self.ranks else {
             return self.digest;
         };
@@ -175,28 +176,29 @@ impl View {
             let first = hash.as_bytes().first_chunk().expect("an id has 32 bytes");
             digest = u64::from_be_bytes(*first);
         }
-        Agreement(digest)
+        PlacementDigest(digest)
     }
 
-    /// This view may say who holds the key: always in mode `full`; in mode `partial` only when
-    /// `board`, whose neighbourhood it is, holds a copy itself.
+    /// Returns whether this view is authoritative for a key. It always is in mode `full`. In mode
+    /// `partial`, `board`, whose neighbourhood the view covers, must be a replica itself.
     pub fn is_known_to(&self, board: &Id, point: &Id) -> bool {
         self.ranks.is_none() || self.copy_sets(point).all().contains(board)
     }
 
-    /// The key's copies lie within the boards known here; always in mode `full`.
+    /// Returns whether all of a key's replicas are among the known boards. Always true in mode
+    /// `full`.
     pub fn reaches(&self, point: &Id) -> bool {
         let Some((first, last)) = self.ends else {
             return true;
         };
         let within = |id: &Id| id.is_in_half_open(&first, &last);
         let sets = self.copy_sets(point).sets;
-        // Walking on past the last board would come round to the first.
+        // A walk past the last known board would wrap around to the first.
         within(point) && sets.iter().flatten().all(within)
     }
 
-    /// With only `answered` of the old boards heard, every range `joiner` is to hold has had its
-    /// read quorum.
+    /// Returns whether the old boards in `answered` form a read quorum for every range that
+    /// `joiner` will hold.
     pub fn is_covered_for(&self, joiner: &Id, answered: &BTreeSet<Id>) -> bool {
         if self.ranks.is_none() {
             return self.is_covered_by(answered);
@@ -205,27 +207,27 @@ impl View {
         let mut ends = self.old.points.iter().chain(&new.points);
         ends.all(|(point, _)| {
             let copies = self.old.copies(point, self.copies);
-            let heard = copies.iter().filter(|id| answered.contains(id)).count();
-            heard > copies.len() / 2 || !new.copies(point, self.copies).contains(joiner)
+            let replies = copies.iter().filter(|id| answered.contains(id)).count();
+            replies > copies.len() / 2 || !new.copies(point, self.copies).contains(joiner)
         })
     }
 
-    /// Nobody is joining or leaving.
+    /// Returns whether no board is joining or leaving.
     pub fn is_settled(&self) -> bool {
         self.new.is_none()
     }
 
-    /// Boards counted on until the change is complete.
+    /// Returns the boards of the placement before the pending membership change.
     pub fn old_boards(&self) -> &[Id] {
         self.old.boards()
     }
 
-    /// Boards counted on once it is complete.
+    /// Returns the boards of the placement after the pending membership change.
     pub fn new_boards(&self) -> &[Id] {
         self.new.as_ref().unwrap_or(&self.old).boards()
     }
 
-    /// The copies of a key.
+    /// Returns the replica sets of the key at `point`.
     pub fn copy_sets(&self, point: &Id) -> CopySets {
         let old = self.old.copies(point, self.copies);
         match &self.new {
@@ -242,7 +244,7 @@ impl View {
         }
     }
 
-    /// The copies of a key once the change is complete.
+    /// Returns a key's replicas after the pending membership change.
     pub fn target(&self, point: &Id) -> Vec<Id> {
         self.new
             .as_ref()
@@ -250,9 +252,9 @@ impl View {
             .copies(point, self.copies)
     }
 
-    /// Cells of which both boards are to hold copies once the change is complete, and what two
-    /// boards must agree on to find the same ones ([`View::agreement`]).
-    pub fn shared_cells(&self, a: &Id, b: &Id) -> (CellSet, Agreement) {
+    /// Returns the cells of which both boards are replicas after the pending membership change, and
+    /// the digest that they must agree on to compute the same cells ([`View::agreement`]).
+    pub fn shared_cells(&self, a: &Id, b: &Id) -> (CellSet, PlacementDigest) {
         let circle = self.new.as_ref().unwrap_or(&self.old);
         let both = |copies: &[Id]| copies.contains(a) && copies.contains(b);
         if circle.boards().len() <= self.copies {
@@ -265,8 +267,8 @@ impl View {
         let mut shared = CellSet::empty();
         let mut runs = Vec::new();
         let mut first = 0;
-        // The cells behind the one a point lies in, up to that of the next, have the same copies: a
-        // point is below the start of every cell above its own.
+        // The cells after the one that contains a point, up to the one that contains the next
+        // point, have the same replicas. A point is below the start of every cell after its own.
         for index in 0..=circle.points.len() {
             let point = circle.points.get(index);
             let last = point.map_or(u16::MAX, |(point, _)| Cell::of(point).0);
@@ -283,10 +285,11 @@ impl View {
         (shared, self.agreement(&runs))
     }
 
-    /// Boards that may keep a hint for the key: all but its copies, walking on clockwise. In mode
-    /// `partial` only as far as a board knows the key's copies, to hand the hint over.
+    /// Returns the boards that may store a hint for a key: the non-replicas in clockwise order. In
+    /// mode `partial` the list ends where boards no longer know the key's replicas and could not
+    /// hand the hint off.
     pub fn substitutes<'a>(&'a self, point: &Id, sets: &CopySets) -> Vec<Id> {
-        let taken = sets.all();
+        let replicas = sets.all();
         let circle: &'a Circle = self.new.as_ref().unwrap_or(&self.old);
         let near = match self.ranks {
             None => circle.boards().len(),
@@ -295,11 +298,11 @@ impl View {
         circle
             .walk(point)
             .take(near)
-            .filter(|id| !taken.contains(id))
+            .filter(|id| !replicas.contains(id))
             .collect()
     }
 
-    /// With only `answered` of the old boards heard, every range has had its read quorum.
+    /// Returns whether the old boards in `answered` form a read quorum for every range.
     pub fn is_covered_by(&self, answered: &BTreeSet<Id>) -> bool {
         let absent = self
             .old

@@ -1,4 +1,4 @@
-//! Placements are compared with what the rule says, board by board.
+//! Tests that check placements against the placement rule, board by board.
 
 use super::*;
 
@@ -7,14 +7,14 @@ fn boards(n: u8) -> BTreeSet<Id> {
 }
 
 #[test]
-fn copies_are_distinct_and_start_at_the_successor_point() {
+fn replicas_are_distinct_and_start_at_the_successor_point() {
     let circle = Circle::new(boards(5), 128);
     for key in 0..200u32 {
         let point = Id::of(&key.to_be_bytes());
         let copies = circle.copies(&point, 3);
         let distinct: BTreeSet<&Id> = copies.iter().collect();
         assert_eq!(distinct.len(), 3);
-        let owner = circle
+        let primary = circle
             .boards()
             .iter()
             .flat_map(|id| (0..128).map(move |i| (id.point(i), *id)))
@@ -29,12 +29,12 @@ fn copies_are_distinct_and_start_at_the_successor_point() {
             })
             .unwrap()
             .1;
-        assert_eq!(copies[0], owner);
+        assert_eq!(copies[0], primary);
     }
 }
 
 #[test]
-fn circle_made_from_another_is_the_one_made_anew() {
+fn incremental_circle_equals_fresh_circle() {
     let pick = |wanted: fn(usize) -> bool| -> BTreeSet<Id> {
         let all = boards(12).into_iter().enumerate();
         all.filter(|(i, _)| wanted(*i)).map(|(_, id)| id).collect()
@@ -49,14 +49,14 @@ fn circle_made_from_another_is_the_one_made_anew() {
     for before in &picks {
         let known = Circle::new(before.clone(), 16);
         for after in &picks {
-            let made = known.with_boards(after.clone(), 16);
-            assert_eq!(made, Circle::new(after.clone(), 16));
+            let derived = known.with_boards(after.clone(), 16);
+            assert_eq!(derived, Circle::new(after.clone(), 16));
         }
     }
 }
 
 #[test]
-fn view_laid_out_from_another_is_the_one_laid_out_anew() {
+fn incremental_view_equals_fresh_view() {
     let state = |standings: &[Standing], points| roundel_wire::peer::RosterState {
         cluster: roundel_base::member::Cluster {
             id: roundel_base::member::ClusterId([7; 16]),
@@ -88,16 +88,16 @@ fn view_laid_out_from_another_is_the_one_laid_out_anew() {
     for before in &rosters {
         let known = View::of(before).unwrap();
         for after in &rosters {
-            let (made, anew) = (View::after(Some(&known), after), View::of(after));
-            let (made, anew) = (made.unwrap(), anew.unwrap());
-            assert_eq!((&made.old, &made.new), (&anew.old, &anew.new));
-            assert_eq!(made.digest(), after.digest());
+            let (derived, fresh) = (View::after(Some(&known), after), View::of(after));
+            let (derived, fresh) = (derived.unwrap(), fresh.unwrap());
+            assert_eq!((&derived.old, &derived.new), (&fresh.old, &fresh.new));
+            assert_eq!(derived.digest(), after.digest());
         }
     }
 }
 
 #[test]
-fn shared_cells_are_those_of_which_both_are_copies() {
+fn shared_cells_are_those_replicated_on_both_boards() {
     let cluster = roundel_base::member::Cluster {
         id: roundel_base::member::ClusterId([7; 16]),
         name: "test".parse().unwrap(),
@@ -166,7 +166,7 @@ fn diskless_boards_are_left_out_of_both_sets() {
 }
 
 #[test]
-fn walk_meets_every_board_once() {
+fn walk_visits_every_board_once() {
     let circle = Circle::new(boards(7), 16);
     let met: Vec<Id> = circle.walk(&Id::of(b"key")).collect();
     assert_eq!(met.len(), 7);
@@ -205,7 +205,7 @@ fn most_loaded_of_ten_boards_has_at_most_a_third_more_than_the_mean() {
     );
 }
 
-/// The view `board` has of a ring of these boards in mode `partial`, `odd` standing so.
+/// Returns `board`'s view of `ring` in mode `partial`. `odd` overrides one board's standing.
 fn neighbourhood(ring: &[Id], board: &Id, odd: Option<(Id, Standing)>) -> View {
     let entry = |id: &Id| Entry {
         id: *id,
@@ -230,12 +230,12 @@ fn neighbourhood(ring: &[Id], board: &Id, odd: Option<(Id, Standing)>) -> View {
 }
 
 #[test]
-fn copies_of_a_key_agree_about_it_though_their_rosters_differ() {
+fn replicas_agree_on_a_key_although_their_rosters_differ() {
     let ring: Vec<Id> = boards(40).into_iter().collect();
     for key in 0..200u32 {
         let point = Id::of(&key.to_be_bytes());
-        let owner = ring.partition_point(|id| *id < point);
-        let copies: Vec<Id> = (0..3).map(|k| ring[(owner + k) % 40]).collect();
+        let primary = ring.partition_point(|id| *id < point);
+        let copies: Vec<Id> = (0..3).map(|k| ring[(primary + k) % 40]).collect();
         let views: Vec<View> = copies
             .iter()
             .map(|id| neighbourhood(&ring, id, None))
@@ -246,11 +246,11 @@ fn copies_of_a_key_agree_about_it_though_their_rosters_differ() {
             assert!(view.is_known_to(board, &point) && view.reaches(&point));
         }
         assert_ne!(views[0].digest(), views[1].digest());
-        // A copy that leaves is another matter, and so is a board far away.
+        // A leaving replica changes the digest, and a distant board does not know the replicas.
         let odd = Some((copies[1], Standing::Leaving));
         let other = neighbourhood(&ring, &copies[0], odd);
         assert_ne!(other.agreement([&point]), views[0].agreement([&point]));
-        let far = ring[(owner + 20) % 40];
+        let far = ring[(primary + 20) % 40];
         let view = neighbourhood(&ring, &far, None);
         assert!(!view.is_known_to(&far, &point) && !view.reaches(&point));
     }
@@ -262,11 +262,11 @@ fn joiner_is_covered_by_a_read_quorum_of_each_of_its_own_ranges() {
     let joiner = ring[20];
     let odd = Some((joiner, Standing::Joining));
     let view = neighbourhood(&ring, &joiner, odd);
-    // Its ranges are its own and those of the two before it: copies on 18 to 23.
-    let heard = |indexes: &[usize]| indexes.iter().map(|i| ring[*i]).collect();
-    assert!(view.is_covered_for(&joiner, &heard(&[18, 19, 21, 22])));
+    // The joiner holds its own range and those of its two predecessors, with replicas on 18 to 23.
+    let answered = |indexes: &[usize]| indexes.iter().map(|i| ring[*i]).collect();
+    assert!(view.is_covered_for(&joiner, &answered(&[18, 19, 21, 22])));
     assert!(
-        !view.is_covered_for(&joiner, &heard(&[19, 21])),
+        !view.is_covered_for(&joiner, &answered(&[19, 21])),
         "one of 21, 22, 23"
     );
     assert!(!view.is_covered_for(&joiner, &BTreeSet::from([joiner])));

@@ -50,7 +50,7 @@ pub fn new_feature(definition: &Definition) -> Option<String> {
     if let Some(name) = members.into_keys().find(|name| !is_known(name)) {
         return Some(format!("'{name}'"));
     }
-    // Read from the text, because a paused timer has no duty.
+    // Read from the text, because a paused timer has no schedule.
     let zoned: Zoned = serde_json::from_str(&definition.text).ok()?;
     let is_new = zoned.zone.is_some_and(|zone| !is_plain_rule(&zone));
     is_new.then(|| "this time zone".to_owned())

@@ -1,14 +1,15 @@
-//! The definitions of a ring, as every board keeps them: a CRDT.
+//! The definitions of a ring, as every board stores them: a CRDT.
 //!
-//! Of each place the newest version stands, and a name that was removed leaves a mark with the
-//! version of its removal. So two boards that tell each other what they hold end with the same,
-//! whoever begins, and nothing that was removed comes back from a board that was away.
+//! In each slot the newest version wins, and a removed name leaves a tombstone with the version of
+//! its removal. Two boards that exchange their entries therefore converge, whichever starts, and a
+//! board that was offline cannot bring back a removed definition.
 //!
-//! A definition is a string of bytes here. One that a later release wrote is kept, counted in the
-//! digest and passed on like any other, and [`Definitions::program`] counts it as unreadable.
+//! A definition is opaque bytes here. One that a later release wrote is stored, included in the
+//! digest and replicated like any other, and [`Definitions::program`] counts it as unreadable.
 //!
-//! [`Definitions::define`] holds an owner to the limits. Rings that meet may have more together:
-//! twice as much is kept. Of what goes beyond that the oldest versions go, on every board alike.
+//! [`Definitions::define`] enforces the limits on the owner. Merged rings may exceed them together,
+//! so up to twice as much is stored. Beyond that the oldest versions are dropped, the same ones on
+//! every board.
 
 mod compatibility;
 
@@ -20,86 +21,86 @@ use sha2::{Digest, Sha256};
 use roundel_base::call::CallError;
 use roundel_base::id::Id;
 use roundel_base::limit;
-use roundel_base::program::{Definition, Program, Shelf, Slot};
+use roundel_base::program::{Definition, Namespace, Program, Slot};
 use roundel_base::version::Version;
-use roundel_wire::peer::program::{Entry, Place};
+use roundel_wire::peer::program::{Entry, WireSlot};
 
 pub use compatibility::{is_plain_rule, new_feature};
 
-/// The first byte on flash.
+/// The format version: the first stored byte.
 const LAYOUT: u8 = 1;
-/// What rings that meet may have together, in limits of one.
-const TOGETHER: usize = 2;
+/// The factor by which merged rings may exceed the limits of one.
+const MERGE_FACTOR: usize = 2;
 /// Bytes of a message with definitions: two of the longest fit.
 const PAGE_BYTES_MAX: usize = 2 * limit::DEFINITION_BYTES_MAX + 4 * 1_024;
 
-/// Of a place: its version, and the definition's bytes unless it was removed.
+/// The content of a slot: its version, and the definition's bytes unless it was removed.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Kept {
+struct StoredEntry {
     version: Version,
     body: Option<Bytes>,
 }
 
-impl Kept {
+impl StoredEntry {
     fn bytes(&self) -> usize {
         self.body.as_ref().map_or(0, Bytes::len)
     }
 }
 
-/// Why what lies on flash is no program.
+/// The reason why stored bytes cannot be read as a program.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ReadError {
-    /// A later release wrote it.
+    /// A later release wrote the bytes, in this format version.
     #[error("the program on flash has layout {0}, which this release does not know")]
     Layout(u8),
-    /// It is damaged.
+    /// The bytes are damaged.
     #[error("the program on flash is damaged")]
     Damaged,
 }
 
-/// All that is defined.
+/// All definitions and tombstones of a ring.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Definitions {
-    entries: BTreeMap<Place, Kept>,
+    entries: BTreeMap<WireSlot, StoredEntry>,
 }
 
-/// What an owner does.
+/// Changes by the owner.
 impl Definitions {
-    /// Takes all of these changes or none, and answers the entries that came of them. Each has this
-    /// version, or a later one where a later one stands.
+    /// Applies the changes atomically and returns the resulting entries. Each gets `version`, or a
+    /// later one if its slot already has a later one.
     ///
     /// # Errors
-    /// [`CallError::Invalid`] and [`CallError::TooLarge`] when the program would pass a limit;
-    /// nothing has changed then.
+    /// [`CallError::Invalid`] or [`CallError::TooLarge`] if the program would exceed a limit.
+    /// Nothing has changed then.
     pub fn define(
         &mut self,
         changes: &[(Slot, Option<Definition>)],
         version: Version,
     ) -> Result<Vec<Entry>, CallError> {
-        let mut made: BTreeMap<Place, Kept> = BTreeMap::new();
+        let mut changed: BTreeMap<WireSlot, StoredEntry> = BTreeMap::new();
         for (slot, definition) in changes {
-            let place = place_of(slot);
-            check_name(&place.name)?;
-            let stands = self.entries.get(&place);
-            let body = definition.as_ref().map(body_of).transpose()?;
-            if body.is_none() && stands.is_none_or(|it| it.body.is_none()) {
-                // Nothing stands there that could come back.
-                made.remove(&place);
+            let wire_slot = encode_slot(slot);
+            check_name(&wire_slot.name)?;
+            let current = self.entries.get(&wire_slot);
+            let body = definition.as_ref().map(encode_body).transpose()?;
+            if body.is_none() && current.is_none_or(|it| it.body.is_none()) {
+                // The slot has no definition that could come back, so it needs no tombstone.
+                changed.remove(&wire_slot);
                 continue;
             }
-            let above = stands.map(|it| it.version.stamp.next());
+            let above = current.map(|it| it.version.stamp.next());
             let stamp = above.unwrap_or_default().max(version.stamp);
             let version = Version { stamp, ..version };
-            made.insert(place, Kept { version, body });
+            changed.insert(wire_slot, StoredEntry { version, body });
         }
         let mut next = self.clone();
-        next.entries.extend(made.clone());
+        next.entries.extend(changed.clone());
         next.check_growth(self)?;
         *self = next;
-        Ok(made.into_iter().map(entry_of).collect())
+        Ok(changed.into_iter().map(entry_of).collect())
     }
 
-    /// Whoever has too much may still remove and replace.
+    /// Checks the limits. A program that already exceeds one may still shrink or be edited.
     fn check_growth(&self, before: &Definitions) -> Result<(), CallError> {
         let grows = |count: fn(&Definitions) -> usize, max| {
             let now = count(self);
@@ -129,74 +130,75 @@ impl Definitions {
     }
 }
 
-/// What boards tell each other.
+/// Replication between boards.
 impl Definitions {
-    /// Nothing was ever defined.
+    /// Whether nothing was ever defined.
     pub fn is_empty(&self) -> bool {
         self.entries.is_empty()
     }
 
-    /// Takes what is newer than what stands here, and answers that.
+    /// Merges the entries that are newer than the local ones, and returns them.
     pub fn merge(&mut self, entries: impl IntoIterator<Item = Entry>) -> Vec<Entry> {
-        let mut news = Vec::new();
+        let mut newer = Vec::new();
         for entry in entries {
-            let stands = self.entries.get(&entry.place);
-            if stands.is_none_or(|it| it.version < entry.version) && is_sound(&entry) {
+            let current = self.entries.get(&entry.place);
+            if current.is_none_or(|it| it.version < entry.version) && is_valid(&entry) {
                 let Entry {
-                    place,
+                    place: wire_slot,
                     version,
                     body,
                 } = entry.clone();
-                self.entries.insert(place, Kept { version, body });
-                news.push(entry);
+                self.entries
+                    .insert(wire_slot, StoredEntry { version, body });
+                newer.push(entry);
             }
         }
-        if !news.is_empty() && self.trim() {
-            news.retain(|entry| self.entries.contains_key(&entry.place));
+        if !newer.is_empty() && self.trim() {
+            newer.retain(|entry| self.entries.contains_key(&entry.place));
         }
-        news
+        newer
     }
 
-    /// Drops the oldest of what is far too much. Whether something goes depends only on what is
-    /// newer, so boards that hear the same in another order keep the same.
+    /// Drops the oldest entries beyond the limits for merged rings. Whether an entry is dropped
+    /// depends only on newer ones, so boards that receive the same entries in any order converge.
     fn trim(&mut self) -> bool {
-        let names_max = TOGETHER * limit::DEFINED_NAMES_MAX;
-        let bytes_max = TOGETHER * limit::PROGRAM_BYTES_MAX;
+        let names_max = MERGE_FACTOR * limit::DEFINED_NAMES_MAX;
+        let bytes_max = MERGE_FACTOR * limit::PROGRAM_BYTES_MAX;
         if self.entries.len() <= names_max && self.bytes() <= bytes_max {
             return false;
         }
         let entries = self.entries.iter();
-        let mut newest: Vec<(Version, &Place, usize)> = entries
-            .map(|(place, it)| (it.version, place, it.bytes()))
+        let mut newest: Vec<(Version, &WireSlot, usize)> = entries
+            .map(|(wire_slot, it)| (it.version, wire_slot, it.bytes()))
             .collect();
         newest.sort_unstable_by(|one, other| other.cmp(one));
         let mut bytes = 0;
-        let fits = |(_, _, more): &&(Version, &Place, usize)| {
+        let fits = |(_, _, more): &&(Version, &WireSlot, usize)| {
             bytes += more;
             bytes <= bytes_max
         };
-        let kept = newest.iter().take(names_max).take_while(fits).last();
-        let oldest = kept.map(|(version, place, _)| (*version, (*place).clone()));
-        self.entries.retain(|place, it| {
+        let stored = newest.iter().take(names_max).take_while(fits).last();
+        let oldest = stored.map(|(version, wire_slot, _)| (*version, (*wire_slot).clone()));
+        self.entries.retain(|wire_slot, it| {
             let oldest = oldest.as_ref();
-            oldest.is_some_and(|(version, last)| (it.version, place) >= (*version, last))
+            oldest.is_some_and(|(version, last)| (it.version, wire_slot) >= (*version, last))
         });
         true
     }
 
-    /// The version of what stands in a place; none: nothing does.
+    /// Returns the version of a slot's definition, or `None` if it has none.
     pub fn version(&self, slot: &Slot) -> Option<Version> {
-        let kept = self.entries.get(&place_of(slot))?;
-        kept.body.as_ref().map(|_| kept.version)
+        let stored = self.entries.get(&encode_slot(slot))?;
+        stored.body.as_ref().map(|_| stored.version)
     }
 
-    /// Differs between boards that hold different definitions.
+    /// Returns a digest that differs between boards with different definitions.
     pub fn digest(&self) -> [u8; 16] {
         let mut hash = Sha256::new();
-        for (place, it) in &self.entries {
-            hash.update([place.shelf]);
-            hash.update((place.name.len() as u64).to_be_bytes());
-            hash.update(&place.name);
+        for (wire_slot, it) in &self.entries {
+            hash.update([wire_slot.shelf]);
+            hash.update((wire_slot.name.len() as u64).to_be_bytes());
+            hash.update(&wire_slot.name);
             hash.update(it.version.stamp.0.to_be_bytes());
             hash.update(it.version.node.as_bytes());
         }
@@ -205,43 +207,44 @@ impl Definitions {
         half.try_into().expect("it was split there")
     }
 
-    /// Places and versions.
-    pub fn held(&self) -> Vec<(Place, Version)> {
+    /// Returns all slots with their versions.
+    pub fn versions(&self) -> Vec<(WireSlot, Version)> {
         let entries = self.entries.iter();
         entries
-            .map(|(place, it)| (place.clone(), it.version))
+            .map(|(wire_slot, it)| (wire_slot.clone(), it.version))
             .collect()
     }
 
-    /// What another board lacks, and what this one does, as the other says what it holds.
-    pub fn compare(&self, theirs: Vec<(Place, Version)>) -> (Vec<Entry>, Vec<Place>) {
-        let theirs: BTreeMap<Place, Version> = theirs.into_iter().collect();
-        let news = self.entries.iter().filter(|(place, it)| {
-            let there = theirs.get(place);
+    /// Compares with another board's versions. Returns the entries that it lacks, and the slots
+    /// that this board lacks.
+    pub fn compare(&self, theirs: Vec<(WireSlot, Version)>) -> (Vec<Entry>, Vec<WireSlot>) {
+        let theirs: BTreeMap<WireSlot, Version> = theirs.into_iter().collect();
+        let newer = self.entries.iter().filter(|(wire_slot, it)| {
+            let there = theirs.get(wire_slot);
             there.is_none_or(|there| *there < it.version)
         });
-        let news = news.map(|(place, it)| entry_of((place.clone(), it.clone())));
-        let news = news.collect();
-        let lacks = theirs.into_iter().filter(|(place, version)| {
-            let here = self.entries.get(place);
+        let newer = newer.map(|(wire_slot, it)| entry_of((wire_slot.clone(), it.clone())));
+        let newer = newer.collect();
+        let lacks = theirs.into_iter().filter(|(wire_slot, version)| {
+            let here = self.entries.get(wire_slot);
             here.is_none_or(|here| here.version < *version)
         });
-        (news, lacks.map(|(place, _)| place).collect())
+        (newer, lacks.map(|(wire_slot, _)| wire_slot).collect())
     }
 
-    /// What stands in these places.
-    pub fn entries(&self, places: Vec<Place>) -> Vec<Entry> {
-        let here = places.into_iter().filter_map(|place| {
-            let kept = self.entries.get(&place)?.clone();
-            Some(entry_of((place, kept)))
+    /// Returns the entries in these slots.
+    pub fn entries(&self, wire_slots: Vec<WireSlot>) -> Vec<Entry> {
+        let here = wire_slots.into_iter().filter_map(|wire_slot| {
+            let stored = self.entries.get(&wire_slot)?.clone();
+            Some(entry_of((wire_slot, stored)))
         });
         here.collect()
     }
 }
 
-/// What is kept, and read.
+/// Persistence and decoding.
 impl Definitions {
-    /// The bytes for flash.
+    /// Encodes the definitions for storage.
     pub fn to_bytes(&self) -> Bytes {
         let entries = self.entries.clone().into_iter();
         let entries: Vec<Entry> = entries.map(entry_of).collect();
@@ -249,7 +252,7 @@ impl Definitions {
         bytes.expect("definitions have a layout").into()
     }
 
-    /// Reads what [`Definitions::to_bytes`] made.
+    /// Decodes the result of [`Definitions::to_bytes`].
     ///
     /// # Errors
     /// Any [`ReadError`].
@@ -265,18 +268,18 @@ impl Definitions {
         Ok(definitions)
     }
 
-    /// The program, as this release understands it.
+    /// Returns the program, as this release understands it.
     pub fn program(&self, older: Vec<Id>) -> Program {
         let mut program = Program {
             older,
             ..Program::default()
         };
-        for (place, it) in &self.entries {
+        for (wire_slot, it) in &self.entries {
             let definition = match &it.body {
-                Some(body) => read_body(body).map(Some),
+                Some(body) => decode_body(body).map(Some),
                 None => Some(None),
             };
-            match (slot_of(place), definition) {
+            match (decode_slot(wire_slot), definition) {
                 (Some(slot), Some(definition)) => {
                     let version = it.version;
                     let entry = roundel_base::program::Entry {
@@ -297,7 +300,7 @@ impl Definitions {
     }
 
     fn bytes(&self) -> usize {
-        self.entries.values().map(Kept::bytes).sum()
+        self.entries.values().map(StoredEntry::bytes).sum()
     }
 }
 
@@ -306,7 +309,7 @@ pub fn pages(entries: Vec<Entry>) -> Vec<Vec<Entry>> {
     let mut pages: Vec<Vec<Entry>> = Vec::new();
     let mut room = 0;
     for entry in entries {
-        // Names and versions take some as well.
+        // Names and versions take space as well.
         let bytes = entry.body.as_ref().map_or(0, Bytes::len) + entry.place.name.len() + 64;
         match pages.last_mut().filter(|_| bytes <= room) {
             Some(page) => page.push(entry),
@@ -320,39 +323,39 @@ pub fn pages(entries: Vec<Entry>) -> Vec<Vec<Entry>> {
     pages
 }
 
-fn entry_of((place, kept): (Place, Kept)) -> Entry {
-    let Kept { version, body } = kept;
+fn entry_of((wire_slot, stored): (WireSlot, StoredEntry)) -> Entry {
+    let StoredEntry { version, body } = stored;
     Entry {
-        place,
+        place: wire_slot,
         version,
         body,
     }
 }
 
-fn place_of(slot: &Slot) -> Place {
+fn encode_slot(slot: &Slot) -> WireSlot {
     let shelf = match slot.shelf {
-        Shelf::Named => 0,
-        Shelf::Route => 1,
-        Shelf::Device => 2,
-        Shelf::Setting => 3,
+        Namespace::Named => 0,
+        Namespace::Route => 1,
+        Namespace::Device => 2,
+        Namespace::Setting => 3,
     };
     let name = slot.name.clone();
-    Place { shelf, name }
+    WireSlot { shelf, name }
 }
 
-fn slot_of(place: &Place) -> Option<Slot> {
-    let shelf = match place.shelf {
-        0 => Shelf::Named,
-        1 => Shelf::Route,
-        2 => Shelf::Device,
-        3 => Shelf::Setting,
+fn decode_slot(wire_slot: &WireSlot) -> Option<Slot> {
+    let shelf = match wire_slot.shelf {
+        0 => Namespace::Named,
+        1 => Namespace::Route,
+        2 => Namespace::Device,
+        3 => Namespace::Setting,
         _ => return None,
     };
-    let name = place.name.clone();
+    let name = wire_slot.name.clone();
     Some(Slot { shelf, name })
 }
 
-fn body_of(definition: &Definition) -> Result<Bytes, CallError> {
+fn encode_body(definition: &Definition) -> Result<Bytes, CallError> {
     let mut body = postcard::to_allocvec(definition).expect("a definition has a layout");
     if new_feature(definition).is_some() {
         body.push(compatibility::MARK);
@@ -367,8 +370,8 @@ fn body_of(definition: &Definition) -> Result<Bytes, CallError> {
     }
 }
 
-/// None: a later release wrote it.
-fn read_body(body: &[u8]) -> Option<Definition> {
+/// Decodes a definition. Returns `None` if a later release wrote it.
+fn decode_body(body: &[u8]) -> Option<Definition> {
     match postcard::take_from_bytes(body) {
         Ok((definition, [] | [compatibility::MARK])) => Some(definition),
         _ => None,
@@ -389,10 +392,18 @@ fn is_name(name: &str) -> bool {
     (1..=limit::DEFINED_NAME_BYTES_MAX).contains(&name.len())
 }
 
-/// No board of ours sends anything larger.
-fn is_sound(entry: &Entry) -> bool {
+/// Whether an entry is within the limits, as all entries from correct boards are.
+fn is_valid(entry: &Entry) -> bool {
     let bytes = entry.body.as_ref().map_or(0, Bytes::len);
     is_name(&entry.place.name) && bytes <= limit::DEFINITION_BYTES_MAX
+}
+
+// Released names, kept for programs that use them.
+impl Definitions {
+    #[doc(hidden)]
+    pub fn held(&self) -> Vec<(WireSlot, Version)> {
+        self.versions()
+    }
 }
 
 #[cfg(test)]

@@ -1,17 +1,17 @@
-//! What stands where boards differ, what an owner may do, and that boards end with the same.
+//! Tests of conflict resolution, of the limits on the owner, and of convergence.
 
 use proptest::collection::vec;
 use proptest::prelude::*;
 
 use super::*;
-use roundel_base::program::{Author, By, Kind};
+use roundel_base::program::{Author, Authority, Kind};
 use roundel_base::version::Stamp;
 
 fn definition(text: &str) -> Definition {
     Definition {
         kind: Kind::Method,
         author: Author {
-            by: By::Key,
+            by: Authority::Key,
             key: [1; 8],
             board: Id::of(b"a board"),
         },
@@ -22,7 +22,7 @@ fn definition(text: &str) -> Definition {
 
 fn slot(name: &str) -> Slot {
     Slot {
-        shelf: Shelf::Named,
+        shelf: Namespace::Named,
         name: name.to_owned(),
     }
 }
@@ -38,10 +38,10 @@ fn set(name: &str, text: &str) -> (Slot, Option<Definition>) {
     (slot(name), Some(definition(text)))
 }
 
-/// What a later release may have written.
-fn strange(shelf: u8, name: &str, stamp: u64) -> Entry {
+/// Builds an entry that a later release may have written.
+fn later_release_entry(shelf: u8, name: &str, stamp: u64) -> Entry {
     Entry {
-        place: Place {
+        place: WireSlot {
             shelf,
             name: name.to_owned(),
         },
@@ -51,72 +51,77 @@ fn strange(shelf: u8, name: &str, stamp: u64) -> Entry {
 }
 
 #[test]
-fn all_changes_are_taken_or_none() {
-    let mut held = Definitions::default();
-    held.define(&[set("a", "1"), set("b", "1")], version(5))
+fn changes_are_atomic() {
+    let mut local = Definitions::default();
+    local
+        .define(&[set("a", "1"), set("b", "1")], version(5))
         .unwrap();
-    let before = held.clone();
+    let before = local.clone();
     let long = "x".repeat(limit::DEFINITION_BYTES_MAX + 1);
-    let refused = held.define(&[set("a", "2"), set("c", &long)], version(6));
+    let refused = local.define(&[set("a", "2"), set("c", &long)], version(6));
     assert!(matches!(refused, Err(CallError::TooLarge { .. })));
-    assert_eq!(held, before);
+    assert_eq!(local, before);
 }
 
 #[test]
-fn a_change_stands_though_the_clock_was_set_back() {
-    let mut held = Definitions::default();
-    held.define(&[set("a", "1")], version(500)).unwrap();
-    held.define(&[set("a", "2")], version(5)).unwrap();
-    let program = held.program(vec![]);
-    let (stands, since) = program.get(Shelf::Named, "a").unwrap();
-    assert_eq!((stands.text.as_str(), since), ("2", version(501)));
+fn change_wins_although_the_clock_was_set_back() {
+    let mut local = Definitions::default();
+    local.define(&[set("a", "1")], version(500)).unwrap();
+    local.define(&[set("a", "2")], version(5)).unwrap();
+    let program = local.program(vec![]);
+    let (current, since) = program.get(Namespace::Named, "a").unwrap();
+    assert_eq!((current.text.as_str(), since), ("2", version(501)));
 }
 
 #[test]
-fn a_name_that_never_was_leaves_no_mark() {
-    let mut held = Definitions::default();
-    let made = held.define(&[(slot("a"), None)], version(5)).unwrap();
-    assert!(made.is_empty() && held.is_empty());
+fn removing_an_unknown_name_leaves_no_tombstone() {
+    let mut local = Definitions::default();
+    let changed = local.define(&[(slot("a"), None)], version(5)).unwrap();
+    assert!(changed.is_empty() && local.is_empty());
 }
 
 #[test]
 fn limits_hold_and_leave_room_to_remove() {
-    let mut held = Definitions::default();
+    let mut local = Definitions::default();
     let name = |round: u64, number: usize| format!("n{round}-{number}");
-    // Each round leaves as many marks.
+    // Each round leaves as many tombstones.
     for round in 0..4 {
         let gone = (0..limit::DEFINITIONS_MAX).filter(|_| round > 0);
         let gone = gone.map(|number| (slot(&name(round - 1, number)), None));
         let come = (0..limit::DEFINITIONS_MAX).map(|number| set(&name(round, number), "1"));
         let changes: Vec<_> = gone.chain(come).collect();
-        held.define(&changes, version(round)).unwrap();
-        let refused = held.define(&[set("more", "1")], version(round));
+        local.define(&changes, version(round)).unwrap();
+        let refused = local.define(&[set("more", "1")], version(round));
         assert!(matches!(refused, Err(CallError::Invalid(text)) if text.contains("remove some")));
     }
     let last = (slot(&name(3, 0)), None);
-    let refused = held.define(&[last.clone(), set("more", "1")], version(9));
+    let refused = local.define(&[last.clone(), set("more", "1")], version(9));
     assert!(matches!(refused, Err(CallError::Invalid(text)) if text.contains("1,024 names")));
-    held.define(&[last, set(&name(0, 7), "1")], version(9))
+    local
+        .define(&[last, set(&name(0, 7), "1")], version(9))
         .unwrap();
 }
 
 #[test]
-fn what_a_later_release_defined_is_kept_and_passed_on() {
-    let mut held = Definitions::default();
-    held.define(&[set("a", "1")], version(5)).unwrap();
-    held.merge([strange(0, "b", 6), strange(9, "c", 7)]);
-    let program = held.program(vec![]);
+fn definitions_of_a_later_release_are_stored_and_replicated() {
+    let mut local = Definitions::default();
+    local.define(&[set("a", "1")], version(5)).unwrap();
+    local.merge([
+        later_release_entry(0, "b", 6),
+        later_release_entry(9, "c", 7),
+    ]);
+    let program = local.program(vec![]);
     assert_eq!((program.definitions().count(), program.unreadable), (1, 2));
-    let kept = Definitions::from_bytes(&held.to_bytes()).unwrap();
-    assert_eq!(kept, held);
-    let (told, lacks) = kept.compare(vec![]);
+    let restored = Definitions::from_bytes(&local.to_bytes()).unwrap();
+    assert_eq!(restored, local);
+    let (sent, lacks) = restored.compare(vec![]);
     let mut other = Definitions::default();
-    other.merge(told);
-    assert_eq!((other.digest(), lacks), (held.digest(), vec![]));
+    other.merge(sent);
+    assert_eq!((other.digest(), lacks), (local.digest(), vec![]));
 }
 
 #[test]
-fn damaged_and_later_bytes_are_told_apart() {
+fn damaged_bytes_and_later_formats_are_distinguished() {
     let bytes = Definitions::default().to_bytes();
     assert_eq!(Definitions::from_bytes(&[]), Err(ReadError::Damaged));
     assert_eq!(
@@ -134,7 +139,7 @@ fn every_page_fits_a_message_and_nothing_is_lost() {
                 7;
                 limit::DEFINITION_BYTES_MAX >> (number % 5)
             ])),
-            ..strange(0, &format!("n{number}"), number)
+            ..later_release_entry(0, &format!("n{number}"), number)
         })
         .collect();
     let pages = pages(entries.clone());
@@ -146,8 +151,8 @@ fn every_page_fits_a_message_and_nothing_is_lost() {
 fn entry() -> impl Strategy<Value = Entry> {
     let body = proptest::option::of(0..limit::DEFINITION_BYTES_MAX);
     (0..40u8, 0..400u64, body).prop_map(|(name, stamp, body)| Entry {
-        // Of one version there is one definition.
-        place: Place {
+        // A version identifies exactly one definition.
+        place: WireSlot {
             shelf: 0,
             name: format!("n{name}"),
         },
@@ -160,24 +165,24 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
     #[test]
-    fn boards_that_tell_each_other_all_end_with_the_same(
-        mut told in vec(entry(), 0..120),
+    fn boards_converge_after_exchanging_entries(
+        mut sent in vec(entry(), 0..120),
         cut: prop::sample::Index,
     ) {
-        told.sort_by_key(|entry| entry.version);
-        told.dedup_by_key(|entry| entry.version);
-        let cut = if told.is_empty() { 0 } else { cut.index(told.len()) };
+        sent.sort_by_key(|entry| entry.version);
+        sent.dedup_by_key(|entry| entry.version);
+        let cut = if sent.is_empty() { 0 } else { cut.index(sent.len()) };
         let (mut one, mut other) = (Definitions::default(), Definitions::default());
-        one.merge(told[cut..].iter().rev().cloned());
-        other.merge(told[..cut].iter().cloned());
+        one.merge(sent[cut..].iter().rev().cloned());
+        other.merge(sent[..cut].iter().cloned());
         for _ in 0..2 {
-            let (news, lacks) = one.compare(other.held());
+            let (newer, lacks) = one.compare(other.versions());
             one.merge(other.entries(lacks));
-            other.merge(news);
+            other.merge(newer);
         }
         prop_assert_eq!(one.digest(), other.digest());
         prop_assert_eq!(&one, &other);
-        prop_assert!(one.bytes() <= TOGETHER * limit::PROGRAM_BYTES_MAX);
+        prop_assert!(one.bytes() <= MERGE_FACTOR * limit::PROGRAM_BYTES_MAX);
     }
 }
 
@@ -191,8 +196,8 @@ fn a_definition_with_a_new_member_is_unreadable_to_older_boards() {
     ] {
         let definition = definition(text);
         assert_eq!(new_feature(&definition).as_deref(), feature);
-        let body = body_of(&definition).unwrap();
+        let body = encode_body(&definition).unwrap();
         assert_eq!(older_board_reads(&body), feature.is_none());
-        assert_eq!(read_body(&body), Some(definition));
+        assert_eq!(decode_body(&body), Some(definition));
     }
 }

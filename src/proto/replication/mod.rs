@@ -1,21 +1,21 @@
-//! Replication: when is a write safe, and what does a read know?
+//! Replication: decides when a write is durable enough, and what a read can conclude.
 //!
-//! Two pure decision machines, one for each operation. They are told each answer of a copy, and say
-//! which copies to ask next and what the outcome is. They send nothing; `proto/board/bucket`
-//! carries their questions to the copies.
+//! There are two pure state machines, one for reads and one for writes. Each receives the replies
+//! of the replicas, and returns the boards to contact next and the outcome. They send nothing;
+//! `proto/board/bucket` sends their requests.
 //!
-//! A write needs W copies of **each** set of the placement (old and new while boards join or
-//! leave). A copy that is absent may be replaced by a durable hint on another board, but at least
-//! one copy of each set must have the write itself: so a side of a partition that holds no copy
-//! of a key writes nothing under it, and the side that holds a read quorum knows when it cannot
-//! speak for the other (see [`read`]).
+//! A write needs W replicas of **each** set of the placement (old and new while boards join or
+//! leave). A durable hint on another board may replace an offline replica, but at least one replica
+//! of each set must store the write itself. So a side of a partition without a replica of a key
+//! cannot write it, and the side with a read quorum knows when the other side may have written (see
+//! [`read`]).
 
 pub mod read;
 pub mod write;
 
 use roundel_base::call::Consistency;
 
-/// Copies of a set of `copies` that must agree.
+/// Returns how many of `copies` replicas must reply at this consistency level.
 pub fn needed(copies: usize, consistency: Consistency) -> usize {
     match consistency {
         Consistency::One => 1.min(copies),

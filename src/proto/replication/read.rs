@@ -1,15 +1,15 @@
-//! One read: whom to ask, and what the answers prove.
+//! The state machine of one read: which boards to query, and what their replies prove.
 //!
-//! Start: a read quorum of live copies is asked, this board first. Distress: a copy is absent,
-//! fails or is late, and every other live copy is asked, and the boards that would keep hints. A
-//! copy whose record is corrupt proves nothing and counts as stale: what the others hold is
-//! written back to it.
-//! End: R copies of each set have answered, or nobody is left to answer.
+//! A read first queries a read quorum of online replicas, this board first. If a replica is
+//! offline, fails or is slow, the read widens to all other online replicas and to the boards that
+//! would store hints. A replica with a corrupt record proves nothing and counts as stale, so the
+//! others' version is written back to it. The read ends when R replicas of each set have replied,
+//! or no board is left to reply.
 //!
-//! A value that was found is returned, degraded if need be. *Not found* is said only when R copies
-//! of each set say so **and** nobody else could have acknowledged a write meanwhile: an absent
-//! copy together with enough other absent boards to take hints may be the other side of a
-//! partition, so then the answer is *unavailable*.
+//! A value that was found is returned, marked degraded if necessary. *Not found* is returned only
+//! if R replicas of each set report it **and** no other boards could have acknowledged a write
+//! meanwhile. An offline replica, together with enough other offline boards to store hints, may be
+//! the other side of a partition. The result is then *unavailable*.
 
 use std::collections::BTreeSet;
 
@@ -21,59 +21,59 @@ use roundel_base::table::Table;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum State {
-    Asked,
+    Pending,
     Answered(Option<Record>),
-    /// A copy that has not caught up since it was away.
+    /// The reply of a replica that has not caught up since it was offline.
     Behind(Option<Record>),
     Failed,
-    /// A copy holds something, which failed its check.
+    /// The replica's record failed its integrity check.
     Corrupt,
 }
 
 impl State {
-    /// The board was asked and has nothing to say.
+    /// Returns whether the board was queried and gave no usable reply.
     fn is_failure(&self) -> bool {
         matches!(self, State::Failed | State::Corrupt)
     }
 }
 
-/// How a read stands.
+/// The current result of a read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// Answers are missing.
+    /// More replies are needed.
     Waiting,
-    /// This is the newest version.
+    /// The newest version is a value.
     Found {
-        /// A value, never a tombstone.
+        /// The newest record. Never a tombstone.
         record: Record,
-        /// How well it is covered.
+        /// The replicas and hints that confirmed the read.
         coverage: Coverage,
     },
-    /// There is no value, for certain.
+    /// The key certainly has no value.
     NotFound,
-    /// There may or may not be a value.
+    /// The key may or may not have a value.
     Unavailable {
-        /// Copies that answered.
+        /// Number of replicas that replied.
         acks: usize,
-        /// Answers that were needed.
+        /// Number of replies that were needed.
         needed: usize,
     },
 }
 
-/// One read.
+/// The state of one read.
 #[derive(Clone, Debug)]
 pub struct Read {
     sets: Vec<Vec<Id>>,
     consistency: Consistency,
     substitutes: Vec<Id>,
     boards: Table<Id, State>,
-    absent: BTreeSet<Id>,
+    offline: BTreeSet<Id>,
     widened: bool,
 }
 
 impl Read {
-    /// A read of the copies of `sets`. `substitutes` are live boards that may keep hints;
-    /// `absent` are all boards of the roster that are not alive.
+    /// Creates a read of the replicas in `sets`. `substitutes` are the online boards that may store
+    /// hints, and `absent` are all offline boards of the roster.
     pub fn new(
         sets: Vec<Vec<Id>>,
         consistency: Consistency,
@@ -85,62 +85,62 @@ impl Read {
             consistency,
             substitutes,
             boards: Table::new(),
-            absent,
+            offline: absent,
             widened: false,
         }
     }
 
-    /// Whom to ask at the start; boards that were slow of late come last.
+    /// Returns the boards to query first. Boards that were recently slow are chosen last.
     pub fn start(&mut self, me: &Id, is_slow: impl Fn(&Id) -> bool) -> Vec<Id> {
         if self
             .sets
             .iter()
             .flatten()
-            .any(|id| self.absent.contains(id))
+            .any(|id| self.offline.contains(id))
         {
             return self.widen();
         }
-        let mut asks = Vec::new();
+        let mut targets = Vec::new();
         for set in &self.sets {
             let wanted = needed(set.len(), self.consistency);
             let mut order: Vec<&Id> = set.iter().collect();
-            order.sort_by_key(|id| (is_slow(id), *id != me, !asks.contains(*id)));
+            order.sort_by_key(|id| (is_slow(id), *id != me, !targets.contains(*id)));
             for id in order.into_iter().take(wanted) {
-                if !asks.contains(id) {
-                    asks.push(*id);
+                if !targets.contains(id) {
+                    targets.push(*id);
                 }
             }
         }
         self.boards
-            .extend(asks.iter().map(|id| (*id, State::Asked)));
-        asks
+            .extend(targets.iter().map(|id| (*id, State::Pending)));
+        targets
     }
 
-    /// Asks everybody who may know. Does so once; later calls return nobody.
+    /// Returns all further boards that may have the key. Only the first call returns any.
     pub fn widen(&mut self) -> Vec<Id> {
         if std::mem::replace(&mut self.widened, true) {
             return Vec::new();
         }
-        let everybody = self.sets.iter().flatten().chain(&self.substitutes);
-        let mut asks: Vec<Id> = Vec::new();
-        for id in everybody {
-            if !self.absent.contains(id) && !self.boards.contains_key(id) {
-                self.boards.insert(*id, State::Asked);
-                asks.push(*id);
+        let candidates = self.sets.iter().flatten().chain(&self.substitutes);
+        let mut targets: Vec<Id> = Vec::new();
+        for id in candidates {
+            if !self.offline.contains(id) && !self.boards.contains_key(id) {
+                self.boards.insert(*id, State::Pending);
+                targets.push(*id);
             }
         }
-        asks
+        targets
     }
 
-    /// A board answered.
+    /// Records a board's reply.
     pub fn answered(&mut self, from: &Id, record: Option<Record>) {
         if let Some(state) = self.boards.get_mut(from) {
             *state = State::Answered(record);
         }
     }
 
-    /// A copy answered that was away and may have missed writes: what it holds counts, what it
-    /// lacks does not. Returns whom to ask as well.
+    /// Records the reply of a replica that may have missed writes: its record counts, but a missing
+    /// record proves nothing. Returns further boards to query.
     pub fn answered_behind(&mut self, from: &Id, record: Option<Record>) -> Vec<Id> {
         if self.consistency == Consistency::One {
             self.answered(from, record);
@@ -152,53 +152,54 @@ impl Read {
         self.widen()
     }
 
-    /// A board cannot answer. Returns whom to ask as well.
+    /// Records that a board cannot reply. Returns further boards to query.
     pub fn failed(&mut self, from: &Id) -> Vec<Id> {
         match self.boards.get_mut(from) {
-            Some(state @ State::Asked) => *state = State::Failed,
+            Some(state @ State::Pending) => *state = State::Failed,
             _ => return Vec::new(),
         }
         self.widen()
     }
 
-    /// A copy's record is corrupt. Returns whom to ask as well.
+    /// Records that a replica's record is corrupt. Returns further boards to query.
     pub fn corrupt(&mut self, from: &Id) -> Vec<Id> {
         match self.boards.get_mut(from) {
-            Some(state @ State::Asked) => *state = State::Corrupt,
+            Some(state @ State::Pending) => *state = State::Corrupt,
             _ => return Vec::new(),
         }
         self.widen()
     }
 
-    /// No more answers are awaited.
+    /// Treats all outstanding requests as failed.
     pub fn give_up_waiting(&mut self) {
         for state in self
             .boards
             .values_mut()
-            .filter(|state| **state == State::Asked)
+            .filter(|state| **state == State::Pending)
         {
             *state = State::Failed;
         }
     }
 
-    /// The board was asked and has not answered.
+    /// Returns whether a board was queried and has not replied.
     pub fn is_outstanding(&self, id: &Id) -> bool {
-        self.boards.get(id) == Some(&State::Asked)
+        self.boards.get(id) == Some(&State::Pending)
     }
 
-    /// How it stands.
+    /// Returns the current result.
     pub fn verdict(&self) -> Verdict {
         let quorum = self.sets.iter().all(|set| {
             let answers = set.iter().filter(|id| self.has_answered(id)).count();
-            // Every acknowledged write is on one copy at least: with all of them heard, copies
-            // that were away count as well.
+            // Every acknowledged write is on at least one replica. If all have replied, those that
+            // are behind count too.
             let all = set
                 .iter()
                 .all(|id| self.has_answered(id) || self.is_behind(id));
             all || answers >= needed(set.len(), self.consistency)
         });
-        let outstanding = self.boards.values().any(|state| *state == State::Asked);
-        // Once the read was widened some copy is absent, and a hint may be newer than the quorum.
+        let outstanding = self.boards.values().any(|state| *state == State::Pending);
+        // A widened read means that a replica is missing, and a hint may be newer than the quorum's
+        // version.
         if outstanding && (!quorum || self.widened) {
             return Verdict::Waiting;
         }
@@ -208,7 +209,7 @@ impl Read {
         let newest = self.newest();
         let coverage = self.coverage();
         match newest {
-            Some(record) if record.value.is_some() && (quorum || self.has_vote()) => {
+            Some(record) if record.value.is_some() && (quorum || self.has_current_reply()) => {
                 Verdict::Found {
                     record: record.clone(),
                     coverage,
@@ -227,7 +228,8 @@ impl Read {
         }
     }
 
-    /// Copies that answered with less than the newest version, or with a corrupt record.
+    /// Returns the replicas that replied with an older version, with nothing, or with a corrupt
+    /// record.
     pub fn stale(&self) -> Vec<Id> {
         let newest = self.newest().map(|record| record.version);
         self.sets
@@ -246,13 +248,13 @@ impl Read {
             .collect()
     }
 
-    /// Somebody answered who has missed nothing.
-    fn has_vote(&self) -> bool {
+    /// Returns whether a board that is not behind has replied.
+    fn has_current_reply(&self) -> bool {
         let mut states = self.boards.values();
         states.any(|state| matches!(state, State::Answered(_)))
     }
 
-    /// The newest version any board answered with, a tombstone perhaps.
+    /// Returns the newest record in any reply, which may be a tombstone.
     pub fn newest(&self) -> Option<&Record> {
         let records = self.boards.values().filter_map(|state| match state {
             State::Answered(record) | State::Behind(record) => record.as_ref(),
@@ -263,7 +265,7 @@ impl Read {
 
     fn coverage(&self) -> Coverage {
         let copies: BTreeSet<&Id> = self.sets.iter().flatten().collect();
-        let failed = |id: &&Id| self.absent.contains(*id) || self.has_failed(id);
+        let failed = |id: &&Id| self.offline.contains(*id) || self.has_failed(id);
         Coverage {
             acks: copies.iter().filter(|id| self.has_answered(id)).count(),
             hinted: self
@@ -275,20 +277,22 @@ impl Read {
         }
     }
 
-    /// The absent boards are enough to have acknowledged a write without any board asked here.
+    /// Returns whether the offline and failed boards could have acknowledged a write without any
+    /// board that replied.
     fn others_could_write(&self) -> bool {
         self.sets.iter().any(|set| {
             let silent = |id: &&Id| !self.has_answered(id);
-            let absent_copy = set
+            let has_offline_replica = set
                 .iter()
                 .filter(silent)
-                .any(|id| self.absent.contains(id) || self.has_failed(id));
+                .any(|id| self.offline.contains(id) || self.has_failed(id));
             let failed = self
                 .boards
                 .iter()
-                .filter(|(id, s)| s.is_failure() && !self.absent.contains(*id))
+                .filter(|(id, s)| s.is_failure() && !self.offline.contains(*id))
                 .count();
-            absent_copy && self.absent.len() + failed >= needed(set.len(), Consistency::Quorum)
+            has_offline_replica
+                && self.offline.len() + failed >= needed(set.len(), Consistency::Quorum)
         })
     }
 
@@ -339,7 +343,7 @@ mod tests {
     }
 
     #[test]
-    fn corrupt_copy_is_no_answer_and_is_to_be_written_anew() {
+    fn corrupt_replica_does_not_count_and_is_stale() {
         let mut it = read(&[4], &[]);
         assert_eq!(it.start(&id(3), |_| false)[0], id(3));
         assert_eq!(it.corrupt(&id(3)).len(), 2);
@@ -355,7 +359,7 @@ mod tests {
     }
 
     #[test]
-    fn corrupt_copy_alone_with_silent_ones_is_not_a_denial() {
+    fn corrupt_and_offline_replicas_make_a_miss_unavailable() {
         let mut it = read(&[4], &[2]);
         it.start(&id(3), |_| false);
         it.corrupt(&id(3));
@@ -369,7 +373,7 @@ mod tests {
     }
 
     #[test]
-    fn quorum_asks_two_and_returns_the_newest() {
+    fn quorum_read_queries_two_and_returns_the_newest() {
         let mut it = read(&[4], &[]);
         let asked = it.start(&id(3), |_| false);
         assert_eq!(asked.len(), 2);
@@ -390,7 +394,7 @@ mod tests {
     }
 
     #[test]
-    fn one_dead_board_does_not_hide_that_a_key_is_missing() {
+    fn missing_key_is_not_found_with_one_board_offline() {
         let mut it = read(&[4], &[3]);
         for board in it.start(&id(1), |_| false) {
             it.answered(&board, None);
@@ -399,7 +403,7 @@ mod tests {
     }
 
     #[test]
-    fn side_with_a_quorum_does_not_deny_what_the_other_side_may_hold() {
+    fn miss_is_unavailable_if_the_other_side_could_write() {
         let mut it = read(&[4], &[3, 5]);
         for board in it.start(&id(1), |_| false) {
             it.answered(&board, None);
@@ -408,7 +412,7 @@ mod tests {
     }
 
     #[test]
-    fn side_without_a_quorum_returns_what_it_finds_and_denies_nothing() {
+    fn minority_side_returns_values_but_never_not_found() {
         let mut it = read(&[4], &[1, 2]);
         assert_eq!(it.start(&id(4), |_| false), ids(&[3, 4]));
         it.answered(&id(3), None);
@@ -441,7 +445,7 @@ mod tests {
     }
 
     #[test]
-    fn copies_that_were_away_prove_something_only_all_together() {
+    fn lagging_replicas_count_only_if_all_reply() {
         let mut it = read(&[], &[]);
         let asked = it.start(&id(1), |_| false);
         assert_eq!(it.answered_behind(&asked[0], record(1, Some("1"))).len(), 1);
@@ -455,7 +459,7 @@ mod tests {
     }
 
     #[test]
-    fn failed_copy_makes_the_others_be_asked() {
+    fn failed_replica_widens_the_read() {
         let mut it = read(&[4], &[]);
         let asked = it.start(&id(1), |_| false);
         let more = it.failed(&asked[1]);

@@ -1,11 +1,14 @@
-//! One write: whom to ask, which hints to leave, and whether it is acknowledged.
+//! The state machine of one write: which boards to send it to, where to store hints, and when to
+//! acknowledge it.
 //!
-//! Start: every live copy is asked; each absent one is replaced by a hint on the next live board
-//! that is no copy. Steady state: answers come. Distress: a copy fails or is late, and a hint is
-//! asked for in its place (a late answer still counts). A hint *counts* only for a copy that the
-//! detector holds to be down: a copy that is merely slow, full or hard to reach still answers
-//! readers, who would take it for one of the quorum. End: the verdict is settled once; answers
-//! that come after it only complete the picture, so that no copy is left without its hint.
+//! The write goes to every online replica. Each offline replica is replaced by a hint on the next
+//! online board that is not a replica. If a replica fails or is slow, a hint is requested for it
+//! too, but a late reply still counts.
+//!
+//! A hint *counts* towards the quorum only for a replica that the detector has declared down. A
+//! replica that is merely slow, full or hard to reach still answers readers, which would count it
+//! in their quorum. The verdict is reached once. Later replies are still tracked, so that no
+//! replica is left without a hint.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -14,67 +17,68 @@ use roundel_base::call::{Consistency, Coverage};
 use roundel_base::id::Id;
 use roundel_base::table::Table;
 
-/// A board to ask.
+/// A board to send the write to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Ask {
-    /// Whom.
+pub struct WriteTarget {
+    /// The id of the board.
     pub to: Id,
-    /// It is no copy: it keeps the item for an absent one.
+    /// The board is not a replica, and stores the item as a hint for an offline one.
     pub hint: bool,
-    /// The others are enough: it may wait for company for its sync.
+    /// The board may defer its fsync to share it with other writes, because the others form a
+    /// quorum.
     pub patient: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum State {
-    Asked,
+    Pending,
     Late,
     Stored,
     Failed,
 }
 
-/// How a write stands.
+/// The current result of a write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// Answers are missing.
+    /// More replies are needed.
     Waiting,
-    /// It is acknowledged.
+    /// The write is acknowledged.
     Done(Coverage),
-    /// It cannot be acknowledged any more.
+    /// The write can no longer be acknowledged.
     Failed(Coverage),
 }
 
-/// One write under one version.
+/// The state of one write of one version.
 #[derive(Clone, Debug)]
 pub struct Write {
     sets: Vec<Vec<Id>>,
     consistency: Consistency,
-    copies: Table<Id, State>,
-    /// Copies that have been down for so long that readers know: hints count in their place.
-    absent: BTreeSet<Id>,
-    /// Copies that are down, but perhaps not for every reader yet.
-    going: BTreeSet<Id>,
+    replicas: Table<Id, State>,
+    /// Replicas that have been down long enough for all readers to know. Hints count for them.
+    down_everywhere: BTreeSet<Id>,
+    /// Replicas that are down, although some readers may not know yet.
+    down: BTreeSet<Id>,
     hints: Table<Id, State>,
     substitutes: VecDeque<Id>,
 }
 
 impl Write {
-    /// A write to the copies of `sets`. `substitutes` are the live boards that may keep hints, in
-    /// order of preference.
+    /// Creates a write to the replicas in `sets`. `substitutes` are the online boards that may
+    /// store hints, in order of preference.
     pub fn new(sets: Vec<Vec<Id>>, consistency: Consistency, substitutes: Vec<Id>) -> Self {
         Write {
             sets,
             consistency,
-            copies: Table::new(),
-            absent: BTreeSet::new(),
-            going: BTreeSet::new(),
+            replicas: Table::new(),
+            down_everywhere: BTreeSet::new(),
+            down: BTreeSet::new(),
             hints: Table::new(),
             substitutes: substitutes.into(),
         }
     }
 
-    /// With every live copy storing it and every live substitute keeping a hint, would it be
-    /// acknowledged? When not, it is to be refused before anything is written.
+    /// Returns whether the write would be acknowledged if every online replica and substitute
+    /// stored it. If not, the caller must refuse it before anything is written.
     pub fn is_possible(&self, is_alive: impl Fn(&Id) -> bool) -> bool {
         self.sets.iter().all(|set| {
             let alive = set.iter().filter(|id| is_alive(id)).count();
@@ -83,58 +87,58 @@ impl Write {
         })
     }
 
-    /// Whom to ask at the start.
-    pub fn start(&mut self, is_alive: impl Fn(&Id) -> bool) -> Vec<Ask> {
-        let mut asks = Vec::new();
+    /// Returns the boards to send the write to first.
+    pub fn start(&mut self, is_alive: impl Fn(&Id) -> bool) -> Vec<WriteTarget> {
+        let mut targets = Vec::new();
         for id in self.sets.iter().flatten() {
             let alive = is_alive(id);
             if !alive {
-                self.going.insert(*id);
+                self.down.insert(*id);
             }
-            let state = if alive { State::Asked } else { State::Failed };
-            if self.copies.insert(*id, state).is_none() && alive {
-                asks.push(Ask {
+            let state = if alive { State::Pending } else { State::Failed };
+            if self.replicas.insert(*id, state).is_none() && alive {
+                targets.push(WriteTarget {
                     to: *id,
                     hint: false,
                     patient: false,
                 });
             }
         }
-        asks.extend(self.fill_hints());
-        asks
+        targets.extend(self.fill_hints());
+        targets
     }
 
-    /// Marks the one copy whose sync nobody need wait for, while all are well and the others make
-    /// the quorum. `turn` picks it, alike for all keys: so one board at a time syncs few large
-    /// groups, and the others, who are waited for, have their groups to themselves.
-    pub fn let_one_rest(&self, asks: &mut [Ask], turn: u64) {
-        let resting = self.resting(turn);
-        for ask in asks {
-            ask.patient = resting == Some(ask.to);
+    /// Marks one replica that may defer its fsync, if all are healthy and the others form a quorum.
+    /// `turn` selects the same board for all keys. One board at a time thus syncs a few large
+    /// batches, while the boards that clients wait for have no deferred writes in theirs.
+    pub fn defer_one_sync(&self, targets: &mut [WriteTarget], turn: u64) {
+        let deferring = self.deferring(turn);
+        for target in targets {
+            target.patient = deferring == Some(target.to);
         }
     }
 
-    fn resting(&self, turn: u64) -> Option<Id> {
+    fn deferring(&self, turn: u64) -> Option<Id> {
         let [set] = &self.sets[..] else {
             return None;
         };
-        let well = |state: &State| matches!(state, State::Asked | State::Stored);
+        let is_healthy = |state: &State| matches!(state, State::Pending | State::Stored);
         let spare = set.len() > needed(set.len(), self.consistency);
-        if !spare || !self.copies.values().all(well) {
+        if !spare || !self.replicas.values().all(is_healthy) {
             return None;
         }
-        set.iter().max_by_key(|id| lot(id, turn)).copied()
+        set.iter().max_by_key(|id| rank(id, turn)).copied()
     }
 
-    /// The board has it on stable storage.
+    /// Records that a board has stored the write durably.
     pub fn stored(&mut self, from: &Id) {
         if let Some(state) = self.state(from) {
             *state = State::Stored;
         }
     }
 
-    /// The board did not, or cannot be reached. Returns whom to ask in its place.
-    pub fn failed(&mut self, from: &Id) -> Vec<Ask> {
+    /// Records that a board failed or is unreachable. Returns the substitutes to write to instead.
+    pub fn failed(&mut self, from: &Id) -> Vec<WriteTarget> {
         match self.state(from) {
             Some(state) if *state != State::Stored => *state = State::Failed,
             _ => return Vec::new(),
@@ -142,59 +146,61 @@ impl Write {
         self.fill_hints()
     }
 
-    /// The detector declared the board down. Returns whom to ask in its place.
-    pub fn gone(&mut self, id: &Id) -> Vec<Ask> {
-        if self.copies.contains_key(id) {
-            self.going.insert(*id);
+    /// Records that the detector declared a board down. Returns the substitutes to write to
+    /// instead.
+    pub fn gone(&mut self, id: &Id) -> Vec<WriteTarget> {
+        if self.replicas.contains_key(id) {
+            self.down.insert(*id);
         }
         self.failed(id)
     }
 
-    /// Hints count from here on for the copies that are known to be down everywhere.
+    /// Lets hints count for the replicas that all boards know to be down.
     pub fn count_hints(&mut self, is_down_for_all: impl Fn(&Id) -> bool) {
-        let known = self.going.iter().filter(|id| is_down_for_all(id)).copied();
-        self.absent.extend(known);
+        let known = self.down.iter().filter(|id| is_down_for_all(id)).copied();
+        self.down_everywhere.extend(known);
     }
 
-    /// Some boards are slow: hints are asked for in their place, though they may still answer.
-    pub fn hedge(&mut self) -> Vec<Ask> {
-        for state in self.copies.values_mut().chain(self.hints.values_mut()) {
-            if *state == State::Asked {
+    /// Marks the outstanding boards as slow and returns substitutes for them. Their replies still
+    /// count.
+    pub fn hedge(&mut self) -> Vec<WriteTarget> {
+        for state in self.replicas.values_mut().chain(self.hints.values_mut()) {
+            if *state == State::Pending {
                 *state = State::Late;
             }
         }
         self.fill_hints()
     }
 
-    /// The board was asked and has not answered.
+    /// Returns whether a board was sent the write and has not replied.
     pub fn is_outstanding(&self, id: &Id) -> bool {
-        let state = self.copies.get(id).or_else(|| self.hints.get(id));
-        matches!(state, Some(State::Asked | State::Late))
+        let state = self.replicas.get(id).or_else(|| self.hints.get(id));
+        matches!(state, Some(State::Pending | State::Late))
     }
 
-    /// Everybody asked has answered or failed.
+    /// Returns whether every board that was sent the write has replied or failed.
     pub fn is_complete(&self) -> bool {
-        let mut states = self.copies.values().chain(self.hints.values());
+        let mut states = self.replicas.values().chain(self.hints.values());
         states.all(|state| matches!(state, State::Stored | State::Failed))
     }
 
-    /// How it stands.
+    /// Returns the current result.
     pub fn verdict(&self) -> Verdict {
         let hinted = self.hints.values().filter(|s| **s == State::Stored).count();
         let stored = |set: &Vec<Id>| {
             set.iter()
-                .filter(|id| self.copies.get(*id) == Some(&State::Stored))
+                .filter(|id| self.replicas.get(*id) == Some(&State::Stored))
                 .count()
         };
         let coverage = Coverage {
             acks: self
-                .copies
+                .replicas
                 .values()
                 .filter(|s| **s == State::Stored)
                 .count(),
             hinted,
             degraded: self
-                .copies
+                .replicas
                 .values()
                 .any(|s| matches!(s, State::Failed | State::Late)),
         };
@@ -204,20 +210,21 @@ impl Write {
                 self.suffices(set.len(), stored(set), hints)
             })
         };
-        if enough(&self.absent) {
+        if enough(&self.down_everywhere) {
             Verdict::Done(coverage)
-        } else if self.is_complete() && !enough(&self.going) {
+        } else if self.is_complete() && !enough(&self.down) {
             Verdict::Failed(coverage)
         } else {
             Verdict::Waiting
         }
     }
 
-    /// Copies that have not stored it for certain and for which no hint is kept either.
+    /// Returns the replicas that have not confirmed the write, unless enough hints are stored for
+    /// all of them.
     pub fn uncovered(&self) -> Vec<Id> {
         let hinted = self.hints.values().filter(|s| **s == State::Stored).count();
         let missing: Vec<Id> = self
-            .copies
+            .replicas
             .iter()
             .filter(|(_, s)| **s != State::Stored)
             .map(|(id, _)| *id)
@@ -239,43 +246,54 @@ impl Write {
         stored >= 1 && stored + hinted.min(copies - stored) >= wanted
     }
 
-    fn fill_hints(&mut self) -> Vec<Ask> {
-        let live = |state: &&State| matches!(state, State::Asked | State::Stored);
-        let missing = self.copies.values().filter(|s| !live(s)).count();
+    fn fill_hints(&mut self) -> Vec<WriteTarget> {
+        let live = |state: &&State| matches!(state, State::Pending | State::Stored);
+        let missing = self.replicas.values().filter(|s| !live(s)).count();
         let mut kept = self.hints.values().filter(live).count();
-        let mut asks = Vec::new();
+        let mut targets = Vec::new();
         while kept < missing {
             let Some(to) = self.substitutes.pop_front() else {
                 break;
             };
-            self.hints.insert(to, State::Asked);
-            asks.push(Ask {
+            self.hints.insert(to, State::Pending);
+            targets.push(WriteTarget {
                 to,
                 hint: true,
                 patient: false,
             });
             kept += 1;
         }
-        asks
+        targets
     }
 
     fn state(&mut self, id: &Id) -> Option<&mut State> {
-        match self.copies.get_mut(id) {
+        match self.replicas.get_mut(id) {
             Some(state) => Some(state),
             None => self.hints.get_mut(id),
         }
     }
 }
 
-/// A board's lot of a turn: another order of the boards each time, the same for whoever draws it
-/// (the finalizer of SplitMix64, Steele et al. 2014).
-fn lot(id: &Id, turn: u64) -> u64 {
+/// Returns a board's pseudo-random rank in a turn. Each turn orders the boards differently, and
+/// every board computes the same order (the finalizer of SplitMix64, Steele et al. 2014).
+fn rank(id: &Id, turn: u64) -> u64 {
     let start = id.as_bytes().first_chunk().expect("an id has 32 bytes");
-    let mut lot = u64::from_be_bytes(*start) ^ turn.wrapping_mul(0x9e37_79b9_7f4a_7c15);
-    lot = (lot ^ (lot >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-    lot = (lot ^ (lot >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-    lot ^ (lot >> 31)
+    let mut rank = u64::from_be_bytes(*start) ^ turn.wrapping_mul(0x9e37_79b9_7f4a_7c15);
+    rank = (rank ^ (rank >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+    rank = (rank ^ (rank >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+    rank ^ (rank >> 31)
 }
+
+// Released names, kept for programs that use them.
+impl Write {
+    #[doc(hidden)]
+    pub fn let_one_rest(&self, targets: &mut [WriteTarget], turn: u64) {
+        self.defer_one_sync(targets, turn)
+    }
+}
+
+#[doc(hidden)]
+pub use self::WriteTarget as Ask;
 
 #[cfg(test)]
 mod tests {
@@ -299,7 +317,7 @@ mod tests {
     }
 
     #[test]
-    fn two_of_three_copies_acknowledge() {
+    fn two_of_three_replicas_acknowledge() {
         let mut it = write(&[&[1, 2, 3]], Consistency::Quorum, &[4]);
         assert_eq!(it.start(|_| true).len(), 3);
         it.stored(&id(1));
@@ -317,16 +335,16 @@ mod tests {
     }
 
     #[test]
-    fn copies_rest_in_turns_while_the_others_are_enough() {
+    fn replicas_take_turns_to_defer_their_sync() {
         let mut it = write(&[&[1, 2, 3]], Consistency::Quorum, &[4]);
         it.start(|_| true);
         let mut turns = Table::<Id, u32>::new();
         for turn in 0..3_000 {
-            *turns.entry(it.resting(turn).unwrap()).or_default() += 1;
+            *turns.entry(it.deferring(turn).unwrap()).or_default() += 1;
         }
         assert!(turns.len() == 3 && turns.values().all(|count| (900..1_100).contains(count)));
         it.failed(&id(2));
-        assert_eq!(it.resting(0), None);
+        assert_eq!(it.deferring(0), None);
         for (sets, consistency) in [
             (&[&[1u8, 2, 3][..]][..], Consistency::All),
             (&[&[1, 2]], Consistency::Quorum),
@@ -334,15 +352,15 @@ mod tests {
         ] {
             let mut it = write(sets, consistency, &[]);
             it.start(|_| true);
-            assert_eq!(it.resting(0), None);
+            assert_eq!(it.deferring(0), None);
         }
     }
 
     #[test]
-    fn absent_copy_is_replaced_by_a_hint() {
+    fn offline_replica_is_replaced_by_a_hint() {
         let mut it = write(&[&[1, 2, 3]], Consistency::Quorum, &[4, 5]);
-        let asks = it.start(|i| *i == id(1));
-        assert_eq!(asks.iter().filter(|a| a.hint).count(), 2);
+        let targets = it.start(|i| *i == id(1));
+        assert_eq!(targets.iter().filter(|a| a.hint).count(), 2);
         it.stored(&id(1));
         it.stored(&id(4));
         it.stored(&id(5));
@@ -363,14 +381,14 @@ mod tests {
         let mut it = write(&[&[1, 2, 3]], Consistency::Quorum, &[4, 5, 6]);
         assert!(!it.is_possible(|i| ids(&[4, 5, 6]).contains(i)));
         it.start(|_| false);
-        for holder in [4, 5, 6] {
-            it.stored(&id(holder));
+        for board in [4, 5, 6] {
+            it.stored(&id(board));
         }
         assert!(matches!(it.verdict(), Verdict::Failed(_)));
     }
 
     #[test]
-    fn all_wants_every_copy_and_no_hint() {
+    fn consistency_all_needs_every_replica_and_ignores_hints() {
         let mut it = write(&[&[1, 2, 3]], Consistency::All, &[4]);
         assert!(!it.is_possible(|i| *i != id(2)));
         it.start(|_| true);
@@ -378,7 +396,7 @@ mod tests {
         it.stored(&id(2));
         assert_eq!(
             it.failed(&id(3)),
-            vec![Ask {
+            vec![WriteTarget {
                 to: id(4),
                 hint: true,
                 patient: false
@@ -397,7 +415,7 @@ mod tests {
     }
 
     #[test]
-    fn change_of_roster_needs_both_sets() {
+    fn roster_change_needs_a_quorum_in_both_sets() {
         let mut it = write(&[&[1, 2, 3], &[4, 1, 2]], Consistency::Quorum, &[]);
         it.start(|_| true);
         it.stored(&id(1));
@@ -408,7 +426,7 @@ mod tests {
     }
 
     #[test]
-    fn hint_counts_for_a_copy_that_is_down_and_for_none_that_is_slow() {
+    fn hint_counts_for_a_down_replica_but_not_a_slow_one() {
         let mut it = write(&[&[1, 2, 3]], Consistency::Quorum, &[4, 5]);
         it.start(|_| true);
         it.stored(&id(1));
@@ -423,13 +441,13 @@ mod tests {
     }
 
     #[test]
-    fn late_copy_still_counts() {
+    fn late_replica_still_counts() {
         let mut it = write(&[&[1, 2, 3]], Consistency::Quorum, &[4]);
         it.start(|_| true);
         it.stored(&id(1));
         assert_eq!(
             it.hedge(),
-            vec![Ask {
+            vec![WriteTarget {
                 to: id(4),
                 hint: true,
                 patient: false
@@ -446,8 +464,8 @@ mod tests {
     }
 
     proptest! {
-        /// Whatever order answers come in, an acknowledged write lies on W distinct boards, one
-        /// copy of each set among them.
+        /// In any order of replies, an acknowledged write is on W distinct boards, including one
+        /// replica of each set.
         #[test]
         fn acknowledged_write_is_on_enough_boards(
             alive in proptest::collection::vec(any::<bool>(), 7),

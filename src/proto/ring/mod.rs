@@ -1,78 +1,77 @@
-//! The ring's pointers in mode `full`: computed from the live members, so that they are ideal as
-//! soon as the roster has converged (Chord 2001 §4, with every node known).
+//! The ring's pointers in mode `full`. They are computed from the live members, so they are ideal
+//! as soon as the roster has converged (Chord 2001 §4, with every node known).
 //!
-//! A board's place among the others is its id. Successor, predecessor and fingers are the live
-//! boards; who *owns* a key is a matter of the roster (`proto/placement`), which does not shrink
-//! when a board is absent. Mode `partial` (classical Chord, learned pointers) is the machine in
-//! `partial/`.
+//! A board's id is its position on the ring. Successor, predecessor and fingers consider only live
+//! boards. Key placement follows the roster instead (`proto/placement`), which does not shrink when
+//! a board is offline. `partial/` implements mode `partial`: classical Chord with learned pointers.
 
 pub mod partial;
 pub mod structure;
 
 use roundel_base::id::Id;
 
-/// The live boards around one board.
+/// One board's view of the live boards, from which its pointers are computed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Pointers {
     me: Id,
-    /// Boards at which a lookup ends, in id order; never empty.
-    ring: Vec<Id>,
-    /// The same and this board, in id order.
-    round: Vec<Id>,
+    /// The boards at which a lookup can end, in id order; never empty.
+    targets: Vec<Id>,
+    /// All live boards including this one, in id order.
+    live: Vec<Id>,
 }
 
 impl Pointers {
-    /// Takes the live boards; this one is added when missing.
+    /// Builds the pointers from the live boards, adding this one if it is missing.
     pub fn new(me: Id, alive: impl IntoIterator<Item = Id>) -> Self {
-        let mut round: Vec<Id> = alive.into_iter().chain([me]).collect();
-        round.sort_unstable();
-        round.dedup();
+        let mut live: Vec<Id> = alive.into_iter().chain([me]).collect();
+        live.sort_unstable();
+        live.dedup();
         Pointers {
             me,
-            ring: round.clone(),
-            round,
+            targets: live.clone(),
+            live,
         }
     }
 
-    /// The ring as a board sees it that holds nothing: its id has neighbours like any other, but
-    /// no lookup ends at it, unless nobody else is alive.
+    /// Builds the pointers of a board that stores no data. It has neighbours like any other, but no
+    /// lookup ends at it unless it is the only live board.
     pub fn beside(me: Id, alive: impl IntoIterator<Item = Id>) -> Self {
         let mut pointers = Pointers::new(me, alive);
-        if pointers.round.len() > 1 {
-            pointers.ring.retain(|id| *id != me);
+        if pointers.live.len() > 1 {
+            pointers.targets.retain(|id| *id != me);
         }
         pointers
     }
 
-    /// The first live board at or clockwise after `point` (Chord's successor).
+    /// Returns the first live board at or clockwise after `point` (Chord's successor).
     pub fn successor_of(&self, point: &Id) -> Id {
-        let at = self.ring.partition_point(|id| id < point);
-        self.ring[at % self.ring.len()]
+        let at = self.targets.partition_point(|id| id < point);
+        self.targets[at % self.targets.len()]
     }
 
-    /// The last live board strictly before `point`.
+    /// Returns the last live board strictly before `point`.
     pub fn predecessor_of(&self, point: &Id) -> Id {
-        let at = self.ring.partition_point(|id| id < point);
-        self.ring[(at + self.ring.len() - 1) % self.ring.len()]
+        let at = self.targets.partition_point(|id| id < point);
+        self.targets[(at + self.targets.len() - 1) % self.targets.len()]
     }
 
-    /// The k-th live board clockwise from this one; 0 and every full turn are this one.
+    /// Returns the k-th live board clockwise from this one. 0 and every full turn yield this board.
     pub fn clockwise(&self, k: usize) -> Id {
-        let here = self.round.partition_point(|id| *id < self.me);
-        self.round[(here + k) % self.round.len()]
+        let here = self.live.partition_point(|id| *id < self.me);
+        self.live[(here + k) % self.live.len()]
     }
 
-    /// Live boards other than this one.
+    /// Returns the number of other live boards.
     pub fn others(&self) -> usize {
-        self.round.len() - 1
+        self.live.len() - 1
     }
 
-    /// The board's own predecessor; itself when alone.
+    /// Returns this board's predecessor, or itself if it is alone.
     pub fn predecessor(&self) -> Id {
         self.clockwise(self.others())
     }
 
-    /// The nearest boards clockwise, at most `max`; itself when alone.
+    /// Returns up to `max` nearest boards clockwise, or this board if it is alone.
     pub fn successors(&self, max: usize) -> Vec<Id> {
         match self.others() {
             0 => vec![self.me],

@@ -1,30 +1,30 @@
-//! How a board addresses its neighbours: the routing strategy, behind one trait.
+//! The routing strategies, which define how a board addresses its neighbours.
 //!
-//! `chord` keeps a finger at id + 2^i for each bit (Chord 2001 Table 1); `mesh` addresses the
-//! others as +1, +2, … in ring order (pzog's full mesh). In mode `full` both reach any board in
-//! one hop; they differ in the table a board shows and in whom it asks first.
+//! `chord` has a finger at id + 2^i for each bit (Chord 2001 Table 1). `mesh` addresses the other
+//! boards as +1, +2, … in ring order (pzog's full mesh). In mode `full` both reach any board in one
+//! hop; they differ in the routing table that a board reports and in which board it contacts first.
 
 use super::Pointers;
 use roundel_base::id::Id;
 
-/// One row of a board's table of neighbours.
+/// One row of a board's routing table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Row {
     /// Chord: the exponent i, 0 to 255. Mesh: k for the board at +k, from 1.
     pub index: u32,
-    /// Where on the ring the row begins.
+    /// The point on the ring at which the row starts.
     pub start: Id,
-    /// The board there.
+    /// The first live board at or after `start`.
     pub node: Id,
 }
 
 /// A routing strategy.
 pub trait Structure: Send + Sync {
-    /// Its name in the configuration.
+    /// Returns the strategy's name in the configuration.
     fn name(&self) -> &'static str;
-    /// The whole table.
+    /// Returns the routing table.
     fn rows(&self, me: &Id, ring: &Pointers) -> Vec<Row>;
-    /// The boards a lookup for `goal` passes, this one first, `goal` last.
+    /// Returns the boards on the path of a lookup, from this one to `goal`.
     fn path(&self, me: &Id, goal: &Id) -> Vec<Id> {
         if me == goal {
             vec![*me]
@@ -34,10 +34,10 @@ pub trait Structure: Send + Sync {
     }
 }
 
-/// Chord's fingers.
+/// Routing by Chord's finger table.
 pub struct Chord;
 
-/// pzog's full mesh.
+/// Routing by pzog's full mesh.
 pub struct Mesh;
 
 impl Structure for Chord {

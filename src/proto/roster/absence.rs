@@ -1,10 +1,10 @@
-//! Giving up boards that stay away: how long each has been absent, and who votes to strike it off.
+//! Tracks how long each board has been offline, and the votes to remove it.
 //!
-//! Start: a board is seen to be absent; monotonic time, counted anew by each board and after each
-//! start. Distress: after the grace time this board votes, and hears the votes of others. End: the
-//! board is back, or a majority of the roster, the absent one counted, has voted: whoever counts
-//! that majority and has waited for the grace time itself strikes it off. A minority never does.
-//! Without anybody absent there is nothing here and nothing is due.
+//! Each board measures offline time on its own monotonic clock, and starts again after a restart.
+//! After the grace time it votes for the removal, and it collects the votes of the others. Tracking
+//! ends when the board returns, or when a majority of the roster, the offline board included, has
+//! voted. Any board that counts this majority and has itself waited for the grace time performs the
+//! removal. A minority never does. While no board is offline there is no state and no timer.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -14,31 +14,32 @@ use roundel_base::limit;
 use roundel_base::table::Table;
 use roundel_base::time::Time;
 
-/// Votes that give a board up in a roster of so many, the absent ones among them.
+/// Returns the number of votes needed for a removal. `members` includes the offline boards.
 pub fn majority(members: usize) -> usize {
     members / 2 + 1
 }
 
 #[derive(Debug)]
-struct Missing {
+struct OfflineBoard {
     since: Time,
-    /// The membership the votes are about, and who cast them when.
+    /// The membership generation that the votes refer to. `votes` holds each voter's latest vote
+    /// time.
     generation: u32,
     votes: Table<Id, Time>,
 }
 
-/// Who is absent, as one board counts it.
+/// The offline members as seen by one board, with the votes to remove them.
 #[derive(Debug, Default)]
 pub struct Absence {
-    missing: Table<Id, Missing>,
+    missing: Table<Id, OfflineBoard>,
 }
 
 impl Absence {
-    /// These members are absent, and no others.
+    /// Sets the complete set of offline members.
     pub fn update(&mut self, now: Time, absent: &BTreeSet<Id>) {
         self.missing.retain(|id, _| absent.contains(id));
         for id in absent {
-            self.missing.entry(*id).or_insert_with(|| Missing {
+            self.missing.entry(*id).or_insert_with(|| OfflineBoard {
                 since: now,
                 generation: 0,
                 votes: Table::new(),
@@ -46,8 +47,8 @@ impl Absence {
         }
     }
 
-    /// A vote to give the board up in this generation. One on a board that is not absent here, or
-    /// on a generation that is over, counts nothing.
+    /// Records a vote to remove a board in this generation. Ignores the vote if the board is not
+    /// offline here or the generation is outdated.
     pub fn vote(&mut self, now: Time, absent: &Id, generation: u32, voter: Id) {
         let Some(missing) = self.missing.get_mut(absent) else {
             return;
@@ -61,34 +62,35 @@ impl Absence {
         }
     }
 
-    /// Absent for at least the grace time.
+    /// Returns the boards that have been offline for at least the grace time.
     pub fn overdue(&self, now: Time, grace: Duration) -> Vec<Id> {
-        let is_over = |(_, missing): &(&Id, &Missing)| now.since(missing.since) >= grace;
+        let is_over = |(_, missing): &(&Id, &OfflineBoard)| now.since(missing.since) >= grace;
         let overdue = self.missing.iter().filter(is_over);
         overdue.map(|(id, _)| *id).collect()
     }
 
-    /// Votes that count: in this generation, of members, not too old.
+    /// Returns the number of valid votes: those for this generation, from `members`, and not
+    /// expired.
     pub fn votes(&self, now: Time, id: &Id, generation: u32, members: &[Id]) -> usize {
         let Some(missing) = self.missing.get(id).filter(|m| m.generation == generation) else {
             return 0;
         };
         let fresh = |(voter, at): &(&Id, &Time)| {
-            now.since(**at) < limit::GIVE_UP_VOTE_TIME_MAX && members.contains(voter)
+            now.since(**at) < limit::REMOVAL_VOTE_TIME_MAX && members.contains(voter)
         };
         missing.votes.iter().filter(fresh).count()
     }
 
-    /// How long it has been absent.
+    /// Returns how long a board has been offline.
     pub fn absent_for(&self, now: Time, id: &Id) -> Option<Duration> {
         self.missing.get(id).map(|missing| now.since(missing.since))
     }
 
-    /// When there is something to do: a grace time ends, or votes are cast again.
+    /// Returns the next time at which a grace time ends or votes must be repeated.
     pub fn next(&self, now: Time, grace: Duration) -> Option<Time> {
-        let next = |missing: &Missing| match missing.since + grace {
+        let next = |missing: &OfflineBoard| match missing.since + grace {
             at if at > now => at,
-            _ => now + limit::GIVE_UP_PERIOD,
+            _ => now + limit::REMOVAL_VOTE_INTERVAL,
         };
         self.missing.values().map(next).min()
     }
@@ -113,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn a_board_that_is_back_for_a_moment_is_counted_anew() {
+    fn offline_time_restarts_after_a_brief_return() {
         let mut absence = Absence::default();
         assert_eq!(absence.next(at(0), GRACE), None, "nobody is absent");
         absence.update(at(0), &absent(&[1]));
@@ -128,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn votes_are_of_members_in_one_generation_and_expire() {
+    fn only_fresh_votes_of_members_in_one_generation_count() {
         let mut absence = Absence::default();
         let members = [id(1), id(2), id(3)];
         absence.vote(at(0), &id(1), 4, id(2));
@@ -142,12 +144,12 @@ mod tests {
         absence.vote(at(2), &id(1), 4, id(2));
         assert_eq!(absence.votes(at(2), &id(1), 5, &members), 1);
         assert_eq!(absence.votes(at(2), &id(1), 4, &members), 0);
-        let late = at(2) + limit::GIVE_UP_VOTE_TIME_MAX;
+        let late = at(2) + limit::REMOVAL_VOTE_TIME_MAX;
         assert_eq!(absence.votes(late, &id(1), 5, &members), 0);
     }
 
     #[test]
-    fn the_absent_count_in_the_base_of_the_majority() {
+    fn majority_counts_offline_boards() {
         assert_eq!([1, 2, 3, 4, 5, 6].map(majority), [1, 2, 2, 3, 3, 4]);
     }
 }

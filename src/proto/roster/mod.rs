@@ -1,27 +1,27 @@
-//! The roster: who belongs to the ring, as a CRDT every board keeps on flash.
+//! The roster: the ring's membership list, a CRDT that every board persists.
 //!
-//! Start: the founder's roster has itself as a member. Steady state: each change is one entry
-//! that moves up in (generation, standing), never down; two rosters are joined entry by entry, so
-//! gossip may arrive late, twice or out of order. Distress: an absent board keeps its entry;
-//! liveness never changes the roster. End: `Left` and `Forgotten` entries stay, so that an old
-//! rumour cannot bring a board back; it returns with a higher generation.
+//! The founder's roster has the founder as its only member. Each change raises one entry's
+//! (generation, standing), which never decreases. Rosters are merged entry by entry, so gossip may
+//! arrive late, twice or out of order. An offline board keeps its entry: liveness never changes the
+//! roster. `Left` and `Forgotten` entries remain, so that stale gossip cannot bring a board back. A
+//! board returns with a higher generation.
 //!
 //! ```text
 //! Joining ──▶ Member ──▶ Leaving ──▶ Left          one generation
 //!    ╰──────────┴───────────┴──────▶ Forgotten
-//! Diskless ─────────────────────────▶ Left         a board that cannot keep copies
+//! Diskless ─────────────────────────▶ Left         a board that cannot store replicas
 //! Leaving, Left, Forgotten ──▶ Member or Joining   generation + 1
 //! Left ─────────────────────▶ Diskless             generation + 1
 //! ```
 //!
-//! Members are all that belong; *holders* are those that hold copies, or are about to. Placement,
-//! quorums and majorities are about holders alone.
+//! Members are all boards that belong to the ring. *Storage members* (`holders` in the API) are
+//! those that store replicas or are about to. Only they count in placement, quorums and majorities.
 //!
-//! In mode `partial` a board's roster holds its neighbourhood only ([`Roster::around`]): the
-//! nearest boards on each side that belong, and those between them that have gone.
+//! In mode `partial` a board's roster holds only its neighbourhood ([`Roster::around`]): the
+//! nearest members on each side, and the former members between them.
 //!
-//! Contacts (where a board is) travel along; the newest (boot, renewal) wins. What the roster
-//! means for copies is `proto/placement`.
+//! Contacts (the boards' addresses) are gossiped with the entries, and the highest (boot, renewal)
+//! wins. `proto/placement` derives the replicas from the roster.
 
 pub mod absence;
 
@@ -30,11 +30,11 @@ use serde::{Deserialize, Serialize};
 use roundel_base::endpoint::{Name, SocketAddr};
 use roundel_base::id::Id;
 use roundel_base::limit;
-use roundel_base::member::{Cluster, Contact, Entry, Life, RingMode, Standing};
+use roundel_base::member::{Cluster, Contact, Entry, IncarnationId, RingMode, Standing};
 use roundel_base::table::Table;
-use roundel_wire::peer::{Agreement, Knowledge, RosterState};
+use roundel_wire::peer::{PlacementDigest, RosterDigest, RosterState};
 
-/// The roster of one cluster as one board knows it.
+/// One board's view of the membership of a ring.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Roster {
     cluster: Cluster,
@@ -42,27 +42,27 @@ pub struct Roster {
     contacts: Table<Id, Contact>,
     /// Mode `partial`: only the neighbourhood of this board is kept.
     centre: Option<Id>,
-    digest: Agreement,
-    knowledge: Knowledge,
+    digest: PlacementDigest,
+    knowledge: RosterDigest,
 }
 
-/// What a merge changed.
+/// The changes that a merge made.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Changes {
-    /// Entries that moved up.
+    /// Entries that were added or raised.
     pub entries: Vec<Entry>,
-    /// Contacts that are newer.
+    /// Contacts that were added or replaced.
     pub contacts: Vec<Contact>,
 }
 
 impl Changes {
-    /// Nothing changed.
+    /// Returns whether nothing changed.
     pub fn is_empty(&self) -> bool {
         self.entries.is_empty() && self.contacts.is_empty()
     }
 }
 
-/// The roster as it lies on flash: layout version, then the state (postcard).
+/// The stored form of the roster: the layout version, then the state (postcard).
 #[derive(Serialize, Deserialize)]
 struct Stored {
     layout: u8,
@@ -70,12 +70,12 @@ struct Stored {
 }
 
 const LAYOUT: u8 = 2;
-/// Contacts had no life.
-const LAYOUT_WITHOUT_LIVES: u8 = 1;
+/// The older layout, in which contacts have no incarnation.
+const LAYOUT_V1: u8 = 1;
 
-/// A contact of [`LAYOUT_WITHOUT_LIVES`].
+/// A contact in [`LAYOUT_V1`].
 #[derive(Serialize, Deserialize)]
-struct Lifeless {
+struct ContactV1 {
     id: Id,
     name: Name,
     boot: u64,
@@ -84,14 +84,14 @@ struct Lifeless {
     version: String,
 }
 
-impl From<Lifeless> for Contact {
-    fn from(contact: Lifeless) -> Self {
+impl From<ContactV1> for Contact {
+    fn from(contact: ContactV1) -> Self {
         Contact {
             id: contact.id,
             name: contact.name,
             boot: contact.boot,
-            // No board has it: its next hello tells the real one.
-            life: Life([0; 16]),
+            // No board has this incarnation. The board's next hello supplies the real one.
+            life: IncarnationId([0; 16]),
             renewal: contact.renewal,
             endpoint: contact.endpoint,
             version: contact.version,
@@ -99,31 +99,31 @@ impl From<Lifeless> for Contact {
     }
 }
 
-/// A roster of [`LAYOUT_WITHOUT_LIVES`].
+/// A stored roster in [`LAYOUT_V1`].
 #[derive(Serialize, Deserialize)]
-struct StoredWithoutLives {
+struct StoredV1 {
     layout: u8,
     cluster: Cluster,
     entries: Vec<Entry>,
-    contacts: Vec<Lifeless>,
+    contacts: Vec<ContactV1>,
 }
 
-/// Why a stored roster cannot be used; the medium is to blame.
+/// The reason why a stored roster cannot be used.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum RosterError {
-    /// The bytes do not have the layout of a roster.
+    /// The bytes are not a valid roster.
     #[error("the roster on flash is damaged")]
     Damaged,
-    /// It was written by a newer release.
+    /// The roster was written by a newer release.
     #[error("the roster on flash has layout {got}, this release reads up to {LAYOUT}")]
     Newer {
-        /// Its layout.
+        /// The layout version that was found.
         got: u8,
     },
 }
 
 impl Roster {
-    /// A new cluster with its founder as the one member.
+    /// Creates the roster of a new ring with the founder as its only member.
     pub fn found(cluster: Cluster, founder: Contact) -> Self {
         let mut roster = Roster::empty(cluster);
         roster.set(Entry {
@@ -135,7 +135,7 @@ impl Roster {
         roster
     }
 
-    /// The roster a message or the flash store holds.
+    /// Creates a roster from a received or stored state.
     pub fn from_state(state: RosterState) -> Self {
         let mut roster = Roster::empty(state.cluster.clone());
         roster.merge(&state);
@@ -148,14 +148,14 @@ impl Roster {
             entries: Table::new(),
             contacts: Table::new(),
             centre: None,
-            digest: Agreement::default(),
-            knowledge: Knowledge::default(),
+            digest: PlacementDigest::default(),
+            knowledge: RosterDigest::default(),
         };
-        roster.renew_digests();
+        roster.update_digests();
         roster
     }
 
-    /// In mode `partial`, keeps only the neighbourhood of `centre` from here on.
+    /// In mode `partial`, restricts the roster to the neighbourhood of `centre` from now on.
     pub fn around(mut self, centre: Id) -> Self {
         if self.cluster.mode == RingMode::Partial {
             self.centre = Some(centre);
@@ -164,8 +164,8 @@ impl Roster {
         self
     }
 
-    /// Forgets what lies outside the neighbourhood: beyond the nearest boards on each side that
-    /// belong. That is no change of anybody's standing and is told to nobody.
+    /// Drops the entries beyond the nearest members on each side. This changes no board's standing
+    /// and is not gossiped.
     pub fn prune(&mut self) {
         let Some((first, last)) = self.ends() else {
             return;
@@ -177,11 +177,11 @@ impl Roster {
             return;
         }
         self.contacts.retain(|id, _| !outside(id));
-        self.renew_digests();
+        self.update_digests();
     }
 
-    /// The outermost neighbours kept, before and after the centre; none when the roster may well
-    /// hold every board there is.
+    /// Returns the outermost neighbours before and after the centre, or `None` if the roster may
+    /// contain the whole ring.
     pub fn ends(&self) -> Option<(Id, Id)> {
         let centre = self.centre?;
         let others = |entry: &&Entry| entry.standing.belongs() && entry.id != centre;
@@ -193,20 +193,21 @@ impl Roster {
             .then(|| (ids[first % ids.len()], ids[(after + side - 1) % ids.len()]))
     }
 
-    /// The board whose state this is lacks something known here that is its concern.
+    /// Returns whether `board`, whose roster is `state`, lacks something from this roster that
+    /// concerns it.
     pub fn has_news_for(&self, board: &Id, state: &RosterState) -> bool {
         let theirs = Roster::from_state(state.clone()).around(*board);
         !{ theirs }.merge(&self.state()).is_empty()
     }
 
-    /// Reads what [`Roster::to_bytes`] wrote, and returns what follows it.
+    /// Parses the output of [`Roster::to_bytes`], and also returns the bytes that follow it.
     ///
     /// # Errors
-    /// [`RosterError`]; the bytes are to be left as they are.
+    /// [`RosterError`] if the bytes are damaged or too new. The caller must not overwrite them.
     pub fn from_bytes(bytes: &[u8]) -> Result<(Self, &[u8]), RosterError> {
         match bytes.first() {
             Some(&LAYOUT) => {}
-            Some(&LAYOUT_WITHOUT_LIVES) => return Self::from_lifeless_bytes(bytes),
+            Some(&LAYOUT_V1) => return Self::from_v1_bytes(bytes),
             Some(&got) if got > LAYOUT => return Err(RosterError::Newer { got }),
             _ => return Err(RosterError::Damaged),
         }
@@ -215,9 +216,9 @@ impl Roster {
         Ok((Roster::from_state(stored.state), rest))
     }
 
-    fn from_lifeless_bytes(bytes: &[u8]) -> Result<(Self, &[u8]), RosterError> {
-        let (stored, rest) = postcard::take_from_bytes::<StoredWithoutLives>(bytes)
-            .map_err(|_| RosterError::Damaged)?;
+    fn from_v1_bytes(bytes: &[u8]) -> Result<(Self, &[u8]), RosterError> {
+        let (stored, rest) =
+            postcard::take_from_bytes::<StoredV1>(bytes).map_err(|_| RosterError::Damaged)?;
         let state = RosterState {
             cluster: stored.cluster,
             entries: stored.entries,
@@ -226,7 +227,7 @@ impl Roster {
         Ok((Roster::from_state(state), rest))
     }
 
-    /// The bytes to keep on flash.
+    /// Encodes the roster for storage.
     pub fn to_bytes(&self) -> Vec<u8> {
         postcard::to_allocvec(&Stored {
             layout: LAYOUT,
@@ -235,7 +236,7 @@ impl Roster {
         .expect("a roster's lengths are known")
     }
 
-    /// Everything, for a message.
+    /// Returns the complete state, for a message.
     pub fn state(&self) -> RosterState {
         RosterState {
             cluster: self.cluster.clone(),
@@ -244,7 +245,7 @@ impl Roster {
         }
     }
 
-    /// Only these changes, for a message.
+    /// Returns a state with only these changes, for a message.
     pub fn delta(&self, changes: &Changes) -> RosterState {
         RosterState {
             cluster: self.cluster.clone(),
@@ -253,71 +254,74 @@ impl Roster {
         }
     }
 
-    /// The cluster.
+    /// Returns the ring's id and parameters.
     pub fn cluster(&self) -> &Cluster {
         &self.cluster
     }
 
-    /// A digest of who belongs and how: equal digests mean equal placement. Boards that are
-    /// diskless have no part in it, so their coming disturbs nobody.
-    pub fn digest(&self) -> Agreement {
+    /// Returns the digest of the entries. Equal digests mean equal placement. Diskless members are
+    /// excluded, so their joining disturbs no operation.
+    pub fn digest(&self) -> PlacementDigest {
         self.digest
     }
 
-    /// A digest of all that boards tell each other: who belongs, and where they were last known to
-    /// be. Boards of equal knowledge have nothing to exchange.
-    pub fn knowledge(&self) -> Knowledge {
+    /// Returns the digest of everything that is gossiped: all entries and the versions of their
+    /// contacts. Boards with equal digests have nothing to exchange.
+    pub fn knowledge(&self) -> RosterDigest {
         self.knowledge
     }
 
-    /// A board's entry.
+    /// Returns a board's entry.
     pub fn entry(&self, id: &Id) -> Option<&Entry> {
         self.entries.get(id)
     }
 
-    /// Where a board was last known to be.
+    /// Returns a board's last known contact.
     pub fn contact(&self, id: &Id) -> Option<&Contact> {
         self.contacts.get(id)
     }
 
-    /// Boards that belong, in id order.
+    /// Returns the members in id order.
     pub fn members(&self) -> impl Iterator<Item = &Entry> {
         self.entries
             .values()
             .filter(|entry| entry.standing.belongs())
     }
 
-    /// Boards that hold copies, or are about to, in id order.
+    /// Returns the storage members, which store replicas or are about to, in id order.
     pub fn holders(&self) -> impl Iterator<Item = &Entry> {
-        self.entries.values().filter(|entry| entry.standing.holds())
+        self.entries
+            .values()
+            .filter(|entry| entry.standing.is_storage_member())
     }
 
-    /// The board holds copies, or is about to.
+    /// Returns whether a board is a storage member.
     pub fn is_holder(&self, id: &Id) -> bool {
-        self.entry(id).is_some_and(|entry| entry.standing.holds())
+        self.entry(id)
+            .is_some_and(|entry| entry.standing.is_storage_member())
     }
 
-    /// The board belongs.
+    /// Returns whether a board is a member.
     pub fn has(&self, id: &Id) -> bool {
         self.entry(id).is_some_and(|entry| entry.standing.belongs())
     }
 
-    /// Nobody that holds copies is joining or leaving.
+    /// Returns whether no storage member is joining or leaving.
     pub fn is_settled(&self) -> bool {
         self.holders()
             .all(|entry| entry.standing == Standing::Member)
     }
 
-    /// Moves an entry up; an entry that is not higher changes nothing. Returns whether it moved.
+    /// Sets an entry if it ranks higher than the current one. Returns whether the roster changed.
     pub fn set(&mut self, entry: Entry) -> bool {
-        let moved = self.move_up(entry);
+        let moved = self.merge_entry(entry);
         if moved {
-            self.renew_digests();
+            self.update_digests();
         }
         moved
     }
 
-    fn move_up(&mut self, entry: Entry) -> bool {
+    fn merge_entry(&mut self, entry: Entry) -> bool {
         let rank = |entry: &Entry| (entry.generation, entry.standing);
         let higher = self
             .entries
@@ -332,16 +336,16 @@ impl Roster {
         false
     }
 
-    /// Takes a newer contact. Returns whether it was newer.
+    /// Stores a contact if it is newer than the current one. Returns whether it was.
     pub fn note_contact(&mut self, contact: Contact) -> bool {
-        let newer = self.take_contact(contact);
+        let newer = self.merge_contact(contact);
         if newer {
-            self.renew_digests();
+            self.update_digests();
         }
         newer
     }
 
-    fn take_contact(&mut self, contact: Contact) -> bool {
+    fn merge_contact(&mut self, contact: Contact) -> bool {
         let newer = self
             .contacts
             .get(&contact.id)
@@ -352,16 +356,17 @@ impl Roster {
         newer
     }
 
-    /// Joins another board's knowledge into this one. The cluster is the caller's to compare.
+    /// Merges another board's state into this roster. The caller must check that it is of the same
+    /// ring.
     pub fn merge(&mut self, other: &RosterState) -> Changes {
         let mut changes = Changes::default();
         for entry in &other.entries {
-            if self.move_up(entry.clone()) {
+            if self.merge_entry(entry.clone()) {
                 changes.entries.push(entry.clone());
             }
         }
         for contact in &other.contacts {
-            if self.entries.contains_key(&contact.id) && self.take_contact(contact.clone()) {
+            if self.entries.contains_key(&contact.id) && self.merge_contact(contact.clone()) {
                 changes.contacts.push(contact.clone());
             }
         }
@@ -373,12 +378,12 @@ impl Roster {
             changes
                 .contacts
                 .retain(|contact| self.contacts.contains_key(&contact.id));
-            self.renew_digests();
+            self.update_digests();
         }
         changes
     }
 
-    fn renew_digests(&mut self) {
+    fn update_digests(&mut self) {
         let mut bytes = Vec::with_capacity(16 + self.entries.len() * 37);
         bytes.extend_from_slice(&self.cluster.id.0);
         let (diskless, placed): (Vec<&Entry>, Vec<&Entry>) =
@@ -386,18 +391,18 @@ impl Roster {
         for entry in placed {
             push_entry(&mut bytes, entry);
         }
-        self.digest = Agreement(first_bytes(&bytes));
+        self.digest = PlacementDigest(first_bytes(&bytes));
         for entry in diskless {
             push_entry(&mut bytes, entry);
         }
         let known = self.contacts.values();
-        // A contact without an entry does not travel.
+        // A contact without an entry is not accepted by other boards.
         for contact in known.filter(|contact| self.entries.contains_key(&contact.id)) {
             bytes.extend_from_slice(contact.id.as_bytes());
             bytes.extend_from_slice(&contact.boot.to_be_bytes());
             bytes.extend_from_slice(&contact.renewal.to_be_bytes());
         }
-        self.knowledge = Knowledge(first_bytes(&bytes));
+        self.knowledge = RosterDigest(first_bytes(&bytes));
     }
 }
 

@@ -1,4 +1,4 @@
-//! Rosters that merge in any order, older layouts, and the neighbourhood that a board keeps.
+//! Tests of merging in any order, of older layouts, and of the neighbourhood in mode `partial`.
 
 use super::*;
 use proptest::prelude::*;
@@ -15,8 +15,8 @@ fn cluster() -> Cluster {
 }
 
 #[test]
-fn roster_without_lives_is_read() {
-    let contact = Lifeless {
+fn layout_v1_is_read() {
+    let contact = ContactV1 {
         id: Id::of(b"a"),
         name: "a".parse().unwrap(),
         boot: 3,
@@ -29,8 +29,8 @@ fn roster_without_lives_is_read() {
         generation: 2,
         standing: Standing::Member,
     };
-    let mut bytes = postcard::to_allocvec(&StoredWithoutLives {
-        layout: LAYOUT_WITHOUT_LIVES,
+    let mut bytes = postcard::to_allocvec(&StoredV1 {
+        layout: LAYOUT_V1,
         cluster: cluster(),
         entries: vec![entry.clone()],
         contacts: vec![contact],
@@ -41,7 +41,7 @@ fn roster_without_lives_is_read() {
     assert_eq!(rest, b"note");
     assert_eq!(roster.entry(&entry.id), Some(&entry));
     let contact = roster.contact(&entry.id).unwrap();
-    assert_eq!((contact.boot, contact.life), (3, Life([0; 16])));
+    assert_eq!((contact.boot, contact.life), (3, IncarnationId([0; 16])));
     assert_eq!(Roster::from_bytes(&roster.to_bytes()).unwrap().0, roster);
 }
 
@@ -95,7 +95,7 @@ proptest! {
     }
 
     #[test]
-    fn bytes_on_flash_are_read_back(a in state()) {
+    fn stored_bytes_round_trip(a in state()) {
         let roster = Roster::from_state(a);
         let mut bytes = roster.to_bytes();
         bytes.extend_from_slice(b"note");
@@ -106,7 +106,7 @@ proptest! {
 }
 
 #[test]
-fn old_rumour_does_not_bring_a_board_back() {
+fn stale_gossip_does_not_bring_a_board_back() {
     let id = Id::of(b"board");
     let mut roster = Roster::empty(cluster());
     assert!(roster.set(Entry {
@@ -129,7 +129,7 @@ fn old_rumour_does_not_bring_a_board_back() {
 }
 
 #[test]
-fn diskless_board_is_a_member_that_holds_nothing_and_changes_no_placement() {
+fn diskless_member_does_not_change_placement() {
     let mut roster = Roster::empty(cluster());
     roster.set(member(0, 3));
     roster.set(member(1, 3));
@@ -144,7 +144,7 @@ fn diskless_board_is_a_member_that_holds_nothing_and_changes_no_placement() {
     assert!(roster.has(&board.id) && !roster.is_holder(&board.id));
     assert_eq!((roster.members().count(), roster.holders().count()), (3, 2));
     assert!(roster.is_settled());
-    // Nobody takes it for a holder on an older word, and it ends without one.
+    // A stale entry cannot make the board a storage member, and it leaves without becoming one.
     assert!(!roster.set(member(2, 3)));
     assert!(roster.set(Entry {
         standing: Standing::Left,
@@ -155,7 +155,7 @@ fn diskless_board_is_a_member_that_holds_nothing_and_changes_no_placement() {
 }
 
 #[test]
-fn newer_layout_and_damage_are_told_apart() {
+fn newer_layout_is_distinguished_from_damage() {
     assert_eq!(
         Roster::from_bytes(&[9, 0]),
         Err(RosterError::Newer { got: 9 })
@@ -163,7 +163,7 @@ fn newer_layout_and_damage_are_told_apart() {
     assert_eq!(Roster::from_bytes(&[1, 0]), Err(RosterError::Damaged));
 }
 
-/// Boards 0 to `count`, evenly round the ring.
+/// Returns the entry of board `index` of `count` boards that are spaced evenly round the ring.
 fn member(index: u8, count: u8) -> Entry {
     let mut bytes = [0; 32];
     bytes[0] = (u16::from(index) * 256 / u16::from(count)) as u8;
@@ -175,7 +175,7 @@ fn member(index: u8, count: u8) -> Entry {
 }
 
 #[test]
-fn roster_of_a_neighbourhood_keeps_the_nearest_on_each_side() {
+fn partial_roster_keeps_the_nearest_on_each_side() {
     let cluster = Cluster {
         points: 1,
         mode: RingMode::Partial,
@@ -194,7 +194,7 @@ fn roster_of_a_neighbourhood_keeps_the_nearest_on_each_side() {
     let near: std::collections::BTreeSet<Id> = near.collect();
     let kept = |roster: &Roster| roster.members().map(|entry| entry.id).collect();
     assert_eq!(near, kept(&roster));
-    // What lies beyond is heard again and changes nothing, whatever is said of it.
+    // Gossip about boards outside the neighbourhood changes nothing, whatever it says.
     let digest = roster.digest();
     assert!(roster.merge(&state).is_empty());
     let far = Entry {
@@ -207,7 +207,7 @@ fn roster_of_a_neighbourhood_keeps_the_nearest_on_each_side() {
     };
     assert!(roster.merge(&rumour(far)).is_empty());
     assert_eq!(roster.digest(), digest);
-    // A neighbour that leaves is remembered as gone, and makes room for the next.
+    // A neighbour that leaves keeps its entry, and makes room for the next board.
     let left = Entry {
         standing: Standing::Left,
         ..member(4, count)

@@ -1,29 +1,29 @@
-//! Sessions of datagrams between members: no handshake, since both lives are known already.
+//! Authenticated datagrams between members. They need no handshake, because both incarnations are
+//! already known.
 //!
 //! ```text
 //! [frame header][payload][sender's id 32][kid 8][sequence u64][tag 32]
 //! tag    = HMAC(K, version ‖ type ‖ sender's id ‖ sequence ‖ payload)
-//! K(a→b) = HKDF-SHA256(cluster key, salt = life a ‖ life b,
+//! K(a→b) = HKDF-SHA256(cluster key, salt = incarnation a ‖ incarnation b,
 //!                      info = "roundel datagram 1" ‖ id a ‖ id b)
 //! ```
 //!
-//! A life is drawn at each start and told in signed hellos and in rosters, which travel over
-//! links; so both sides know the key of a session before its first datagram. A board that starts
-//! anew has another life, and what was captured of the old one verifies under no key from then on;
-//! a captured datagram can begin or end nothing. A datagram whose sender's life is not known yet
-//! is dropped: the hello of a link tells it.
+//! A board generates a random incarnation id at each start. It is sent in signed hellos and in
+//! rosters, which travel over links, so both sides know the session key before the first datagram.
+//! After a restart, datagrams captured from the old incarnation no longer verify, and a captured
+//! datagram can neither start nor end a session. A datagram from an unknown incarnation is dropped;
+//! the hello of a link will announce it.
 //!
-//! One count for all receivers numbers what a board sends in its life, so that nothing about a
-//! receiver need be remembered to go on. Of a sender the receiver remembers a window of
-//! [`limit::SEQUENCE_WINDOW`] numbers for as long as the sender is a member, whatever key it used:
-//! forgetting it would let replays in.
+//! An incarnation uses one sequence counter for all receivers, so the sender needs no state per
+//! receiver. The receiver maintains a replay window of [`limit::SEQUENCE_WINDOW`] numbers for as
+//! long as the sender is a member, across key changes. Dropping the window would allow replays.
 
 use bytes::Bytes;
 
 use super::SessionError;
 use roundel_base::id::Id;
 use roundel_base::limit;
-use roundel_base::member::Life;
+use roundel_base::member::IncarnationId;
 use roundel_base::table::Table;
 use roundel_security::hkdf;
 use roundel_security::hmac::{MacKey, TAG_BYTES};
@@ -35,49 +35,49 @@ const ID_BYTES: usize = 32;
 const TRAILER_BYTES: usize = ID_BYTES + 8 + 8 + TAG_BYTES;
 const WORDS: usize = (limit::SEQUENCE_WINDOW / 64) as usize;
 
-/// A board in one start.
+/// One incarnation of a board.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Party {
-    /// Which.
+    /// The board's id.
     pub id: Id,
-    /// Of that start.
-    pub life: Life,
+    /// The incarnation id.
+    pub life: IncarnationId,
 }
 
-/// All sessions of one board.
+/// All datagram sessions of one board.
 #[derive(Debug)]
 pub struct Datagrams {
     me: Party,
     sent: u64,
     outgoing: Table<Id, Session>,
-    incoming: Table<Id, Heard>,
+    incoming: Table<Id, Inbound>,
 }
 
-/// A key made ready.
+/// A derived session key, with the incarnation and cluster key that it belongs to.
 #[derive(Debug)]
 struct Session {
-    life: Life,
+    incarnation: IncarnationId,
     kid: Kid,
     mac: MacKey,
 }
 
-/// What is remembered of a sender.
+/// The receive state for one sender.
 #[derive(Debug)]
-struct Heard {
+struct Inbound {
     session: Session,
-    window: Window,
+    window: ReplayWindow,
 }
 
-/// Which of the latest numbers were taken.
+/// The replay window: which of the latest sequence numbers were accepted.
 #[derive(Debug, Default)]
-struct Window {
-    /// The highest number taken, plus one.
+struct ReplayWindow {
+    /// The highest accepted number plus one.
     end: u64,
-    taken: [u64; WORDS],
+    accepted: [u64; WORDS],
 }
 
 impl Datagrams {
-    /// None yet.
+    /// Creates the state without sessions.
     pub fn new(me: Party) -> Self {
         Datagrams {
             me,
@@ -87,12 +87,12 @@ impl Datagrams {
         }
     }
 
-    /// A whole frame, as it goes out to a member.
+    /// Appends the authentication trailer to an encoded frame for a member.
     pub fn seal(&mut self, to: Party, key: &ClusterKey, frame: &[u8]) -> Bytes {
-        let ready = |session: &Session| session.life == to.life && session.kid == key.kid();
+        let ready = |session: &Session| session.incarnation == to.life && session.kid == key.kid();
         if !self.outgoing.get(&to.id).is_some_and(ready) {
             if self.outgoing.len() >= limit::SESSIONS_MAX {
-                // They are derived anew when they are needed.
+                // Outgoing keys are derived again on demand.
                 self.outgoing.clear();
             }
             let session = Session::new(key, &self.me, &to, to.life);
@@ -111,18 +111,17 @@ impl Datagrams {
         Frame::extend(frame, &trailer)
     }
 
-    /// Who says that it sent this; none: nobody does.
+    /// Returns the claimed sender of a frame, unverified, or `None` if the frame is too short.
     pub fn sender(frame: &Frame) -> Option<Id> {
         let start = frame.payload.len().checked_sub(TRAILER_BYTES)?;
         let bytes = frame.payload[start..start + ID_BYTES].try_into().ok()?;
         Some(Id::from_bytes(bytes))
     }
 
-    /// The frame as the member that it names sent it. Nothing is remembered of one that does not
-    /// verify.
+    /// Verifies a frame from a member and strips its trailer. A frame that fails leaves no state.
     ///
     /// # Errors
-    /// [`SessionError`]; the datagram is to be dropped.
+    /// [`SessionError`]. The datagram must be dropped.
     pub fn open(
         &mut self,
         from: Party,
@@ -144,26 +143,26 @@ impl Datagrams {
         number.copy_from_slice(sequence);
         let number = u64::from_be_bytes(number);
         let known = self.incoming.get(&from.id);
-        let known = known.filter(|heard| heard.session.life == from.life);
-        if known.is_some_and(|heard| !heard.window.is_fresh(number)) {
+        let known = known.filter(|inbound| inbound.session.incarnation == from.life);
+        if known.is_some_and(|inbound| !inbound.window.is_fresh(number)) {
             return Err(SessionError::Replay);
         }
-        let ready = known.filter(|heard| heard.session.kid == kid);
+        let ready = known.filter(|inbound| inbound.session.kid == kid);
         let derived = match ready {
             Some(_) => None,
             None => Some(Session::new(key, &from, &self.me, from.life)),
         };
         let head = [frame::VERSION, kind];
-        let session = derived.as_ref().or(ready.map(|heard| &heard.session));
+        let session = derived.as_ref().or(ready.map(|inbound| &inbound.session));
         if !session.is_some_and(|it| it.mac.verify(&[&head, id, sequence, &payload], tag)) {
             return Err(SessionError::Tag);
         }
-        self.take(from, number, derived)?;
+        self.record(from, number, derived)?;
         Ok(Frame { kind, payload })
     }
 
-    /// A datagram has verified.
-    fn take(
+    /// Records a verified datagram.
+    fn record(
         &mut self,
         from: Party,
         number: u64,
@@ -172,81 +171,83 @@ impl Datagrams {
         if let Some(session) = derived {
             let full = self.incoming.len() >= limit::SESSIONS_MAX;
             match self.incoming.get_mut(&from.id) {
-                // The sender uses another key in the same life: its count goes on.
-                Some(heard) if heard.session.life == from.life => heard.session = session,
-                Some(heard) => {
-                    *heard = Heard {
+                // The same incarnation switched keys. Its counter continues, so keep the window.
+                Some(inbound) if inbound.session.incarnation == from.life => {
+                    inbound.session = session
+                }
+                Some(inbound) => {
+                    *inbound = Inbound {
                         session,
-                        window: Window::default(),
+                        window: ReplayWindow::default(),
                     };
                 }
                 None if full => return Err(SessionError::Full),
                 None => {
-                    let window = Window::default();
-                    self.incoming.insert(from.id, Heard { session, window });
+                    let window = ReplayWindow::default();
+                    self.incoming.insert(from.id, Inbound { session, window });
                 }
             }
         }
-        if let Some(heard) = self.incoming.get_mut(&from.id) {
-            heard.window.take(number);
+        if let Some(inbound) = self.incoming.get_mut(&from.id) {
+            inbound.window.insert(number);
         }
         Ok(())
     }
 
-    /// Forgets senders that are no members any more, once there are many.
+    /// Drops senders that are no longer members, once the table is more than half full.
     pub fn retain(&mut self, is_member: impl Fn(&Id) -> bool) {
         if self.incoming.len() > limit::SESSIONS_MAX / 2 {
             self.incoming.retain(|id, _| is_member(id));
         }
     }
 
-    /// Sessions in memory, both directions.
+    /// Returns the number of sessions in memory, in both directions.
     pub fn count(&self) -> usize {
         self.outgoing.len() + self.incoming.len()
     }
 }
 
 impl Session {
-    fn new(key: &ClusterKey, from: &Party, to: &Party, life: Life) -> Self {
+    fn new(key: &ClusterKey, from: &Party, to: &Party, incarnation: IncarnationId) -> Self {
         let salt = [from.life.0, to.life.0].concat();
         let info: [&[u8]; 3] = [DOMAIN, from.id.as_bytes(), to.id.as_bytes()];
         Session {
-            life,
+            incarnation,
             kid: key.kid(),
             mac: MacKey::new(&hkdf::derive(key.secret(), &salt, &info)),
         }
     }
 }
 
-impl Window {
-    /// Not taken yet, and not too old to know.
+impl ReplayWindow {
+    /// Returns whether the number is neither a duplicate nor older than the window.
     fn is_fresh(&self, number: u64) -> bool {
         if number >= self.end {
-            // The last number there is would leave no end.
+            // `end` would overflow for the highest possible number.
             return number < u64::MAX;
         }
-        self.end - number <= limit::SEQUENCE_WINDOW && !self.has(number)
+        self.end - number <= limit::SEQUENCE_WINDOW && !self.contains(number)
     }
 
-    fn has(&self, number: u64) -> bool {
-        let place = number % limit::SEQUENCE_WINDOW;
-        self.taken[(place / 64) as usize] >> (place % 64) & 1 == 1
+    fn contains(&self, number: u64) -> bool {
+        let bit = number % limit::SEQUENCE_WINDOW;
+        self.accepted[(bit / 64) as usize] >> (bit % 64) & 1 == 1
     }
 
-    fn take(&mut self, number: u64) {
+    fn insert(&mut self, number: u64) {
         if number >= self.end {
             if number - self.end >= limit::SEQUENCE_WINDOW {
-                self.taken = [0; WORDS];
+                self.accepted = [0; WORDS];
             } else {
                 for between in self.end..number {
-                    let place = between % limit::SEQUENCE_WINDOW;
-                    self.taken[(place / 64) as usize] &= !(1 << (place % 64));
+                    let bit = between % limit::SEQUENCE_WINDOW;
+                    self.accepted[(bit / 64) as usize] &= !(1 << (bit % 64));
                 }
             }
             self.end = number + 1;
         }
-        let place = number % limit::SEQUENCE_WINDOW;
-        self.taken[(place / 64) as usize] |= 1 << (place % 64);
+        let bit = number % limit::SEQUENCE_WINDOW;
+        self.accepted[(bit / 64) as usize] |= 1 << (bit % 64);
     }
 }
 
@@ -257,12 +258,12 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use roundel_wire::peer::{Knowledge, Message};
+    use roundel_wire::peer::{Message, RosterDigest};
 
-    fn party(number: u8, life: u8) -> Party {
+    fn party(number: u8, incarnation: u8) -> Party {
         Party {
             id: Id::of(&[number]),
-            life: Life([life; 16]),
+            life: IncarnationId([incarnation; 16]),
         }
     }
 
@@ -272,7 +273,7 @@ mod tests {
 
     fn swim(number: u64) -> Bytes {
         Message::Swim {
-            knowledge: Knowledge(number),
+            knowledge: RosterDigest(number),
             wall_ms: 0,
             packet: Bytes::from_static(b"packet"),
         }
@@ -302,14 +303,14 @@ mod tests {
     }
 
     #[test]
-    fn what_was_captured_dies_with_either_life() {
+    fn captured_datagram_fails_after_either_side_restarts() {
         let (a, b) = (party(1, 1), party(2, 2));
         let mut from = Datagrams::new(a);
         let ring = Keyring::new(key(1));
         let captured = from.seal(b, &key(1), &swim(0));
-        let mut reborn = Datagrams::new(party(2, 3));
+        let mut restarted = Datagrams::new(party(2, 3));
         assert_eq!(
-            reborn.open(a, &ring, frame(&captured)),
+            restarted.open(a, &ring, frame(&captured)),
             Err(SessionError::Tag)
         );
         let mut to = Datagrams::new(b);
@@ -319,7 +320,7 @@ mod tests {
             to.open(later, &ring, frame(&captured)),
             Err(SessionError::Tag)
         );
-        // The replay of the old life has not touched the session.
+        // The replay from the old incarnation has not affected the session.
         let next = from.seal(b, &key(1), &swim(1));
         to.open(a, &ring, frame(&next)).unwrap();
         let fresh = Datagrams::new(later).seal(b, &key(1), &swim(0));
@@ -327,7 +328,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_change_without_opening_the_window_again() {
+    fn key_change_does_not_reset_the_replay_window() {
         let (a, b) = (party(1, 1), party(2, 2));
         let (mut from, mut to) = (Datagrams::new(a), Datagrams::new(b));
         let mut ring = Keyring::new(key(1));
@@ -350,7 +351,7 @@ mod tests {
     }
 
     #[test]
-    fn forgeries_leave_nothing_behind() {
+    fn forgeries_leave_no_state() {
         let (a, b) = (party(1, 1), party(2, 2));
         let (mut from, mut to) = (Datagrams::new(a), Datagrams::new(b));
         let ring = Keyring::new(key(1));
@@ -373,33 +374,33 @@ mod tests {
     }
 
     #[test]
-    fn as_many_senders_are_remembered_as_may_be_and_members_stay() {
+    fn sender_table_is_bounded_and_retains_members() {
         let ring = Keyring::new(key(1));
         let me = party(0, 1);
         let mut to = Datagrams::new(me);
         let sender = |number: usize| Party {
             id: Id::of(&number.to_be_bytes()),
-            life: Life([1; 16]),
+            life: IncarnationId([1; 16]),
         };
-        let hear = |to: &mut Datagrams, number: usize, key: &ClusterKey| {
+        let receive = |to: &mut Datagrams, number: usize, key: &ClusterKey| {
             let bytes = Datagrams::new(sender(number)).seal(me, key, &swim(0));
             to.open(sender(number), &ring, frame(&bytes)).map(|_| ())
         };
         for number in 0..limit::SESSIONS_MAX {
-            hear(&mut to, number, &key(1)).unwrap();
-            let forged = hear(&mut to, limit::SESSIONS_MAX + number, &key(2));
+            receive(&mut to, number, &key(1)).unwrap();
+            let forged = receive(&mut to, limit::SESSIONS_MAX + number, &key(2));
             assert_eq!(forged, Err(SessionError::Key));
         }
-        let one_more = hear(&mut to, limit::SESSIONS_MAX, &key(1));
+        let one_more = receive(&mut to, limit::SESSIONS_MAX, &key(1));
         assert_eq!(one_more, Err(SessionError::Full));
         assert_eq!(to.count(), limit::SESSIONS_MAX);
-        // What a member sent stays known: it is not taken again.
-        assert_eq!(hear(&mut to, 0, &key(1)), Err(SessionError::Replay));
+        // The member's window survives, so its datagram is not accepted again.
+        assert_eq!(receive(&mut to, 0, &key(1)), Err(SessionError::Replay));
         let members: BTreeSet<Id> = (0..3).map(|number| sender(number).id).collect();
         to.retain(|id| members.contains(id));
         assert_eq!(to.count(), 3);
-        assert_eq!(hear(&mut to, 0, &key(1)), Err(SessionError::Replay));
-        hear(&mut to, limit::SESSIONS_MAX, &key(1)).unwrap();
+        assert_eq!(receive(&mut to, 0, &key(1)), Err(SessionError::Replay));
+        receive(&mut to, limit::SESSIONS_MAX, &key(1)).unwrap();
     }
 
     proptest! {
@@ -407,16 +408,16 @@ mod tests {
         fn window_takes_each_number_once(
             numbers in proptest::collection::vec(0u64..4_000, 0..400),
         ) {
-            let mut window = Window::default();
-            let mut taken = BTreeSet::new();
+            let mut window = ReplayWindow::default();
+            let mut accepted = BTreeSet::new();
             let mut highest = 0;
             for number in numbers {
-                let expected = !taken.contains(&number)
+                let expected = !accepted.contains(&number)
                     && number + limit::SEQUENCE_WINDOW > highest;
                 prop_assert_eq!(window.is_fresh(number), expected, "{}", number);
                 if expected {
-                    window.take(number);
-                    taken.insert(number);
+                    window.insert(number);
+                    accepted.insert(number);
                     highest = highest.max(number);
                 }
             }

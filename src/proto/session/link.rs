@@ -8,9 +8,9 @@
 //!                      info = "roundel link 5" ‖ digest of a's hello ‖ digest of b's hello)
 //! ```
 //!
-//! The X25519 secrets are drawn at each start of a board and never stored. A recording of a link
-//! therefore cannot be decrypted with a cluster key that is stolen later. The type and length of a
-//! frame stay visible.
+//! The X25519 secrets are generated at each start of a board and never stored. A recording of a
+//! link therefore cannot be decrypted with a cluster key that is stolen later. The type and length
+//! of a frame stay visible.
 //!
 //! Links to older boards are authenticated only (`tagged.rs`). On both kinds of link a payload is
 //! not parsed before its tag has been checked.
@@ -29,7 +29,7 @@ use roundel_wire::peer::Hello;
 
 const DOMAIN: &[u8] = b"roundel link 5";
 
-/// The keys of a link that is up, and the position of each direction.
+/// The keys of a link that is up, and the sequence number of each direction.
 #[derive(Debug)]
 pub struct LinkKeys {
     kid: Kid,
@@ -79,12 +79,12 @@ impl LinkKeys {
         }
     }
 
-    /// The name of the cluster key that the link was made under.
+    /// Returns the id of the cluster key under which the link was established.
     pub fn kid(&self) -> Kid {
         self.kid
     }
 
-    /// The cipher; none on a link that is only authenticated.
+    /// Returns the cipher, or `None` on a link that is only authenticated.
     pub fn algorithm(&self) -> Option<Algorithm> {
         match &self.protection {
             Protection::Encrypted(ciphers) => Some(ciphers.send.algorithm()),
@@ -92,7 +92,7 @@ impl LinkKeys {
         }
     }
 
-    /// Protects the next outgoing frame, given as [`Frame::encode`] made it.
+    /// Protects the next outgoing frame, which must be the output of [`Frame::encode`].
     pub fn seal(&mut self, frame: &[u8]) -> Bytes {
         match &mut self.protection {
             Protection::Tagged(tagged) => tagged.seal(frame),
@@ -108,7 +108,7 @@ impl LinkKeys {
     /// Checks the next incoming frame and returns it as it was before it was sealed.
     ///
     /// # Errors
-    /// [`SessionError`]; the link is to be closed.
+    /// [`SessionError`]. The link must be closed.
     pub fn open(&mut self, frame: Frame) -> Result<Frame, SessionError> {
         match &mut self.protection {
             Protection::Tagged(tagged) => tagged.open(frame),
@@ -147,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn frames_arrive_in_order_as_they_were() {
+    fn frames_round_trip_in_order() {
         let (mut a, mut b) = pair();
         for number in 0..5 {
             let plain = message(number);
@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn the_program_is_hidden() {
+    fn program_frames_are_encrypted_on_tagged_links() {
         let (mut a, mut b) = pair();
         let password = Bytes::from_static(b"the password of a lamp");
         for number in 0..3 {

@@ -1,19 +1,19 @@
-//! Sessions: how two boards come to believe who the other is, and what they send each other after.
+//! Sessions: the handshake by which two boards authenticate each other, and the protection of their
+//! later traffic.
 //!
-//! Start: each side of a fresh link sends its [`Hello`], with a nonce of its own and the names of
-//! its cluster keys. Steady state: on the other's hello it sends a signature over both hellos
-//! (nonces, ids, lives, clusters and keys among them), and a MAC over them under the newest key
-//! that both hold. End: the other's signature and MAC verify and the link is up; its frames are
-//! encrypted from then on if both hellos list protocol 5, and otherwise carry tags ([`link`]).
-//! Distress: any departure from this order, another cluster's name,
-//! a bad signature or MAC ends the link, without a word.
+//! Each side of a new link sends its [`Hello`], with a fresh nonce and the ids of its cluster keys.
+//! On the peer's hello, it sends a signature over both hellos (which include nonces, ids,
+//! incarnations, clusters and keys) and a MAC over them under the newest common key. The link is up
+//! when the peer's signature and MAC verify. Its frames are then encrypted if both hellos list
+//! protocol 5, and otherwise only authenticated ([`link`]). A message out of order, a different
+//! cluster name, or a bad signature or MAC closes the link without a reply.
 //!
-//! Because each signature covers both nonces, neither side can be replayed to a third. Boards that
-//! hold no key in common get past the hello only where the board lets them in (pairing, a member
-//! that missed a rotation, a one-time code); such a link carries sealed keys and what proves a
-//! code.
+//! Each signature covers both nonces, so neither side's messages can be replayed to a third board.
+//! Boards without a common key complete the handshake only if they are admitted for pairing, as a
+//! member that missed a rotation, or for a one-time code. Such a link carries only sealed keys and
+//! the code exchange.
 //!
-//! Datagrams need no hello of their own: [`datagram`].
+//! Datagrams need no handshake of their own; see [`datagram`].
 
 pub mod datagram;
 pub mod link;
@@ -33,7 +33,7 @@ use roundel_wire::peer::{Hello, Message};
 ///
 /// [`RingCall::Differing`]: roundel_wire::peer::RingCall::Differing
 pub const VERSIONS: [u8; 2] = [2, VERSION_HEADS];
-/// From here on boards compare what they hold without sending values.
+/// The first protocol in which boards compare their items without sending values.
 pub const VERSION_HEADS: u8 = 3;
 /// Two boards that both list this protocol encrypt their links. It does not imply protocol 4.
 pub const VERSION_ENCRYPTED: u8 = 5;
@@ -44,115 +44,116 @@ pub const FEATURE_AES: u8 = 128;
 const DOMAIN: &[u8] = b"roundel hello 2";
 const MAC_DOMAIN: &[u8] = b"roundel hello mac 2";
 
-/// The numbers that this release lists in its hello.
+/// Returns the protocol and feature numbers that this release lists in its hello.
 pub fn protocols(has_aes_instructions: bool) -> Vec<u8> {
     let aes = has_aes_instructions.then_some(FEATURE_AES);
     let all = VERSIONS.into_iter().chain([VERSION_ENCRYPTED]).chain(aes);
     all.collect()
 }
 
-/// Why a frame of a session is not believed. The sender hears nothing of it.
+/// The reason why a session rejects a frame. The sender is not notified.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum SessionError {
-    /// It names a key that is not held here.
+    /// The frame refers to a key that this board does not hold.
     #[error("unknown key")]
     Key,
-    /// Its tag does not verify, or there is none.
+    /// The tag is missing or does not verify.
     #[error("bad tag")]
     Tag,
-    /// It was here before, or is older than what is remembered.
+    /// The frame is a duplicate, or its sequence number is outside the accepted range.
     #[error("out of sequence")]
     Replay,
-    /// There are as many sessions as there may be.
+    /// The session table is full.
     #[error("too many sessions")]
     Full,
 }
 
-/// One side of one link's hello.
+/// One side of a link's handshake.
 #[derive(Debug)]
 pub struct Handshake {
     mine: Hello,
     mine_digest: Id,
     /// The secret of the X25519 share in `mine`.
     secret: Option<Secret>,
-    theirs: Option<Met>,
+    theirs: Option<PendingPeer>,
 }
 
-/// The other side, not believed yet.
+/// The peer after its hello, not yet authenticated.
 #[derive(Debug)]
-struct Met {
+struct PendingPeer {
     hello: Hello,
     digest: Id,
     key: Option<ClusterKey>,
 }
 
-/// What a side brings to a hello, and whom it lets in.
-pub struct Terms<'a> {
+/// A board's credentials and admission policy for a handshake.
+pub struct HandshakeContext<'a> {
     /// Signs for this board.
     pub signer: &'a dyn Signer,
     /// The cluster's keys.
     pub keyring: &'a Keyring,
-    /// The other side may come in, with the newest key both hold, if there is any.
+    /// Decides whether the peer is admitted, given its hello and the newest common key, if any.
     pub admits: &'a dyn Fn(&Hello, Option<&ClusterKey>) -> bool,
 }
 
-/// Who is at the other end of a link that is up.
+/// The authenticated peer of a link that is up.
 #[derive(Debug)]
-pub struct Believed {
-    /// As it introduced itself.
+pub struct AuthenticatedPeer {
+    /// The peer's hello.
     pub hello: Hello,
-    /// For the frames that follow; none: there is no key in common.
+    /// The keys for the following frames; `None` if there is no common cluster key.
     pub keys: Option<LinkKeys>,
-    /// Digest of both hellos, the same on both sides: what is sealed on this link is bound to it.
+    /// The digest of both hellos, equal on both sides. Data sealed on this link is bound to it.
     pub context: [u8; 32],
 }
 
-/// What a message led to.
+/// The result of handling a handshake message.
 #[derive(Debug)]
 pub enum Step {
-    /// Send this and wait for more.
+    /// Send this message and wait for the next.
     Send(Box<Message>),
-    /// The link is up; this is who is at the other end.
-    Up(Box<Believed>),
+    /// The link is up, with this peer.
+    Up(Box<AuthenticatedPeer>),
 }
 
-/// Why a link cannot be believed.
+/// The reason why a handshake failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum HandshakeError {
-    /// A frame out of order; the peer is to blame.
+    /// The peer sent a frame out of order.
     #[error("a frame came before the hello was complete")]
     Order,
     /// No common protocol version.
     #[error("it speaks versions {got:?}, this board {VERSIONS:?}; update the older of the two")]
     Versions {
-        /// Theirs.
+        /// The peer's versions.
         got: Vec<u8>,
     },
-    /// The id is not the hash of the key, or differs from the contact's.
+    /// The id in the peer's contact is not the hash of its public key.
     #[error("its id is not the hash of its public key")]
     Id,
     /// The signature does not verify.
     #[error("its signature does not verify")]
     Signature,
-    /// It holds none of this cluster's keys, or one that was replaced, or only says that it does.
+    /// The peer holds no key of this cluster, holds only a replaced one, or falsely claims to hold
+    /// one.
     #[error("it does not hold this cluster's key")]
     Key,
     /// Both sides list protocol 5, but their X25519 shares give no secret.
     #[error("its X25519 share is not valid")]
     Share,
-    /// It belongs to a cluster of another name: not an error of anyone's.
+    /// The peer belongs to a cluster with another name. Neither side is at fault.
     #[error("it belongs to cluster '{got}'")]
     OtherCluster {
-        /// The name.
+        /// The peer's cluster name.
         got: String,
     },
-    /// The other end is this very process.
+    /// The peer is this same process.
     #[error("the other end is this board itself")]
     Ourselves,
 }
 
 impl Handshake {
-    /// Starts one side; send [`Handshake::first`] at once.
+    /// Starts one side of a handshake. Send [`Handshake::first`] immediately.
     pub fn new(mine: Hello) -> Self {
         let mine_digest = Id::of(&Message::Hello(mine.clone()).encode());
         Handshake {
@@ -177,63 +178,69 @@ impl Handshake {
         self.mine.versions.contains(&protocol) && theirs.versions.contains(&protocol)
     }
 
-    /// The first message to send.
+    /// Returns the first message to send.
     pub fn first(&self) -> Message {
         Message::Hello(self.mine.clone())
     }
 
-    /// How this side introduced itself.
+    /// Returns this side's hello.
     pub fn mine(&self) -> &Hello {
         &self.mine
     }
 
-    /// Takes the next message of the other side.
+    /// Handles the peer's next message.
     ///
     /// # Errors
-    /// [`HandshakeError`]; the link is to be closed.
-    pub fn handle(&mut self, message: Message, terms: &Terms) -> Result<Step, HandshakeError> {
+    /// [`HandshakeError`]. The link must be closed.
+    pub fn handle(
+        &mut self,
+        message: Message,
+        context: &HandshakeContext,
+    ) -> Result<Step, HandshakeError> {
         match (message, self.theirs.take()) {
             (Message::Hello(theirs), None) => {
                 self.check(&theirs)?;
-                // The other side knows of the keys that were named to it.
+                // Consider only the keys listed in our hello, because the peer knows of no others.
                 let named = |kid: &&[u8; 8]| self.mine.kids.contains(*kid);
                 let kids: Vec<[u8; 8]> = theirs.kids.iter().filter(named).copied().collect();
-                let key = newest_common(terms.keyring, &kids).cloned();
-                if !(terms.admits)(&theirs, key.as_ref()) {
+                let key = newest_common(context.keyring, &kids).cloned();
+                if !(context.admits)(&theirs, key.as_ref()) {
                     return Err(HandshakeError::Key);
                 }
                 let digest = Id::of(&Message::Hello(theirs.clone()).encode());
                 let (mine, other) = (&self.mine_digest, &digest);
-                let signature = terms.signer.sign(&transcript(DOMAIN, mine, other));
+                let signature = context.signer.sign(&transcript(DOMAIN, mine, other));
                 let mac = key.as_ref().map(|key| hello_mac(key, mine, other));
-                self.theirs = Some(Met {
+                self.theirs = Some(PendingPeer {
                     hello: theirs,
                     digest,
                     key,
                 });
                 Ok(Step::Send(Box::new(Message::HelloAck { signature, mac })))
             }
-            (Message::HelloAck { signature, mac }, Some(met)) => self.believe(met, &signature, mac),
+            (Message::HelloAck { signature, mac }, Some(pending)) => {
+                self.verify_ack(pending, &signature, mac)
+            }
             _ => Err(HandshakeError::Order),
         }
     }
 
-    fn believe(
+    fn verify_ack(
         &self,
-        met: Met,
+        pending: PendingPeer,
         signature: &[u8],
         mac: Option<Tag>,
     ) -> Result<Step, HandshakeError> {
-        let Met { hello, digest, key } = met;
-        // The MAC first: it costs little, and whoever has no key is given no more work.
-        let holds = match (&key, mac) {
+        let PendingPeer { hello, digest, key } = pending;
+        // Check the MAC first: it is cheap, so a peer without the key causes no further work.
+        let has_key = match (&key, mac) {
             (Some(key), Some(mac)) => {
                 hmac::equal(&hello_mac(key, &digest, &self.mine_digest), &mac)
             }
             (None, None) => true,
             _ => false,
         };
-        if !holds {
+        if !has_key {
             return Err(HandshakeError::Key);
         }
         let signed = transcript(DOMAIN, &digest, &self.mine_digest);
@@ -245,7 +252,7 @@ impl Handshake {
         let mut context = [0; 32];
         context.copy_from_slice(Id::of(&transcript(b"", &low, &high)).as_bytes());
         let keys = key.map(|key| self.link_keys(&key, &hello, &digest));
-        Ok(Step::Up(Box::new(Believed {
+        Ok(Step::Up(Box::new(AuthenticatedPeer {
             keys: keys.transpose()?,
             hello,
             context,
@@ -298,7 +305,8 @@ impl Handshake {
     }
 }
 
-/// Both sides choose the same: epochs travel with their keys.
+/// Returns the newest common key. Both sides choose the same one, because a key's epoch is part of
+/// the key.
 fn newest_common<'a>(keyring: &'a Keyring, kids: &[[u8; 8]]) -> Option<&'a ClusterKey> {
     let held = |key: &&ClusterKey| kids.iter().any(|kid| Kid(*kid) == key.kid());
     let common = keyring.keys().filter(held);
@@ -313,6 +321,12 @@ fn hello_mac(key: &ClusterKey, signer: &Id, other: &Id) -> Tag {
 fn transcript(domain: &[u8], signer: &Id, other: &Id) -> Vec<u8> {
     [domain, signer.as_bytes(), other.as_bytes()].concat()
 }
+
+// Released names, kept for programs that use them.
+#[doc(hidden)]
+pub use self::AuthenticatedPeer as Believed;
+#[doc(hidden)]
+pub use self::HandshakeContext as Terms;
 
 #[cfg(test)]
 mod tests;

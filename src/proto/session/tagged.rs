@@ -26,11 +26,11 @@ use roundel_wire::frame::{self, Frame};
 use roundel_wire::peer::{Hello, Message};
 
 const DOMAIN: &[u8] = b"roundel link 1";
-const HIDDEN_DOMAIN: &[u8] = b"roundel link hidden 1";
-/// Bytes after the payload.
+const ENCRYPTION_DOMAIN: &[u8] = b"roundel link hidden 1";
+/// The length of the trailer after the payload.
 pub(super) const TRAILER_BYTES: usize = 8 + TAG_BYTES;
 /// Types of frames whose payload is encrypted.
-const HIDDEN: [u8; 1] = [Message::PROGRAM];
+const ENCRYPTED_KINDS: [u8; 1] = [Message::PROGRAM];
 
 /// The keys and sequence numbers of both directions.
 #[derive(Debug)]
@@ -39,31 +39,31 @@ pub(super) struct Tagged {
     sent: u64,
     receive: MacKey,
     received: u64,
-    /// Keys for [`HIDDEN`] frames: outgoing, then incoming.
-    hides: [Zeroizing<[u8; 32]>; 2],
+    /// Keys for [`ENCRYPTED_KINDS`] frames: outgoing, then incoming.
+    encryption_keys: [Zeroizing<[u8; 32]>; 2],
 }
 
 impl Tagged {
     pub(super) fn new(key: &ClusterKey, mine: &Hello, theirs: &Hello) -> Self {
         Tagged {
-            send: MacKey::new(&direction(DOMAIN, key, mine, theirs)),
+            send: MacKey::new(&direction_key(DOMAIN, key, mine, theirs)),
             sent: 0,
-            receive: MacKey::new(&direction(DOMAIN, key, theirs, mine)),
+            receive: MacKey::new(&direction_key(DOMAIN, key, theirs, mine)),
             received: 0,
-            hides: [
-                direction(HIDDEN_DOMAIN, key, mine, theirs).into(),
-                direction(HIDDEN_DOMAIN, key, theirs, mine).into(),
+            encryption_keys: [
+                direction_key(ENCRYPTION_DOMAIN, key, mine, theirs).into(),
+                direction_key(ENCRYPTION_DOMAIN, key, theirs, mine).into(),
             ],
         }
     }
 
     pub(super) fn seal(&mut self, frame: &[u8]) -> Bytes {
         let kind = frame[1];
-        if !HIDDEN.contains(&kind) {
+        if !ENCRYPTED_KINDS.contains(&kind) {
             return self.tag(frame);
         }
         let mut payload = frame[frame::HEADER_BYTES..].to_vec();
-        seal_with(&self.hides[0], self.sent, &mut payload);
+        seal_with(&self.encryption_keys[0], self.sent, &mut payload);
         let payload = payload.into();
         self.tag(&Frame { kind, payload }.encode())
     }
@@ -95,9 +95,9 @@ impl Tagged {
         }
         let number = self.received;
         self.received += 1;
-        if HIDDEN.contains(&kind) {
+        if ENCRYPTED_KINDS.contains(&kind) {
             let mut plain = payload.to_vec();
-            if !open_with(&self.hides[1], number, &mut plain) {
+            if !open_with(&self.encryption_keys[1], number, &mut plain) {
                 return Err(SessionError::Tag);
             }
             payload = plain.into();
@@ -106,7 +106,7 @@ impl Tagged {
     }
 }
 
-fn direction(domain: &[u8], key: &ClusterKey, from: &Hello, to: &Hello) -> [u8; 32] {
+fn direction_key(domain: &[u8], key: &ClusterKey, from: &Hello, to: &Hello) -> [u8; 32] {
     let boots = [from.contact.boot, to.contact.boot].map(u64::to_be_bytes);
     let ids: [&Id; 2] = [&from.contact.id, &to.contact.id];
     let info: [&[u8]; 5] = [

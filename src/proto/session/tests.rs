@@ -1,18 +1,18 @@
 //! Tests of the handshake, and the hellos that other tests of sessions use.
 
 use super::*;
-use roundel_base::member::{Contact, Life};
+use roundel_base::member::{Contact, IncarnationId};
 use roundel_security::identity::Identity;
-use roundel_wire::peer::{Door, Knowledge};
+use roundel_wire::peer::{PairingState, RosterDigest};
 
 pub(super) fn identity() -> Identity {
     Identity::from_pkcs8(&Identity::generate().unwrap()).unwrap()
 }
 
-pub(super) fn hello(identity: &Identity, life: u8) -> Hello {
+pub(super) fn hello(identity: &Identity, incarnation: u8) -> Hello {
     Hello {
         versions: VERSIONS.to_vec(),
-        nonce: [life; 32],
+        nonce: [incarnation; 32],
         public_key: identity.public_key().to_vec(),
         cluster_name: "home".parse().unwrap(),
         cluster: None,
@@ -20,15 +20,15 @@ pub(super) fn hello(identity: &Identity, life: u8) -> Hello {
         doubtful: false,
         high_water: roundel_base::version::Stamp::default(),
         wall_ms: 0,
-        knowledge: Knowledge::default(),
+        knowledge: RosterDigest::default(),
         kids: vec![key(1).kid().0],
-        share: Secret::new([life; 32]).share(),
-        door: Door::Shut,
+        share: Secret::new([incarnation; 32]).share(),
+        door: PairingState::Shut,
         contact: Contact {
             id: identity.id(),
             name: "board".parse().unwrap(),
             boot: 1,
-            life: Life([life; 16]),
+            life: IncarnationId([incarnation; 16]),
             renewal: 0,
             endpoint: "127.0.0.1:38400".parse().unwrap(),
             version: "0".into(),
@@ -40,38 +40,38 @@ fn key(number: u32) -> ClusterKey {
     ClusterKey::new(number, [number as u8; 32])
 }
 
-/// Hands a message to one side that holds these keys.
-fn give(
+/// Delivers a message to a side that holds these keys.
+fn deliver(
     side: &mut Handshake,
     identity: &Identity,
     keyring: &Keyring,
     message: Message,
 ) -> Result<Step, HandshakeError> {
-    let terms = Terms {
+    let context = HandshakeContext {
         signer: identity,
         keyring,
-        admits: &|hello, key| key.is_some() || hello.door == Door::Window,
+        admits: &|hello, key| key.is_some() || hello.door == PairingState::Window,
     };
-    side.handle(message, &terms)
+    side.handle(message, &context)
 }
 
-type Ended = Result<Box<Believed>, HandshakeError>;
+type HandshakeResult = Result<Box<AuthenticatedPeer>, HandshakeError>;
 
-/// Runs both sides, each with its keys, and returns what each made of the other.
-fn run(a: (&Identity, Hello, &Keyring), b: (&Identity, Hello, &Keyring)) -> [Ended; 2] {
+/// Runs the handshake on both sides, each with its keys, and returns both results.
+fn run(a: (&Identity, Hello, &Keyring), b: (&Identity, Hello, &Keyring)) -> [HandshakeResult; 2] {
     let start = |hello: Hello| {
         let secret = Secret::new(hello.nonce);
         Handshake::new(hello).with_secret(secret)
     };
     let (mut left, mut right) = (start(a.1), start(b.1));
-    let from_left = give(&mut left, a.0, a.2, right.first());
-    let from_right = give(&mut right, b.0, b.2, left.first());
+    let from_left = deliver(&mut left, a.0, a.2, right.first());
+    let from_right = deliver(&mut right, b.0, b.2, left.first());
     let finish = |side: &mut Handshake, own: &Result<Step, _>, other: &Result<Step, _>, who| {
         let (identity, keyring): (&Identity, &Keyring) = who;
         match (own, other) {
             (Ok(_), Ok(Step::Send(message))) => {
-                match give(side, identity, keyring, *message.clone())? {
-                    Step::Up(believed) => Ok(believed),
+                match deliver(side, identity, keyring, *message.clone())? {
+                    Step::Up(peer) => Ok(peer),
                     Step::Send(_) => Err(HandshakeError::Order),
                 }
             }
@@ -85,12 +85,12 @@ fn run(a: (&Identity, Hello, &Keyring), b: (&Identity, Hello, &Keyring)) -> [End
     ]
 }
 
-fn error(ended: &Ended) -> HandshakeError {
-    ended.as_ref().unwrap_err().clone()
+fn error(result: &HandshakeResult) -> HandshakeError {
+    result.as_ref().unwrap_err().clone()
 }
 
 #[test]
-fn two_boards_with_one_key_come_to_believe_each_other() {
+fn boards_with_a_common_key_authenticate_each_other() {
     let (a, b, ring) = (identity(), identity(), Keyring::new(key(1)));
     let [left, right] = run((&a, hello(&a, 1), &ring), (&b, hello(&b, 2), &ring));
     let (mut left, mut right) = (left.unwrap(), right.unwrap());
@@ -103,10 +103,10 @@ fn two_boards_with_one_key_come_to_believe_each_other() {
     assert_eq!(to.open(received), Ok(frame));
 }
 
-fn listing(identity: &Identity, life: u8, versions: &[u8]) -> Hello {
+fn listing(identity: &Identity, incarnation: u8, versions: &[u8]) -> Hello {
     Hello {
         versions: versions.to_vec(),
-        ..hello(identity, life)
+        ..hello(identity, incarnation)
     }
 }
 
@@ -138,11 +138,11 @@ fn removing_protocol_5_from_a_hello_on_its_way_ends_the_link() {
     let (a, b, ring) = (identity(), identity(), Keyring::new(key(1)));
     let mut left = Handshake::new(listing(&a, 1, &protocols(true)));
     let mut right = Handshake::new(listing(&b, 2, &protocols(true)));
-    give(&mut left, &a, &ring, Message::Hello(hello(&b, 2))).unwrap();
-    let Ok(Step::Send(ack)) = give(&mut right, &b, &ring, Message::Hello(hello(&a, 1))) else {
+    deliver(&mut left, &a, &ring, Message::Hello(hello(&b, 2))).unwrap();
+    let Ok(Step::Send(ack)) = deliver(&mut right, &b, &ring, Message::Hello(hello(&a, 1))) else {
         panic!("a hello is answered")
     };
-    let refused = give(&mut left, &a, &ring, *ack).unwrap_err();
+    let refused = deliver(&mut left, &a, &ring, *ack).unwrap_err();
     assert_eq!(refused, HandshakeError::Key);
 }
 
@@ -164,7 +164,7 @@ fn left_frame() -> roundel_wire::frame::Frame {
 }
 
 #[test]
-fn the_newest_common_key_is_used_and_a_stranger_is_refused() {
+fn newest_common_key_is_used_and_foreign_key_is_refused() {
     let (a, b) = (identity(), identity());
     let behind = Keyring::new(key(1));
     let ahead = Keyring {
@@ -175,30 +175,30 @@ fn the_newest_common_key_is_used_and_a_stranger_is_refused() {
     newer.kids = vec![key(2).kid().0, key(1).kid().0];
     let [left, _] = run((&a, hello(&a, 1), &behind), (&b, newer.clone(), &ahead));
     assert_eq!(left.unwrap().keys.unwrap().kid(), key(1).kid());
-    let stranger = Keyring::new(key(9));
+    let foreign = Keyring::new(key(9));
     let mut other = hello(&a, 1);
     other.kids = vec![key(9).kid().0];
-    let [left, right] = run((&a, other, &stranger), (&b, newer, &ahead));
+    let [left, right] = run((&a, other, &foreign), (&b, newer, &ahead));
     assert_eq!(error(&left), HandshakeError::Key);
     assert_eq!(error(&right), HandshakeError::Key);
 }
 
 #[test]
-fn naming_a_key_is_not_holding_it() {
+fn claiming_a_key_without_holding_it_is_refused() {
     let (a, b) = (identity(), identity());
     let (ring, none) = (Keyring::new(key(1)), Keyring::new(key(9)));
-    // It says in its hello that it holds the key, and that its window is open.
+    // The liar's hello claims that it holds the key and that its pairing window is open.
     let mut liar = hello(&b, 2);
-    liar.door = Door::Window;
+    liar.door = PairingState::Window;
     let mut honest = hello(&a, 1);
-    honest.door = Door::Window;
+    honest.door = PairingState::Window;
     let [left, _] = run((&a, honest.clone(), &ring), (&b, liar.clone(), &none));
     assert_eq!(error(&left), HandshakeError::Key);
-    // A key of the same name and other bytes does not verify either.
+    // A MAC under a key with the same id but different bytes does not verify either.
     let mut side = Handshake::new(honest);
-    give(&mut side, &a, &ring, Message::Hello(liar.clone())).unwrap();
+    deliver(&mut side, &a, &ring, Message::Hello(liar.clone())).unwrap();
     let mut forger = Handshake::new(liar);
-    let forged = give(&mut forger, &b, &ring, side.first()).unwrap();
+    let forged = deliver(&mut forger, &b, &ring, side.first()).unwrap();
     let Step::Send(forged) = forged else {
         panic!("a hello is answered")
     };
@@ -209,29 +209,31 @@ fn naming_a_key_is_not_holding_it() {
         let mut mac = mac.unwrap();
         mac[bit / 8] ^= 1 << (bit % 8);
         let mut side = Handshake::new(side.mine().clone());
-        give(&mut side, &a, &ring, forger.first()).unwrap();
+        deliver(&mut side, &a, &ring, forger.first()).unwrap();
         let ack = Message::HelloAck {
             signature: signature.clone(),
             mac: Some(mac),
         };
         assert_eq!(
-            give(&mut side, &a, &ring, ack).unwrap_err(),
+            deliver(&mut side, &a, &ring, ack).unwrap_err(),
             HandshakeError::Key
         );
     }
 }
 
 #[test]
-fn boards_without_a_common_key_meet_where_both_let_them() {
+fn boards_without_a_common_key_connect_if_both_admit_it() {
     let (a, b) = (identity(), identity());
     let rings = [1, 2].map(|number| Keyring::new(key(number)));
     let mut hellos = [hello(&a, 1), hello(&b, 2)];
     hellos[1].kids = vec![key(2).kid().0];
-    hellos.iter_mut().for_each(|it| it.door = Door::Window);
+    hellos
+        .iter_mut()
+        .for_each(|it| it.door = PairingState::Window);
     let [one, two] = hellos.clone();
     let [left, right] = run((&a, one, &rings[0]), (&b, two, &rings[1]));
     assert!(left.unwrap().keys.is_none() && right.unwrap().keys.is_none());
-    hellos[1].door = Door::Shut;
+    hellos[1].door = PairingState::Shut;
     let [one, two] = hellos;
     let [left, _] = run((&a, one, &rings[0]), (&b, two, &rings[1]));
     assert_eq!(error(&left), HandshakeError::Key);
@@ -254,15 +256,15 @@ fn claiming_another_boards_id_is_refused() {
 fn acknowledgement_of_another_link_is_refused() {
     let (a, b, ring) = (identity(), identity(), Keyring::new(key(1)));
     let mut first = Handshake::new(hello(&b, 2));
-    let ack = give(&mut first, &b, &ring, Message::Hello(hello(&a, 1))).unwrap();
+    let ack = deliver(&mut first, &b, &ring, Message::Hello(hello(&a, 1))).unwrap();
     let mut fresh = hello(&a, 1);
     fresh.nonce = [9; 32];
     let mut second = Handshake::new(fresh);
-    give(&mut second, &a, &ring, Message::Hello(hello(&b, 2))).unwrap();
+    deliver(&mut second, &a, &ring, Message::Hello(hello(&b, 2))).unwrap();
     let Step::Send(ack) = ack else {
         panic!("a hello is answered by a signature")
     };
-    let refused = give(&mut second, &a, &ring, *ack).unwrap_err();
+    let refused = deliver(&mut second, &a, &ring, *ack).unwrap_err();
     assert_eq!(refused, HandshakeError::Key);
 }
 
@@ -282,9 +284,9 @@ fn other_cluster_other_version_and_wrong_order_end_the_link() {
         mac: None,
     };
     let mut side = Handshake::new(hello(&a, 1));
-    let refused = give(&mut side, &a, &ring, early).unwrap_err();
+    let refused = deliver(&mut side, &a, &ring, early).unwrap_err();
     assert_eq!(refused, HandshakeError::Order);
     let mut side = Handshake::new(hello(&a, 1));
-    let refused = give(&mut side, &a, &ring, Message::Hello(hello(&a, 1))).unwrap_err();
+    let refused = deliver(&mut side, &a, &ring, Message::Hello(hello(&a, 1))).unwrap_err();
     assert_eq!(refused, HandshakeError::Ourselves);
 }

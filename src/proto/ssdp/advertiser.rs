@@ -1,12 +1,14 @@
-//! Says that the board is here, that its address changes, that it goes, and answers searches.
+//! The SSDP advertiser: announces the board's arrival, address changes and departure, and answers
+//! searches.
 //!
-//! Does not listen to others and believes nothing. The story of one link: the first set of
-//! advertisements after a random 0 to 100 ms, repeated twice a few hundred ms apart; then a set
-//! at a random moment before half of max-age has gone, for as long as the link stays; when the
-//! address set changes, an update with the old and the next BOOTID; in the end a byebye for each
-//! thing announced. Searches are answered from the same table of what is announced, within a
-//! bound for each source and one for all.
-//! Source: UDA 2.0 §1.2.2 (alive), §1.2.3 (byebye), §1.2.4 (update), §1.3.3 (answers).
+//! The advertiser ignores other devices' announcements. On each link it sends the first set of
+//! advertisements after a random 0 to 100 ms, and repeats it twice, a few hundred ms apart. While
+//! the link exists, it advertises again at a random time before half of max-age has passed. When
+//! the addresses change, it sends an update with the old and the next BOOTID. At the end it sends a
+//! byebye for each announced target.
+//!
+//! Searches are answered from the same list of targets, within a rate limit per source and one in
+//! total. Source: UDA 2.0 §1.2.2 (alive), §1.2.3 (byebye), §1.2.4 (update), §1.3.3 (responses).
 
 use std::collections::{BTreeMap, VecDeque};
 use std::net::{IpAddr, SocketAddr};
@@ -28,18 +30,18 @@ use roundel_wire::ssdp::{
     Vendor,
 };
 
-/// Longest wait before a link's first set.
+/// The longest delay before a link's first set of advertisements.
 const FIRST_DELAY: Duration = Duration::from_millis(100);
-/// Between the sets that are sent more than once, milliseconds: where thirty boards start together
-/// a set is thousands of datagrams on one LAN, which are not to fall together with their hellos.
+/// The delay between repeated sets, in milliseconds. When thirty boards start together, one set
+/// from each is thousands of datagrams, which should not coincide with their hellos.
 const REPEAT_DELAY: std::ops::Range<u64> = 300..500;
 
-/// What the board announces about itself.
+/// The content of a board's announcements.
 #[derive(Clone, Debug)]
 pub struct Profile {
-    /// The cluster, the id and the count of starts, in every message.
+    /// The cluster name, board id and boot count, sent in every message.
     pub vendor: Vendor,
-    /// OS/version UPnP/2.0 roundel/version.
+    /// The SERVER header: OS/version UPnP/2.0 roundel/version.
     pub server: Text,
     /// The port of every LOCATION.
     pub http_port: u16,
@@ -50,7 +52,8 @@ pub struct Profile {
 }
 
 impl Profile {
-    /// Lists the 3+2d+k things to announce from the description (UDA 2.0 tables 1-1 to 1-3).
+    /// Builds the 3+2d+k notification targets from the device description (UDA 2.0 tables 1-1 to
+    /// 1-3).
     pub fn new(
         description: &Description,
         vendor: Vendor,
@@ -74,12 +77,12 @@ impl Profile {
         }
     }
 
-    /// Everything announced.
+    /// Returns all announced targets with their USNs.
     pub fn items(&self) -> &[(Target, Usn)] {
         &self.items
     }
 
-    /// The board's id, when it announces one.
+    /// Returns the board's id, if it announces one.
     pub fn node(&self) -> Option<Id> {
         self.vendor.node
     }
@@ -108,12 +111,12 @@ fn push_device(items: &mut Vec<(Target, Usn)>, device: &Device) {
     }
 }
 
-/// What is due at a moment.
+/// A scheduled transmission.
 #[derive(Clone, Debug)]
 enum Task {
-    /// A set of advertisements, and so many more of this round.
+    /// A set of advertisements, followed by `left` more in this round.
     Sets { key: LinkKey, left: u32 },
-    /// The answers to a search.
+    /// The responses to a search.
     Answer {
         key: LinkKey,
         to: SocketAddr,
@@ -121,39 +124,39 @@ enum Task {
     },
 }
 
-/// The machine; see the file's header.
+/// The scheduled advertisements and search responses of one board.
 #[derive(Debug)]
 pub struct Advertiser {
     profile: Profile,
     boot_id: BootId,
     tasks: BTreeMap<(Time, u64), Task>,
     task_count: u64,
-    pace: Pace,
+    limiter: RateLimiter,
 }
 
 impl Advertiser {
-    /// What announcements say of the board's key from here on.
+    /// Sets the MAC with which announcements hint at the board's cluster key.
     pub fn set_hint(&mut self, hint: Option<HintMac>) {
         self.profile.vendor.hint = hint;
     }
 
-    /// Announces `profile` under `boot_id`; silent until a link comes.
+    /// Creates an advertiser for `profile` under `boot_id`. It is silent until a link comes up.
     pub fn new(profile: Profile, boot_id: BootId) -> Self {
         Advertiser {
             profile,
             boot_id,
             tasks: BTreeMap::new(),
             task_count: 0,
-            pace: Pace::default(),
+            limiter: RateLimiter::default(),
         }
     }
 
-    /// The BOOTID of the messages.
+    /// Returns the current BOOTID.
     pub fn boot_id(&self) -> BootId {
         self.boot_id
     }
 
-    /// Begins a round of sets on a link, leaving off any round under way.
+    /// Starts a round of advertisements on a link, cancelling the link's pending transmissions.
     pub fn handle_link_up(&mut self, now: Time, key: LinkKey, rng: &mut Rng) {
         self.drop_tasks(key);
         let delay = Duration::from_micros(rng.random_range(0..=FIRST_DELAY.as_micros() as u64));
@@ -161,12 +164,12 @@ impl Advertiser {
         self.schedule(now + delay, Task::Sets { key, left });
     }
 
-    /// Says farewell on a link that goes: its socket may still work.
+    /// Sends byebyes on a link that is going down, since its socket may still work.
     pub fn handle_link_down(&mut self, key: LinkKey, out: &mut VecDeque<Transmit>) {
         self.drop_tasks(key);
         for (nt, usn) in &self.profile.items {
             let message = ByeBye {
-                host: plain(key.destination()),
+                host: without_zone(key.destination()),
                 nt: nt.clone(),
                 usn: usn.clone(),
                 counters: self.counters(),
@@ -176,7 +179,7 @@ impl Advertiser {
         }
     }
 
-    /// Takes a new BOOTID, telling the links that stay (UDA 2.0 §1.2.4).
+    /// Switches to a new BOOTID, and sends updates on the remaining links (UDA 2.0 §1.2.4).
     pub fn handle_boot_id(
         &mut self,
         next: BootId,
@@ -188,7 +191,7 @@ impl Advertiser {
             let Some(link) = links.get(key) else { continue };
             for (nt, usn) in &self.profile.items {
                 let message = Update {
-                    host: plain(key.destination()),
+                    host: without_zone(key.destination()),
                     location: self.location(link),
                     nt: nt.clone(),
                     usn: usn.clone(),
@@ -203,9 +206,11 @@ impl Advertiser {
         self.boot_id = next;
     }
 
-    /// Answers a search: at once when it came to our own address, else after a random part of MX.
+    /// Schedules the responses to a search: immediately for unicast, otherwise after a random
+    /// fraction of MX.
     ///
-    /// Silent when nothing matches, a multicast search has no MX, or the source asks too much.
+    /// There is no response if nothing matches, a multicast search has no MX, or a rate limit is
+    /// exceeded.
     pub fn handle_search(
         &mut self,
         now: Time,
@@ -226,16 +231,16 @@ impl Advertiser {
             .profile
             .items
             .iter()
-            .filter_map(|item| matching(item, &search.st))
+            .filter_map(|item| response_for(item, &search.st))
             .collect();
         let answers = u32::try_from(items.len()).expect("the items of a description are few");
-        if answers > 0 && self.pace.admits(now, from, answers) {
+        if answers > 0 && self.limiter.admits(now, from, answers) {
             let to = from;
             self.schedule(now + delay, Task::Answer { key, to, items });
         }
     }
 
-    /// Carries out what is due.
+    /// Sends the advertisements and responses that are due.
     pub fn handle_timeout(
         &mut self,
         now: Time,
@@ -254,7 +259,7 @@ impl Advertiser {
         }
     }
 
-    /// The next moment something is due.
+    /// Returns when the next transmission is due.
     pub fn poll_timeout(&self) -> Option<Time> {
         self.tasks.first_key_value().map(|((time, _), _)| *time)
     }
@@ -271,7 +276,7 @@ impl Advertiser {
         let link = links.get(&key).expect("a link that goes takes its tasks");
         for (nt, usn) in &self.profile.items {
             let message = Alive {
-                host: plain(key.destination()),
+                host: without_zone(key.destination()),
                 max_age: limit::SSDP_MAX_AGE_SECONDS,
                 location: self.location(link),
                 nt: nt.clone(),
@@ -334,13 +339,14 @@ impl Advertiser {
         self.tasks.insert((at, self.task_count), task);
     }
 
-    fn drop_tasks(&mut self, gone: LinkKey) {
+    fn drop_tasks(&mut self, removed: LinkKey) {
         self.tasks.retain(|_, task| match task {
-            Task::Sets { key, .. } | Task::Answer { key, .. } => *key != gone,
+            Task::Sets { key, .. } | Task::Answer { key, .. } => *key != removed,
         });
     }
 
-    /// Panics when a link has not exactly one round of sets, or more waits than the pace allows.
+    /// Panics unless each link has exactly one scheduled set and the pending responses are within
+    /// the rate limit.
     pub fn check_invariants(&self, links: &Links) {
         for key in links.keys() {
             let rounds = self
@@ -355,52 +361,55 @@ impl Advertiser {
     }
 }
 
-/// HOST never shows a zone.
-fn plain(address: SocketAddr) -> SocketAddr {
+/// Strips the IPv6 zone, which the HOST header never contains.
+fn without_zone(address: SocketAddr) -> SocketAddr {
     SocketAddr::new(address.ip(), address.port())
 }
 
-/// The answer that an announced thing gives to a search: a type of a lower version than ours is
-/// answered with the version asked for (UDA 2.0 §1.3.3).
-fn matching((target, usn): &(Target, Usn), st: &Target) -> Option<(Target, Usn)> {
-    let urn = |ours: &URN, asked: &URN| {
+/// Returns a target's response to a search, if it matches. A search for a lower version of a type
+/// is answered with the requested version (UDA 2.0 §1.3.3).
+fn response_for((target, usn): &(Target, Usn), st: &Target) -> Option<(Target, Usn)> {
+    let urn = |ours: &URN, requested: &URN| {
         let same = matches!(
-            (ours, asked),
+            (ours, requested),
             (URN::Device(..), URN::Device(..)) | (URN::Service(..), URN::Service(..))
         );
-        same && ours.domain_name() == asked.domain_name()
-            && ours.typ() == asked.typ()
-            && (1..=ours.version()).contains(&asked.version())
+        same && ours.domain_name() == requested.domain_name()
+            && ours.typ() == requested.typ()
+            && (1..=ours.version()).contains(&requested.version())
     };
     let matches = match (target.kind(), st.kind()) {
         (_, SearchTarget::All) => return Some((target.clone(), usn.clone())),
         (SearchTarget::RootDevice, SearchTarget::RootDevice) => true,
-        (SearchTarget::UUID(ours), SearchTarget::UUID(asked)) => ours.eq_ignore_ascii_case(asked),
-        (SearchTarget::URN(ours), SearchTarget::URN(asked)) => urn(ours, asked),
+        (SearchTarget::UUID(ours), SearchTarget::UUID(requested)) => {
+            ours.eq_ignore_ascii_case(requested)
+        }
+        (SearchTarget::URN(ours), SearchTarget::URN(requested)) => urn(ours, requested),
         _ => false,
     };
     matches.then(|| (st.clone(), Usn::new(usn.uuid(), st)))
 }
 
-/// Counts the answers of the current second, in all and for each source.
+/// Counts the responses of the current second, in total and per source.
 #[derive(Debug, Default)]
-struct Pace {
+struct RateLimiter {
     second: u64,
     total: u32,
     sources: Table<SocketAddr, u32>,
 }
 
-impl Pace {
-    /// Counts the answers unless they would pass a bound; then none of them is sent.
+impl RateLimiter {
+    /// Counts the responses to one search. Returns false if they would exceed a limit; none is then
+    /// sent.
     fn admits(&mut self, now: Time, from: SocketAddr, answers: u32) -> bool {
         let second = now.0 / 1_000_000;
         if second != self.second {
-            *self = Pace {
+            *self = RateLimiter {
                 second,
-                ..Pace::default()
+                ..RateLimiter::default()
             };
         }
-        // Programs of this host share one address; each counts for itself.
+        // Local programs share the loopback address, so count each port separately.
         let source = match from.ip() {
             IpAddr::V4(ip) if ip.is_loopback() => from,
             ip => SocketAddr::new(ip, 0),

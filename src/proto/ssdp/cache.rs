@@ -1,11 +1,13 @@
-//! The boards heard: who, where, until when. Bounded, whatever is sent to it.
+//! The cache of discovered boards, with their addresses and expiry times. Its size is bounded,
+//! whatever it receives.
 //!
-//! Does not decide who belongs to the ring: it only hints. An entry begins with the first alive,
-//! update or answer of a board on a link; is renewed by each later one; is marked by a farewell
-//! but kept (a farewell is forgeable); is probed when its advertisement expires and dropped when
-//! the probe is not answered. When the cache is full the longest silent entry of the source with
-//! most entries gives way, so that one forger displaces only its own.
-//! Source: UDA 2.0 §1.2.1, §1.2.2 (CACHE-CONTROL).
+//! The cache only produces hints; it does not decide who belongs to the ring. An entry is created
+//! by a board's first alive message or search response on a link, and refreshed by each later one
+//! or by an update. A byebye marks the entry but does not remove it, because it can be forged. When
+//! the advertisement expires, the board is probed, and dropped if it does not reply.
+//!
+//! A full cache evicts the least recently seen entry of the source with the most entries, so a
+//! forger displaces only its own. Source: UDA 2.0 §1.2.1, §1.2.2 (CACHE-CONTROL).
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -19,42 +21,42 @@ use roundel_base::table::Table;
 use roundel_base::time::Time;
 use roundel_wire::ssdp::BootId;
 
-/// One message of a board, with the address that it came from.
+/// The content of one announcement from a board, with its source address.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Sighting {
-    /// The board.
+    /// The board's id.
     pub node: Id,
-    /// Its cluster.
+    /// The board's cluster name.
     pub cluster: Name,
-    /// The count of its starts.
+    /// The board's boot count.
     pub boot: Option<u64>,
-    /// Shows that the board holds the cluster's key, as far as an announcement can.
+    /// Weak evidence that the board holds the cluster key.
     pub mac: Option<HintMac>,
-    /// Its BOOTID from here on.
+    /// The board's BOOTID from now on.
     pub boot_id: Option<BootId>,
-    /// The address of its LOCATION.
+    /// The address in the LOCATION header.
     pub endpoint: SocketAddr,
-    /// Where it is searched for by unicast.
+    /// The address for unicast searches.
     pub search: SocketAddr,
-    /// Seconds for which this holds; none: as long as what was said before.
+    /// The validity in seconds; `None` leaves the previous expiry unchanged.
     pub max_age: Option<u32>,
 }
 
-/// A board as the cache knows it.
+/// A cached board.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry {
-    /// What it said last.
+    /// The latest announcement.
     pub sighting: Sighting,
-    /// When.
+    /// When that announcement arrived.
     pub last_seen: Time,
-    /// It said farewell and nothing since.
+    /// The board's last message was a byebye.
     pub farewell: bool,
     expires: Time,
     probed: bool,
-    hinted: Time,
+    hinted_at: Time,
 }
 
-/// The machine; see the file's header.
+/// The discovered boards, by link and id.
 #[derive(Debug, Default)]
 pub struct Cache {
     entries: BTreeMap<(LinkKey, Id), Entry>,
@@ -62,70 +64,70 @@ pub struct Cache {
 }
 
 impl Cache {
-    /// Every entry, in order.
+    /// Returns all entries, ordered by link and id.
     pub fn entries(&self) -> impl Iterator<Item = (LinkKey, &Entry)> {
         self.entries.iter().map(|((key, _), entry)| (*key, entry))
     }
 
-    /// How many there are.
+    /// Returns the number of entries.
     pub fn len(&self) -> usize {
         self.entries.len()
     }
 
-    /// There are none.
+    /// Returns whether the cache is empty.
     pub fn is_empty(&self) -> bool {
         self.entries.is_empty()
     }
 
-    /// Remembers what was said; a hint comes out when it is news, or the last one is a while ago.
-    pub fn handle_sighting(&mut self, now: Time, key: LinkKey, seen: Sighting) -> Option<Hint> {
-        let mut seen = seen;
-        let place = (key, seen.node);
-        let known = self.entries.get(&place);
-        seen.boot_id = seen
+    /// Records an announcement. Returns a hint if something has changed or the last hint is old
+    /// enough.
+    pub fn handle_sighting(&mut self, now: Time, key: LinkKey, sighting: Sighting) -> Option<Hint> {
+        let mut sighting = sighting;
+        let entry_key = (key, sighting.node);
+        let known = self.entries.get(&entry_key);
+        sighting.boot_id = sighting
             .boot_id
             .or_else(|| known.and_then(|entry| entry.sighting.boot_id));
-        let expires = match (seen.max_age, known) {
+        let expires = match (sighting.max_age, known) {
             (Some(seconds), _) => {
                 let seconds = seconds.clamp(1, limit::SSDP_MAX_AGE_SECONDS_MAX);
                 now + std::time::Duration::from_secs(u64::from(seconds))
             }
             (None, Some(entry)) => entry.expires,
-            // An update of a board never heard of says nothing about how long it holds.
+            // An update has no max-age, so it cannot create an entry.
             (None, None) => return None,
         };
-        let news = known.is_none_or(|entry| {
+        let needs_hint = known.is_none_or(|entry| {
             entry.farewell
-                || entry.sighting.endpoint != seen.endpoint
-                || entry.sighting.cluster != seen.cluster
-                || entry.sighting.boot != seen.boot
-                || entry.sighting.boot_id != seen.boot_id
-                || now.since(entry.hinted) >= limit::SSDP_HINT_INTERVAL_MIN
+                || entry.sighting.endpoint != sighting.endpoint
+                || entry.sighting.cluster != sighting.cluster
+                || entry.sighting.boot != sighting.boot
+                || entry.sighting.boot_id != sighting.boot_id
+                || now.since(entry.hinted_at) >= limit::SSDP_HINT_INTERVAL_MIN
         });
-        let hinted = match known {
-            Some(entry) if !news => entry.hinted,
+        let hinted_at = match known {
+            Some(entry) if !needs_hint => entry.hinted_at,
             _ => now,
         };
-        let hint = news.then(|| hint(&seen, HintKind::Alive));
-        self.remove(place);
+        let hint = needs_hint.then(|| hint(&sighting, HintKind::Alive));
+        self.remove(entry_key);
         if self.entries.len() == limit::SSDP_CACHE_MAX {
             self.make_room();
         }
-        *self.per_source.entry(seen.endpoint.ip()).or_default() += 1;
+        *self.per_source.entry(sighting.endpoint.ip()).or_default() += 1;
         let entry = Entry {
-            sighting: seen,
+            sighting,
             last_seen: now,
             farewell: false,
             expires,
             probed: false,
-            hinted,
+            hinted_at,
         };
-        self.entries.insert(place, entry);
+        self.entries.insert(entry_key, entry);
         hint
     }
 
-    /// Marks a farewell; a hint comes out for the first one, when it came from the board's own
-    /// address.
+    /// Records a byebye. Returns a hint for the first one, if it came from the board's own address.
     pub fn handle_farewell(&mut self, key: LinkKey, node: Id, from: IpAddr) -> Option<Hint> {
         let entry = self.entries.get_mut(&(key, node))?;
         if entry.farewell || entry.sighting.endpoint.ip() != from {
@@ -135,54 +137,56 @@ impl Cache {
         Some(hint(&entry.sighting, HintKind::ByeBye))
     }
 
-    /// Forgets what was heard on a link that goes.
-    pub fn handle_link_down(&mut self, gone: LinkKey) {
-        let places: Vec<_> = self.entries.keys().copied().collect();
-        for place in places.into_iter().filter(|(key, _)| *key == gone) {
-            self.remove(place);
+    /// Drops the entries of a link that went down.
+    pub fn handle_link_down(&mut self, removed: LinkKey) {
+        let entry_keys: Vec<_> = self.entries.keys().copied().collect();
+        for entry_key in entry_keys.into_iter().filter(|(key, _)| *key == removed) {
+            self.remove(entry_key);
         }
     }
 
-    /// Drops what did not answer its probe; returns whom to probe.
+    /// Drops the entries whose probe timed out, and returns the addresses to probe.
     pub fn handle_timeout(&mut self, now: Time) -> Vec<(LinkKey, SocketAddr)> {
         let mut probes = Vec::new();
-        let mut gone = Vec::new();
-        for (place, entry) in &mut self.entries {
+        let mut removed = Vec::new();
+        for (entry_key, entry) in &mut self.entries {
             if entry.expires > now {
                 continue;
             }
             if entry.probed {
-                gone.push(*place);
+                removed.push(*entry_key);
             } else {
                 entry.probed = true;
                 entry.expires = now + limit::SSDP_PROBE_TIME_MAX;
-                probes.push((place.0, entry.sighting.search));
+                probes.push((entry_key.0, entry.sighting.search));
             }
         }
-        gone.into_iter().for_each(|place| self.remove(place));
+        removed
+            .into_iter()
+            .for_each(|entry_key| self.remove(entry_key));
         probes
     }
 
-    /// The next moment an entry expires.
+    /// Returns when the next entry expires.
     pub fn poll_timeout(&self) -> Option<Time> {
         self.entries.values().map(|entry| entry.expires).min()
     }
 
     fn make_room(&mut self) {
-        let crowd = self.per_source.iter().max_by_key(|(_, count)| **count);
-        let (source, _) = crowd.expect("a full cache has a source");
+        let largest = self.per_source.iter().max_by_key(|(_, count)| **count);
+        let (source, _) = largest.expect("a full cache has a source");
         let oldest = self
             .entries
             .iter()
             .filter(|(_, entry)| entry.sighting.endpoint.ip() == *source)
             .min_by_key(|(_, entry)| entry.last_seen);
-        let (place, _) = oldest.expect("a source that is counted has entries");
-        let place = *place;
-        self.remove(place);
+        let (entry_key, _) = oldest.expect("a source that is counted has entries");
+        let entry_key = *entry_key;
+        self.remove(entry_key);
     }
 
-    fn remove(&mut self, place: (LinkKey, Id)) {
-        let Some(entry) = self.entries.remove(&place) else {
+    fn remove(&mut self, entry_key: (LinkKey, Id)) {
+        let Some(entry) = self.entries.remove(&entry_key) else {
             return;
         };
         let source = entry.sighting.endpoint.ip();
@@ -194,7 +198,7 @@ impl Cache {
         }
     }
 
-    /// Panics when the bound is passed or the count of a source is wrong.
+    /// Panics if the size limit is exceeded or the per-source counts are wrong.
     pub fn check_invariants(&self) {
         assert!(self.entries.len() <= limit::SSDP_CACHE_MAX);
         assert_eq!(self.per_source.values().sum::<usize>(), self.entries.len());
@@ -202,13 +206,13 @@ impl Cache {
     }
 }
 
-fn hint(seen: &Sighting, kind: HintKind) -> Hint {
+fn hint(sighting: &Sighting, kind: HintKind) -> Hint {
     Hint {
-        endpoint: seen.endpoint,
-        cluster: seen.cluster.clone(),
-        node: seen.node,
-        boot: seen.boot,
-        mac: seen.mac,
+        endpoint: sighting.endpoint,
+        cluster: sighting.cluster.clone(),
+        node: sighting.node,
+        boot: sighting.boot,
+        mac: sighting.mac,
         kind,
     }
 }

@@ -1,12 +1,13 @@
-//! A place on which discovery runs: one interface and one multicast group, with our address.
+//! A link on which discovery runs: one interface and one multicast group, with this board's
+//! address.
 //!
-//! Owns no socket: the runtime keeps a pair of sockets for each [`LinkKey`]. Source: UDA 2.0
-//! §1.1, annex A.2 (IPv6 groups).
+//! This module owns no socket; the runtime has a pair of sockets for each [`LinkKey`]. Source: UDA
+//! 2.0 §1.1, annex A.2 (IPv6 groups).
 
 use roundel_base::table::Table;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, SocketAddrV4, SocketAddrV6};
 
-/// The port of SSDP.
+/// The UDP port of SSDP.
 pub const PORT: u16 = 1900;
 
 /// A multicast group of SSDP.
@@ -21,7 +22,7 @@ pub enum Group {
 }
 
 impl Group {
-    /// The group's address.
+    /// Returns the group's multicast address.
     pub fn ip(self) -> IpAddr {
         match self {
             Group::V4 => IpAddr::V4(Ipv4Addr::new(239, 255, 255, 250)),
@@ -30,7 +31,7 @@ impl Group {
         }
     }
 
-    /// The group that an interface's address speaks to.
+    /// Returns the group to use for an interface address.
     pub fn of(address: IpAddr) -> Self {
         match address {
             IpAddr::V4(_) => Group::V4,
@@ -40,17 +41,17 @@ impl Group {
     }
 }
 
-/// Names a link.
+/// Identifies a link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct LinkKey {
     /// The interface's index.
     pub index: u32,
-    /// The group.
+    /// The multicast group.
     pub group: Group,
 }
 
 impl LinkKey {
-    /// Where to send what is for the group, with the interface as the zone for IPv6.
+    /// Returns the group's socket address, with the interface as the zone for IPv6.
     pub fn destination(self) -> SocketAddr {
         match self.group.ip() {
             IpAddr::V4(ip) => SocketAddr::V4(SocketAddrV4::new(ip, PORT)),
@@ -59,17 +60,17 @@ impl LinkKey {
     }
 }
 
-/// The addresses an interface reaches without a router.
+/// A subnet that an interface reaches without a router.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Prefix {
-    /// Any address of it.
+    /// Any address in the subnet.
     pub address: IpAddr,
-    /// Leading bits that all of them share.
+    /// The prefix length.
     pub bits: u8,
 }
 
 impl Prefix {
-    /// The address lies within.
+    /// Returns whether the address is in the subnet.
     pub fn contains(&self, address: IpAddr) -> bool {
         match (self.address, address) {
             (IpAddr::V4(ours), IpAddr::V4(theirs)) => {
@@ -85,21 +86,21 @@ impl Prefix {
     }
 }
 
-/// A link as it is at the moment.
+/// The current configuration of a link.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Link {
-    /// Our address on it: the host of every LOCATION sent on it.
+    /// This board's address on the link, used as the host of every LOCATION sent on it.
     pub address: IpAddr,
-    /// Where unicast searches reach us when 1900 was taken.
+    /// The port for unicast searches, if port 1900 was in use.
     pub search_port: Option<u16>,
-    /// What counts as on-link.
+    /// The subnets that count as on-link.
     pub prefixes: Vec<Prefix>,
-    /// Whether the searcher searches on it.
+    /// Whether searches are sent on this link.
     pub searches: bool,
 }
 
 impl Link {
-    /// The source is on this link, or is this host.
+    /// Returns whether the source is on this link or is this host.
     pub fn is_on_link(&self, source: IpAddr) -> bool {
         match source {
             IpAddr::V6(ip) if ip.is_unicast_link_local() => self.address.is_ipv6(),
@@ -108,7 +109,7 @@ impl Link {
     }
 }
 
-/// Every link, in order.
+/// All links, ordered by key.
 pub type Links = Table<LinkKey, Link>;
 
 #[cfg(test)]

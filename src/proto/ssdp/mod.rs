@@ -1,10 +1,11 @@
-//! SSDP as one machine: the advertiser, the searcher and the cache of a board on all its links.
+//! The SSDP state machine, which combines a board's advertiser, searcher and cache on all its
+//! links.
 //!
-//! Owns no socket, clock or random source. Start: no links, silence. [`Ssdp::handle_links`] tells
-//! which links there are; each new one is advertised and searched on. Steady state: datagrams
-//! come in by [`Ssdp::handle_datagram`], time by [`Ssdp::handle_timeout`]. Distress: nothing heard
-//! is believed further than a hint, off-link sources are dropped, every table is bounded. End:
-//! [`Ssdp::handle_stop`] says farewell on every link.
+//! The machine owns no socket, clock or random source, and is silent until [`Ssdp::handle_links`]
+//! supplies links. It advertises and searches on each new link. Datagrams arrive through
+//! [`Ssdp::handle_datagram`] and time through [`Ssdp::handle_timeout`]. Received data is only ever
+//! treated as a hint, off-link sources are dropped, and every table is bounded.
+//! [`Ssdp::handle_stop`] sends `ssdp:byebye` on every link.
 //!
 //! Polling order after each `handle_*`: [`Ssdp::poll_transmit`] and [`Ssdp::poll_event`] until
 //! empty, then [`Ssdp::poll_timeout`]. Source: UDA 2.0 §1.
@@ -30,79 +31,79 @@ use roundel_base::time::Time;
 use roundel_wire::ssdp::{BootId, ByeBye, Location, Message, Text, Usn, Vendor};
 use searcher::Searcher;
 
-/// Which of a link's two sockets a datagram came by.
+/// The socket of a link on which a datagram arrived.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Via {
-    /// It was sent to the group.
+    /// The datagram was sent to the multicast group.
     Multicast,
-    /// It was sent to our own address.
+    /// The datagram was sent to this board's address.
     Unicast,
 }
 
 /// A datagram to send from a link's own address.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Transmit {
-    /// On which link.
+    /// The link to send on.
     pub key: LinkKey,
-    /// To whom.
+    /// The destination.
     pub to: SocketAddr,
-    /// The datagram.
+    /// The encoded message.
     pub bytes: Vec<u8>,
 }
 
 impl Transmit {
-    /// Puts the parts together.
+    /// Creates a datagram for `to` on the link `key`.
     pub fn new(key: LinkKey, to: SocketAddr, bytes: Vec<u8>) -> Self {
         Transmit { key, to, bytes }
     }
 }
 
-/// What was counted since the start.
+/// Counters since the start.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Stats {
-    /// Datagrams that are no message of SSDP.
+    /// Datagrams that are not valid SSDP messages.
     pub malformed: u64,
     /// Datagrams from sources not on the link.
     pub off_link: u64,
-    /// Datagrams read.
+    /// Datagrams received.
     pub received: u64,
     /// Datagrams sent.
     pub sent: u64,
 }
 
-/// How a board takes part.
+/// The SSDP configuration of a board.
 #[derive(Clone, Debug)]
 pub struct Settings {
-    /// What is announced; with none the board is silent and answers nothing.
+    /// The device to announce. With `None`, the board neither announces nor answers searches.
     pub profile: Option<Profile>,
     /// The BOOTID of this start.
     pub boot_id: BootId,
-    /// Whether others' messages are heeded.
+    /// Whether to process the announcements of other boards.
     pub listens: bool,
-    /// The friendly name given in searches.
+    /// The friendly name sent in searches.
     pub friendly_name: Text,
-    /// The software given in searches.
+    /// The USER-AGENT sent in searches.
     pub user_agent: Text,
 }
 
-/// A board found by other means than a datagram of ours (the `ssdp-client` crate).
+/// A board found by the `ssdp-client` crate rather than by this machine's own datagrams.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FoundBoard {
-    /// NODE.ROUNDEL.ORG.
+    /// The board's id, from NODE.ROUNDEL.ORG.
     pub node: Id,
-    /// CLUSTER.ROUNDEL.ORG.
+    /// The cluster name, from CLUSTER.ROUNDEL.ORG.
     pub cluster: Name,
-    /// BOOT.ROUNDEL.ORG.
+    /// The boot count, from BOOT.ROUNDEL.ORG.
     pub boot: Option<u64>,
-    /// HINT.ROUNDEL.ORG.
+    /// The MAC under the cluster key, from HINT.ROUNDEL.ORG.
     pub hint: Option<HintMac>,
-    /// LOCATION.
+    /// The URL of the device description, from LOCATION.
     pub location: Location,
-    /// USN.
+    /// The unique service name, from USN.
     pub usn: Usn,
 }
 
-/// The machine; see the file's header.
+/// The SSDP state of one board.
 #[derive(Debug)]
 pub struct Ssdp {
     node: Option<Id>,
@@ -119,7 +120,7 @@ pub struct Ssdp {
 }
 
 impl Ssdp {
-    /// A board without links.
+    /// Creates the machine without links.
     pub fn new(settings: Settings, rng: Rng) -> Self {
         let node = settings.profile.as_ref().and_then(Profile::node);
         let advertiser = settings
@@ -140,8 +141,9 @@ impl Ssdp {
         }
     }
 
-    /// Whether [`Ssdp::handle_links`] with these links needs a new BOOTID, which must be durable
-    /// before the call: an address came or changed after the first announcement.
+    /// Returns whether these links require a new BOOTID, because an address was added or changed
+    /// after the first announcement. The BOOTID must be persisted before [`Ssdp::handle_links`] is
+    /// called.
     pub fn needs_boot_id(&self, links: &Links) -> bool {
         let same = |key, address| {
             self.links
@@ -151,23 +153,24 @@ impl Ssdp {
         self.announced && links.iter().any(|(key, link)| !same(key, link.address))
     }
 
-    /// Takes the links there are: farewell on those that went or changed their address, an update
-    /// on those that stay when there is a new BOOTID, advertisements and searches on the new.
+    /// Sets the links. Sends `ssdp:byebye` on those that disappeared or changed their address,
+    /// `ssdp:update` on the remaining ones if there is a new BOOTID, and advertisements and
+    /// searches on new ones.
     ///
     /// # Panics
-    /// When there are more links than the limit, which the caller keeps.
+    /// If there are more links than the limit, which the caller must enforce.
     pub fn handle_links(&mut self, now: Time, links: Links, boot_id: Option<BootId>) {
         assert!(links.len() <= limit::SSDP_LINKS_MAX);
         let stays = |key: &LinkKey, before: &Links| match (before.get(key), links.get(key)) {
             (Some(old), Some(new)) => old.address == new.address,
             _ => false,
         };
-        let (staying, gone): (Vec<_>, Vec<_>) = self
+        let (staying, removed): (Vec<_>, Vec<_>) = self
             .links
             .keys()
             .copied()
             .partition(|key| stays(key, &self.links));
-        for key in gone {
+        for key in removed {
             if let Some(advertiser) = &mut self.advertiser {
                 advertiser.handle_link_down(key, &mut self.transmits);
             }
@@ -185,7 +188,7 @@ impl Ssdp {
         self.announced |= !self.links.is_empty();
     }
 
-    /// Advertises and searches on a link anew: its carrier came back.
+    /// Advertises and searches again on a link whose carrier has returned.
     pub fn handle_rejoin(&mut self, now: Time, key: LinkKey) {
         if !self.links.contains_key(&key) {
             return;
@@ -197,29 +200,29 @@ impl Ssdp {
         self.handle_timeout(now);
     }
 
-    /// What announcements say of the board's key from here on.
+    /// Sets the MAC with which announcements hint at the board's cluster key.
     pub fn set_hint(&mut self, hint: Option<HintMac>) {
         if let Some(advertiser) = &mut self.advertiser {
             advertiser.set_hint(hint);
         }
     }
 
-    /// Begins a round of searches on every link.
+    /// Starts a round of searches on every link.
     pub fn handle_search(&mut self, now: Time) {
         self.searcher.handle_search(now);
         self.handle_timeout(now);
     }
 
-    /// Takes a datagram.
+    /// Handles a received datagram.
     pub fn handle_datagram(
         &mut self,
         now: Time,
-        place: (LinkKey, Via),
+        socket: (LinkKey, Via),
         from: SocketAddr,
         bytes: &[u8],
     ) {
         self.stats.received += 1;
-        let (key, via) = place;
+        let (key, via) = socket;
         let Some(link) = self.links.get(&key) else {
             return;
         };
@@ -234,32 +237,34 @@ impl Ssdp {
         match (message, via) {
             (Message::Search(search), _) => {
                 if let Some(advertiser) = &mut self.advertiser {
-                    advertiser.handle_search(now, place, from, &search, &mut self.rng);
+                    advertiser.handle_search(now, socket, from, &search, &mut self.rng);
                     self.handle_timeout(now);
                 }
             }
             (Message::Alive(m), Via::Multicast) => {
                 let announced =
                     Announcement::new(m.usn, m.vendor, m.counters.boot_id, m.search_port);
-                self.hear(now, key, from, announced, &m.location, Some(m.max_age));
+                self.on_announcement(now, key, from, announced, &m.location, Some(m.max_age));
             }
             (Message::Update(m), Via::Multicast) => {
                 let announced =
                     Announcement::new(m.usn, m.vendor, Some(m.next_boot_id), m.search_port);
-                self.hear(now, key, from, announced, &m.location, None);
+                self.on_announcement(now, key, from, announced, &m.location, None);
             }
             (Message::Answer(m), Via::Unicast) => {
                 let announced =
                     Announcement::new(m.usn, m.vendor, m.counters.boot_id, m.search_port);
-                self.hear(now, key, from, announced, &m.location, Some(m.max_age));
+                self.on_announcement(now, key, from, announced, &m.location, Some(m.max_age));
             }
-            (Message::ByeBye(message), Via::Multicast) => self.hear_farewell(key, from, &message),
-            // An advertisement is multicast and an answer is not: anything else is a forgery.
+            (Message::ByeBye(message), Via::Multicast) => self.on_byebye(key, from, &message),
+            // Advertisements are multicast and search responses are unicast. Anything else is
+            // forged.
             _ => self.stats.malformed += 1,
         }
     }
 
-    /// Takes a board that the `ssdp-client` crate found: it must be on one of the links.
+    /// Handles a board that the `ssdp-client` crate found. It is ignored unless it is on one of the
+    /// links.
     pub fn handle_found(&mut self, now: Time, found: FoundBoard) {
         let source = found.location.address();
         let on_link =
@@ -276,24 +281,25 @@ impl Ssdp {
         };
         let announced = Announcement::new(found.usn, vendor, None, None);
         let seconds = limit::SSDP_MAX_AGE_SECONDS;
-        self.hear_board(now, key, source, announced, &found.location, Some(seconds));
+        self.record_board(now, key, source, announced, &found.location, Some(seconds));
     }
 
-    /// Carries out what is due.
+    /// Runs the timers that are due.
     pub fn handle_timeout(&mut self, now: Time) {
         let out = &mut self.transmits;
         if let Some(advertiser) = &mut self.advertiser {
             advertiser.handle_timeout(now, &self.links, &mut self.rng, out);
         }
-        let heard = self.cache.len();
+        let discovered = self.cache.len();
         self.searcher
-            .handle_timeout(now, &self.links, heard, &mut self.rng, out);
+            .handle_timeout(now, &self.links, discovered, &mut self.rng, out);
         for (key, to) in self.cache.handle_timeout(now) {
             self.searcher.probe(key, to, out);
         }
     }
 
-    /// Says farewell on every link, twice since datagrams get lost; the machine is then silent.
+    /// Sends `ssdp:byebye` on every link, twice because datagrams can be lost. The machine is
+    /// silent afterwards.
     pub fn handle_stop(&mut self) {
         let keys: Vec<_> = self.links.keys().copied().collect();
         if let Some(advertiser) = &mut self.advertiser {
@@ -307,19 +313,19 @@ impl Ssdp {
         self.advertiser = None;
     }
 
-    /// The next datagram to send.
+    /// Returns the next datagram to send.
     pub fn poll_transmit(&mut self) -> Option<Transmit> {
         let transmit = self.transmits.pop_front()?;
         self.stats.sent += 1;
         Some(transmit)
     }
 
-    /// The next hint.
+    /// Returns the next hint about another board.
     pub fn poll_event(&mut self) -> Option<Hint> {
         self.events.pop_front()
     }
 
-    /// When [`Ssdp::handle_timeout`] is to be called next.
+    /// Returns when [`Ssdp::handle_timeout`] is due.
     pub fn poll_timeout(&self) -> Option<Time> {
         let advertiser = self.advertiser.as_ref().and_then(Advertiser::poll_timeout);
         [
@@ -332,27 +338,28 @@ impl Ssdp {
         .min()
     }
 
-    /// The boards heard, this one left out.
-    pub fn heard(&self) -> impl Iterator<Item = (LinkKey, &Entry)> {
+    /// Returns the discovered boards, excluding this one.
+    pub fn discovered(&self) -> impl Iterator<Item = (LinkKey, &Entry)> {
         self.cache.entries()
     }
 
-    /// What was counted.
+    /// Returns the counters.
     pub fn stats(&self) -> Stats {
         self.stats
     }
 
-    /// The links there are.
+    /// Returns the current links.
     pub fn links(&self) -> &Links {
         &self.links
     }
 
-    /// A random wait before the next search by other means, as the searcher would choose it.
+    /// Returns a random delay before the next search by another client, chosen as the searcher
+    /// would.
     pub fn search_interval(&mut self) -> Duration {
         searcher::interval(self.cache.len(), &mut self.rng)
     }
 
-    /// Panics when an invariant of a part is broken.
+    /// Panics if an invariant of the advertiser, searcher or cache is violated.
     pub fn check_invariants(&self) {
         if let Some(advertiser) = &self.advertiser {
             advertiser.check_invariants(&self.links);
@@ -361,8 +368,8 @@ impl Ssdp {
         self.cache.check_invariants();
     }
 
-    /// Believes LOCATION only where it names the datagram's own source.
-    fn hear(
+    /// Handles an announcement, but only if LOCATION points to the datagram's source address.
+    fn on_announcement(
         &mut self,
         now: Time,
         key: LinkKey,
@@ -372,11 +379,11 @@ impl Ssdp {
         max_age: Option<u32>,
     ) {
         if self.listens && location.address().ip() == from.ip() {
-            self.hear_board(now, key, from, announced, location, max_age);
+            self.record_board(now, key, from, announced, location, max_age);
         }
     }
 
-    fn hear_board(
+    fn record_board(
         &mut self,
         now: Time,
         key: LinkKey,
@@ -394,7 +401,7 @@ impl Ssdp {
         if !genuine || port == 0 || self.is_own(node, from) {
             return;
         }
-        let seen = Sighting {
+        let sighting = Sighting {
             node,
             cluster,
             boot: announced.vendor.boot,
@@ -405,10 +412,10 @@ impl Ssdp {
             max_age,
         };
         self.events
-            .extend(self.cache.handle_sighting(now, key, seen));
+            .extend(self.cache.handle_sighting(now, key, sighting));
     }
 
-    fn hear_farewell(&mut self, key: LinkKey, from: SocketAddr, message: &ByeBye) {
+    fn on_byebye(&mut self, key: LinkKey, from: SocketAddr, message: &ByeBye) {
         let Some(node) = message.vendor.node else {
             return;
         };
@@ -418,13 +425,14 @@ impl Ssdp {
         }
     }
 
-    /// Our id from our own address; from another address it may be a cloned card.
+    /// Returns whether a message has this board's id and one of its addresses. The same id from
+    /// another address may be a cloned SD card.
     fn is_own(&self, node: Id, from: SocketAddr) -> bool {
         Some(node) == self.node && self.links.values().any(|link| link.address == from.ip())
     }
 }
 
-/// The common part of alive, update and answer.
+/// The fields common to `ssdp:alive`, `ssdp:update` and search responses.
 struct Announcement {
     usn: Usn,
     vendor: Vendor,
@@ -443,7 +451,7 @@ impl Announcement {
     }
 }
 
-/// The same host, zone included, at another port.
+/// Returns the same host, including its IPv6 zone, with another port.
 fn with_port(address: SocketAddr, port: u16) -> SocketAddr {
     let mut address = address;
     address.set_port(port);
@@ -451,4 +459,12 @@ fn with_port(address: SocketAddr, port: u16) -> SocketAddr {
         v6.set_flowinfo(0);
     }
     address
+}
+
+// Released names, kept for programs that use them.
+impl Ssdp {
+    #[doc(hidden)]
+    pub fn heard(&self) -> impl Iterator<Item = (LinkKey, &Entry)> {
+        self.discovered()
+    }
 }

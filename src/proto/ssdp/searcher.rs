@@ -1,9 +1,10 @@
-//! Looks for boards: a search on each link when it comes up, when asked to, and now and then.
+//! The SSDP searcher: searches for boards on each link when it comes up, on request and
+//! periodically.
 //!
-//! Does not judge answers; that is the cache's. A round is three searches a few hundred ms apart;
-//! after it a single search at long, random intervals finds boards whose advertisements were
-//! lost (two LANs joined later, a switch that forgot the group). The interval grows with the
-//! number of boards heard, so that answers on the LAN grow no faster than boards.
+//! The cache handles the responses. A round is three searches a few hundred ms apart. Afterwards,
+//! single searches at long, random intervals find boards whose advertisements were lost, for
+//! example when two LANs are joined or a switch drops the group. The interval grows with the number
+//! of discovered boards, so that response traffic grows no faster than the number of boards.
 //! Source: UDA 2.0 §1.3.2.
 
 use std::collections::VecDeque;
@@ -20,22 +21,22 @@ use roundel_base::time::Time;
 use roundel_wire::description::RING_NODE;
 use roundel_wire::ssdp::{Search, Target, Text};
 
-/// Between the searches of one round, milliseconds.
+/// The delay between the searches of one round, in milliseconds.
 const REPEAT_DELAY: std::ops::Range<u64> = 250..500;
-/// Boards whose answers fit one second of MX.
+/// The number of boards whose responses fit in one second of MX.
 const BOARDS_PER_MX_SECOND: usize = 128;
 
-/// The machine; see the file's header.
+/// The search schedule of one board.
 #[derive(Debug)]
 pub struct Searcher {
     friendly_name: Text,
     user_agent: Text,
-    /// When each link searches next, and how many of its round are left.
+    /// For each link, the time of the next search and the searches left in its round.
     due: Table<LinkKey, (Time, u32)>,
 }
 
 impl Searcher {
-    /// Searches under a friendly name; silent until a link comes.
+    /// Creates a searcher with a friendly name. It is silent until a link comes up.
     pub fn new(friendly_name: Text, user_agent: Text) -> Self {
         Searcher {
             friendly_name,
@@ -44,40 +45,40 @@ impl Searcher {
         }
     }
 
-    /// Begins a round on a link.
+    /// Starts a round on a link.
     pub fn handle_link_up(&mut self, now: Time, key: LinkKey) {
         self.due.insert(key, (now, limit::SSDP_REPEATS - 1));
     }
 
-    /// Leaves a link.
+    /// Stops searching on a link.
     pub fn handle_link_down(&mut self, key: LinkKey) {
         self.due.remove(&key);
     }
 
-    /// Begins a round on every link.
+    /// Starts a round on every link.
     pub fn handle_search(&mut self, now: Time) {
         for due in self.due.values_mut() {
             *due = (now, limit::SSDP_REPEATS - 1);
         }
     }
 
-    /// Asks one board, which answers at once (UDA 2.0 §1.3.2, unicast).
+    /// Sends a unicast search to one board, which responds immediately (UDA 2.0 §1.3.2).
     pub fn probe(&self, key: LinkKey, to: SocketAddr, out: &mut VecDeque<Transmit>) {
         let message = self.message(SocketAddr::new(to.ip(), to.port()), None);
         out.push_back(Transmit::new(key, to, message.emit()));
     }
 
-    /// Carries out what is due.
+    /// Sends the searches that are due. `discovered` is the number of known boards.
     pub fn handle_timeout(
         &mut self,
         now: Time,
         links: &Links,
-        heard: usize,
+        discovered: usize,
         rng: &mut Rng,
         out: &mut VecDeque<Transmit>,
     ) {
         let mx_max = limit::SSDP_MX_SECONDS_MAX as usize;
-        let mx = (heard / BOARDS_PER_MX_SECOND + 1).min(mx_max) as u32;
+        let mx = (discovered / BOARDS_PER_MX_SECOND + 1).min(mx_max) as u32;
         let mut sent = Vec::new();
         for (key, (time, left)) in self.due.iter_mut() {
             if *time > now {
@@ -91,7 +92,7 @@ impl Searcher {
                     let delay = Duration::from_millis(rng.random_range(REPEAT_DELAY));
                     (now + delay, left)
                 }
-                None => (now + interval(heard, rng), 0),
+                None => (now + interval(discovered, rng), 0),
             };
         }
         for key in sent {
@@ -102,7 +103,7 @@ impl Searcher {
         }
     }
 
-    /// The next moment something is due.
+    /// Returns when the next search is due.
     pub fn poll_timeout(&self) -> Option<Time> {
         self.due.values().map(|(time, _)| *time).min()
     }
@@ -117,7 +118,7 @@ impl Searcher {
         }
     }
 
-    /// Panics when a link that is there never searches, or the other way round.
+    /// Panics unless the scheduled links are exactly the given ones.
     pub fn check_invariants(&self, links: &Links) {
         assert!(
             self.due.keys().eq(links.keys()),
@@ -126,10 +127,10 @@ impl Searcher {
     }
 }
 
-/// How long an idle board waits before it searches again, `heard` boards being known: between
-/// half and all of a second for each board, within bounds.
-pub fn interval(heard: usize, rng: &mut Rng) -> Duration {
-    let seconds = Duration::from_secs(heard as u64).clamp(
+/// Returns the random delay before an idle board searches again: half a second to one second per
+/// discovered board, within fixed bounds.
+pub fn interval(discovered: usize, rng: &mut Rng) -> Duration {
+    let seconds = Duration::from_secs(discovered as u64).clamp(
         limit::SSDP_SEARCH_INTERVAL_MIN,
         limit::SSDP_SEARCH_INTERVAL_MAX,
     );

@@ -1,26 +1,28 @@
-//! A network of ZRE peers, as one of them: who is there, what they say, and what to send.
+//! One peer of a ZRE network: tracks the other peers, reports their messages and decides what to
+//! send.
 //!
-//! Owns no socket and no clock. Each peer dials the other: this one sends over its own connection,
-//! and hears over the one that the other opened.
+//! The machine owns no socket or clock. Each peer dials the other: this one sends on the connection
+//! that it opened, and receives on the one that the other opened.
 //!
 //! ```text
-//!            beacon, HELLO           connected: HELLO goes out        HELLO came
+//!            beacon, HELLO           connected: HELLO sent            HELLO received
 //!  (none) ───────────────▶ Dialling ─────────────────────────▶ Open ─────────────▶ present
 //!     ▲                       │ refused                          │
-//!     ╰───────────────────────┴── farewell · 30 s of silence · a gap in its numbers ──╯
+//!     ╰───────────────────────┴── farewell · 30 s of silence · sequence gap ──────────╯
 //! ```
 //!
-//! Start: a beacon a second says that this peer is there. Steady state: whoever is silent for 5 s
-//! is asked whether it is there. Distress: a message out of order ends the acquaintance; the next
-//! beacon begins it anew. A HELLO of a peer that said one already is that of its next start. End:
-//! [`Network::farewell`]. An unknown message, such as Zyre's ELECT, takes its sequence number and
-//! is skipped.
+//! This peer broadcasts a beacon every second until [`Network::farewell`]. A peer that is silent
+//! for 5 s is pinged. A message out of sequence removes the peer until its next beacon. A second
+//! HELLO from a peer means that it has restarted. An unknown message, such as Zyre's ELECT,
+//! consumes its sequence number and is skipped.
 //!
-//! The table of peers is bounded in bytes, in total and for each source address. When it is full,
-//! a HELLO evicts a peer of the heaviest address. A beacon evicts nobody: its source can be forged.
+//! The peer table is bounded in bytes, in total and per source address. When it is full, a HELLO
+//! evicts a peer of the address that uses the most. A beacon never evicts, because its source can
+//! be forged.
 //!
-//! Only the address that a beacon or a HELLO comes from is dialled: what a stranger writes into it
-//! aims this board at nobody. Source: ZeroMQ RFC 36, and the programs pyre and libzyre.
+//! Only the source address of a beacon or HELLO is dialled, so the content of a message cannot
+//! direct this board at a third party. Source: ZeroMQ RFC 36, and the implementations pyre and
+//! libzyre.
 
 pub mod once;
 
@@ -38,102 +40,105 @@ use roundel_base::table::Table;
 use roundel_base::time::Time;
 use roundel_wire::zre::{Beacon, Body, Hello, Message, Uuid};
 
-/// Between two beacons.
+/// The interval between beacons.
 const BEACON_PERIOD: Duration = Duration::from_secs(1);
-/// A peer that said nothing for so long is asked whether it is there.
-const SILENCE_TIME: Duration = Duration::from_secs(5);
-/// And is gone after this.
-const GONE_TIME: Duration = Duration::from_secs(30);
+/// A peer that is silent for this long is pinged.
+const PING_AFTER: Duration = Duration::from_secs(5);
+/// A peer that is silent for this long is removed.
+const PEER_TIMEOUT: Duration = Duration::from_secs(30);
 /// Beacons are ignored for this long if they name an endpoint where no peer answered.
-const REFUSED_TIME: Duration = Duration::from_secs(10);
-/// Programs disagree on the number after 65,534. A new connection begins anew before that.
+const REDIAL_BACKOFF: Duration = Duration::from_secs(10);
+/// Implementations disagree on the sequence number after 65,534, so the connection is reopened at
+/// this one.
 const SEQUENCE_MAX: u16 = 60_000;
-/// Messages that wait for a connection.
+/// The limit on messages queued for a peer whose connection is not open yet.
 const WAITING_MAX: usize = 64;
-/// Bytes of the endpoint, name, groups and headers of one peer. A larger HELLO is refused.
+/// The limit on the endpoint, name, groups and headers of one peer, in bytes. A larger HELLO is
+/// refused.
 pub const HELLO_BYTES_MAX: usize = 16 * 1_024;
 /// A peer counts as at least this many bytes of the table.
 const PEER_BYTES_MIN: usize = 1_024;
-/// Bytes of the table of peers.
+/// The capacity of the peer table in bytes.
 pub const TABLE_BYTES_MAX: usize = limit::ZRE_PEERS_MAX * PEER_BYTES_MIN;
-/// Of these, the peers of one source address.
+/// The share of the peer table that one source address may use.
 pub const TABLE_BYTES_PER_SOURCE_MAX: usize = TABLE_BYTES_MAX / 4;
-/// Peers of one address that are being dialled because of a beacon.
+/// The limit on pending dials to one address that beacons can cause.
 const DIALLED_PER_SOURCE_MAX: usize = limit::ZRE_DIALLED_MAX / 4;
 
-/// This peer.
+/// The configuration of the local peer.
 #[derive(Clone, Debug)]
 pub struct Settings {
-    /// Its id, drawn at each start.
+    /// The peer's UUID, generated at each start.
     pub me: Uuid,
-    /// What people call it; ASCII.
+    /// The peer's display name; ASCII.
     pub name: String,
-    /// More about it.
+    /// The headers sent in HELLO.
     pub headers: Vec<(String, String)>,
-    /// The groups that it is in, from its start to its end.
+    /// The groups that the peer belongs to for its whole lifetime.
     pub groups: Vec<String>,
-    /// Where it takes connections.
+    /// The TCP port on which the peer accepts connections.
     pub port: u16,
-    /// It sends beacons.
+    /// Whether to send beacons.
     pub beacons: bool,
 }
 
-/// What is to be done.
+/// An action for the driver.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Output {
-    /// Tell the whole network.
+    /// Broadcast this beacon.
     Beacon(Beacon),
-    /// Open a connection, with this peer's identity. [`Network::handle_open`] or
-    /// [`Network::handle_closed`] says how that went.
+    /// Open a connection, using the local peer's identity. Report the result with
+    /// [`Network::handle_open`] or [`Network::handle_closed`].
     Dial(Uuid, SocketAddr),
-    /// Send a message over it.
+    /// Send a message on the connection to this peer.
     Send(Uuid, Vec<Bytes>),
-    /// End it.
+    /// Close the connection to this peer.
     HangUp(Uuid),
 }
 
-/// What happened.
+/// An event for the application.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event {
-    /// A peer is there.
+    /// A peer has entered the network.
     Enter(Uuid),
-    /// It has gone.
+    /// The peer with this id and name has left.
     Exit(Uuid, String),
-    /// It whispers; one frame at least.
+    /// A peer sent a direct message of at least one frame.
     Whisper(Uuid, Vec<Bytes>),
-    /// It shouts in one of this peer's groups.
+    /// A peer sent a message to one of the local peer's groups.
     Shout(Uuid, String, Vec<Bytes>),
 }
 
-/// A peer that is there.
+/// A peer that is present.
 #[derive(Clone, Copy, Debug)]
 pub struct View<'a> {
-    /// Its id.
+    /// The peer's UUID.
     pub id: Uuid,
-    /// Its address.
+    /// The address at which the peer was dialled.
     pub endpoint: SocketAddr,
-    /// What it says of itself, with the groups that it is in now.
+    /// The peer's HELLO, updated with its current groups.
     pub hello: &'a Hello,
 }
 
 #[derive(Debug)]
 struct Peer {
-    /// Where it was dialled.
+    /// The address that was dialled.
     endpoint: SocketAddr,
-    /// Where its HELLO came from; until then, its beacon. It is charged to this address.
+    /// The source address of the peer's HELLO, or of its beacon until then. The peer counts against
+    /// this address's quota.
     source: IpAddr,
     is_open: bool,
-    /// Messages for it until then.
+    /// Messages queued until the connection is open.
     waiting: Vec<(Body, Vec<Bytes>)>,
-    /// The number of the last message that was sent to it.
+    /// The sequence number of the last message sent.
     sent: u16,
-    /// The number of the last message that came from it; none: no HELLO yet.
+    /// The sequence number of the last message received; `None` before the peer's HELLO.
     received: Option<u16>,
-    /// Its answer to the HELLO that it was sent is here.
+    /// The peer's HELLO in reply to ours has arrived.
     is_answered: bool,
     hello: Hello,
-    heard: Time,
-    asked: Time,
+    last_received: Time,
+    last_sent: Time,
 }
 
 impl Peer {
@@ -142,7 +147,7 @@ impl Peer {
     }
 }
 
-/// The machine.
+/// The local peer and its table of remote peers.
 #[derive(Debug)]
 pub struct Network {
     settings: Settings,
@@ -157,7 +162,7 @@ pub struct Network {
 }
 
 impl Network {
-    /// A network that nobody is known in.
+    /// Creates the state without any known peers.
     pub fn new(settings: Settings, now: Time) -> Self {
         Network {
             next_beacon: settings.beacons.then_some(now),
@@ -170,17 +175,17 @@ impl Network {
         }
     }
 
-    /// This peer's id.
+    /// Returns the local peer's UUID.
     pub fn me(&self) -> Uuid {
         self.settings.me
     }
 
-    /// The peers that are there, in the order of their ids.
+    /// Returns the peers that are present, ordered by id.
     pub fn peers(&self) -> Vec<View<'_>> {
         self.peers.keys().filter_map(|id| self.peer(id)).collect()
     }
 
-    /// A peer that is there.
+    /// Returns a peer if it is present.
     pub fn peer(&self, id: &Uuid) -> Option<View<'_>> {
         let peer = self.peers.get(id).filter(|peer| peer.received.is_some())?;
         Some(View {
@@ -190,17 +195,17 @@ impl Network {
         })
     }
 
-    /// The address that a peer's messages come from.
+    /// Returns the source address of a peer's messages.
     pub fn source(&self, id: &Uuid) -> Option<IpAddr> {
         self.peers.get(id).map(|peer| peer.source)
     }
 
-    /// The peer was dialled, or has said HELLO.
+    /// Returns whether the peer has been dialled or has sent a HELLO.
     pub fn knows(&self, id: &Uuid) -> bool {
         self.peers.contains_key(id)
     }
 
-    /// A datagram at the port of beacons.
+    /// Handles a datagram received on the beacon port.
     pub fn handle_beacon(&mut self, now: Time, from: IpAddr, bytes: &[u8]) {
         let Some(beacon) = Beacon::read(bytes).filter(|it| it.peer != self.settings.me) else {
             return;
@@ -208,16 +213,16 @@ impl Network {
         let known = self.peers.get(&beacon.peer).map(|peer| peer.endpoint.ip());
         let endpoint = SocketAddr::new(from, beacon.port);
         let refused = self.refused.get(&endpoint);
-        let is_refused = refused.is_some_and(|at| now.since(*at) < REFUSED_TIME);
+        let is_refused = refused.is_some_and(|at| now.since(*at) < REDIAL_BACKOFF);
         match (beacon.port, known) {
-            (0, Some(address)) if address == from => self.forget(&beacon.peer),
+            (0, Some(address)) if address == from => self.disconnect(&beacon.peer),
             (0, _) | (_, Some(_)) => {}
             (_, None) if is_refused || !self.has_room_for_beacon(from) => {}
             (_, None) => self.dial(now, beacon.peer, endpoint, false),
         }
     }
 
-    /// The connection that was asked for is open. `local` is this board's address on it.
+    /// Handles a successful dial. `local` is this board's address on the connection.
     pub fn handle_open(&mut self, now: Time, id: &Uuid, local: IpAddr) {
         let Some(peer) = self.peers.get_mut(id) else {
             self.outputs.push_back(Output::HangUp(*id));
@@ -225,7 +230,7 @@ impl Network {
         };
         peer.is_open = true;
         peer.sent = 0;
-        peer.heard = peer.heard.max(now);
+        peer.last_received = peer.last_received.max(now);
         let endpoint = SocketAddr::new(local, self.settings.port);
         let hello = Hello {
             endpoint: format!("tcp://{endpoint}"),
@@ -241,20 +246,21 @@ impl Network {
         }
     }
 
-    /// The connection to that peer could not be opened, or has ended.
+    /// Handles a failed dial or a closed connection.
     pub fn handle_closed(&mut self, now: Time, id: &Uuid) {
         if let Some(peer) = self.peers.get(id) {
-            self.refused.retain(|_, at| now.since(*at) < REFUSED_TIME);
-            // A peer that was there may have crashed, and its next start may take the same port.
+            self.refused.retain(|_, at| now.since(*at) < REDIAL_BACKOFF);
+            // A peer that was present may have crashed and may restart on the same port, so do not
+            // back off.
             let was_present = peer.is_open && peer.received.is_some();
             if !was_present && self.refused.len() < limit::ZRE_PEERS_MAX {
                 self.refused.insert(peer.endpoint, now);
             }
-            self.lose(id);
+            self.remove_peer(id);
         }
     }
 
-    /// A message over a connection of that peer, from this address.
+    /// Handles a message from a peer's connection, which has the source address `from`.
     pub fn handle_message(&mut self, now: Time, id: &Uuid, from: IpAddr, frames: &[Bytes]) {
         let Some((first, content)) = frames.split_first() else {
             return;
@@ -264,9 +270,9 @@ impl Network {
         };
         let body = Message::read(first).ok().map(|message| message.body);
         if let Some(Body::Hello(hello)) = body {
-            return self.greet(now, id, from, hello, sequence);
+            return self.handle_hello(now, id, from, hello, sequence);
         }
-        // Any host can claim an id: beacons publish it.
+        // Check the source address, because beacons publish the id and any host can claim it.
         let Some(peer) = self.peers.get_mut(id).filter(|peer| peer.source == from) else {
             return;
         };
@@ -274,10 +280,10 @@ impl Network {
             return;
         };
         if !follows(last, sequence) {
-            return self.forget(id);
+            return self.disconnect(id);
         }
         peer.received = Some(sequence);
-        peer.heard = now;
+        peer.last_received = now;
         let Some(body) = body else {
             self.skipped += 1;
             return;
@@ -297,22 +303,22 @@ impl Network {
         }
     }
 
-    /// Whispers to a peer; false: it is not there.
+    /// Sends a direct message to a peer. Returns false if the peer is not present.
     pub fn whisper(&mut self, now: Time, to: &Uuid, content: Vec<Bytes>) -> bool {
-        let is_there = self.peer(to).is_some();
-        if is_there {
+        let is_present = self.peer(to).is_some();
+        if is_present {
             self.send(now, to, Body::Whisper, content);
         }
-        is_there
+        is_present
     }
 
-    /// Shouts in a group; returns how many hear it.
+    /// Sends a message to a group, and returns the number of recipients.
     pub fn shout(&mut self, now: Time, group: &str, content: &[Bytes]) -> usize {
         self.shout_each(now, group, |_| Some(content.to_vec()))
     }
 
-    /// Shouts in a group, with the content that `content` gives for each peer; none skips the peer.
-    /// Returns the number of peers that it was sent to.
+    /// Sends a message to a group, with the content that `content` returns for each peer; `None`
+    /// skips the peer. Returns the number of recipients.
     pub fn shout_each(
         &mut self,
         now: Time,
@@ -330,14 +336,15 @@ impl Network {
         count
     }
 
-    /// This peer goes: the others are told at once.
+    /// Stops sending beacons. Returns the final beacon that announces the departure, if beacons are
+    /// enabled.
     pub fn farewell(&mut self) -> Option<Beacon> {
         self.next_beacon = None;
         let peer = self.settings.me;
         self.settings.beacons.then_some(Beacon { peer, port: 0 })
     }
 
-    /// Does what is due.
+    /// Sends the beacon and the pings that are due, and removes expired peers.
     pub fn handle_timeout(&mut self, now: Time) {
         if self.next_beacon.is_some_and(|at| at <= now) {
             self.next_beacon = Some(now + BEACON_PERIOD);
@@ -345,47 +352,51 @@ impl Network {
             self.outputs
                 .push_back(Output::Beacon(Beacon { peer, port }));
         }
-        let silent = |peer: &Peer| now.since(peer.heard);
+        let silent = |peer: &Peer| now.since(peer.last_received);
         let all = self.peers.iter();
-        let gone = all.clone().filter(|(_, peer)| silent(peer) >= GONE_TIME);
-        let gone: Vec<Uuid> = gone.map(|(id, _)| *id).collect();
+        let expired = all.clone().filter(|(_, peer)| silent(peer) >= PEER_TIMEOUT);
+        let expired: Vec<Uuid> = expired.map(|(id, _)| *id).collect();
         let quiet =
-            |peer: &Peer| silent(peer) >= SILENCE_TIME && now.since(peer.asked) >= SILENCE_TIME;
-        let asked = all.filter(|(_, peer)| peer.is_open && quiet(peer));
-        let asked: Vec<Uuid> = asked.map(|(id, _)| *id).collect();
-        for id in gone {
-            self.forget(&id);
+            |peer: &Peer| silent(peer) >= PING_AFTER && now.since(peer.last_sent) >= PING_AFTER;
+        let to_ping = all.filter(|(_, peer)| peer.is_open && quiet(peer));
+        let to_ping: Vec<Uuid> = to_ping.map(|(id, _)| *id).collect();
+        for id in expired {
+            self.disconnect(&id);
         }
-        for id in asked {
+        for id in to_ping {
             if let Some(peer) = self.peers.get_mut(&id) {
-                peer.asked = now;
+                peer.last_sent = now;
                 self.send(now, &id, Body::Ping, Vec::new());
             }
         }
     }
 
-    /// When [`Network::handle_timeout`] is due next.
+    /// Returns when [`Network::handle_timeout`] is due.
     pub fn poll_timeout(&self) -> Option<Time> {
         let due = |peer: &Peer| {
-            let ask = peer.heard.max(peer.asked) + SILENCE_TIME;
-            let gone = peer.heard + GONE_TIME;
-            if peer.is_open { ask.min(gone) } else { gone }
+            let ping = peer.last_received.max(peer.last_sent) + PING_AFTER;
+            let expired = peer.last_received + PEER_TIMEOUT;
+            if peer.is_open {
+                ping.min(expired)
+            } else {
+                expired
+            }
         };
         let peers = self.peers.iter().map(|(_, peer)| due(peer));
         peers.chain(self.next_beacon).min()
     }
 
-    /// The next thing to do.
+    /// Returns the next action.
     pub fn poll_output(&mut self) -> Option<Output> {
         self.outputs.pop_front()
     }
 
-    /// The next thing that happened.
+    /// Returns the next event.
     pub fn poll_event(&mut self) -> Option<Event> {
         self.events.pop_front()
     }
 
-    /// The number of unknown or malformed messages of peers since the last call.
+    /// Returns the number of unknown or malformed messages from peers since the last call.
     pub fn take_skipped(&mut self) -> u64 {
         std::mem::take(&mut self.skipped)
     }
@@ -410,8 +421,8 @@ impl Network {
         used
     }
 
-    /// Makes room for the peer `id` to take `bytes` bytes of the table, at the cost of heavier
-    /// sources. Returns false if there is none.
+    /// Makes room for peer `id` to use `bytes` bytes of the table, evicting peers of sources that
+    /// use more. Returns false if that is impossible.
     fn make_room(&mut self, id: &Uuid, from: IpAddr, bytes: usize) -> bool {
         loop {
             let used = self.bytes_by_source(Some(id));
@@ -429,7 +440,7 @@ impl Network {
             let Some(victim) = heaviest.map(|(id, _)| *id) else {
                 return false;
             };
-            self.forget(&victim);
+            self.disconnect(&victim);
         }
     }
 
@@ -459,15 +470,15 @@ impl Network {
             received: None,
             is_answered,
             hello: Hello::default(),
-            heard: now,
-            asked: now,
+            last_received: now,
+            last_sent: now,
         };
         self.peers.insert(id, peer);
         self.outputs.push_back(Output::Dial(id, endpoint));
     }
 
-    /// A peer says HELLO: for the first time, in answer to ours, or in its next start.
-    fn greet(&mut self, now: Time, id: &Uuid, from: IpAddr, hello: Hello, sequence: u16) {
+    /// Handles a HELLO: a first contact, a reply to ours, or a restart of the peer.
+    fn handle_hello(&mut self, now: Time, id: &Uuid, from: IpAddr, hello: Hello, sequence: u16) {
         if *id == self.settings.me {
             return;
         }
@@ -484,7 +495,7 @@ impl Network {
             return;
         }
         if self.peers.get(id).is_some_and(|peer| peer.is_answered) {
-            self.forget(id);
+            self.disconnect(id);
         }
         // A HELLO is sent only once, and its source cannot be forged, so no back-off applies.
         if !self.peers.contains_key(id) {
@@ -497,7 +508,7 @@ impl Network {
         peer.source = from;
         peer.is_answered = true;
         peer.received = Some(sequence);
-        peer.heard = now;
+        peer.last_received = now;
         peer.hello = hello;
         if is_new {
             self.events.push_back(Event::Enter(*id));
@@ -509,9 +520,10 @@ impl Network {
     /// then resets the old connection at the first message, which removes the old peer.
     fn ping_predecessor(&mut self, now: Time, id: &Uuid, endpoint: SocketAddr) {
         let others = self.peers.iter().filter(|(other, _)| *other != id);
-        let there = others.filter(|(_, peer)| peer.is_open && peer.endpoint == endpoint);
-        let silent = there.filter(|(_, peer)| now.since(peer.heard) >= BEACON_PERIOD);
-        if let Some((&old, _)) = silent.min_by_key(|(_, peer)| peer.asked) {
+        let same_endpoint = others.filter(|(_, peer)| peer.is_open && peer.endpoint == endpoint);
+        let silent =
+            same_endpoint.filter(|(_, peer)| now.since(peer.last_received) >= BEACON_PERIOD);
+        if let Some((&old, _)) = silent.min_by_key(|(_, peer)| peer.last_sent) {
             self.send(now, &old, Body::Ping, Vec::new());
         }
     }
@@ -521,7 +533,7 @@ impl Network {
             return;
         };
         if peer.sent >= SEQUENCE_MAX && peer.is_open {
-            // The other end forgets this one with the connection, and says HELLO again.
+            // The peer drops its state for us with the connection, and sends a new HELLO.
             (peer.is_open, peer.is_answered) = (false, false);
             let endpoint = peer.endpoint;
             self.outputs.push_back(Output::HangUp(*id));
@@ -537,7 +549,7 @@ impl Network {
             return;
         }
         peer.sent += 1;
-        peer.asked = peer.asked.max(now);
+        peer.last_sent = peer.last_sent.max(now);
         let first = Message {
             sequence: peer.sent,
             body,
@@ -547,15 +559,15 @@ impl Network {
         self.outputs.push_back(Output::Send(*id, frames));
     }
 
-    /// Ends the acquaintance.
-    fn forget(&mut self, id: &Uuid) {
+    /// Closes the connection to a peer and removes the peer.
+    fn disconnect(&mut self, id: &Uuid) {
         if self.peers.contains_key(id) {
             self.outputs.push_back(Output::HangUp(*id));
         }
-        self.lose(id);
+        self.remove_peer(id);
     }
 
-    fn lose(&mut self, id: &Uuid) {
+    fn remove_peer(&mut self, id: &Uuid) {
         if let Some(peer) = self.peers.remove(id)
             && peer.received.is_some()
         {
@@ -564,7 +576,7 @@ impl Network {
     }
 }
 
-/// The bytes of the table that a peer with this HELLO takes.
+/// Returns the table bytes that a peer with this HELLO uses.
 fn table_bytes(hello: &Hello) -> usize {
     let headers = hello.headers.iter().flat_map(|(name, value)| [name, value]);
     let texts = headers.chain(&hello.groups);
@@ -573,7 +585,8 @@ fn table_bytes(hello: &Hello) -> usize {
     bytes.max(PEER_BYTES_MIN)
 }
 
-/// One program counts up to 65,534 and another up to 65,535 before it begins again with 0.
+/// Returns whether `next` follows `last`. Some implementations wrap to 0 after 65,534, others after
+/// 65,535.
 fn follows(last: u16, next: u16) -> bool {
     next == last.wrapping_add(1) || (last == u16::MAX - 1 && next == 0)
 }

@@ -1,16 +1,17 @@
-//! @Once: ZRE networks that are joined by bridges, which meet at a server.
+//! @Once: ZRE networks connected by bridges, which find each other through a server.
 //!
-//! This machine has no peers of its own. It is told what the two networks of a board hear: the
-//! *wide* one, where bridges and servers are, and the *local* one. It says whom to tell what.
+//! This machine has no peers of its own. It receives the events of a board's two networks, the
+//! *wide* one of bridges and servers and the *local* one, and returns the messages to send.
 //!
-//! A server tells each bridge where the others are. A bridge tells other bridges who is on its
-//! local network, tells that network who is on theirs, and carries what is said in some groups.
+//! A server tells each bridge the addresses of the others. A bridge reports its local peers to
+//! other bridges, announces theirs on its local network, and forwards the messages of selected
+//! groups.
 //!
-//! A bridge takes lists of hosts from its configured servers only. A list expires, so the bridge
-//! asks for it again periodically.
+//! A bridge accepts lists of hosts from its configured servers only. A list expires, so the bridge
+//! requests it again periodically.
 //!
-//! Distress: everything here is plain text and proves nothing, as in the program at-once. It is for
-//! a LAN or a VPN. Nothing that is said here is taken for an order.
+//! As in the program at-once, everything is plain text and unauthenticated, so it is meant for a
+//! LAN or a VPN. No message is treated as a command.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -24,108 +25,111 @@ use roundel_base::time::Time;
 use roundel_wire::zre::Uuid;
 use roundel_wire::zre::once::Message;
 
-/// Clients of the reference ask nothing before they were challenged. They are after this.
+/// Clients of the reference implementation send nothing until challenged. A silent peer is
+/// challenged after this time.
 const CHALLENGE_TIME: Duration = Duration::from_secs(1);
 /// A listed host is invited for this long after the last list that named it.
 pub const LISTED_TIME: Duration = Duration::from_secs(90);
-/// A bridge asks its servers for their lists this often.
+/// The interval at which a bridge requests its servers' lists.
 const REFRESH_PERIOD: Duration = Duration::from_secs(30);
-/// The mechanism that everybody has.
+/// The authentication mechanism that every implementation supports.
 const MECHANISM: &str = "SIMPLE";
-/// Bridges tell their local network of remote peers in this group.
+/// The group in which bridges announce remote peers to their local network.
 pub const EVERYONE: &str = "everyone";
 
-/// Whom to tell what.
+/// A message for the driver to send.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
-    /// A peer of the wide network.
+    /// Whisper to a peer of the wide network.
     Answer(Uuid, Bytes),
-    /// A group of the local network.
+    /// Shout to a group of the local network.
     Shout(String, Bytes),
-    /// A peer of the local network, by its id as text.
+    /// Whisper to a peer of the local network, given its id as text.
     Whisper(String, Bytes),
-    /// Send beacons to this host until it says HELLO, for [`LISTED_TIME`] at most.
+    /// Send beacons to this host until it sends a HELLO, for [`LISTED_TIME`] at most.
     Invite(String),
 }
 
 #[derive(Debug)]
-struct Guest {
+struct WidePeer {
     endpoint: SocketAddr,
     since: Time,
-    /// It has asked something, or was challenged.
-    has_spoken: bool,
-    /// It is one of this bridge's configured servers.
+    /// The peer needs no challenge: it has sent a request or was already challenged.
+    skip_challenge: bool,
+    /// The peer is one of this bridge's configured servers.
     is_server: bool,
-    /// The token that this server gave, with which its list is requested.
+    /// The token that this server issued, with which its list is requested.
     token: Option<String>,
     refresh_at: Time,
 }
 
-/// The roles of this board.
+/// The @Once roles of this board.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Roles {
-    /// It tells bridges of each other.
+    /// The board tells bridges each other's addresses.
     pub server: bool,
-    /// It joins its local network to others.
+    /// The board connects its local network to others.
     pub bridge: bool,
 }
 
-/// The machine.
+/// The state of a board's server and bridge roles.
 #[derive(Debug)]
 pub struct Once {
     roles: Roles,
-    /// Groups whose shouts are carried.
-    carry: Vec<String>,
-    /// The name under which this board's tokens and secrets go. They protect nothing.
+    /// The groups whose shouts are forwarded.
+    groups: Vec<String>,
+    /// The string that this board issues as its secret when it is a server. It protects nothing.
     name: String,
-    guests: Table<Uuid, Guest>,
-    /// From the server that this bridge has joined.
+    peers: Table<Uuid, WidePeer>,
+    /// The secret from the server that this bridge has joined.
     secret: String,
 }
 
 impl Once {
-    /// For the board whose peer on the wide network is `me`.
-    pub fn new(roles: Roles, carry: Vec<String>, me: Uuid) -> Self {
+    /// Creates the state for a board whose peer on the wide network is `me`.
+    pub fn new(roles: Roles, groups: Vec<String>, me: Uuid) -> Self {
         Once {
             roles,
-            carry,
+            groups,
             name: me.to_string(),
-            guests: Table::new(),
+            peers: Table::new(),
             secret: String::new(),
         }
     }
 
-    /// A peer of the wide network is there. A bridge asks it who is on its own one.
+    /// Handles a peer entering the wide network. A bridge requests that peer's local peers.
     pub fn handle_enter(&mut self, now: Time, id: Uuid, endpoint: SocketAddr) -> Vec<Action> {
-        let guest = Guest {
+        let peer = WidePeer {
             endpoint,
             since: now,
-            has_spoken: !self.roles.server,
+            skip_challenge: !self.roles.server,
             is_server: false,
             token: None,
             refresh_at: now + REFRESH_PERIOD,
         };
-        self.guests.insert(id, guest);
+        self.peers.insert(id, peer);
         let secret = self.secret.clone();
-        let ask = self.roles.bridge.then_some(Message::GetPeers { secret });
-        ask.map(|ask| Action::Answer(id, ask.emit()))
+        let request = self.roles.bridge.then_some(Message::GetPeers { secret });
+        request
+            .map(|request| Action::Answer(id, request.emit()))
             .into_iter()
             .collect()
     }
 
     /// Marks a peer that has entered as one of this bridge's configured servers.
     pub fn handle_server(&mut self, id: &Uuid) {
-        if let Some(guest) = self.guests.get_mut(id) {
-            guest.is_server = self.roles.bridge;
+        if let Some(peer) = self.peers.get_mut(id) {
+            peer.is_server = self.roles.bridge;
         }
     }
 
-    /// It has gone.
+    /// Handles a peer leaving the wide network.
     pub fn handle_exit(&mut self, id: &Uuid) {
-        self.guests.remove(id);
+        self.peers.remove(id);
     }
 
-    /// A peer of the wide network whispers. `local` are the peers of the local one, id and name.
+    /// Handles a whisper from a peer of the wide network. `local` lists the id and name of each
+    /// local peer.
     pub fn handle_whisper(
         &mut self,
         from: &Uuid,
@@ -135,11 +139,12 @@ impl Once {
         let Ok(message) = Message::read(frame) else {
             return Vec::new();
         };
-        let Some(guest) = self.guests.get_mut(from) else {
+        let Some(guest) = self.peers.get_mut(from) else {
             return Vec::new();
         };
-        // What bridges and servers send unasked is no request to this server.
-        guest.has_spoken |= !matches!(
+        // Bridges and servers send these unprompted, so they do not count as requests to this
+        // server.
+        guest.skip_challenge |= !matches!(
             message,
             Message::GetPeers { .. } | Message::Challenge { .. }
         );
@@ -174,22 +179,22 @@ impl Once {
                 peers: local.to_vec(),
             }),
             Message::ListPeers { peers, secret } if self.roles.bridge => {
-                let told = |(peer, name)| remote(true, &secret, peer, name);
-                peers.into_iter().map(told).collect()
+                let actions = |(peer, name)| announce_remote(true, &secret, peer, name);
+                peers.into_iter().map(actions).collect()
             }
             Message::RemotePeer {
                 is_there,
                 secret,
                 peer,
                 name,
-            } if self.roles.bridge => vec![remote(is_there, &secret, peer, name)],
+            } if self.roles.bridge => vec![announce_remote(is_there, &secret, peer, name)],
             Message::Remote {
                 is_shout,
                 to,
                 content,
                 ..
             } if self.roles.bridge => match is_shout {
-                true if self.carry.contains(&to) => vec![Action::Shout(to, content.into())],
+                true if self.groups.contains(&to) => vec![Action::Shout(to, content.into())],
                 true => Vec::new(),
                 false => vec![Action::Whisper(to, content.into())],
             },
@@ -197,9 +202,9 @@ impl Once {
         }
     }
 
-    /// A peer of the local network came or went: other bridges are told.
+    /// Reports to the other bridges that a local peer has entered or left.
     pub fn handle_local(&self, is_there: bool, peer: &Uuid, name: &str) -> Vec<Action> {
-        self.tell_bridges(&Message::RemotePeer {
+        self.send_to_bridges(&Message::RemotePeer {
             is_there,
             secret: self.secret.clone(),
             peer: peer.to_string(),
@@ -207,15 +212,15 @@ impl Once {
         })
     }
 
-    /// A peer of the local network shouts.
+    /// Forwards a local peer's shout to the other bridges, if its group is forwarded.
     pub fn handle_shout(&self, from: &Uuid, group: &str, content: &[Bytes]) -> Vec<Action> {
         let [content] = content else {
             return Vec::new();
         };
-        if !self.carry.iter().any(|it| it == group) || content.len() > usize::from(u8::MAX) {
+        if !self.groups.iter().any(|it| it == group) || content.len() > usize::from(u8::MAX) {
             return Vec::new();
         }
-        self.tell_bridges(&Message::Remote {
+        self.send_to_bridges(&Message::Remote {
             is_shout: true,
             secret: self.secret.clone(),
             from: from.to_string(),
@@ -224,57 +229,58 @@ impl Once {
         })
     }
 
-    /// Challenges those that wait for it, and asks servers for their lists again.
+    /// Challenges silent peers, and requests the servers' lists again.
     pub fn handle_timeout(&mut self, now: Time) -> Vec<Action> {
         let challenge = Message::Challenge {
             mechanisms: vec![MECHANISM.to_owned()],
             data: String::new(),
         };
-        let mut told = Vec::new();
-        for (id, guest) in self.guests.iter_mut() {
-            if !guest.has_spoken && now.since(guest.since) >= CHALLENGE_TIME {
-                guest.has_spoken = true;
-                told.push(Action::Answer(*id, challenge.emit()));
+        let mut actions = Vec::new();
+        for (id, peer) in self.peers.iter_mut() {
+            if !peer.skip_challenge && now.since(peer.since) >= CHALLENGE_TIME {
+                peer.skip_challenge = true;
+                actions.push(Action::Answer(*id, challenge.emit()));
             }
-            if let Some(token) = guest.token.as_ref().filter(|_| guest.refresh_at <= now) {
+            if let Some(token) = peer.token.as_ref().filter(|_| peer.refresh_at <= now) {
                 let token = token.clone();
-                guest.refresh_at = now + REFRESH_PERIOD;
-                told.push(Action::Answer(*id, Message::GetEndpoints { token }.emit()));
+                peer.refresh_at = now + REFRESH_PERIOD;
+                actions.push(Action::Answer(*id, Message::GetEndpoints { token }.emit()));
             }
         }
-        told
+        actions
     }
 
-    /// When [`Once::handle_timeout`] is due next.
+    /// Returns when [`Once::handle_timeout`] is due.
     pub fn poll_timeout(&self) -> Option<Time> {
-        let waiting = self.guests.values().filter(|guest| !guest.has_spoken);
-        let challenges = waiting.map(|guest| guest.since + CHALLENGE_TIME);
-        let servers = self.guests.values().filter(|guest| guest.token.is_some());
+        let waiting = self.peers.values().filter(|peer| !peer.skip_challenge);
+        let challenges = waiting.map(|peer| peer.since + CHALLENGE_TIME);
+        let servers = self.peers.values().filter(|peer| peer.token.is_some());
         challenges.chain(servers.map(|it| it.refresh_at)).min()
     }
 
-    /// Each host once, and no more than a list may hold: a bridge refuses a longer one.
-    fn other_hosts(&self, but: &Uuid) -> Vec<String> {
-        let hosts: BTreeSet<_> = self.others(but).map(|it| it.ip()).collect();
+    /// Returns the hosts of the other peers without duplicates, capped at the list limit because a
+    /// bridge refuses a longer list.
+    fn other_hosts(&self, except: &Uuid) -> Vec<String> {
+        let hosts: BTreeSet<_> = self.others(except).map(|it| it.ip()).collect();
         let hosts = hosts.iter().take(limit::ZRE_LIST_MAX);
         hosts.map(ToString::to_string).collect()
     }
 
-    fn others(&self, but: &Uuid) -> impl Iterator<Item = SocketAddr> {
-        let others = self.guests.iter().filter(move |(id, _)| *id != but);
-        others.map(|(_, guest)| guest.endpoint)
+    fn others(&self, except: &Uuid) -> impl Iterator<Item = SocketAddr> {
+        let others = self.peers.iter().filter(move |(id, _)| *id != except);
+        others.map(|(_, peer)| peer.endpoint)
     }
 
-    fn tell_bridges(&self, message: &Message) -> Vec<Action> {
-        let bridges = self.guests.keys().filter(|_| self.roles.bridge);
+    fn send_to_bridges(&self, message: &Message) -> Vec<Action> {
+        let bridges = self.peers.keys().filter(|_| self.roles.bridge);
         bridges
             .map(|id| Action::Answer(*id, message.emit()))
             .collect()
     }
 }
 
-/// The local network is told of a peer of another one.
-fn remote(is_there: bool, secret: &str, peer: String, name: String) -> Action {
+/// Announces a remote peer's arrival or departure on the local network.
+fn announce_remote(is_there: bool, secret: &str, peer: String, name: String) -> Action {
     let message = Message::RemotePeer {
         is_there,
         secret: secret.to_owned(),
@@ -301,40 +307,40 @@ mod tests {
         let ids = [Uuid([1; 16]), Uuid([2; 16])];
         let mut once = Once::new(roles, vec!["chat".into()], Uuid([9; 16]));
         for (id, endpoint) in ids.iter().zip(["10.0.0.1:4001", "10.0.0.2:4002"]) {
-            let asked = once.handle_enter(Time::ZERO, *id, endpoint.parse().unwrap());
-            assert_eq!(asked.len(), usize::from(roles.bridge));
+            let requests = once.handle_enter(Time::ZERO, *id, endpoint.parse().unwrap());
+            assert_eq!(requests.len(), usize::from(roles.bridge));
         }
         (once, ids)
     }
 
     #[test]
-    fn server_tells_of_everybody_but_the_asker_in_both_forms() {
+    fn server_lists_all_other_peers_in_both_forms() {
         let (mut once, [a, b]) = with_two(SERVER);
-        let said = once.handle_whisper(&a, &Message::Ask.emit(), &[]);
+        let reply = once.handle_whisper(&a, &Message::Ask.emit(), &[]);
         let others = Message::Endpoints(vec!["tcp://10.0.0.2:4002".into()]);
-        assert_eq!(said, [Action::Answer(a, others.emit())]);
+        assert_eq!(reply, [Action::Answer(a, others.emit())]);
         let token = "t".to_owned();
-        let ask = Message::GetEndpoints {
+        let request = Message::GetEndpoints {
             token: token.clone(),
         };
         let hosts = vec!["10.0.0.1".into()];
         let list = Message::ListEndpoints { token, hosts }.emit();
         assert_eq!(
-            once.handle_whisper(&b, &ask.emit(), &[]),
+            once.handle_whisper(&b, &request.emit(), &[]),
             [Action::Answer(b, list)]
         );
     }
 
     #[test]
-    fn whoever_asks_nothing_is_challenged_once() {
+    fn silent_peer_is_challenged_once() {
         let (mut once, [a, b]) = with_two(SERVER);
         once.handle_whisper(&a, &Message::Ask.emit(), &[]);
         let secret = String::new();
         once.handle_whisper(&b, &Message::GetPeers { secret }.emit(), &[]);
         assert!(once.handle_timeout(Time::ZERO).is_empty());
         let later = once.poll_timeout().expect("the other one waits");
-        let told = once.handle_timeout(later);
-        assert!(matches!(&told[..], [Action::Answer(to, _)] if *to == b));
+        let actions = once.handle_timeout(later);
+        assert!(matches!(&actions[..], [Action::Answer(to, _)] if *to == b));
         assert!(once.handle_timeout(later).is_empty() && once.poll_timeout().is_none());
     }
 
@@ -346,11 +352,12 @@ mod tests {
             mechanisms: vec!["SIMPLE".into()],
             data: String::new(),
         };
-        let [Action::Answer(_, said)] = &once.handle_whisper(&a, &challenge.emit(), &[])[..] else {
+        let [Action::Answer(_, reply)] = &once.handle_whisper(&a, &challenge.emit(), &[])[..]
+        else {
             panic!("one answer");
         };
         assert!(matches!(
-            Message::read(said),
+            Message::read(reply),
             Ok(Message::Authenticate { .. })
         ));
         let hosts = vec!["10.0.0.7".to_owned()];
@@ -365,7 +372,7 @@ mod tests {
         let (mut once, [server, other]) = with_two(BRIDGE);
         once.handle_server(&server);
         let [token, secret] = ["t", "s"].map(str::to_owned);
-        let ask = Message::GetEndpoints {
+        let request = Message::GetEndpoints {
             token: token.clone(),
         };
         let list = Message::ListEndpoints {
@@ -378,12 +385,12 @@ mod tests {
         }
         let due = once.poll_timeout().expect("the list is requested again");
         assert!(due.since(Time::ZERO) * 2 < LISTED_TIME);
-        let asked = once.handle_timeout(due);
-        assert_eq!(asked, [Action::Answer(server, ask.emit())]);
+        let requests = once.handle_timeout(due);
+        assert_eq!(requests, [Action::Answer(server, request.emit())]);
     }
 
     #[test]
-    fn bridges_carry_their_groups_and_no_others() {
+    fn bridges_forward_only_their_groups() {
         let (mut once, [a, _]) = with_two(BRIDGE);
         let content = [Bytes::from_static(b"hello")];
         let carried = once.handle_shout(&Uuid([5; 16]), "chat", &content);
@@ -395,19 +402,19 @@ mod tests {
         let Action::Answer(_, message) = &carried[0] else {
             panic!("other bridges are told");
         };
-        let heard = once.handle_whisper(&a, message, &[]);
+        let delivered = once.handle_whisper(&a, message, &[]);
         let shout = Action::Shout("chat".into(), content[0].clone());
-        assert_eq!(heard, [shout]);
+        assert_eq!(delivered, [shout]);
     }
 
     #[test]
-    fn local_network_hears_of_remote_peers() {
+    fn remote_peers_are_announced_locally() {
         let (mut once, [a, _]) = with_two(BRIDGE);
-        let told = once.handle_local(true, &Uuid([5; 16]), "lamp");
-        let Action::Answer(_, message) = &told[0] else {
+        let actions = once.handle_local(true, &Uuid([5; 16]), "lamp");
+        let Action::Answer(_, message) = &actions[0] else {
             panic!("other bridges are told");
         };
-        let heard = once.handle_whisper(&a, message, &[]);
-        assert!(matches!(&heard[..], [Action::Shout(group, _)] if group == EVERYONE));
+        let delivered = once.handle_whisper(&a, message, &[]);
+        assert!(matches!(&delivered[..], [Action::Shout(group, _)] if group == EVERYONE));
     }
 }

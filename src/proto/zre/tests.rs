@@ -1,4 +1,4 @@
-//! Two peers that talk, and those that do not keep to the rules.
+//! Tests of ZRE peers that communicate, and of peers that violate the protocol.
 
 use super::*;
 
@@ -20,12 +20,12 @@ fn ip(number: u8) -> IpAddr {
     IpAddr::from([10, 0, 0, number])
 }
 
-/// Networks on one LAN, each at the address of its number.
+/// Peers on one LAN, each at the address of its number.
 struct Lan {
     now: Time,
     peers: Vec<Network>,
-    heard: Vec<(u8, Event)>,
-    /// Messages, as they went.
+    events: Vec<(u8, Event)>,
+    /// The messages sent, in order.
     sent: Vec<(u8, Message)>,
 }
 
@@ -34,7 +34,7 @@ impl Lan {
         Lan {
             now: Time::ZERO,
             peers: (1..=count).map(network).collect(),
-            heard: Vec::new(),
+            events: Vec::new(),
             sent: Vec::new(),
         }
     }
@@ -60,7 +60,7 @@ impl Lan {
         for from in 0..self.peers.len() {
             let number = from as u8 + 1;
             while let Some(event) = self.peers[from].poll_event() {
-                self.heard.push((number, event));
+                self.events.push((number, event));
             }
             while let Some(output) = self.peers[from].poll_output() {
                 moved = true;
@@ -100,11 +100,11 @@ impl Lan {
 }
 
 #[test]
-fn peers_find_each_other_and_talk() {
+fn peers_discover_each_other_and_exchange_messages() {
     let mut lan = Lan::new(3);
     lan.run(SECOND * 2);
     assert_eq!([1, 2, 3].map(|it| lan.present(it)), [2, 2, 2]);
-    lan.heard.clear();
+    lan.events.clear();
     let content = vec![Bytes::from_static(b"hello")];
     assert!(lan.peers[0].whisper(lan.now, &Uuid([2; 16]), content.clone()));
     assert_eq!(lan.peers[2].shout(lan.now, "boards", &content), 2);
@@ -112,11 +112,11 @@ fn peers_find_each_other_and_talk() {
     lan.run(SECOND);
     let shout = |from: u8| Event::Shout(Uuid([from; 16]), "boards".into(), content.clone());
     let whisper = Event::Whisper(Uuid([1; 16]), content.clone());
-    assert_eq!(lan.heard, [(2, whisper), (1, shout(3)), (2, shout(3))]);
+    assert_eq!(lan.events, [(2, whisper), (1, shout(3)), (2, shout(3))]);
 }
 
 #[test]
-fn silent_peers_are_asked_and_then_gone() {
+fn silent_peers_are_pinged_and_then_removed() {
     let mut lan = Lan::new(2);
     lan.run(SECOND * 8);
     let pings = lan
@@ -133,7 +133,7 @@ fn silent_peers_are_asked_and_then_gone() {
 }
 
 #[test]
-fn farewells_count_from_the_peers_own_address_alone() {
+fn farewell_counts_only_from_the_peers_address() {
     let mut lan = Lan::new(2);
     lan.run(SECOND * 2);
     let bye = lan.peers[1].farewell().expect("it sends beacons").emit();
@@ -144,7 +144,7 @@ fn farewells_count_from_the_peers_own_address_alone() {
 }
 
 #[test]
-fn message_out_of_order_ends_the_acquaintance_until_the_next_beacon() {
+fn sequence_gap_removes_the_peer_until_its_next_beacon() {
     let mut lan = Lan::new(2);
     lan.run(SECOND * 2);
     let skipped = Message {
@@ -159,7 +159,7 @@ fn message_out_of_order_ends_the_acquaintance_until_the_next_beacon() {
 }
 
 #[test]
-fn numbers_begin_anew_before_programs_disagree_on_them() {
+fn connection_is_reopened_before_sequence_numbers_wrap() {
     let mut lan = Lan::new(2);
     lan.run(SECOND * 2);
     let content = vec![Bytes::from_static(b"x")];
@@ -174,7 +174,7 @@ fn numbers_begin_anew_before_programs_disagree_on_them() {
             .all(|(_, message)| message.sequence <= SEQUENCE_MAX)
     );
     let whispers = lan
-        .heard
+        .events
         .iter()
         .filter(|(_, it)| matches!(it, Event::Whisper(..)));
     assert_eq!(whispers.count(), 60_010);
@@ -193,9 +193,9 @@ fn only_the_address_that_a_message_comes_from_is_dialled() {
         sequence: 1,
         body: Body::Hello(hello),
     };
-    let stranger = Uuid([7; 16]);
-    board.handle_message(Time::ZERO, &stranger, ip(7), &[first.emit()]);
-    let dialled = Output::Dial(stranger, SocketAddr::new(ip(7), 80));
+    let unknown = Uuid([7; 16]);
+    board.handle_message(Time::ZERO, &unknown, ip(7), &[first.emit()]);
+    let dialled = Output::Dial(unknown, SocketAddr::new(ip(7), 80));
     assert_eq!(board.poll_output(), Some(dialled));
 }
 
@@ -220,7 +220,7 @@ fn flood_of_beacons_is_bounded() {
 }
 
 #[test]
-fn address_that_refuses_is_left_alone_for_a_while() {
+fn refused_endpoint_is_not_redialled_during_backoff() {
     let mut board = network(1);
     let beacon = Beacon {
         peer: Uuid([7; 16]),
@@ -237,16 +237,16 @@ fn address_that_refuses_is_left_alone_for_a_while() {
 }
 
 #[test]
-fn peer_that_begins_anew_is_met_anew() {
+fn restarted_peer_exits_and_enters_again() {
     let mut lan = Lan::new(2);
     lan.run(SECOND * 2);
-    lan.heard.clear();
+    lan.events.clear();
     lan.peers[1] = network(2);
     lan.run(SECOND * 3);
     assert_eq!((lan.present(1), lan.present(2)), (1, 1));
     let other = Uuid([2; 16]);
     let exit = Event::Exit(other, "board2".into());
-    assert_eq!(lan.heard[..2], [(1, exit), (1, Event::Enter(other))]);
+    assert_eq!(lan.events[..2], [(1, exit), (1, Event::Enter(other))]);
 }
 
 /// Sends a HELLO with a header of that size; returns whether the peer is present afterwards.
@@ -267,7 +267,7 @@ fn enters(board: &mut Network, (source, number): (u8, u8), header_bytes: usize) 
 }
 
 #[test]
-fn table_of_peers_is_bounded_in_bytes_and_the_heaviest_source_gives_way() {
+fn peer_table_is_bounded_and_evicts_from_the_largest_source() {
     let mut board = network(1);
     assert!(!enters(&mut board, (9, 0), HELLO_BYTES_MAX));
     let mut count = |source, bytes| {
@@ -282,7 +282,7 @@ fn table_of_peers_is_bounded_in_bytes_and_the_heaviest_source_gives_way() {
 }
 
 #[test]
-fn another_host_cannot_speak_for_a_peer_or_take_its_place() {
+fn another_host_cannot_impersonate_a_peer() {
     let mut lan = Lan::new(2);
     lan.run(SECOND * 2);
     let (board, peer) = (&mut lan.peers[0], Uuid([2; 16]));
@@ -319,7 +319,7 @@ fn board_with_peer(peer: Uuid) -> Network {
 }
 
 #[test]
-fn peer_that_restarts_on_the_same_port_is_heard_at_once() {
+fn peer_that_restarts_on_the_same_port_is_dialled_at_once() {
     let (old, new, now) = (Uuid([7; 16]), Uuid([8; 16]), Time::ZERO + SECOND);
     let beacon = |peer| Beacon { peer, port: 80 }.emit();
     let dialled = Some(Output::Dial(new, SocketAddr::new(ip(7), 80)));
@@ -353,7 +353,7 @@ fn peer_whose_endpoint_is_taken_over_is_pinged() {
 }
 
 #[test]
-fn unknown_and_malformed_messages_keep_their_place_in_the_sequence() {
+fn unknown_and_malformed_messages_consume_a_sequence_number() {
     let peer = Uuid([7; 16]);
     let mut board = board_with_peer(peer);
     let elect = &b"\xaa\xa1\x08\x02\0\x02\x06boards\x02AB"[..];

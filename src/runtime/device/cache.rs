@@ -1,4 +1,4 @@
-//! A small map whose entries expire, for what is learned about devices.
+//! A small map with expiring entries, for data learned about devices.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard};
@@ -19,14 +19,14 @@ impl<K: Ord, V: Clone> Cache<K, V> {
         (Instant::now() < *expiry).then(|| value.clone())
     }
 
-    /// Keeps a value for `time`. A full cache drops the entries that expire first.
-    pub(super) fn insert(&self, key: K, value: V, time: Duration) {
+    /// Caches a value for `ttl`. A full cache drops the entries that expire first.
+    pub(super) fn insert(&self, key: K, value: V, ttl: Duration) {
         let mut entries = self.entries();
         if entries.len() >= limit::DEFINITIONS_MAX {
             let first = entries.values().map(|(_, expiry)| *expiry).min();
             entries.retain(|_, (_, expiry)| Some(*expiry) != first);
         }
-        entries.insert(key, (value, Instant::now() + time));
+        entries.insert(key, (value, Instant::now() + ttl));
     }
 
     pub(super) fn remove(&self, key: &K) {

@@ -19,7 +19,8 @@ use super::{DeviceError, Shared, resolve, trust};
 /// A Digest nonce is reused for this long. That saves a round trip, and some devices have room
 /// for only a few nonces.
 const NONCE_TIME_MAX: Duration = Duration::from_secs(300);
-/// Challenges that one request answers: the first, and one more if its nonce was stale.
+/// Maximum number of challenges answered per request: the first, and one more if its nonce was
+/// stale.
 const CHALLENGES_MAX: usize = 2;
 
 /// Sends requests with the credentials of one device.
@@ -41,7 +42,7 @@ pub(super) struct Reply {
 }
 
 impl Client<'_> {
-    /// Sends a request to the host of `url`. The caller bounds the time.
+    /// Sends a request to the host of `url`. The caller applies the timeout.
     pub(super) async fn send(&self, url: &Url, request: &Request) -> Result<Reply, DeviceError> {
         let Some(login) = Login::of(self.device) else {
             return Reply::decode(&self.exchange(url, request, None).await?, None);

@@ -30,7 +30,7 @@ pub(super) struct Nonce {
 pub(super) struct Proof {
     /// The value of `Authorization`.
     pub(super) header: String,
-    /// The part of it that is derived from the password.
+    /// The part of the header that is derived from the password.
     secret: String,
 }
 
@@ -66,10 +66,10 @@ impl<'a> Login<'a> {
         if challenge.is_session {
             key = hash(&[&key, &challenge.nonce, cnonce]);
         }
-        let asked = hash(&[request.method(), request.target()]);
+        let ha2 = hash(&[request.method(), request.target()]);
         let secret = match challenge.has_qop {
-            true => hash(&[&key, &challenge.nonce, &count, cnonce, "auth", &asked]),
-            false => hash(&[&key, &challenge.nonce, &asked]),
+            true => hash(&[&key, &challenge.nonce, &count, cnonce, "auth", &ha2]),
+            false => hash(&[&key, &challenge.nonce, &ha2]),
         };
         let algorithm = match challenge.algorithm {
             Algorithm::Md5 => "MD5",

@@ -1,7 +1,8 @@
 //! Sends the requests of scripts to devices in the home: HTTP exchanges, and UPnP actions.
 //!
-//! Only to devices that an administrator has listed, only to the host that is listed, for a few
-//! seconds and a few KiB. No redirect is followed: the script sees it, and its host is not listed.
+//! Requests go only to devices that an administrator has listed, and only to the listed host. Each
+//! is limited to a few seconds and a few KiB. Redirects are returned to the script and not
+//! followed, because their host is not listed.
 //!
 //! `client` sends a request by way of `resolve` (names), `trust` (TLS), `login` (passwords) and
 //! `web` (one exchange). `upnp` finds devices by their USN and calls their actions.
@@ -21,26 +22,26 @@ use std::time::Duration;
 use serde_json::value::to_raw_value;
 use tokio::time::timeout;
 
-use roundel_script::Later;
+use roundel_script::BoxFuture;
 use roundel_service::Failure;
 use roundel_service::method::Outcome;
 use roundel_service::program::Device;
-use roundel_service::program::device::{Order, Speaker};
+use roundel_service::program::device::{DeviceCall, DeviceClient};
 use roundel_wire::device::url::Url;
 use roundel_wire::jsonrpc::Code;
 
 use cache::Cache;
 use client::Client;
 
-/// A request or an action takes at most this long, with the search for the device.
+/// Timeout of a request or an action, including the search for the device.
 const TIME_MAX: Duration = Duration::from_secs(5);
-/// A cached address that accepts no connection within this is looked up again. It allows for one
-/// repeated SYN, and leaves time for the search.
+/// Connect timeout for a cached address, after which the address is looked up again. It allows for
+/// one retransmitted SYN and leaves time for the search.
 const CACHED_CONNECT_TIME_MAX: Duration = Duration::from_millis(1_500);
-/// The place of a UPnP device is kept this long, unless it fails before.
-const PLACE_TIME_MAX: Duration = Duration::from_secs(24 * 3_600);
+/// The location of a UPnP device is cached for this long, unless it fails earlier.
+const LOCATION_TTL: Duration = Duration::from_secs(24 * 3_600);
 
-/// See the module.
+/// The client through which scripts reach devices.
 pub struct Devices(Arc<Shared>);
 
 /// State that all requests to devices share.
@@ -48,14 +49,14 @@ pub struct Devices(Arc<Shared>);
 struct Shared {
     interfaces: Vec<String>,
     /// The URLs of UPnP descriptions, by USN and by the address that a device is tied to.
-    places: Cache<(String, Option<IpAddr>), Url>,
+    locations: Cache<(String, Option<IpAddr>), Url>,
     /// Addresses from multicast DNS, by lower-case name.
     names: Cache<String, SocketAddr>,
     /// Digest challenges, by device and authority.
     nonces: Cache<(Arc<str>, String), Arc<login::Nonce>>,
 }
 
-/// Why a request or an action has no result.
+/// The reason why a request or an action failed.
 #[derive(Debug, thiserror::Error)]
 enum DeviceError {
     /// Nothing was sent that changes the device, so it may be tried at another address.
@@ -64,19 +65,19 @@ enum DeviceError {
     /// The request was sent and may have taken effect, so it must not be retried.
     #[error("{0}; see that it is on, and where set_device says")]
     Unanswered(String),
-    /// The device is there, but its certificate or its response cannot be accepted.
+    /// The device is reachable, but its certificate or its response is unacceptable.
     #[error("{0}")]
     Unusable(String),
     /// The device has no description at this URL. No action was sent.
     #[error("{0}")]
     Undescribed(String),
-    /// The device or this board refused it: the script or the definition is wrong.
+    /// The device or this board refused the request: the script or the definition is wrong.
     #[error("{0}")]
     Refused(String),
 }
 
 impl Devices {
-    /// Devices are looked for on these interfaces; none: on all that discovery would choose.
+    /// Searches for devices on these interfaces. If empty, uses all that discovery would choose.
     pub fn new(interfaces: Vec<String>) -> Self {
         Devices(Arc::new(Shared {
             interfaces,
@@ -85,13 +86,13 @@ impl Devices {
     }
 }
 
-impl Speaker for Devices {
-    fn speak(&self, device: Arc<Device>, order: Order) -> Later<'static, Outcome> {
+impl DeviceClient for Devices {
+    fn speak(&self, device: Arc<Device>, order: DeviceCall) -> BoxFuture<'static, Outcome> {
         let shared = self.0.clone();
         Box::pin(async move {
-            let late = || DeviceError::Unanswered("it did not answer within 5 seconds".into());
+            let timed_out = || DeviceError::Unanswered("it did not answer within 5 seconds".into());
             let done = timeout(TIME_MAX, shared.find_and_send(&device, &order)).await;
-            let result = done.unwrap_or_else(|_| Err(late())).map_err(|error| {
+            let result = done.unwrap_or_else(|_| Err(timed_out())).map_err(|error| {
                 let code = match error {
                     DeviceError::Refused(_) | DeviceError::Undescribed(_) => Code::InvalidParams,
                     _ => Code::Unavailable,
@@ -102,13 +103,15 @@ impl Speaker for Devices {
         })
     }
 
-    fn locate(&self, usns: Vec<String>) -> Later<'static, Vec<Result<IpAddr, Failure>>> {
+    fn locate(&self, usns: Vec<String>) -> BoxFuture<'static, Vec<Result<IpAddr, Failure>>> {
         let shared = self.0.clone();
         Box::pin(async move {
             let found = upnp::locate(&usns, &shared.interfaces).await;
             let remember = |(usn, found): (String, Result<(IpAddr, Url), String>)| {
                 let (host, url) = found.map_err(|why| Failure::new(Code::Unavailable, why))?;
-                shared.places.insert((usn, Some(host)), url, PLACE_TIME_MAX);
+                shared
+                    .locations
+                    .insert((usn, Some(host)), url, LOCATION_TTL);
                 Ok(host)
             };
             usns.into_iter().zip(found).map(remember).collect()
@@ -117,11 +120,11 @@ impl Speaker for Devices {
 }
 
 impl Shared {
-    /// Sends an order to the listed URL, or to where the device with the listed USN is now.
+    /// Sends a request or action to the listed URL, or to the current location of the listed USN.
     async fn find_and_send(
         self: &Arc<Self>,
         device: &Device,
-        order: &Order,
+        order: &DeviceCall,
     ) -> Result<serde_json::Value, DeviceError> {
         let client = |connect_time_max| Client {
             shared: self,
@@ -133,17 +136,17 @@ impl Shared {
             return send(&client(TIME_MAX), &url, order).await;
         };
         let key = (usn.clone(), device.address);
-        if let Some(url) = self.places.get(&key) {
+        if let Some(url) = self.locations.get(&key) {
             match send(&client(CACHED_CONNECT_TIME_MAX), &url, order).await {
                 Err(DeviceError::Unreachable(_) | DeviceError::Undescribed(_)) => {}
                 done => return done,
             }
         }
-        // A task of its own, so that the next run has the result if this one ends first.
+        // Spawned, so that the next run finds the result in the cache if this run ends first.
         let shared = self.clone();
         let search = tokio::spawn(async move {
             let url = upnp::find(&key.0, key.1, &shared.interfaces).await?;
-            shared.places.insert(key, url.clone(), PLACE_TIME_MAX);
+            shared.locations.insert(key, url.clone(), LOCATION_TTL);
             Ok(url)
         });
         let found = search.await.unwrap_or_else(|error| Err(error.to_string()));
@@ -155,10 +158,10 @@ impl Shared {
 async fn send(
     client: &Client<'_>,
     url: &Url,
-    order: &Order,
+    order: &DeviceCall,
 ) -> Result<serde_json::Value, DeviceError> {
     match order {
-        Order::Request(exchange) => {
+        DeviceCall::Request(exchange) => {
             let request = exchange.request(client.device);
             let request = request.map_err(DeviceError::Refused)?;
             let reply = client.send(url, &request).await?;
@@ -169,6 +172,6 @@ async fn send(
                 "cookies": reply.cookies,
             }))
         }
-        Order::Action(action) => Ok(serde_json::json!(upnp::call(client, url, action).await?)),
+        DeviceCall::Action(action) => Ok(serde_json::json!(upnp::call(client, url, action).await?)),
     }
 }

@@ -14,7 +14,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 use roundel_proto::mdns::PORT;
 use roundel_wire::device::url::Url;
-use roundel_wire::mdns::{Asked, Data, Kind, Message, PACKET_BYTES_MAX, is_same};
+use roundel_wire::mdns::{Data, DnsQuestion, Kind, Message, PACKET_BYTES_MAX, is_same};
 
 use super::{CACHED_CONNECT_TIME_MAX, Shared};
 use crate::discovery::socket::{open_multicast, open_own, poll_datagram};
@@ -23,9 +23,9 @@ use crate::interface::{self, Interface};
 const GROUP_V4: Ipv4Addr = Ipv4Addr::new(224, 0, 0, 251);
 const GROUP_V6: Ipv6Addr = Ipv6Addr::new(0xff02, 0, 0, 0, 0, 0, 0, 0xfb);
 
-/// The system's resolver is asked this much earlier, so that `/etc/hosts` takes precedence.
+/// Head start of the system's resolver, so that `/etc/hosts` takes precedence.
 const SYSTEM_LEAD_TIME: Duration = Duration::from_millis(200);
-/// The wait after each query. Wi-Fi loses multicast, so it is repeated.
+/// The wait after each query. Queries are repeated because Wi-Fi loses multicast.
 const QUERY_WAITS: [Duration; 3] = [
     Duration::from_millis(400),
     Duration::from_millis(1_000),
@@ -60,7 +60,7 @@ pub(super) async fn connect(
     let is_pending = early.is_err();
     let addresses: Vec<_> = match early {
         Ok(Ok(addresses)) => addresses.collect(),
-        // A task of its own, so that the next run has the result if this one ends first.
+        // Spawned, so that the next run finds the result in the cache if this run ends first.
         _ => tokio::select! {
             Ok(addresses) = &mut system, if is_pending => addresses.collect(),
             found = tokio::spawn(look_up(shared.clone(), name)) => vec![with_port(found??)],
@@ -77,11 +77,11 @@ async fn open(to: impl ToSocketAddrs, time_max: Duration) -> io::Result<TcpStrea
 struct Endpoint {
     interface: Interface,
     socket: UdpSocket,
-    /// Where it sends queries; `None` if it only listens.
+    /// The destination of queries; `None` if the socket only listens.
     group: Option<SocketAddr>,
 }
 
-/// Asks for the address of a name, and caches it.
+/// Resolves a name by multicast DNS and caches the address.
 async fn look_up(shared: Arc<Shared>, name: String) -> io::Result<SocketAddr> {
     let endpoints = open_endpoints(&shared.interfaces)?;
     let labels: Vec<String> = name.split('.').map(str::to_owned).collect();
@@ -89,12 +89,12 @@ async fn look_up(shared: Arc<Shared>, name: String) -> io::Result<SocketAddr> {
     for wait in QUERY_WAITS {
         send_queries(&endpoints, &labels).await;
         let deadline = Instant::now() + wait;
-        // Many devices announce IPv6 and serve only IPv4, so IPv6 is taken when the wait is over.
+        // Many devices announce IPv6 but serve only IPv4, so IPv6 is used only after the wait.
         while !best.is_some_and(|(address, _)| address.is_ipv4())
             && Instant::now() < deadline
             && let Ok((endpoint, from, bytes)) = timeout_at(deadline, receive(&endpoints)).await
         {
-            best = answer(&endpoint.interface, from, &bytes, &labels).or(best);
+            best = parse_answer(&endpoint.interface, from, &bytes, &labels).or(best);
         }
         if let Some((address, ttl)) = best {
             shared
@@ -139,13 +139,13 @@ fn open_endpoints(names: &[String]) -> io::Result<Vec<Endpoint>> {
 /// Sends one question in each packet, since small responders read only the first.
 async fn send_queries(endpoints: &[Endpoint], name: &[String]) {
     for kind in [Kind::V4, Kind::V6] {
-        let asked = Asked {
+        let question = DnsQuestion {
             name: name.to_vec(),
             kind,
             unicast: false,
         };
         let query = Message {
-            questions: vec![asked],
+            questions: vec![question],
             ..Message::default()
         };
         for endpoint in endpoints {
@@ -172,7 +172,7 @@ async fn receive(endpoints: &[Endpoint]) -> (&Endpoint, SocketAddr, Vec<u8>) {
 }
 
 /// The address that a packet gives for `name`, IPv4 before IPv6, and its TTL.
-fn answer(
+fn parse_answer(
     interface: &Interface,
     from: SocketAddr,
     bytes: &[u8],
@@ -202,8 +202,9 @@ fn answer(
     Some((address, Duration::from_secs(ttl.into())))
 }
 
-/// A reflector answers for hosts of other subnets. But no other host may direct requests to this
-/// board's loopback, where they would have the owner's rights.
+/// Returns whether `sender` may announce `address`. A reflector answers for hosts on other subnets,
+/// but no other host may direct requests to this board's loopback, where they would have the
+/// owner's rights.
 fn may_announce(sender: IpAddr, address: IpAddr) -> bool {
     let is_special = match address.to_canonical() {
         IpAddr::V4(v4) => v4.is_loopback() || v4.is_link_local() || v4.octets()[0] == 0,
@@ -243,7 +244,7 @@ mod tests {
             addresses: vec![Prefix { address, bits: 24 }],
         };
         let (from, name) = (from.parse().unwrap(), labels("lamp.local"));
-        answer(&interface, from, &message.emit(), &name).map(|it| it.0.to_string())
+        parse_answer(&interface, from, &message.emit(), &name).map(|it| it.0.to_string())
     }
 
     #[test]

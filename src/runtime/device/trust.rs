@@ -1,6 +1,6 @@
 //! TLS towards a device: version 1.2 or 1.3, with a public certificate or a pinned one.
 //!
-//! A pinned certificate is accepted whatever its name, issuer and dates say: devices sign their
+//! A pinned certificate is accepted regardless of its name, issuer and dates: devices sign their
 //! own, and a board may not know the time. The device must still prove that it has the key.
 
 use std::sync::{Arc, OnceLock};
@@ -57,7 +57,7 @@ pub(super) async fn handshake(
 struct Verifier {
     pin: Option<String>,
     algorithms: WebPkiSupportedAlgorithms,
-    /// Why the certificate was rejected, with the next step.
+    /// The reason why the certificate was rejected, with advice for the owner.
     rejection: OnceLock<String>,
 }
 

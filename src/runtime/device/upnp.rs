@@ -1,4 +1,4 @@
-//! UPnP devices: found by their name on the LAN, and called.
+//! Finds UPnP devices on the LAN by their USN, and calls their actions.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -17,7 +17,7 @@ use crate::discovery::search::{Until, search_announcers};
 /// A search takes at most this long.
 const SEARCH_TIME: Duration = Duration::from_secs(2);
 
-/// The UDN in a USN: `uuid:…`, maybe with a type behind it.
+/// Extracts the UDN from a USN, which is `uuid:…` optionally followed by a type.
 fn udn(usn: &str) -> &str {
     let usn = usn.strip_prefix("uuid:").unwrap_or(usn);
     usn.split("::").next().unwrap_or(usn)
@@ -34,8 +34,8 @@ async fn search(
     found.map_err(|error| format!("the LAN cannot be searched: {error}"))
 }
 
-/// Returns the URL of a device's description as soon as it answers: from the host `pinned` alone,
-/// if there is one.
+/// Returns the URL of a device's description as soon as the device answers. If `pinned` is given,
+/// only that host is accepted.
 pub(super) async fn find(
     usn: &str,
     pinned: Option<IpAddr>,
@@ -46,7 +46,7 @@ pub(super) async fn find(
     };
     let found = search(interfaces, Until::FirstMatch, is_wanted).await?;
     match (found.first(), pinned) {
-        (Some(device), _) => place_of(device),
+        (Some(device), _) => description_url(device),
         (None, None) => Err(NOT_FOUND.into()),
         (None, Some(pinned)) => Err(format!(
             "it does not answer at {pinned}, the only address that its secrets are sent to; if it \
@@ -69,7 +69,7 @@ pub(super) async fn locate(
         let (host, device) = hosts.next().ok_or(NOT_FOUND)?;
         // One device may answer by both IPv4, which is listed first, and IPv6.
         match hosts.find(|(other, _)| *other != host && other.is_ipv4() == host.is_ipv4()) {
-            None => Ok((host, place_of(device)?)),
+            None => Ok((host, description_url(device)?)),
             Some((other, _)) => Err(format!(
                 "both {host} and {other} announce its usn, so its secrets are sent to neither; \
                  list it by its url"
@@ -79,7 +79,7 @@ pub(super) async fn locate(
     usns.iter().map(only).collect()
 }
 
-fn place_of(device: &FoundDevice) -> Result<Url, String> {
+fn description_url(device: &FoundDevice) -> Result<Url, String> {
     let (address, path) = device.description.clone().map_err(|why| why.to_string())?;
     let url = Url {
         secure: false,
@@ -113,11 +113,11 @@ pub(super) async fn call(
     Err(DeviceError::Refused(
         match control::answer(reply.body.as_bytes()) {
             Ok(Answer::Done(arguments)) if reply.status == 200 => return Ok(arguments),
-            Ok(Answer::Refused(Some(code), words)) => {
-                format!("it refused {name} with {code}: {words}")
+            Ok(Answer::Refused(Some(code), text)) => {
+                format!("it refused {name} with {code}: {text}")
             }
-            Ok(Answer::Refused(None, words)) if reply.status != 401 => {
-                format!("it refused {name}: {words}")
+            Ok(Answer::Refused(None, text)) if reply.status != 401 => {
+                format!("it refused {name}: {text}")
             }
             _ => format!("it answered {name} with {}", status(client, &reply)),
         },
@@ -157,7 +157,7 @@ async fn describe(
     Ok((found.clone(), control_url))
 }
 
-/// Sends a request with the headers of the device, but for those that `own` has.
+/// Sends a request with the device's configured headers. Headers in `own` override them.
 async fn send(
     client: &Client<'_>,
     method: &str,
@@ -183,7 +183,8 @@ fn status(client: &Client<'_>, reply: &Reply) -> String {
     format!("status {}{hint}", reply.status)
 }
 
-/// Where a service takes actions: on the host of its description, whatever it says.
+/// Resolves a service's control URL. The host is always that of the description, whatever the
+/// description says.
 ///
 /// A device that is listed by name writes its address into `URLBase`, so the host there is not
 /// used: only the port and the path are.
@@ -216,11 +217,12 @@ mod tests {
         <controlURL>/control</controlURL></service></serviceList></device></root>";
 
     #[tokio::test]
-    async fn only_an_action_that_never_left_may_be_sent_again() {
+    async fn only_an_unsent_action_may_be_retried() {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let url = format!("http://{}/", listener.local_addr().unwrap());
         let url = Url::parse(&url).unwrap();
-        // The lamp describes itself, hangs up on the action, and is gone.
+        // The lamp serves its description, closes the connection during the action, and goes
+        // offline.
         let lamp = std::thread::spawn(move || {
             let described = format!("HTTP/1.1 200 OK\r\nConnection: close\r\n\r\n{DESCRIPTION}");
             for answer in [described.as_str(), ""] {

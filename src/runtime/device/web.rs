@@ -15,10 +15,10 @@ use roundel_wire::device::{BODY_BYTES_MAX, content};
 use super::DeviceError;
 use crate::client::{ReceiveError, receive};
 
-/// Bytes of a response's head.
+/// Maximum size of a response's head.
 const HEAD_BYTES_MAX: usize = 64 * 1_024;
 
-/// A response as it came.
+/// A response as received, not yet decoded.
 pub(super) struct Response {
     pub(super) status: u16,
     pub(super) headers: HeaderMap,
@@ -26,22 +26,22 @@ pub(super) struct Response {
 }
 
 impl Response {
-    /// The values of the headers of a name.
+    /// Returns the values of all headers with this name.
     pub(super) fn values(&self, name: &HeaderName) -> impl Iterator<Item = String> {
         let values = self.headers.get_all(name).into_iter();
         values.map(|value| content::text(value.as_bytes(), ""))
     }
 
-    /// The same, joined by commas (RFC 9110 §5.3).
+    /// Returns those values joined by commas (RFC 9110 §5.3).
     pub(super) fn header(&self, name: &HeaderName) -> String {
         self.values(name).collect::<Vec<_>>().join(", ")
     }
 }
 
-/// Writes `request` and waits for all of the response. The caller bounds the time.
+/// Writes `request` and reads the whole response. The caller applies the timeout.
 ///
-/// hyper changes the letter case of header names, so it only reads here: it is given a stand-in
-/// with the same method, and what it writes is discarded.
+/// hyper changes the case of header names, so it is used only for reading: it gets a placeholder
+/// request with the same method, and its output is discarded.
 pub(super) async fn exchange(
     stream: impl AsyncRead + AsyncWrite + Send,
     method: &str,
@@ -55,17 +55,18 @@ pub(super) async fn exchange(
         .handshake(TokioIo::new(tokio::io::join(reader, tokio::io::sink())))
         .await
         .map_err(broken)?;
-    let stand_in = hyper::Request::builder().method(method);
-    let stand_in = stand_in.body(Empty::<Bytes>::new()).map_err(broken)?;
-    let response = sender.send_request(stand_in);
+    let placeholder = hyper::Request::builder().method(method);
+    let placeholder = placeholder.body(Empty::<Bytes>::new()).map_err(broken)?;
+    let response = sender.send_request(placeholder);
     let write = async {
-        // A device may answer and close before it has read the body, so the response decides.
+        // A device may respond and close before it has read the body, so write errors are ignored.
         if writer.write_all(request).await.is_ok() {
             let _ = writer.flush().await;
         }
     };
     let drive = async {
-        // hyper must have the stand-in before a response can arrive. Its error is the response's.
+        // hyper must have the placeholder before a response can arrive. Its errors surface in the
+        // response.
         let _ = tokio::join!(biased; connection, write);
         std::future::pending().await
     };

@@ -1,10 +1,10 @@
-//! Discovery on a board: the sockets, the clock and the interfaces behind the SSDP machine.
+//! The discovery driver: sockets, clock and interfaces for the SSDP machine.
 //!
-//! Decides nothing about messages (`proto/ssdp`) and believes nothing it hears: it hands on
-//! hints. Start: the sockets of every chosen interface, or none yet. Steady state: datagrams and
-//! time go to the machine, netlink says when to look at the interfaces again. Distress: an error
-//! of a socket never ends it; a link whose sockets fail is tried again. End: farewells.
-//! Source: UDA 2.0 §1.
+//! `proto/ssdp` handles the messages. Nothing received is trusted; it is only passed on as hints.
+//! The driver opens sockets on every chosen interface, of which there may be none at first. It
+//! feeds datagrams and time to the machine, and reads the interfaces again when netlink reports a
+//! change. A socket error never stops it: a link whose sockets fail is retried. On shutdown it
+//! sends `ssdp:byebye`. Source: UDA 2.0 §1.
 
 use std::future::poll_fn;
 use std::io;
@@ -34,18 +34,18 @@ use roundel_wire::description::{Description, PATH};
 use roundel_wire::ssdp::{BootId, Vendor};
 use worker::Worker;
 
-/// How discovery runs.
+/// The configuration of discovery.
 #[derive(Clone, Debug)]
 pub struct Settings {
-    /// The interfaces by name; empty: those that a LAN is likely to be on.
+    /// Interface names. If empty, all that look like LAN interfaces are used.
     pub interfaces: Vec<String>,
-    /// Whether IPv6 links are used too: the HTTP port must then answer on IPv6.
+    /// Whether IPv6 links are used too. The HTTP port must then listen on IPv6.
     pub ipv6: bool,
     /// The port of every LOCATION.
     pub http_port: u16,
     /// CLUSTER.ROUNDEL.ORG.
     pub cluster: Name,
-    /// NODE.ROUNDEL.ORG, and what the UDNs are made of.
+    /// NODE.ROUNDEL.ORG. The UDNs are derived from it.
     pub node: Id,
     /// BOOT.ROUNDEL.ORG.
     pub boot: u64,
@@ -53,61 +53,62 @@ pub struct Settings {
     pub bootid: u32,
     /// The friendly name.
     pub name: Name,
-    /// What is announced.
+    /// The device description to announce.
     pub description: Description,
-    /// Whether others' advertisements and answers are heeded.
+    /// Whether to process advertisements and search responses from other boards.
     pub listen: bool,
     /// Whether boards are searched for.
     pub search: bool,
-    /// HINT.ROUNDEL.ORG, until [`Discovery::set_hint`] says otherwise.
+    /// HINT.ROUNDEL.ORG, until [`Discovery::set_hint`] changes it.
     pub hint: Option<HintMac>,
     /// Whether the board is announced and answers searches.
     pub advertise: bool,
 }
 
-/// What discovery tells.
+/// An event that discovery reports.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Notice {
-    /// A board was heard; dropped when nobody takes it.
+    /// A board was discovered. The notice is dropped if the channel is full or closed.
     Hint(Hint),
-    /// The addresses in use are these from here on.
+    /// The addresses in use have changed to these.
     AddressesChanged(Vec<InterfaceAddress>),
 }
 
-/// A board that discovery has heard.
+/// A board that discovery has seen.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DiscoveredBoard {
-    /// Its id.
+    /// The board's id.
     pub node: Id,
-    /// Its cluster.
+    /// The board's cluster name.
     pub cluster: Name,
-    /// The count of its starts.
+    /// The board's boot number.
     pub boot: Option<u64>,
-    /// Its HTTP address.
+    /// The board's HTTP address.
     pub endpoint: SocketAddr,
-    /// The index of the interface it was heard on.
+    /// The index of the interface on which the board was seen.
     pub interface: u32,
-    /// How long ago it was heard last.
+    /// The time since the board was last seen.
     pub age: Duration,
-    /// It said farewell and nothing since.
+    /// The board's last message was `ssdp:byebye`.
     pub farewell: bool,
 }
 
-/// What a handle asks of the worker.
+/// A command from the handle to the worker.
 #[derive(Debug)]
 enum Command {
     Search,
     Stop(oneshot::Sender<()>),
 }
 
-/// What the handle and the worker share.
+/// State shared between the handle and the worker.
 #[derive(Debug)]
 struct Shared {
     ssdp: Ssdp,
     addresses: Vec<InterfaceAddress>,
 }
 
-/// A running discovery. Dropped without [`Discovery::stop`] it says farewell in the background.
+/// A handle to running discovery. If it is dropped without [`Discovery::stop`], `ssdp:byebye` is
+/// sent in the background.
 #[derive(Debug)]
 pub struct Discovery {
     commands: mpsc::Sender<Command>,
@@ -119,12 +120,11 @@ pub struct Discovery {
 
 /// Starts discovery; needs a tokio runtime with I/O and time.
 ///
-/// `next_bootid` draws the next BOOTID and returns once it is durable; it is called off the event
-/// loop, before an announcement under it. `seed` feeds every random choice.
+/// `next_bootid` allocates the next BOOTID and returns once it is durable. It is called off the
+/// event loop, before any announcement with that BOOTID. `seed` seeds all random choices.
 ///
 /// # Errors
-/// When the kernel's netlink or interface list cannot be had. Sockets that fail are no error:
-/// they are tried again.
+/// Fails if netlink or the interface list is unavailable. Socket failures are retried instead.
 pub fn start(
     settings: Settings,
     seed: [u8; 32],
@@ -173,50 +173,54 @@ pub fn start(
 }
 
 impl Discovery {
-    /// Says farewell on every link, then returns.
+    /// Sends `ssdp:byebye` on every link and waits for the worker to stop.
     pub async fn stop(self) {
         let (done, stopped) = oneshot::channel();
         if self.commands.send(Command::Stop(done)).await.is_ok() {
-            // An error means that the worker is gone already, which is what was wanted.
+            // An error means that the worker has already stopped.
             let _ = stopped.await;
         }
         let _ = self.worker.await;
     }
 
-    /// Every board heard, this one left out; a board heard on several links several times.
+    /// Returns all discovered boards except this one, with one entry per link on which each was
+    /// seen.
     pub fn heard(&self) -> Vec<DiscoveredBoard> {
         let now = self.clock.now();
         let shared = lock(&self.shared);
-        let heard = shared.ssdp.heard().map(|(key, entry)| DiscoveredBoard {
-            node: entry.sighting.node,
-            cluster: entry.sighting.cluster.clone(),
-            boot: entry.sighting.boot,
-            endpoint: entry.sighting.endpoint,
-            interface: key.index,
-            age: now.since(entry.last_seen),
-            farewell: entry.farewell,
-        });
+        let heard = shared
+            .ssdp
+            .discovered()
+            .map(|(key, entry)| DiscoveredBoard {
+                node: entry.sighting.node,
+                cluster: entry.sighting.cluster.clone(),
+                boot: entry.sighting.boot,
+                endpoint: entry.sighting.endpoint,
+                interface: key.index,
+                age: now.since(entry.last_seen),
+                farewell: entry.farewell,
+            });
         heard.collect()
     }
 
-    /// What announcements say of the board's key from here on.
+    /// Sets the hint about the cluster key that future announcements carry.
     pub fn set_hint(&self, hint: Option<HintMac>) {
         lock(&self.shared).ssdp.set_hint(hint);
     }
 
-    /// The addresses in use.
+    /// Returns the addresses in use.
     pub fn addresses(&self) -> Vec<InterfaceAddress> {
         lock(&self.shared).addresses.clone()
     }
 
-    /// Counters of the machine.
+    /// Returns the counters of the SSDP machine.
     pub fn stats(&self) -> ssdp::Stats {
         lock(&self.shared).ssdp.stats()
     }
 
     /// Begins a round of searches.
     pub fn search_now(&self) {
-        // With sixteen commands waiting a search is about to be made anyway.
+        // If the queue is full, a search is pending anyway.
         let _ = self.commands.try_send(Command::Search);
     }
 
@@ -226,13 +230,13 @@ impl Discovery {
     }
 }
 
-/// SERVER and USER-AGENT: OS/version UPnP/version product/version (UDA 2.0 §1.2.2). The version
-/// of UPnP is 1.1, as in the descriptions: Windows passes over devices that say 2.0, and no client
-/// gains by it.
+/// Returns the value of SERVER and USER-AGENT: OS/version UPnP/version product/version (UDA 2.0
+/// §1.2.2). The UPnP version is 1.1, as in the descriptions: Windows ignores devices that announce
+/// 2.0, and no client benefits from it.
 pub fn software() -> String {
     let release = std::fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();
-    let sound = |c: &char| c.is_ascii_alphanumeric() || "._-+".contains(*c);
-    let release: String = release.trim().chars().filter(sound).take(64).collect();
+    let is_safe = |c: &char| c.is_ascii_alphanumeric() || "._-+".contains(*c);
+    let release: String = release.trim().chars().filter(is_safe).take(64).collect();
     let version = env!("CARGO_PKG_VERSION");
     match release.is_empty() {
         true => format!("Linux/0 UPnP/1.1 roundel/{version}"),

@@ -1,8 +1,8 @@
-//! One search, and what was found: for the command line, and the active search of discovery.
+//! One-shot SSDP searches, for the command line and for discovery's active search.
 //!
-//! Keeps nothing between searches and announces nothing. With interfaces named each of them is
-//! searched by a socket of ours; with none the `ssdp-client` crate searches on the primary route,
-//! bounded from outside since its timeout counts from the last datagram. Source: UDA 2.0 §1.3.
+//! No state is kept between searches, and nothing is announced. Named interfaces are each searched
+//! with our own socket. Otherwise the `ssdp-client` crate searches on the primary route, under an
+//! outer deadline because its own timeout restarts with each datagram. Source: UDA 2.0 §1.3.
 
 use std::collections::BTreeMap;
 use std::future::poll_fn;
@@ -26,19 +26,19 @@ use roundel_base::limit;
 use roundel_proto::ssdp::link::{Group, Link, LinkKey, PORT};
 use roundel_wire::ssdp::{Answer, DeviceAnswer, Location, Message, Search, Target, Text, Usn};
 
-/// Between the searches of one round.
+/// Delay between the repeated searches of one round.
 const REPEAT_DELAY: Duration = Duration::from_millis(300);
 
 /// A device that answered a search.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Found {
-    /// Where its description is; its host is the address the answer came from.
+    /// The URL of the description. Its host is the address that the response came from.
     pub location: Location,
-    /// Under which name it answered.
+    /// The unique service name in the response.
     pub usn: Usn,
-    /// What it answered to.
+    /// The search target that the device responded to.
     pub st: Target,
-    /// Its software, as it says.
+    /// The SERVER header: the device's software.
     pub server: Option<String>,
     /// CLUSTER.ROUNDEL.ORG.
     pub cluster: Option<Name>,
@@ -67,8 +67,9 @@ impl From<Answer> for Found {
 
 /// Searches for `target` and collects answers for `wait`.
 ///
-/// With no interface named and no multicast route, every interface that discovery would choose is
-/// searched. Each device, service and address is listed once, in order of the USN.
+/// If no interface is named and there is no multicast route, every interface that discovery would
+/// choose is searched. Each combination of device, service and address is listed once, sorted by
+/// USN.
 ///
 /// # Errors
 /// When the interfaces cannot be read, or a named one does not exist, is down or has no address.
@@ -82,7 +83,7 @@ pub async fn search(
     if interfaces.is_empty() && primary_address().is_some() {
         search_primary(target, wait, &mut |item| found.add(item)).await;
     } else {
-        let mut take = |from: SocketAddr, bytes: &[u8]| {
+        let mut on_response = |from: SocketAddr, bytes: &[u8]| {
             if let Ok(Message::Answer(answer)) = Message::parse(bytes)
                 && answer.location.address().ip() == from.ip()
             {
@@ -90,7 +91,7 @@ pub async fn search(
             }
             ControlFlow::Continue(())
         };
-        search_links(interfaces, target, deadline, &mut take).await?;
+        search_links(interfaces, target, deadline, &mut on_response).await?;
     }
     Ok(found.0.into_values().collect())
 }
@@ -98,42 +99,43 @@ pub async fn search(
 /// A root device of any kind that answered a search.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FoundDevice {
-    /// Its UDN, without `uuid:`.
+    /// The device's UDN, without `uuid:`.
     pub udn: String,
-    /// Where it says its description is.
+    /// The LOCATION header: the claimed URL of the description.
     pub location: String,
-    /// Its software, as it says.
+    /// The SERVER header: the device's software.
     pub server: Option<String>,
-    /// Address and path of its description, or why it may not be fetched.
+    /// Address and path of the description, or the reason why it must not be fetched.
     pub description: Result<(SocketAddr, String), NotFetched>,
 }
 
-/// Why a device's description is left where it is.
+/// The reason why a device's description is not fetched.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, thiserror::Error)]
 pub enum NotFetched {
-    /// Whoever answers could otherwise have others asked.
+    /// LOCATION names a host other than the responder, which could otherwise direct requests to
+    /// third parties.
     #[error("its description was not fetched: it is not at the address that answered the search")]
     Elsewhere,
-    /// LOCATION is https, has a host name, or is no URL.
+    /// LOCATION uses https, has a host name, or is not a URL.
     #[error("its description was not fetched: LOCATION is no http:// URL with an address")]
     Foreign,
 }
 
 /// Searches for root devices of any kind on each interface and collects answers for `wait`.
 ///
-/// Every interface is searched by a socket of ours, since what may be fetched depends on whom an
-/// answer came from. Each device is listed once, with the address that can be fetched from if it
-/// has one, IPv4 before IPv6, in order of its UDN.
+/// Every interface is searched with our own socket, because the sender of a response determines
+/// what may be fetched. Each device is listed once, sorted by UDN, preferring an address that can
+/// be fetched from, and IPv4 over IPv6.
 ///
 /// # Errors
 /// As for [`search`].
 pub async fn search_devices(interfaces: &[String], wait: Duration) -> io::Result<Vec<FoundDevice>> {
     let mut found: BTreeMap<String, FoundDevice> = BTreeMap::new();
-    let mut take = |from: SocketAddr, bytes: &[u8]| {
-        let Ok(seen) = DeviceAnswer::parse(bytes) else {
+    let mut on_response = |from: SocketAddr, bytes: &[u8]| {
+        let Ok(response) = DeviceAnswer::parse(bytes) else {
             return ControlFlow::Continue(());
         };
-        let device = found_device(from, seen);
+        let device = found_device(from, response);
         let rank = |device: &FoundDevice| match &device.description {
             Ok((address, _)) => (None, Some(*address)),
             Err(why) => (Some(*why), None),
@@ -148,16 +150,16 @@ pub async fn search_devices(interfaces: &[String], wait: Duration) -> io::Result
         ControlFlow::Continue(())
     };
     let deadline = Instant::now() + wait;
-    search_links(interfaces, &Target::ROOT_DEVICE, deadline, &mut take).await?;
+    search_links(interfaces, &Target::ROOT_DEVICE, deadline, &mut on_response).await?;
     Ok(found.into_values().collect())
 }
 
-/// When a search for announcers ends.
+/// The condition that ends a search for announcers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Until {
     /// At the first wanted answer whose description can be fetched, or else at the deadline.
     FirstMatch,
-    /// When its time is up, so that every host can answer.
+    /// At the deadline, so that every host can answer.
     Deadline,
 }
 
@@ -174,12 +176,12 @@ pub(crate) async fn search_announcers(
     is_wanted: impl Fn(&str, IpAddr) -> bool + Sync,
 ) -> io::Result<Vec<FoundDevice>> {
     let mut found = BTreeMap::new();
-    let mut take = |from: SocketAddr, bytes: &[u8]| {
-        if let Ok(seen) = DeviceAnswer::parse(bytes)
-            && is_wanted(&seen.udn, from.ip())
+    let mut on_response = |from: SocketAddr, bytes: &[u8]| {
+        if let Ok(response) = DeviceAnswer::parse(bytes)
+            && is_wanted(&response.udn, from.ip())
             && found.len() < limit::SSDP_FOUND_MAX
         {
-            let device = found_device(from, seen);
+            let device = found_device(from, response);
             let is_usable = device.description.is_ok();
             let key = (!is_usable, from.ip(), device.udn.clone());
             found.entry(key).or_insert(device);
@@ -190,12 +192,12 @@ pub(crate) async fn search_announcers(
         ControlFlow::Continue(())
     };
     let deadline = Instant::now() + wait;
-    search_links(interfaces, &Target::ROOT_DEVICE, deadline, &mut take).await?;
+    search_links(interfaces, &Target::ROOT_DEVICE, deadline, &mut on_response).await?;
     Ok(found.into_values().collect())
 }
 
-fn found_device(from: SocketAddr, seen: DeviceAnswer) -> FoundDevice {
-    let description = match seen.location.parse::<Location>() {
+fn found_device(from: SocketAddr, response: DeviceAnswer) -> FoundDevice {
+    let description = match response.location.parse::<Location>() {
         Ok(location) if location.address().ip() == from.ip() => {
             // The sender's address has the zone that a URL cannot carry.
             let mut at = from;
@@ -206,14 +208,14 @@ fn found_device(from: SocketAddr, seen: DeviceAnswer) -> FoundDevice {
         Err(_) => Err(NotFetched::Foreign),
     };
     FoundDevice {
-        udn: seen.udn,
-        location: seen.location,
-        server: seen.server.map(|server| server.to_string()),
+        udn: response.udn,
+        location: response.location,
+        server: response.server.map(|server| server.to_string()),
         description,
     }
 }
 
-/// What was found, once each.
+/// Search results without duplicates.
 #[derive(Default)]
 struct Collected(BTreeMap<(String, String, SocketAddr), Found>);
 
@@ -227,23 +229,28 @@ impl Collected {
     }
 }
 
-/// The address from which the primary route sends multicast; nothing is sent to learn it.
+/// Returns the source address that the primary route uses for multicast. Sends no packet.
 pub fn primary_address() -> Option<IpAddr> {
     let socket = StdUdpSocket::bind(("0.0.0.0", 0)).ok()?;
     socket.connect((Group::V4.ip(), PORT)).ok()?;
     socket.local_addr().ok().map(|address| address.ip())
 }
 
-/// The MX whose answers come well within `wait`.
+/// Returns an MX value for which responses arrive well within `wait`.
 fn mx_of(wait: Duration) -> u64 {
     wait.as_secs()
         .saturating_sub(1)
         .clamp(1, limit::SSDP_MX_SECONDS_MAX)
 }
 
-/// Searches by the `ssdp-client` crate, twice since datagrams get lost, and hands on what is
-/// sound. Answers that the crate takes for errors (one without SERVER) are skipped.
-pub async fn search_primary(target: &Target, wait: Duration, take: &mut (dyn FnMut(Found) + Send)) {
+/// Searches with the `ssdp-client` crate, twice because datagrams get lost, and passes each valid
+/// response to `on_response`. Responses that the crate rejects (such as one without SERVER) are
+/// skipped.
+pub async fn search_primary(
+    target: &Target,
+    wait: Duration,
+    on_response: &mut (dyn FnMut(Found) + Send),
+) {
     let deadline = Instant::now() + wait;
     let mx = mx_of(wait) as usize;
     let mut streams = Vec::new();
@@ -276,8 +283,8 @@ pub async fn search_primary(target: &Target, wait: Duration, take: &mut (dyn FnM
         });
         match timeout_at(deadline, next).await {
             Ok(Some(Ok(response))) => {
-                if let Some(found) = found_by_crate(&response) {
-                    take(found);
+                if let Some(found) = parse_crate_response(&response) {
+                    on_response(found);
                 }
             }
             Ok(Some(Err(error))) => tracing::trace!(%error, "an answer was skipped"),
@@ -286,7 +293,7 @@ pub async fn search_primary(target: &Target, wait: Duration, take: &mut (dyn FnM
     }
 }
 
-fn found_by_crate(response: &ssdp_client::SearchResponse) -> Option<Found> {
+fn parse_crate_response(response: &ssdp_client::SearchResponse) -> Option<Found> {
     let extra = |name| response.extra_header(name);
     Some(Found {
         location: response.location().parse().ok()?,
@@ -304,13 +311,13 @@ fn found_by_crate(response: &ssdp_client::SearchResponse) -> Option<Found> {
     })
 }
 
-/// Searches each interface by a socket of ours; hands on what came from its link, until `take`
+/// Searches each interface with our own socket. Passes on-link datagrams to `on_response` until it
 /// breaks or the deadline passes.
 async fn search_links(
     interfaces: &[String],
     target: &Target,
     deadline: Instant,
-    take: &mut (dyn FnMut(SocketAddr, &[u8]) -> ControlFlow<()> + Send),
+    on_response: &mut (dyn FnMut(SocketAddr, &[u8]) -> ControlFlow<()> + Send),
 ) -> io::Result<()> {
     let sockets = open_links(interfaces)?;
     let wait = deadline.saturating_duration_since(Instant::now());
@@ -336,7 +343,7 @@ async fn search_links(
         let collect = async {
             loop {
                 let (index, from, bytes) = receive(&sockets).await;
-                if sockets[index].1.is_on_link(from.ip()) && take(from, &bytes).is_break() {
+                if sockets[index].1.is_on_link(from.ip()) && on_response(from, &bytes).is_break() {
                     break;
                 }
             }
@@ -409,7 +416,7 @@ mod tests {
     }
 
     #[test]
-    fn description_is_fetched_only_from_whoever_answered() {
+    fn description_is_fetched_only_from_the_responder() {
         for (from, location, fetched) in [
             (
                 "192.0.2.7:1900",

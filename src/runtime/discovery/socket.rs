@@ -1,15 +1,18 @@
-//! The sockets of a link: one hears the group, one has our own address.
+//! The two sockets of a link: one receives the group's multicast, one is bound to the local
+//! address.
 //!
-//! Sends and receives only; what the bytes mean is `proto/ssdp`. Source: UDA 2.0 §1.1, ip(7),
-//! ipv6(7).
+//! This module only sends and receives; `proto/ssdp` interprets the bytes. Source: UDA 2.0 §1.1,
+//! ip(7), ipv6(7).
 //!
-//! The group's socket is bound to the group itself: a socket bound to the interface's address hears
-//! no multicast, and one bound to the wildcard takes unicast from whoever bound before. Other
-//! programs bind 1900 with either reuse option, so it sets both. With the second the kernel hands a
-//! datagram to one of all sockets of the group, whatever interface it came by, unless each is bound
-//! to its own. The own socket is bound without reuse: of several that share one address only the
-//! last gets its unicast. It allows reuse once it is bound, so that a program started later can
-//! still bind the wildcard.
+//! The group socket is bound to the group address: a socket bound to the interface's address
+//! receives no multicast, and one bound to the wildcard steals unicast from earlier sockets. Other
+//! programs bind port 1900 with either `SO_REUSEADDR` or `SO_REUSEPORT`, so it sets both. With
+//! `SO_REUSEPORT` the kernel delivers a datagram to any one socket of the group, regardless of the
+//! interface, unless each socket is bound to its device.
+//!
+//! The local socket is bound without reuse, because only the last of several sockets on one address
+//! gets its unicast. It enables reuse after binding, so that a program started later can still bind
+//! the wildcard.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr, SocketAddrV4, SocketAddrV6};
@@ -31,7 +34,7 @@ use roundel_proto::ssdp::link::{LinkKey, PORT};
 const HOPS: u32 = 2;
 /// The ports a device may announce as SEARCHPORT (UDA 2.0 §1.2.2).
 const SEARCH_PORTS: std::ops::RangeInclusive<u16> = 49_152..=65_535;
-/// Ports tried before giving up.
+/// Number of ports to try before failing.
 const PORT_TRIES: usize = 32;
 
 /// IP_MULTICAST_IF by index: no multicast route is needed, and two interfaces may share an address.
@@ -48,30 +51,30 @@ nix::setsockopt_impl!(
 
 /// The sockets of one link.
 #[derive(Debug)]
-pub struct Pair {
+pub struct LinkSockets {
     key: LinkKey,
     group: Option<UdpSocket>,
     own: UdpSocket,
-    /// Where unicast searches reach us when 1900 was taken.
+    /// The port for unicast searches, if 1900 was in use.
     pub search_port: Option<u16>,
 }
 
-impl Pair {
-    /// Opens them; the group's only when `listens`.
+impl LinkSockets {
+    /// Opens the local socket and, if `listens`, the group socket.
     ///
     /// # Errors
-    /// When the address is not there (yet), or every port is taken.
+    /// Fails if the address is not assigned (yet), or every port is in use.
     pub fn open(key: LinkKey, address: IpAddr, listens: bool, rng: &mut Rng) -> io::Result<Self> {
         let group = listens.then(|| open_group(key)).transpose()?;
         let (own, search_port) = match open_own(key, address, PORT) {
             Ok(own) => (own, None),
             Err(error) if error.kind() == io::ErrorKind::AddrInUse => {
-                let (own, port) = open_own_elsewhere(key, address, rng)?;
+                let (own, port) = open_own_on_random_port(key, address, rng)?;
                 (own, Some(port))
             }
             Err(error) => return Err(error),
         };
-        Ok(Pair {
+        Ok(LinkSockets {
             key,
             group,
             own,
@@ -82,16 +85,16 @@ impl Pair {
     /// Sends from our own address.
     ///
     /// # Errors
-    /// As the kernel has it: no route, the interface is gone, the buffer is full.
+    /// Any error from the kernel: no route, interface removed, buffer full.
     pub fn send(&self, bytes: &[u8], to: SocketAddr) -> io::Result<()> {
-        // Straight to the kernel: tokio's own call fails until its loop has run once, and the first
-        // search of a start would be lost.
+        // Send directly: tokio's own call fails until its event loop has run once, which would lose
+        // the first search after a start.
         SockRef::from(&self.own)
             .send_to(bytes, &to.into())
             .map(|_| ())
     }
 
-    /// Receives what is there by either socket.
+    /// Polls both sockets for a datagram.
     pub fn poll_receive(
         &self,
         cx: &mut Context<'_>,
@@ -109,14 +112,14 @@ impl Pair {
         Poll::Pending
     }
 
-    /// Leaves the group and joins it again, which makes the switches hear of it.
+    /// Leaves and rejoins the group, so that switches see a new membership report.
     pub fn rejoin(&self) {
         let Some(group) = &self.group else { return };
         let socket = SockRef::from(group);
         let done = match self.key.group.ip() {
             IpAddr::V4(ip) => {
                 let interface = InterfaceIndexOrAddress::Index(self.key.index);
-                // Not being a member (the interface was gone meanwhile) is no reason not to join.
+                // Leaving fails if the interface disappeared in the meantime. Join anyway.
                 let _ = socket.leave_multicast_v4_n(&ip, &interface);
                 socket.join_multicast_v4_n(&ip, &interface)
             }
@@ -131,25 +134,25 @@ impl Pair {
     }
 }
 
-/// A socket that hears the link's group, shared with other programs.
+/// Opens a socket that receives the link's group, shared with other programs.
 ///
 /// # Errors
-/// When another program took 1900 for itself, or the interface is gone.
+/// Fails if another program has bound port 1900 exclusively, or the interface was removed.
 pub fn open_group(key: LinkKey) -> io::Result<UdpSocket> {
     open_multicast(key.index, key.group.ip(), PORT)
 }
 
-/// A socket that hears a group by one interface and sends to it there.
+/// Opens a socket that receives from and sends to a group on one interface.
 ///
 /// # Errors
-/// When another program took the port for itself, or the interface is gone.
+/// Fails if another program has bound the port exclusively, or the interface was removed.
 pub fn open_multicast(index: u32, group: IpAddr, port: u16) -> io::Result<UdpSocket> {
     let socket = open_socket(group)?;
     socket.set_reuse_address(true)?;
     socket.set_reuse_port(true)?;
     let device = if_indextoname(index)?;
     if let Err(error) = socket.bind_device(Some(device.to_bytes())) {
-        // Kernels before 5.7 let root alone.
+        // Kernels before 5.7 allow this only for root.
         tracing::debug!(%error, ?device, "searches by other interfaces may be lost");
     }
     match group {
@@ -169,10 +172,10 @@ pub fn open_multicast(index: u32, group: IpAddr, port: u16) -> io::Result<UdpSoc
     UdpSocket::from_std(socket.into())
 }
 
-/// A socket with our own address that sends multicast by the link's interface.
+/// Opens a socket on a local address that sends multicast through the link's interface.
 ///
 /// # Errors
-/// When the port is taken, or the address is not there (yet).
+/// Fails if the port is in use, or the address is not assigned (yet).
 pub fn open_own(key: LinkKey, address: IpAddr, port: u16) -> io::Result<UdpSocket> {
     let socket = open_socket(address)?;
     let bind_to = match address {
@@ -206,7 +209,7 @@ pub fn open_own(key: LinkKey, address: IpAddr, port: u16) -> io::Result<UdpSocke
     UdpSocket::from_std(socket.into())
 }
 
-fn open_own_elsewhere(
+fn open_own_on_random_port(
     key: LinkKey,
     address: IpAddr,
     rng: &mut Rng,
@@ -241,7 +244,7 @@ pub(crate) fn poll_datagram(
     buffer: &mut [u8],
 ) -> Poll<(usize, SocketAddr)> {
     let mut into = ReadBuf::new(buffer);
-    // A pending ICMP error comes out of one receive; the next has data or nothing.
+    // A pending ICMP error fails one receive; the next returns data or would block.
     for _ in 0..4 {
         match socket.poll_recv_from(cx, &mut into) {
             Poll::Ready(Ok(from)) => return Poll::Ready((into.filled().len(), from)),

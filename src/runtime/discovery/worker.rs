@@ -1,7 +1,8 @@
-//! The task behind a [`super::Discovery`]: brings datagrams, time and interface changes to the
-//! machine and carries out what it asks.
+//! The task behind a [`super::Discovery`]: feeds datagrams, time and interface changes to the
+//! machine and executes its output.
 //!
-//! Knows no message; keeps a pair of sockets for each of the machine's links. Source: UDA 2.0 §1.
+//! The task parses no messages. It holds a pair of sockets for each of the machine's links. Source:
+//! UDA 2.0 §1.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -15,7 +16,7 @@ use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
 use super::search::{self, Found};
-use super::socket::Pair;
+use super::socket::LinkSockets;
 use super::{Clock, Command, Notice, Settings, Shared, first_of, lock};
 use crate::interface::{self, Interface, InterfaceAddress, Monitor};
 use roundel_base::limit;
@@ -32,7 +33,7 @@ const BURST_TIME: Duration = Duration::from_millis(10);
 const RETRY_DELAY: Duration = Duration::from_secs(2);
 /// How long the primary route is searched.
 const PRIMARY_SEARCH_TIME: Duration = Duration::from_secs(3);
-/// Datagrams taken before time and commands are looked at again.
+/// Maximum number of datagrams received before timers and commands are checked again.
 const DATAGRAMS_AT_ONCE: usize = 64;
 
 type NextBootId = Box<dyn FnMut() -> u32 + Send>;
@@ -44,18 +45,18 @@ pub(super) struct Worker {
     shared: Arc<Mutex<Shared>>,
     clock: Clock,
     notices: mpsc::Sender<Notice>,
-    /// Out only while it runs on another thread.
+    /// `None` only while the closure runs on another thread.
     next_bootid: Option<NextBootId>,
     monitor: Monitor,
-    pairs: BTreeMap<LinkKey, Pair>,
-    /// Carriers, by interface index.
+    pairs: BTreeMap<LinkKey, LinkSockets>,
+    /// Whether each interface has a carrier, by interface index.
     running: BTreeMap<u32, bool>,
-    /// Addresses nobody has been told of yet.
-    untold: Option<Vec<InterfaceAddress>>,
+    /// Changed addresses that have not been reported yet.
+    unreported: Option<Vec<InterfaceAddress>>,
     resync_at: Instant,
     rejoin_at: Instant,
     primary: Primary,
-    said_waiting: bool,
+    logged_waiting: bool,
     buffer: Vec<u8>,
 }
 
@@ -67,13 +68,13 @@ struct Primary {
     found: mpsc::Receiver<Found>,
 }
 
-/// What woke the task.
-enum Woken {
+/// The reason why the task woke up.
+enum Wakeup {
     Command(Option<Command>),
     Datagrams(Vec<(LinkKey, Via, SocketAddr, Vec<u8>)>),
     Interfaces(io::Result<()>),
     Found(Box<Found>),
-    Told,
+    Reported,
     Time,
 }
 
@@ -98,7 +99,7 @@ impl Worker {
             monitor: Monitor::open()?,
             pairs: BTreeMap::new(),
             running: BTreeMap::new(),
-            untold: None,
+            unreported: None,
             resync_at: now + limit::SSDP_REJOIN_INTERVAL,
             rejoin_at: now + limit::SSDP_REJOIN_INTERVAL,
             primary: Primary {
@@ -107,42 +108,42 @@ impl Worker {
                 sender,
                 found,
             },
-            said_waiting: false,
+            logged_waiting: false,
             buffer: vec![0; limit::HEAD_BYTES_MAX],
         })
     }
 
-    /// Opens what there is; nothing was announced before, so that no new BOOTID is needed.
+    /// Opens the available links. Nothing was announced before, so no new BOOTID is needed.
     pub(super) fn begin(&mut self) -> io::Result<()> {
         let interfaces = interface::list()?;
         let links = self.open_links(&interfaces);
-        self.take_links(&interfaces, links, None);
+        self.apply_links(&interfaces, links, None);
         self.flush();
         Ok(())
     }
 
-    /// Runs until it is told to stop or its handle is dropped.
+    /// Runs until it receives `Stop` or its handle is dropped.
     pub(super) async fn run(mut self, mut inbox: mpsc::Receiver<Command>) {
         let mut stopped: Option<oneshot::Sender<()>> = None;
         loop {
             match self.wait(&mut inbox).await {
-                Woken::Command(Some(Command::Search)) => self.search(),
-                Woken::Command(Some(Command::Stop(done))) => {
+                Wakeup::Command(Some(Command::Search)) => self.search(),
+                Wakeup::Command(Some(Command::Stop(done))) => {
                     stopped = Some(done);
                     break;
                 }
-                Woken::Command(None) => break,
-                Woken::Datagrams(datagrams) => {
+                Wakeup::Command(None) => break,
+                Wakeup::Datagrams(datagrams) => {
                     let now = self.clock.now();
                     let ssdp = &mut lock(&self.shared).ssdp;
                     for (key, via, from, bytes) in datagrams {
                         ssdp.handle_datagram(now, (key, via), from, &bytes);
                     }
                 }
-                Woken::Interfaces(result) => self.handle_interfaces(result),
-                Woken::Found(found) => self.handle_found(*found),
-                Woken::Told => self.untold = None,
-                Woken::Time => self.handle_time().await,
+                Wakeup::Interfaces(result) => self.handle_interfaces(result),
+                Wakeup::Found(found) => self.handle_found(*found),
+                Wakeup::Reported => self.unreported = None,
+                Wakeup::Time => self.handle_time().await,
             }
             self.flush();
         }
@@ -152,41 +153,41 @@ impl Worker {
             search.abort();
         }
         if let Some(done) = stopped {
-            // The caller may have given up waiting.
+            // The caller may have stopped waiting.
             let _ = done.send(());
         }
     }
 
-    async fn wait(&mut self, inbox: &mut mpsc::Receiver<Command>) -> Woken {
+    async fn wait(&mut self, inbox: &mut mpsc::Receiver<Command>) -> Wakeup {
         let deadline = self.deadline();
         let Worker {
             pairs,
             monitor,
             primary,
             notices,
-            untold,
+            unreported,
             buffer,
             ..
         } = self;
-        let tell = async {
-            match untold {
+        let report = async {
+            match unreported {
                 Some(addresses) => {
                     let notice = Notice::AddressesChanged(addresses.clone());
-                    // Nobody is left to be told when the receiver is gone.
+                    // The send fails only if the receiver was dropped.
                     let _ = notices.send(notice).await;
                 }
                 None => std::future::pending().await,
             }
         };
         tokio::select! {
-            command = inbox.recv() => Woken::Command(command),
-            datagrams = receive(pairs, buffer) => Woken::Datagrams(datagrams),
-            result = monitor.changed() => Woken::Interfaces(result),
+            command = inbox.recv() => Wakeup::Command(command),
+            datagrams = receive(pairs, buffer) => Wakeup::Datagrams(datagrams),
+            result = monitor.changed() => Wakeup::Interfaces(result),
             found = primary.found.recv() => {
-                Woken::Found(Box::new(found.expect("the task holds a sender itself")))
+                Wakeup::Found(Box::new(found.expect("the task holds a sender itself")))
             }
-            () = tell => Woken::Told,
-            () = tokio::time::sleep_until(deadline) => Woken::Time,
+            () = report => Wakeup::Reported,
+            () = tokio::time::sleep_until(deadline) => Wakeup::Time,
         }
     }
 
@@ -223,7 +224,7 @@ impl Worker {
         }
         if self.rejoin_at <= now {
             self.rejoin_at = now + limit::SSDP_REJOIN_INTERVAL;
-            self.pairs.values().for_each(Pair::rejoin);
+            self.pairs.values().for_each(LinkSockets::rejoin);
         }
         if self.primary.at.is_some_and(|at| at <= now) {
             self.search_primary();
@@ -231,7 +232,7 @@ impl Worker {
         lock(&self.shared).ssdp.handle_timeout(self.clock.now());
     }
 
-    /// Looks at the interfaces again and takes over what changed.
+    /// Reads the interfaces again and applies any changes.
     async fn resync(&mut self) {
         self.resync_at = Instant::now() + limit::SSDP_REJOIN_INTERVAL;
         let interfaces = match interface::list() {
@@ -246,15 +247,15 @@ impl Worker {
         let links = self.open_links(&interfaces);
         let needs_boot_id = lock(&self.shared).ssdp.needs_boot_id(&links);
         let boot_id = match needs_boot_id {
-            true => Some(self.draw_boot_id().await),
+            true => Some(self.allocate_boot_id().await),
             false => None,
         };
-        self.take_links(&interfaces, links, boot_id);
+        self.apply_links(&interfaces, links, boot_id);
         self.handle_carriers(&interfaces);
     }
 
-    /// Draws the next BOOTID off the event loop, since it waits for the flash.
-    async fn draw_boot_id(&mut self) -> BootId {
+    /// Allocates the next BOOTID off the event loop, because that waits for the disk.
+    async fn allocate_boot_id(&mut self) -> BootId {
         let mut draw = self.next_bootid.take().expect("it is put back below");
         let drawn = tokio::task::spawn_blocking(move || (draw(), draw)).await;
         let (next, draw) = drawn.expect("drawing a BOOTID does not panic");
@@ -262,8 +263,8 @@ impl Worker {
         BootId::new(next)
     }
 
-    /// The links the interfaces make, before any socket.
-    fn wanted(&self, interfaces: &[Interface]) -> Links {
+    /// Returns the links that these interfaces should have, without opening sockets.
+    fn wanted_links(&self, interfaces: &[Interface]) -> Links {
         let shared = lock(&self.shared);
         let current = |key: &LinkKey| shared.ssdp.links().get(key).map(|link| link.address);
         let by_crate = self.settings.search && self.settings.interfaces.is_empty();
@@ -271,7 +272,7 @@ impl Worker {
         let mut wanted = Links::new();
         let is_current =
             |it: &Interface| shared.ssdp.links().keys().any(|key| key.index == it.index);
-        for interface in ways_in(interfaces, &self.settings.interfaces, is_current) {
+        for interface in select_interfaces(interfaces, &self.settings.interfaces, is_current) {
             for (key, address) in interface.links(self.settings.ipv6, current) {
                 let on_primary = |prefix: &roundel_proto::ssdp::link::Prefix| {
                     address.is_ipv4() && Some(prefix.address) == primary
@@ -289,31 +290,32 @@ impl Worker {
         wanted
     }
 
-    /// Says farewell where an address went or changed, by the sockets that had it.
+    /// Drops the links whose address was removed or changed, sending `ssdp:byebye` through their
+    /// old sockets.
     fn drop_links(&mut self, interfaces: &[Interface]) {
-        let wanted = self.wanted(interfaces);
-        let mut kept = lock(&self.shared).ssdp.links().clone();
-        kept.retain(|key, link| {
+        let wanted = self.wanted_links(interfaces);
+        let mut retained = lock(&self.shared).ssdp.links().clone();
+        retained.retain(|key, link| {
             let same = |wanted: &Link| wanted.address == link.address;
             wanted.get(key).is_some_and(same)
         });
         let now = self.clock.now();
         lock(&self.shared)
             .ssdp
-            .handle_links(now, kept.clone(), None);
+            .handle_links(now, retained.clone(), None);
         self.flush();
-        self.pairs.retain(|key, _| kept.contains_key(key));
+        self.pairs.retain(|key, _| retained.contains_key(key));
     }
 
-    /// Opens the sockets that are missing; the links whose sockets are open come out.
+    /// Opens the missing sockets, and returns the links whose sockets are open.
     fn open_links(&mut self, interfaces: &[Interface]) -> Links {
-        let mut links = self.wanted(interfaces);
+        let mut links = self.wanted_links(interfaces);
         let listens = self.settings.listen;
         links.retain(|key, link| {
             if self.pairs.contains_key(key) {
                 return true;
             }
-            match Pair::open(*key, link.address, listens, &mut self.rng) {
+            match LinkSockets::open(*key, link.address, listens, &mut self.rng) {
                 Ok(pair) => {
                     link.search_port = pair.search_port;
                     self.pairs.insert(*key, pair);
@@ -334,8 +336,8 @@ impl Worker {
         links
     }
 
-    /// Hands the links to the machine and the addresses to whoever listens.
-    fn take_links(&mut self, interfaces: &[Interface], links: Links, boot_id: Option<BootId>) {
+    /// Passes the links to the machine, and queues a notice if the addresses have changed.
+    fn apply_links(&mut self, interfaces: &[Interface], links: Links, boot_id: Option<BootId>) {
         let name = |index| {
             let found = interfaces.iter().find(|interface| interface.index == index);
             found.map(|interface| interface.name.clone())
@@ -354,11 +356,11 @@ impl Worker {
         let changed = shared.addresses != addresses;
         shared.addresses.clone_from(&addresses);
         drop(shared);
-        if addresses.is_empty() && !self.said_waiting {
+        if addresses.is_empty() && !self.logged_waiting {
             let named = self.settings.interfaces.join(", ");
             tracing::info!(interfaces = named, "waiting for a network interface");
         }
-        self.said_waiting = addresses.is_empty();
+        self.logged_waiting = addresses.is_empty();
         if !changed {
             return;
         }
@@ -368,10 +370,10 @@ impl Worker {
         if addresses.len() > before || boot_id.is_some() {
             self.search_primary();
         }
-        self.untold = Some(addresses);
+        self.unreported = Some(addresses);
     }
 
-    /// Announces anew where a carrier came back.
+    /// Announces again on interfaces whose carrier has returned.
     fn handle_carriers(&mut self, interfaces: &[Interface]) {
         let now = self.clock.now();
         let mut running = BTreeMap::new();
@@ -396,7 +398,7 @@ impl Worker {
         self.search_primary();
     }
 
-    /// Searches by the `ssdp-client` crate, when no interface is named and there is a route.
+    /// Searches with the `ssdp-client` crate, if no interface is named and there is a route.
     fn search_primary(&mut self) {
         if !self.settings.search || !self.settings.interfaces.is_empty() {
             return;
@@ -411,7 +413,7 @@ impl Worker {
         self.primary.running = Some(tokio::spawn(async move {
             let target = Target::urn(RING_NODE);
             let mut take = |found| {
-                // When the task cannot keep up, the answer is one of many.
+                // If the channel is full, there are enough other responses.
                 let _ = sender.try_send(found);
             };
             search::search_primary(&target, PRIMARY_SEARCH_TIME, &mut take).await;
@@ -434,7 +436,7 @@ impl Worker {
         lock(&self.shared).ssdp.handle_found(now, board);
     }
 
-    /// Sends what the machine has to send and hands on its hints.
+    /// Sends the machine's queued datagrams and forwards its hints.
     fn flush(&mut self) {
         let mut shared = lock(&self.shared);
         while let Some(transmit) = shared.ssdp.poll_transmit() {
@@ -453,9 +455,9 @@ impl Worker {
     }
 }
 
-/// The interfaces to use, one for each LAN: over a second one everybody would hear everything
-/// twice, and be told two addresses. The one in use stays as long as it has a carrier.
-fn ways_in<'a>(
+/// Selects one interface per LAN. With two, every host would receive everything twice and learn two
+/// addresses. The interface in use stays selected while it has a carrier.
+fn select_interfaces<'a>(
     interfaces: &'a [Interface],
     named: &[String],
     is_current: impl Fn(&Interface) -> bool,
@@ -474,13 +476,13 @@ fn ways_in<'a>(
 
 /// Waits for datagrams on any link and takes those that are there.
 async fn receive(
-    pairs: &BTreeMap<LinkKey, Pair>,
+    pairs: &BTreeMap<LinkKey, LinkSockets>,
     buffer: &mut [u8],
 ) -> Vec<(LinkKey, Via, SocketAddr, Vec<u8>)> {
     first_of(|cx| {
         let mut datagrams = Vec::new();
         for (key, pair) in pairs {
-            // Each link has its share, so that a flood on one does not silence the others.
+            // Each link gets a share, so that a flood on one does not starve the others.
             for _ in 0..DATAGRAMS_AT_ONCE.div_ceil(pairs.len()) {
                 let Poll::Ready((via, bytes, from)) = pair.poll_receive(cx, buffer) else {
                     break;

@@ -8,7 +8,7 @@ use roundel_base::call::Event;
 use roundel_proto::board::Board;
 use roundel_service::http::caller::Keys;
 
-/// The cluster's keys as this board holds them.
+/// Returns a snapshot of the board's cluster keys, for the service.
 pub(super) fn keys_of(board: &Board) -> Arc<Keys> {
     let keys = board.keys();
     let access = match (keys.is_open(), keys.is_confirmed()) {
@@ -16,7 +16,7 @@ pub(super) fn keys_of(board: &Board) -> Arc<Keys> {
         (false, true) => Access::Keyed,
         (false, false) => Access::Provisional,
     };
-    let keyring = (!keys.is_open()).then(|| keys.callers());
+    let keyring = (!keys.is_open()).then(|| keys.client_keyring());
     Arc::new(Keys {
         access,
         keyring,
@@ -26,24 +26,25 @@ pub(super) fn keys_of(board: &Board) -> Arc<Keys> {
 }
 
 impl Driver {
-    /// Hands changed keys to the service and to their file. Returns false if nothing has changed.
+    /// Publishes changed keys to the service and to their file. Returns false if nothing has
+    /// changed.
     pub(super) fn publish_keys(&mut self) -> bool {
-        let kept = self.board.poll_keyring();
+        let changed_keyring = self.board.poll_keyring();
         let keys = self.board.keys();
         // A board whose keyring file is damaged writes none, but still follows its ring's setting.
         let is_stale = {
             let published = self.keys.borrow();
             (published.is_private, published.generation) != (keys.is_private(), keys.generation())
         };
-        if kept.is_none() && !is_stale {
+        if changed_keyring.is_none() && !is_stale {
             return false;
         }
         self.owner.set_generation(keys.generation());
         self.keys.send_replace(keys_of(&self.board));
         self.changed.send_replace(());
-        if let Some(kept) = kept {
-            // A writer that is gone has been told everything before.
-            let _ = self.keyrings.send(kept.to_text());
+        if let Some(changed_keyring) = changed_keyring {
+            // If the writer has stopped, all its results were already delivered.
+            let _ = self.keyrings.send(changed_keyring.to_text());
         }
         true
     }

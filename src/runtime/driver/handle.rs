@@ -14,30 +14,30 @@ use roundel_base::owner::Credential;
 use roundel_base::program::Program;
 use roundel_service::http::caller::Keys;
 
-/// Puts calls to the board; cheap to clone.
+/// Sends calls to the board. Cheap to clone.
 #[derive(Clone)]
 pub struct Handle {
     pub(super) calls: mpsc::Sender<(Call, oneshot::Sender<Result<Reply, CallError>>)>,
-    pub(super) orders: mpsc::UnboundedSender<Order>,
+    pub(super) commands: mpsc::UnboundedSender<Command>,
     pub(super) hints: mpsc::Sender<Hint>,
     pub(super) changes: watch::Receiver<()>,
     pub(super) keys: watch::Receiver<Arc<Keys>>,
     pub(super) program: watch::Receiver<Arc<Program>>,
 }
 
-/// Other inputs of the driver.
-pub(super) enum Order {
+/// Inputs of the driver other than calls and hints.
+pub(super) enum Command {
     Endpoint(SocketAddr),
     Owner(Credential),
-    Relayed(u64, Option<Bytes>),
+    ForwardedReply(u64, Option<Bytes>),
     Stop(Duration),
 }
 
 impl Handle {
-    /// Puts a call to the board and waits for its reply.
+    /// Sends a call to the board and waits for its reply.
     ///
     /// # Errors
-    /// The board's [`CallError`]; unavailable when the driver has ended.
+    /// The board's [`CallError`], or "unavailable" if the driver has stopped.
     pub fn call(
         &self,
         call: Call,
@@ -45,52 +45,53 @@ impl Handle {
         let calls = self.calls.clone();
         async move {
             let (answer, reply) = oneshot::channel();
-            let gone = || CallError::unavailable("the board is stopping");
-            calls.send((call, answer)).await.map_err(|_| gone())?;
-            reply.await.map_err(|_| gone())?
+            let stopped = || CallError::unavailable("the board is stopping");
+            calls.send((call, answer)).await.map_err(|_| stopped())?;
+            reply.await.map_err(|_| stopped())?
         }
     }
 
-    /// Changes whenever an overview may show something new: boards came or went, or something was
-    /// stored. Costs nothing while nobody waits for it.
+    /// Returns a receiver that is notified whenever the overview may have changed: a board came or
+    /// went, or something was stored. It costs nothing while nobody waits on it.
     pub fn changes(&self) -> watch::Receiver<()> {
         self.changes.clone()
     }
 
-    /// The cluster's keys, and each change of them.
+    /// Subscribes to the cluster keys.
     pub fn keys(&self) -> watch::Receiver<Arc<Keys>> {
         self.keys.clone()
     }
 
-    /// The ring's program, and each change of it. Empty until the store is open.
+    /// Subscribes to the ring's program, which is empty until the store is open.
     pub fn program(&self) -> watch::Receiver<Arc<Program>> {
         self.program.clone()
     }
 
-    /// Passes a hint of discovery on. It is dropped when many wait already; discovery repeats it.
+    /// Passes on a hint from discovery. The hint is dropped if the queue is full; discovery repeats
+    /// it.
     pub fn hint(&self, hint: Hint) {
         let _ = self.hints.try_send(hint);
     }
 
-    /// Tells the board its new address.
+    /// Sets the board's new address.
     pub fn set_endpoint(&self, endpoint: SocketAddr) {
-        let _ = self.orders.send(Order::Endpoint(endpoint));
+        let _ = self.commands.send(Command::Endpoint(endpoint));
     }
 
-    /// Tells the board which credential of the owner it keeps.
+    /// Informs the board of the owner credential that is stored locally.
     pub fn set_owner(&self, credential: Credential) {
-        let _ = self.orders.send(Order::Owner(credential));
+        let _ = self.commands.send(Command::Owner(credential));
     }
 
-    /// Hands over the service's answer to a relayed request.
-    pub fn relayed(&self, token: u64, answer: Option<Bytes>) {
-        let _ = self.orders.send(Order::Relayed(token, answer));
+    /// Passes on the service's reply to a forwarded request.
+    pub fn reply_forwarded(&self, token: u64, answer: Option<Bytes>) {
+        let _ = self.commands.send(Command::ForwardedReply(token, answer));
     }
 
-    /// Has the board leave its ring in order within `time_max`;
-    /// [`Event::Departed`](roundel_base::call::Event::Departed) tells when that is done.
+    /// Starts a graceful shutdown that takes at most `time_max`.
+    /// [`Event::Departed`](roundel_base::call::Event::Departed) reports its completion.
     pub fn stop(&self, time_max: Duration) {
-        let _ = self.orders.send(Order::Stop(time_max));
+        let _ = self.commands.send(Command::Stop(time_max));
     }
 }
 
@@ -101,5 +102,13 @@ impl roundel_service::Backend for Handle {
 
     fn sleep(&self, duration: Duration) -> impl Future<Output = ()> + Send {
         tokio::time::sleep(duration)
+    }
+}
+
+// Released names, kept for programs that use them.
+impl Handle {
+    #[doc(hidden)]
+    pub fn relayed(&self, token: u64, answer: Option<Bytes>) {
+        self.reply_forwarded(token, answer)
     }
 }

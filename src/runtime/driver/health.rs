@@ -1,11 +1,11 @@
-//! The store's part of a board's overview: its figures and its troubles.
+//! Adds the store's statistics and problems to a board's overview.
 //!
-//! The board's machine knows nothing of the medium.
+//! The board's machine knows nothing about the storage device.
 
 use crate::store::{State, Status, Store};
-use roundel_base::call::{EVERY_ITEM, Overview, Trouble};
+use roundel_base::call::{EVERY_ITEM, HealthProblem, Overview};
 
-/// Adds the store's figures, troubles and counters to an overview.
+/// Adds the store's statistics, problems and counters to an overview.
 pub(super) fn add_store(overview: &mut Overview, store: &Store) {
     let status = store.status();
     let health = &mut overview.health;
@@ -16,12 +16,17 @@ pub(super) fn add_store(overview: &mut Overview, store: &Store) {
         health.note_lacking();
     }
     health.tree_digest = store.tree_digest();
-    // The machine names the state of a board without a medium, whose store is open all the same.
+    // On a diskless board the machine sets the state itself, although the store is open.
     if health.store.is_empty() || status.state != State::Open {
         health.store = status.state.as_str().to_owned();
     }
-    let holders = overview.members.iter().filter(|it| it.standing.holds());
-    health.troubles.extend(troubles(&status, holders.count()));
+    let storage_members = overview
+        .members
+        .iter()
+        .filter(|it| it.standing.is_storage_member());
+    health
+        .troubles
+        .extend(store_problems(&status, storage_members.count()));
     overview.counters.extend([
         ("store_disk_bytes", status.disk_bytes),
         ("store_free_bytes", status.free_bytes),
@@ -32,26 +37,29 @@ pub(super) fn add_store(overview: &mut Overview, store: &Store) {
     ]);
 }
 
-/// The troubles of the store of a board whose ring has so many boards that hold copies.
-fn troubles(status: &Status, holders: usize) -> Vec<Trouble> {
+/// Returns the store's problems. `storage_members` is the number of boards in the ring that store
+/// data.
+fn store_problems(status: &Status, storage_members: usize) -> Vec<HealthProblem> {
     let mut troubles = Vec::new();
     if !status.reason.is_empty() {
-        troubles.push(Trouble::Store {
+        troubles.push(HealthProblem::Store {
             state: status.state.as_str(),
             reason: status.reason.clone(),
         });
     }
     if status.free_bytes < status.put_bytes_min {
-        troubles.push(Trouble::MediumFull {
+        troubles.push(HealthProblem::MediumFull {
             free_bytes: status.free_bytes,
             needed_bytes: status.put_bytes_min,
         });
     }
     if status.corrupt > 0 {
-        troubles.push(Trouble::Corrupt(status.corrupt));
+        troubles.push(HealthProblem::Corrupt(status.corrupt));
     }
     if status.damaged {
-        troubles.push(Trouble::Damaged { lost: holders == 1 });
+        troubles.push(HealthProblem::Damaged {
+            lost: storage_members == 1,
+        });
     }
     troubles
 }

@@ -1,12 +1,12 @@
 //! The driver: the event loop that runs a board's machine, with its sockets, clock and store.
 //!
 //! One task runs the board. Each stream to another board has a task (`runtime/stream.rs`), and the
-//! store has its threads (`runtime/store`). After every input the driver drains the board's queues.
-//! A transmit that must follow a store waits until that store has returned, and is dropped if it
-//! failed. The board is told how late the loop wakes, so that it does not take its own stalls for
-//! deaths of others.
+//! store has its own threads (`runtime/store`). After every input the driver drains the board's
+//! queues. A transmit that depends on a store waits until that store has completed, and is dropped
+//! if it failed. The board learns how late the loop wakes, so that it does not mistake its own
+//! stalls for failures of other boards.
 //!
-//! Everybody else reaches the board by its [`Handle`].
+//! All other code reaches the board through its [`Handle`].
 
 mod credential;
 mod handle;
@@ -25,7 +25,7 @@ use zeroize::Zeroizing;
 pub use handle::Handle;
 
 use credential::keys_of;
-use handle::Order;
+use handle::Command;
 
 use super::alarm::Alarm;
 use super::door::FrameConnection;
@@ -41,7 +41,7 @@ use roundel_base::endpoint::{IpAddr, SocketAddr};
 use roundel_base::hint::Hint;
 use roundel_base::limit;
 use roundel_base::program::Program;
-use roundel_base::program::occasion::{Incident, Occasion};
+use roundel_base::program::firing::{Firing, Misfire};
 use roundel_base::store::StoreId;
 use roundel_base::sync::lock;
 use roundel_base::time::{Now, Time, WallTime};
@@ -49,48 +49,49 @@ use roundel_proto::board::{Board, LinkCommand, LinkEvent, LinkId, Route, Transmi
 use roundel_service::http::caller::Keys;
 use roundel_telemetry::operation::{self, Operation};
 
-/// Inputs taken in one go before the queues are drained.
+/// Maximum number of inputs taken from each source before the queues are drained.
 const INPUTS_PER_TURN: usize = 64;
-/// Calls that wait for the driver's loop.
+/// Capacity of the queue of calls to the driver.
 const CALLS_WAITING_MAX: usize = limit::OPERATIONS_MAX;
 
-/// What the driver tells the node.
+/// A report from the driver to the node.
 #[derive(Debug)]
 pub enum Report {
-    /// Something happened to the board.
+    /// An event of the board.
     Event(Event),
-    /// The store is open, or why it is not.
+    /// The result of opening the store.
     Store(Result<(), super::store::OpenError>),
-    /// A timer or a trigger is to run here; [`Call::Ran`] says how that ended.
-    Due(Occasion),
-    /// One was skipped or interrupted.
-    Incident(Incident),
-    /// A JSON-RPC request for this board's service; answer with [`Handle::relayed`].
+    /// A timer or trigger fires on this board. [`Call::Ran`] reports the outcome.
+    Due(Firing),
+    /// A misfire: a firing was skipped or interrupted.
+    Incident(Misfire),
+    /// A JSON-RPC request that another board forwarded to this board's service. Answer it with
+    /// [`Handle::reply_forwarded`].
     Relayed {
-        /// To be returned with the answer.
+        /// The token to return with the reply.
         token: u64,
-        /// The request.
+        /// The JSON-RPC request.
         request: Bytes,
     },
-    /// A datagram that is an HTTP message.
+    /// An HTTP message received over UDP.
     Httpu {
-        /// Where it came from.
+        /// The sender's address.
         from: SocketAddr,
         /// The message.
         datagram: HttpuDatagram,
     },
 }
 
-/// An HTTP message that came as a datagram.
+/// An HTTP message that arrived as a datagram.
 #[derive(Debug)]
 pub struct HttpuDatagram {
-    /// This board's address that it was sent to, if the system tells.
+    /// The local address that the datagram was sent to, if the kernel reports it.
     pub to: Option<IpAddr>,
     /// The message.
     pub bytes: Bytes,
-    /// The gate let its source pass; it names a key otherwise.
+    /// The gate admitted the source. If false, the message at least claims to be signed.
     pub admitted: bool,
-    /// What it holds of the memory for such messages, until it is read.
+    /// The message's share of the memory budget for HTTPU, held until it is processed.
     pub share: OwnedSemaphorePermit,
 }
 
@@ -101,14 +102,14 @@ pub struct Clock {
 }
 
 impl Clock {
-    /// Counts from here.
+    /// Starts the monotonic clock at zero.
     pub fn start() -> Self {
         Clock {
             start: Instant::now(),
         }
     }
 
-    /// Both clocks.
+    /// Reads the monotonic clock and the wall clock.
     pub fn now(&self) -> Now {
         let wall = SystemTime::now()
             .duration_since(UNIX_EPOCH)
@@ -132,7 +133,7 @@ pub struct Driver {
     store: Store,
     udp: Arc<Udp>,
     calls: mpsc::Receiver<(Call, oneshot::Sender<Result<Reply, CallError>>)>,
-    orders: mpsc::UnboundedReceiver<Order>,
+    commands: mpsc::UnboundedReceiver<Command>,
     store_replies: mpsc::UnboundedReceiver<StoreReply>,
     hints: mpsc::Receiver<Hint>,
     accepted: mpsc::Receiver<FrameConnection>,
@@ -146,28 +147,29 @@ pub struct Driver {
     keyrings: mpsc::UnboundedSender<Zeroizing<String>>,
     keyrings_written: mpsc::UnboundedReceiver<Result<(), String>>,
     writers: BTreeMap<LinkId, stream::Writer>,
-    /// Slots of streams whose other end has not proved its identity.
-    unproved: BTreeMap<LinkId, Slot>,
+    /// Slots of streams whose peer has not proved its identity yet.
+    unauthenticated: BTreeMap<LinkId, Slot>,
     gate: Arc<Mutex<Gate>>,
-    /// KiB of HTTP messages in datagrams that may still be held.
+    /// The remaining memory budget for HTTPU messages, in KiB.
     httpu: Arc<Semaphore>,
     next_incoming: u64,
     next_call: u64,
-    waiting: BTreeMap<CallId, Waiting>,
+    waiting: BTreeMap<CallId, PendingCall>,
     storing: BTreeSet<StoreId>,
-    held: BTreeMap<StoreId, Vec<Transmit>>,
-    /// Stores that failed since all was last carried out: what is to follow them must not go.
+    deferred: BTreeMap<StoreId, Vec<Transmit>>,
+    /// Stores that failed since the outputs were last drained. Transmits that depend on them must
+    /// be dropped.
     failed: BTreeSet<StoreId>,
 }
 
-/// A call whose reply has not come.
-struct Waiting {
+/// A call that awaits its reply.
+struct PendingCall {
     answer: oneshot::Sender<Result<Reply, CallError>>,
-    /// An operation of the bucket, and since when it runs.
+    /// For a put, get or remove: the operation and its start time.
     operation: Option<(Operation, Instant)>,
 }
 
-impl Waiting {
+impl PendingCall {
     fn new(call: &Call, answer: oneshot::Sender<Result<Reply, CallError>>) -> Self {
         let operation = match call {
             Call::Put { .. } => Some(Operation::Put),
@@ -175,52 +177,52 @@ impl Waiting {
             Call::Remove { .. } => Some(Operation::Remove),
             _ => None,
         };
-        Waiting {
+        PendingCall {
             answer,
             operation: operation.map(|operation| (operation, Instant::now())),
         }
     }
 
-    fn end(self, result: Result<Reply, CallError>) {
+    fn complete(self, result: Result<Reply, CallError>) {
         if let Some((operation, since)) = self.operation {
             operation::count(operation, result.is_ok(), since.elapsed());
         }
-        // A client that is gone needs no answer.
+        // A client that has disconnected needs no reply.
         let _ = self.answer.send(result);
     }
 }
 
-/// What a driver is made of.
+/// The components of a driver.
 pub struct Parts {
     /// The board, not yet opened.
     pub board: Board,
-    /// The clock its `new` was given.
+    /// The clock with which the board was created.
     pub clock: Clock,
-    /// What wakes the driver.
+    /// The timer that wakes the driver.
     pub alarm: Alarm,
-    /// The store, opening.
+    /// The store, which is still opening.
     pub store: Store,
-    /// Its replies.
+    /// The store's replies.
     pub store_replies: mpsc::UnboundedReceiver<StoreReply>,
     /// The node's datagram sockets.
     pub udp: Arc<Udp>,
-    /// Streams of other boards, as the HTTP listener hands them over.
+    /// Incoming streams from other boards, passed on by the listener.
     pub accepted: mpsc::Receiver<FrameConnection>,
-    /// Whose HTTP messages in datagrams are read.
+    /// The source filter and rate limiter for HTTPU.
     pub gate: Arc<Mutex<Gate>>,
-    /// Where reports go.
+    /// The channel for reports to the node.
     pub reports: mpsc::UnboundedSender<Report>,
-    /// Where the keyring is kept.
+    /// The path of the keyring file.
     pub keyring: PathBuf,
     /// The owner's password and sessions.
     pub owner: Arc<Keeper>,
 }
 
 impl Driver {
-    /// Puts the parts together.
+    /// Creates the driver and a handle to it.
     pub fn new(parts: Parts) -> (Driver, Handle) {
         let (calls_in, calls) = mpsc::channel(CALLS_WAITING_MAX);
-        let (orders_in, orders) = mpsc::unbounded_channel();
+        let (commands_in, commands) = mpsc::unbounded_channel();
         let (hints_in, hints) = mpsc::channel(limit::HINTS_WAITING_MAX);
         let (stream_events, streams) = mpsc::channel(limit::STREAM_EVENTS_MAX);
         let (changed, changes) = watch::channel(());
@@ -237,7 +239,7 @@ impl Driver {
             store: parts.store,
             udp: parts.udp,
             calls,
-            orders,
+            commands,
             store_replies: parts.store_replies,
             hints,
             accepted: parts.accepted,
@@ -251,21 +253,21 @@ impl Driver {
             keyrings,
             keyrings_written,
             writers: BTreeMap::new(),
-            unproved: BTreeMap::new(),
+            unauthenticated: BTreeMap::new(),
             gate: parts.gate,
             httpu: Arc::new(Semaphore::new(limit::HTTPU_BYTES_MAX / 1_024)),
             next_incoming: 0,
             next_call: 0,
             waiting: BTreeMap::new(),
             storing: BTreeSet::new(),
-            held: BTreeMap::new(),
+            deferred: BTreeMap::new(),
             failed: BTreeSet::new(),
         };
         (
             driver,
             Handle {
                 calls: calls_in,
-                orders: orders_in,
+                commands: commands_in,
                 hints: hints_in,
                 changes,
                 keys,
@@ -274,7 +276,7 @@ impl Driver {
         )
     }
 
-    /// Runs until every handle is gone; then the store is closed.
+    /// Runs until every handle is dropped, then closes the store.
     pub async fn run(mut self) {
         let mut packet = vec![0; limit::DATAGRAM_RECEIVE_BYTES_MAX];
         loop {
@@ -282,20 +284,20 @@ impl Driver {
             let wake = due.map(|due| self.clock.instant(due).into_std());
             tokio::select! {
                 reply = self.store_replies.recv() => match reply {
-                    Some(reply) => self.store_replied(reply),
+                    Some(reply) => self.on_store_reply(reply),
                     None => break,
                 },
-                Some((link, event)) = self.streams.recv() => self.stream_event(link, event),
+                Some((link, event)) = self.streams.recv() => self.on_stream_event(link, event),
                 received = self.udp.receive(&mut packet) => {
                     if let Ok(received) = received {
-                        self.datagram(&packet[..received.length], received);
+                        self.on_datagram(&packet[..received.length], received);
                     }
                 }
-                order = self.orders.recv() => match order {
-                    Some(order) => self.order(order),
+                order = self.commands.recv() => match order {
+                    Some(order) => self.on_command(order),
                     None => break,
                 },
-                Some((call, answer)) = self.calls.recv() => self.take_call(call, answer),
+                Some((call, answer)) = self.calls.recv() => self.on_call(call, answer),
                 Some(result) = self.keyrings_written.recv() => {
                     self.board.handle_keyring(self.clock.now(), result);
                 }
@@ -305,32 +307,32 @@ impl Driver {
                 Some(connection) = self.accepted.recv() => self.accept(connection),
                 () = self.alarm.until(wake) => {}
             }
-            self.take_more(&mut packet);
+            self.drain_inputs(&mut packet);
             self.tick(due);
-            self.carry_out();
+            self.drain_outputs();
         }
         let store = self.store;
         let _ = tokio::task::spawn_blocking(move || store.close()).await;
     }
 
-    /// Takes what is there already, so that the queues are drained once for many inputs.
-    fn take_more(&mut self, packet: &mut [u8]) {
+    /// Handles inputs that are already queued, so that outputs are drained once for many inputs.
+    fn drain_inputs(&mut self, packet: &mut [u8]) {
         for _ in 0..INPUTS_PER_TURN {
             let mut idle = true;
             if let Ok(reply) = self.store_replies.try_recv() {
-                self.store_replied(reply);
+                self.on_store_reply(reply);
                 idle = false;
             }
             if let Ok((link, event)) = self.streams.try_recv() {
-                self.stream_event(link, event);
+                self.on_stream_event(link, event);
                 idle = false;
             }
             if let Ok((call, answer)) = self.calls.try_recv() {
-                self.take_call(call, answer);
+                self.on_call(call, answer);
                 idle = false;
             }
             if let Some(received) = self.udp.try_receive(packet) {
-                self.datagram(&packet[..received.length], received);
+                self.on_datagram(&packet[..received.length], received);
                 idle = false;
             }
             if idle {
@@ -347,7 +349,7 @@ impl Driver {
         }
     }
 
-    fn store_replied(&mut self, reply: StoreReply) {
+    fn on_store_reply(&mut self, reply: StoreReply) {
         let now = self.clock.now();
         match reply {
             StoreReply::Opened(Ok(opened)) => {
@@ -362,9 +364,11 @@ impl Driver {
             StoreReply::Loaded(id, result) => self.board.handle_loaded(now, id, result),
             StoreReply::Stored(id, result) => {
                 self.storing.remove(&id);
-                let held = self.held.remove(&id).unwrap_or_default();
+                let deferred = self.deferred.remove(&id).unwrap_or_default();
                 match result.is_ok() {
-                    true => held.into_iter().for_each(|held| self.transmit(held)),
+                    true => deferred
+                        .into_iter()
+                        .for_each(|deferred| self.transmit(deferred)),
                     false => _ = self.failed.insert(id),
                 }
                 self.board.handle_stored(now, id, result);
@@ -373,16 +377,16 @@ impl Driver {
         }
     }
 
-    fn datagram(&mut self, bytes: &[u8], received: Received) {
+    fn on_datagram(&mut self, bytes: &[u8], received: Received) {
         match bytes.first() {
-            Some(byte) if byte.is_ascii_alphabetic() => self.httpu(bytes, received),
+            Some(byte) if byte.is_ascii_alphabetic() => self.on_httpu(bytes, received),
             Some(_) => self.board.handle_datagram(self.clock.now(), bytes),
             None => {}
         }
     }
 
-    /// Reports a message that is to be read, as far as there is room.
-    fn httpu(&mut self, bytes: &[u8], received: Received) {
+    /// Reports an HTTPU message, if the gate and the memory budget allow it.
+    fn on_httpu(&mut self, bytes: &[u8], received: Received) {
         let Received { from, to, .. } = received;
         let mut gate = lock(&self.gate);
         let admitted = gate.admit(Instant::now(), from.ip());
@@ -402,22 +406,22 @@ impl Driver {
         }
     }
 
-    fn order(&mut self, order: Order) {
+    fn on_command(&mut self, order: Command) {
         let now = self.clock.now();
         match order {
-            Order::Endpoint(endpoint) => self.board.handle_endpoint(now, endpoint),
-            // The credential may have become void while the order was queued.
-            Order::Owner(credential) if !self.owner.holds(&credential) => {}
-            Order::Owner(credential) => self.board.handle_owner(now, credential),
-            Order::Relayed(token, answer) => self.board.handle_relayed(now, token, answer),
-            Order::Stop(time_max) => self.board.handle_stop(now, time_max),
+            Command::Endpoint(endpoint) => self.board.handle_endpoint(now, endpoint),
+            // The credential may have been invalidated while the command was queued.
+            Command::Owner(credential) if !self.owner.holds(&credential) => {}
+            Command::Owner(credential) => self.board.handle_owner(now, credential),
+            Command::ForwardedReply(token, answer) => self.board.handle_relayed(now, token, answer),
+            Command::Stop(time_max) => self.board.handle_stop(now, time_max),
         }
     }
 
-    fn take_call(&mut self, call: Call, answer: oneshot::Sender<Result<Reply, CallError>>) {
+    fn on_call(&mut self, call: Call, answer: oneshot::Sender<Result<Reply, CallError>>) {
         self.next_call += 1;
         let id = CallId(self.next_call);
-        self.waiting.insert(id, Waiting::new(&call, answer));
+        self.waiting.insert(id, PendingCall::new(&call, answer));
         self.board.handle_call(self.clock.now(), id, call);
     }
 
@@ -426,13 +430,13 @@ impl Driver {
         let id = LinkId(LinkId::INCOMING | self.next_incoming);
         let writer = stream::run(id, connection.stream, self.stream_events.clone());
         self.writers.insert(id, writer);
-        self.unproved.insert(id, connection.slot);
+        self.unauthenticated.insert(id, connection.slot);
         let remote = connection.from;
         self.board
             .handle_link(self.clock.now(), id, LinkEvent::Accepted { remote });
     }
 
-    fn stream_event(&mut self, id: LinkId, event: StreamEvent) {
+    fn on_stream_event(&mut self, id: LinkId, event: StreamEvent) {
         let now = self.clock.now();
         let event = match event {
             StreamEvent::Opened(socket) => {
@@ -441,27 +445,27 @@ impl Driver {
                 }
                 self.writers
                     .insert(id, stream::run(id, socket, self.stream_events.clone()));
-                self.unproved.insert(id, Slot::exempt());
+                self.unauthenticated.insert(id, Slot::exempt());
                 LinkEvent::Opened
             }
             StreamEvent::Frame(frame) => LinkEvent::Frame(frame),
             StreamEvent::Closed => {
                 self.writers.remove(&id);
-                self.unproved.remove(&id);
+                self.unauthenticated.remove(&id);
                 LinkEvent::Closed
             }
         };
         self.board.handle_link(now, id, event);
-        if self.unproved.contains_key(&id) && self.board.is_proved(id) {
-            self.unproved.remove(&id);
+        if self.unauthenticated.contains_key(&id) && self.board.is_proved(id) {
+            self.unauthenticated.remove(&id);
             if let Some(writer) = self.writers.get(&id) {
                 writer.trust();
             }
         }
     }
 
-    /// Carries out everything the board has asked for.
-    fn carry_out(&mut self) {
+    /// Drains and executes all outputs of the board.
+    fn drain_outputs(&mut self) {
         loop {
             let mut idle = true;
             while let Some((id, batch)) = self.board.poll_store() {
@@ -476,21 +480,23 @@ impl Driver {
             let mut closing = Vec::new();
             while let Some(command) = self.board.poll_link() {
                 match command {
-                    LinkCommand::Open(..) => self.link(command),
+                    LinkCommand::Open(..) => self.run_link_command(command),
                     LinkCommand::Close(_) => closing.push(command),
                 }
                 idle = false;
             }
             while let Some(transmit) = self.board.poll_transmit() {
                 match transmit.after.filter(|id| self.storing.contains(id)) {
-                    Some(id) => self.held.entry(id).or_default().push(transmit),
+                    Some(id) => self.deferred.entry(id).or_default().push(transmit),
                     None if transmit.after.is_some_and(|id| self.failed.contains(&id)) => {}
                     None => self.transmit(transmit),
                 }
                 idle = false;
             }
-            // What was said on them before is sent first.
-            closing.into_iter().for_each(|command| self.link(command));
+            // Close links only after their pending frames have been queued.
+            closing
+                .into_iter()
+                .for_each(|command| self.run_link_command(command));
             idle &= !self.publish_keys();
             while let Some(answer) = self.board.poll_reply() {
                 let mut result = answer.result;
@@ -498,7 +504,7 @@ impl Driver {
                     health::add_store(overview, &self.store);
                 }
                 if let Some(waiting) = self.waiting.remove(&answer.call) {
-                    waiting.end(result);
+                    waiting.complete(result);
                 }
                 idle = false;
             }
@@ -514,29 +520,30 @@ impl Driver {
                 self.report_event(event);
                 idle = false;
             }
-            if idle && !self.tell_program() {
+            if idle && !self.publish_program() {
                 self.failed.clear();
                 return;
             }
         }
     }
 
-    /// Tells the service what is defined, and what of it is to run. False: there is nothing new.
-    fn tell_program(&mut self) -> bool {
+    /// Publishes the program to the service, and reports firings and misfires. Returns false if
+    /// there is no new program and no firing.
+    fn publish_program(&mut self) -> bool {
         let program = self.board.poll_program();
-        let is_news = program.is_some();
+        let is_changed = program.is_some();
         if let Some(program) = program {
             self.program.send_replace(program);
         }
-        while let Some(incident) = self.board.poll_incident() {
-            let _ = self.reports.send(Report::Incident(incident));
+        while let Some(misfire) = self.board.poll_misfire() {
+            let _ = self.reports.send(Report::Incident(misfire));
         }
-        let due: Vec<Occasion> = std::iter::from_fn(|| self.board.poll_due()).collect();
+        let due: Vec<Firing> = std::iter::from_fn(|| self.board.poll_due()).collect();
         let is_due = !due.is_empty();
-        for occasion in due {
-            let _ = self.reports.send(Report::Due(occasion));
+        for firing in due {
+            let _ = self.reports.send(Report::Due(firing));
         }
-        is_news || is_due
+        is_changed || is_due
     }
 
     fn transmit(&mut self, transmit: Transmit) {
@@ -556,7 +563,7 @@ impl Driver {
         }
     }
 
-    fn link(&mut self, command: LinkCommand) {
+    fn run_link_command(&mut self, command: LinkCommand) {
         match command {
             LinkCommand::Open(id, to) => {
                 self.writers
@@ -564,7 +571,7 @@ impl Driver {
             }
             LinkCommand::Close(id) => {
                 self.writers.remove(&id);
-                self.unproved.remove(&id);
+                self.unauthenticated.remove(&id);
             }
         }
     }

@@ -1,4 +1,4 @@
-//! Reading a request's body: at most so large, at least so fast, and not too many at once.
+//! Reads a request body, enforcing a maximum size, a minimum rate and a memory budget.
 
 use bytes::{Bytes, BytesMut};
 use http_body_util::BodyExt;
@@ -10,7 +10,7 @@ use roundel_service::quota::{Overload, RequestMemory};
 
 use crate::reception::Pace;
 
-/// Why there is no body.
+/// The reason why a body could not be read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum BodyError {
     /// The client's request is too large.
@@ -23,7 +23,7 @@ pub(super) enum BodyError {
     /// The connection broke, or the chunks are malformed.
     #[error("the body ended before its length; send all of it")]
     Broken,
-    /// The bodies of this source, or of all sources, hold all the memory there is for them.
+    /// The memory budget for bodies, of this source or of all sources, is exhausted.
     #[error(transparent)]
     Busy(#[from] Overload),
 }
@@ -40,7 +40,7 @@ pub(super) async fn read(
     let start = Instant::now();
     let mut bytes = BytesMut::new();
     loop {
-        let deadline = start + pace.allows(bytes.len());
+        let deadline = start + pace.time_for(bytes.len());
         let frame = match timeout_at(deadline, body.frame()).await {
             Err(_) => return Err(BodyError::TooSlow),
             Ok(None) => return Ok(bytes.freeze()),
@@ -56,7 +56,7 @@ pub(super) async fn read(
         }
         memory.resize(length)?;
         if bytes.is_empty() && body.is_end_stream() {
-            // The usual request came with its head: nothing is copied.
+            // Usually the whole body arrives with the head, and nothing is copied.
             return Ok(data);
         }
         bytes.extend_from_slice(&data);

@@ -1,10 +1,10 @@
-//! HTTP over UDP: one request a datagram in, at most one response of 1,400 bytes out.
+//! HTTP over UDP: one request per datagram, and at most one response of 1,400 bytes.
 //!
-//! The socket is the driver's. It must answer each datagram in a task of its own: an answer may
-//! wait for other boards or for the reply delay of ring messages. In a keyed cluster a stranger,
-//! whose address may be forged, is sent no more bytes than it sent: an answer that is larger
-//! becomes 413, then a bare status, then nothing. A datagram that exceeds the quota of its source
-//! is dropped.
+//! The driver owns the socket. Each datagram must be answered in its own task, because a response
+//! may wait for other boards or for the reply delay of ring messages. In a keyed cluster an
+//! unauthenticated client, whose address may be spoofed, gets no more bytes than it sent: a larger
+//! response is replaced by a 413, then by a bare status, then by nothing. A datagram that exceeds
+//! the quota of its source is dropped.
 
 use std::time::Duration;
 
@@ -22,41 +22,42 @@ use roundel_service::{Backend, Service};
 use roundel_telemetry as telemetry;
 use roundel_wire::httpu::{self, Headers, HttpuError};
 
-/// What to send for a datagram.
+/// The output that results from one datagram.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Outgoing {
-    /// Back to the sender; none for notifications and for what is no request.
+    /// The response to the sender. `None` for notifications and for datagrams that are not
+    /// requests.
     pub answer: Option<Bytes>,
-    /// A reply to be sent elsewhere, over TCP or as a datagram ([`post_datagram`]).
+    /// A reply to a third party, sent over TCP or as a datagram ([`post_datagram`]).
     pub post: Option<Box<Post>>,
-    /// Work that goes on, until there is a reply to send.
+    /// Work that continues in the background until it yields a reply.
     pub later: Option<Work>,
 }
 
-/// How an answer may be written.
+/// Constraints on the encoding of a response.
 #[derive(Debug)]
-struct Form {
-    /// Without its body.
+struct ResponseLimits {
+    /// Omit the body.
     is_head: bool,
-    /// Where the same can be asked over TCP.
+    /// The address at which the same request can be made over TCP.
     local: SocketAddr,
     path: &'static str,
-    /// To a stranger of a keyed cluster: as many bytes as it sent.
+    /// For an unauthenticated client of a keyed cluster: the size of its request.
     bytes_max: Option<usize>,
 }
 
-/// A datagram that is a request, of a caller that may be answered.
+/// A parsed and admitted request that arrived as a datagram.
 #[derive(Debug)]
-pub struct Asked {
+pub struct DatagramRequest {
     request: Request,
     entry: Entry,
-    form: Form,
+    limits: ResponseLimits,
     source: Source,
     memory: RequestMemory,
 }
 
-/// The datagram names a key, so that it may be a member's: limits for strangers are not for it
-/// unless [`read_datagram`] finds otherwise.
+/// Returns whether the datagram claims to be signed, and so may be from a member. The limits for
+/// unauthenticated clients then apply only if [`read_datagram`] finds the claim false.
 pub fn names_a_key(datagram: &[u8]) -> bool {
     let name = SCHEME.as_bytes();
     datagram.windows(name.len()).any(|part| part == name)
@@ -64,8 +65,8 @@ pub fn names_a_key(datagram: &[u8]) -> bool {
 
 /// Answers a datagram that starts with a letter.
 ///
-/// `local` is the HTTP address of the interface it came in by; an answer too large for a datagram
-/// is replaced by 413 and where to ask over TCP.
+/// `local` is the HTTP address of the receiving interface. A response that is too large for a
+/// datagram is replaced by a 413 with the URL to use over TCP.
 pub async fn handle_datagram<B: Backend>(
     service: &Service<B>,
     datagram: &Bytes,
@@ -73,54 +74,54 @@ pub async fn handle_datagram<B: Backend>(
     local: SocketAddr,
 ) -> Outgoing {
     match read_datagram(service, datagram, (from, local), true) {
-        Ok(asked) => answer_datagram(service, asked).await,
+        Ok(parsed) => answer_datagram(service, parsed).await,
         Err(outgoing) => outgoing,
     }
 }
 
-/// The first step of [`handle_datagram`], which waits for nothing: the datagram is read and its
-/// caller found out. Strangers are heard only when `admitted`.
+/// The first, non-blocking step of [`handle_datagram`]: parses the datagram and identifies the
+/// caller. Unauthenticated clients are served only if `admitted`.
 ///
 /// # Errors
-/// What to send when it goes no further.
+/// The output to send if the request is not executed.
 pub fn read_datagram<B: Backend>(
     service: &Service<B>,
     datagram: &Bytes,
     (from, local): (SocketAddr, SocketAddr),
     admitted: bool,
-) -> Result<Asked, Outgoing> {
+) -> Result<DatagramRequest, Outgoing> {
     let message = match httpu::Request::parse(datagram) {
         Ok(message) => message,
         Err(error) => {
             if error == HttpuError::Foreign || !admitted {
                 return Err(Outgoing::default());
             }
-            let form = Form {
+            let limits = ResponseLimits {
                 is_head: false,
                 local,
                 path: "/rpc",
                 bytes_max: service.is_bounded(from.ip()).then_some(datagram.len()),
             };
             let answer = service.refuse_with(400, &error.to_string());
-            return Err(outgoing(service, answer, &form));
+            return Err(outgoing(service, answer, &limits));
         }
     };
-    take_request(service, message, datagram.len(), (from, local), admitted)
+    admit_request(service, message, datagram.len(), (from, local), admitted)
 }
 
-fn take_request<B: Backend>(
+fn admit_request<B: Backend>(
     service: &Service<B>,
     message: httpu::Request,
     length: usize,
     (from, local): (SocketAddr, SocketAddr),
     admitted: bool,
-) -> Result<Asked, Outgoing> {
+) -> Result<DatagramRequest, Outgoing> {
     let request = request(message, from, local);
     let entry = service.enter(&request);
     if !admitted && !entry.is_proved() {
         return Err(Outgoing::default());
     }
-    let form = Form {
+    let limits = ResponseLimits {
         is_head: request.method == "HEAD",
         local,
         path: ["/chord", "/jsonrpc", PRESENTATION_PATH]
@@ -130,7 +131,7 @@ fn take_request<B: Backend>(
         bytes_max: entry.is_bounded().then_some(length),
     };
     if let Some(answer) = service.refused(&entry) {
-        return Err(outgoing(service, answer, &form));
+        return Err(outgoing(service, answer, &limits));
     }
     let source = Source::of(&request, &entry);
     let Ok(memory) = service
@@ -139,27 +140,27 @@ fn take_request<B: Backend>(
     else {
         return Err(Outgoing::default());
     };
-    Ok(Asked {
+    Ok(DatagramRequest {
         request,
         entry,
-        form,
+        limits,
         source,
         memory,
     })
 }
 
-/// Longest time that a question to all boards lets them wait, in seconds, and the usual one.
+/// The maximum and the default of MX, the response delay of a multicast request, in seconds.
 const MX: (u64, u64) = (5, 1);
 
-/// Reads a datagram that was sent to all boards. None: it is no question that whoever reads may
-/// ask. The answer goes after that time, so that not all of them come at once.
+/// Parses a multicast datagram. Returns `None` unless it is a request that any reader may make.
+/// Also returns the delay for the response, which keeps the boards from all responding at once.
 pub fn read_question<B: Backend>(
     service: &Service<B>,
     datagram: &Bytes,
     (from, local): (SocketAddr, SocketAddr),
-) -> Option<(Asked, Duration)> {
+) -> Option<(DatagramRequest, Duration)> {
     let mut message = httpu::Request::parse(datagram).ok()?;
-    let is_near = from.ip().is_loopback() || (service.facts().entrance.on_link)(from.ip());
+    let is_near = from.ip().is_loopback() || (service.env().entrance.on_link)(from.ip());
     if !is_near || message.method != "POST" || !service.is_question(&message.body) {
         return None;
     }
@@ -168,24 +169,27 @@ pub fn read_question<B: Backend>(
         if name.eq_ignore_ascii_case("mx") {
             mx = value.trim().parse().ok();
         } else if name.eq_ignore_ascii_case("host") {
-            // It names the group.
+            // The header names the multicast group, so replace it.
             *value = local.to_string();
         }
     }
-    let wait = service.moment(Duration::from_secs(mx.unwrap_or(MX.1).min(MX.0)));
-    let asked = take_request(service, message, datagram.len(), (from, local), true).ok()?;
-    Some((asked, wait))
+    let wait = service.jitter(Duration::from_secs(mx.unwrap_or(MX.1).min(MX.0)));
+    let parsed = admit_request(service, message, datagram.len(), (from, local), true).ok()?;
+    Some((parsed, wait))
 }
 
-/// The second step: the request is carried out.
-pub async fn answer_datagram<B: Backend>(service: &Service<B>, asked: Asked) -> Outgoing {
-    let Asked {
+/// The second step of [`handle_datagram`]: executes the request.
+pub async fn answer_datagram<B: Backend>(
+    service: &Service<B>,
+    parsed: DatagramRequest,
+) -> Outgoing {
+    let DatagramRequest {
         request,
         entry,
-        form,
+        limits,
         source,
         memory,
-    } = asked;
+    } = parsed;
     let arrival = Arrival {
         source,
         memory,
@@ -194,7 +198,7 @@ pub async fn answer_datagram<B: Backend>(service: &Service<B>, asked: Asked) -> 
     let answer = service.attend_charged(&request, entry, arrival).await;
     let delay = answer.delay;
     drop(request);
-    let outgoing = outgoing(service, answer, &form);
+    let outgoing = outgoing(service, answer, &limits);
     if !delay.is_zero() {
         let bytes = outgoing.answer.as_ref().map_or(0, Bytes::len);
         let Ok(_memory) = service.quota().datagram(source, bytes) else {
@@ -205,8 +209,9 @@ pub async fn answer_datagram<B: Backend>(service: &Service<B>, asked: Asked) -> 
     outgoing
 }
 
-/// Writes an answer as large as it may be: else what says so, else its status alone, else nothing.
-fn outgoing<B: Backend>(service: &Service<B>, answer: Answer, form: &Form) -> Outgoing {
+/// Encodes a response within the size limit. Falls back to a 413, then to a bare status, then to
+/// nothing.
+fn outgoing<B: Backend>(service: &Service<B>, answer: Answer, limits: &ResponseLimits) -> Outgoing {
     telemetry::count_http(true, answer.status);
     let (post, later) = (answer.post.clone().map(Box::new), answer.later.clone());
     if answer.silent_over_udp {
@@ -216,20 +221,20 @@ fn outgoing<B: Backend>(service: &Service<B>, answer: Answer, form: &Form) -> Ou
             later,
         };
     }
-    let bytes_max = form.bytes_max.unwrap_or(limit::DATAGRAM_BYTES_MAX);
+    let bytes_max = limits.bytes_max.unwrap_or(limit::DATAGRAM_BYTES_MAX);
     let bytes_max = bytes_max.min(limit::DATAGRAM_BYTES_MAX);
     let (status, content_type) = (answer.status, answer.content_type);
     let (seal, body) = (answer.seal.clone(), answer.body.clone());
     let fits = |bytes: &Vec<u8>| bytes.len() <= bytes_max;
     let without_vts = service.without_vts(&answer);
-    let bytes = Some(emit(answer, form.is_head))
+    let bytes = Some(emit(answer, limits.is_head))
         .filter(fits)
-        .or_else(|| Some(emit(without_vts?, form.is_head)).filter(fits))
+        .or_else(|| Some(emit(without_vts?, limits.is_head)).filter(fits))
         .or_else(|| {
-            let location = format!("http://{}{}", form.local, form.path);
+            let location = format!("http://{}{}", limits.local, limits.path);
             let mut larger = service.too_large(&body, content_type, location);
             larger.seal = seal;
-            Some(emit(larger, form.is_head))
+            Some(emit(larger, limits.is_head))
                 .filter(|_| status < 400)
                 .filter(fits)
         })
@@ -244,7 +249,7 @@ fn outgoing<B: Backend>(service: &Service<B>, answer: Answer, form: &Form) -> Ou
     }
 }
 
-/// The datagram that carries a reply elsewhere; none when it does not fit.
+/// Encodes a reply to a third party as a datagram. Returns `None` if it does not fit.
 pub fn post_datagram(post: &Post) -> Option<Bytes> {
     let bytes = httpu::Request {
         method: "POST".into(),

@@ -1,8 +1,8 @@
-//! Whose HTTPU requests are answered: of strangers only those on a link of this board, and so many
-//! a second of one source and in all.
+//! Admission of HTTPU requests: unauthenticated clients must be on one of this board's links, and
+//! are rate-limited per source and in total.
 //!
-//! The source of a datagram can be forged: without a bound a board could be made to send to a
-//! victim. What is on a link is told by the node, which knows when an interface changes.
+//! The source of a datagram can be spoofed, so without a limit a board could be made to flood a
+//! victim. The node supplies the on-link prefixes whenever an interface changes.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -15,37 +15,37 @@ use roundel_proto::ssdp::link::Prefix;
 
 use crate::reception::MemberSource;
 
-/// Counts anew each second. Its table is bounded by what it admits in one.
+/// A rate limiter with a one-second window. The total limit also bounds the size of its table.
 pub struct Gate {
     is_member: MemberSource,
     on_link: Vec<Prefix>,
-    second: Instant,
-    of: HashMap<IpAddr, u32>,
-    in_all: u32,
+    window_start: Instant,
+    by_source: HashMap<IpAddr, u32>,
+    total: u32,
 }
 
 impl Gate {
-    /// A gate that members of the ring and loopback always pass, and nobody else until
-    /// [`Gate::set_on_link`].
+    /// Creates a gate that admits only loopback and members of the ring until [`Gate::set_on_link`]
+    /// is called.
     pub fn new(is_member: MemberSource) -> Self {
         Gate {
             is_member,
             on_link: Vec::new(),
-            second: Instant::now(),
-            of: HashMap::new(),
-            in_all: 0,
+            window_start: Instant::now(),
+            by_source: HashMap::new(),
+            total: 0,
         }
     }
 
-    /// The addresses on this board's links are these; to be told at each change.
+    /// Sets the prefixes of this board's links. Call it after each change.
     pub fn set_on_link(&mut self, prefixes: Vec<Prefix>) {
         self.on_link = prefixes;
     }
 
-    /// A datagram of that source, received at `now`, is to be read and answered.
+    /// Counts a datagram from `source`, received at `now`, and returns whether to serve it.
     pub fn admit(&mut self, now: Instant, source: IpAddr) -> bool {
-        // Before its form is changed: Linux takes neither 127.0.0.1 nor ::1 off a wire, but the one
-        // written as the other. A member's address can be forged as well, so it is counted.
+        // Check before canonicalising: Linux drops 127.0.0.1 and ::1 from the network, but not the
+        // IPv4-mapped form. A member's address can be spoofed too, so it is counted.
         if source.is_loopback() {
             return true;
         }
@@ -54,20 +54,20 @@ impl Gate {
         if !on_link && !(self.is_member)(source) {
             return false;
         }
-        if now.duration_since(self.second) >= Duration::from_secs(1) {
-            self.second = now;
-            self.of.clear();
-            self.in_all = 0;
+        if now.duration_since(self.window_start) >= Duration::from_secs(1) {
+            self.window_start = now;
+            self.by_source.clear();
+            self.total = 0;
         }
-        if self.in_all >= limit::HTTPU_ANSWERS_MAX {
+        if self.total >= limit::HTTPU_ANSWERS_MAX {
             return false;
         }
-        let of_source = self.of.entry(source).or_default();
+        let of_source = self.by_source.entry(source).or_default();
         if *of_source >= limit::HTTPU_ANSWERS_PER_SOURCE_MAX {
             return false;
         }
         *of_source += 1;
-        self.in_all += 1;
+        self.total += 1;
         true
     }
 }
@@ -83,7 +83,7 @@ mod tests {
     }
 
     #[test]
-    fn a_source_and_all_strangers_are_answered_so_often_a_second() {
+    fn rate_is_limited_per_source_and_in_total() {
         let mut gate = Gate::new(Arc::new(|source| source == address(200)));
         gate.set_on_link(vec![Prefix {
             address: address(9),
@@ -98,7 +98,7 @@ mod tests {
         assert_eq!(admitted(&mut gate, 1, start), 128);
         let others: usize = (2..20).map(|last| admitted(&mut gate, last, start)).sum();
         assert_eq!(others, 1_024 - 128);
-        assert!(gate.of.len() <= 20);
+        assert!(gate.by_source.len() <= 20);
         let next = start + Duration::from_secs(1);
         assert_eq!(
             admitted(&mut gate, 200, next),
@@ -109,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn strangers_beyond_the_links_are_not_answered() {
+    fn off_link_sources_are_refused_unless_members() {
         let far = IpAddr::from(Ipv4Addr::new(198, 51, 100, 1));
         let mapped = IpAddr::from(Ipv4Addr::new(192, 0, 2, 1).to_ipv6_mapped());
         let mut gate = Gate::new(Arc::new(|source| source == address(200)));

@@ -1,7 +1,7 @@
-//! HTTP with clients, within TLS and without.
+//! The HTTP server, with and without TLS.
 //!
-//! Each connection is a task (hyper: keep-alive, pipelining). A slow handshake, a slow head, a slow
-//! body and an answer nobody reads end it. What a request means is `service`.
+//! Each connection is a task (hyper: keep-alive, pipelining). A slow handshake, head or body, or an
+//! unread response, closes it. `service` interprets the requests.
 //!
 //! Source: RFC 9112; limits of `base/limit.rs`.
 
@@ -24,8 +24,8 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, timeout_at};
 
 pub use datagram::{
-    Asked, Outgoing, answer_datagram, handle_datagram, names_a_key, post_datagram, read_datagram,
-    read_question,
+    DatagramRequest, Outgoing, answer_datagram, handle_datagram, names_a_key, post_datagram,
+    read_datagram, read_question,
 };
 pub use gate::Gate;
 
@@ -37,35 +37,35 @@ use roundel_service::Backend;
 use roundel_service::exchange::{Answer, Fields, Post, Request, Transport};
 use roundel_telemetry as telemetry;
 
-use super::reception::{Client, Reception, Slot, canonical, stopped};
+use super::reception::{Client, Connections, Slot, canonical, stopped};
 use super::tls::{Channel, HANDSHAKE_BYTE};
 use super::{opening, post};
 
 use body::BodyError;
 use outgoing::Outbound;
 
-/// A body that is announced as longer is read only if it can be a member's.
+/// A body that is announced as larger than this is read only if the request may be from a member.
 const UNREAD_BODY_BYTES_MIN: u64 = 16 * 1_024;
-/// Why a page gets no stream.
+/// The error for a web page whose feed is refused.
 const FEED_IS_FULL: &str =
     "too many pages of this board are open, or it is stopping; close one, or try again later";
 
-/// How long a connection is kept that nobody uses (RFC 2068 §19.7.1.1).
+/// The header that announces how long an idle connection stays open (RFC 2068 §19.7.1.1).
 const KEEP_ALIVE: HeaderName = HeaderName::from_static("keep-alive");
-static KEPT: LazyLock<HeaderValue> = LazyLock::new(|| {
-    let text = format!("timeout={}", limit::IDLE_SECONDS_TOLD);
+static KEEP_ALIVE_VALUE: LazyLock<HeaderValue> = LazyLock::new(|| {
+    let text = format!("timeout={}", limit::KEEP_ALIVE_SECONDS);
     HeaderValue::try_from(text).expect("a number is a header's value")
 });
 
-/// Opens a page's stream, and runs the feed while there are any.
+/// Subscribes a web page to the feed, and starts the feed for the first subscriber.
 async fn open_feed<B: Backend>(
-    reception: &Reception<B>,
+    connections: &Connections<B>,
     source: IpAddr,
     mut shutdown: watch::Receiver<bool>,
 ) -> Option<Outbound> {
-    let subscription = reception.service.listen(source).await?;
+    let subscription = connections.service.listen(source).await?;
     if subscription.first {
-        let service = reception.service.clone();
+        let service = connections.service.clone();
         tokio::spawn(async move {
             tokio::select! {
                 () = service.feed() => {}
@@ -76,16 +76,16 @@ async fn open_feed<B: Backend>(
     Some(Outbound::Feed(subscription.messages))
 }
 
-/// Where a connection comes from, at which of our addresses, and whether it is within TLS.
+/// The remote and local addresses of a connection, and whether it uses TLS.
 #[derive(Clone, Copy)]
-struct Ends {
+struct ConnectionInfo {
     from: SocketAddr,
     local: SocketAddr,
     secure: bool,
 }
 
-/// Serves a client; its first byte tells whether it speaks TLS.
-pub(crate) async fn connection<B: Backend>(client: Client, reception: Arc<Reception<B>>) {
+/// Serves one client. Its first byte shows whether it uses TLS.
+pub(crate) async fn serve_connection<B: Backend>(client: Client, connections: Arc<Connections<B>>) {
     let Client {
         stream,
         first,
@@ -101,7 +101,7 @@ pub(crate) async fn connection<B: Backend>(client: Client, reception: Arc<Recept
     prepare(&stream, limit::UNREAD_TIME_MAX);
     let _observed = slot.observe(&stream);
     let opened = match first {
-        HANDSHAKE_BYTE => Box::pin(open_tls(stream, deadline, from, &slot, &reception)).await,
+        HANDSHAKE_BYTE => Box::pin(open_tls(stream, deadline, from, &slot, &connections)).await,
         byte if byte.is_ascii_alphabetic() => {
             match timeout_at(deadline, opening::head(stream)).await {
                 Ok(Ok(opened)) => Some(Channel::Plain(opened)),
@@ -114,69 +114,78 @@ pub(crate) async fn connection<B: Backend>(client: Client, reception: Arc<Recept
         }
     };
     if let Some(channel) = opened {
-        let ends = Ends {
+        let info = ConnectionInfo {
             from,
             local,
             secure: first == HANDSHAKE_BYTE,
         };
-        // Boxed, as the others are: a stranger that asks for nothing takes the room of none.
+        // Boxed like the other stages, so that a client that sends no request pays for none of
+        // them.
         let slot = slot.clone();
-        Box::pin(http(channel, ends, slot, reception, posts, shutdown)).await;
+        Box::pin(serve_http(
+            channel,
+            info,
+            slot,
+            connections,
+            posts,
+            shutdown,
+        ))
+        .await;
     }
 }
 
-/// Shakes hands with a client, and waits for the head of its first request.
+/// Performs the TLS handshake and waits for the head of the first request.
 async fn open_tls<B: Backend>(
     stream: TcpStream,
     deadline: Instant,
     from: SocketAddr,
     slot: &Slot,
-    reception: &Reception<B>,
+    connections: &Connections<B>,
 ) -> Option<Channel> {
-    let tls = reception.options.tls.as_ref()?;
+    let tls = connections.options.tls.as_ref()?;
     let too_slow = |_| tracing::debug!(%from, "a TLS client was too slow");
     let opened = timeout_at(deadline, opening::record(stream)).await;
     let opened = opened.map_err(too_slow).ok()?.ok()?;
     let queued = Instant::now();
-    if slot.is_counted() && !reception.census.handshakes().admit(from.ip()).await {
+    if slot.is_counted() && !connections.limiter.handshakes().admit(from.ip()).await {
         telemetry::count_refused_connection();
         return None;
     }
-    // The time in the queue is not the client's.
+    // Time in the queue does not count against the client.
     let deadline = deadline + queued.elapsed();
-    let shaken = timeout_at(deadline, tls.accept(opened)).await;
+    let established = timeout_at(deadline, tls.accept(opened)).await;
     let refused = |error| tracing::debug!(%from, %error, "a TLS client was refused");
-    let shaken = shaken.map_err(too_slow).ok()?.map_err(refused).ok()?;
-    let deadline = Instant::now() + reception.options.header_time_max;
-    let opened = timeout_at(deadline, opening::head(shaken)).await;
+    let established = established.map_err(too_slow).ok()?.map_err(refused).ok()?;
+    let deadline = Instant::now() + connections.options.header_time_max;
+    let opened = timeout_at(deadline, opening::head(established)).await;
     Some(Channel::Tls(Box::new(opened.ok()?.ok()?)))
 }
 
-async fn http<B: Backend>(
+async fn serve_http<B: Backend>(
     channel: Channel,
-    ends: Ends,
+    info: ConnectionInfo,
     slot: Arc<Slot>,
-    reception: Arc<Reception<B>>,
+    connections: Arc<Connections<B>>,
     posts: Option<mpsc::Sender<Post>>,
     mut shutdown: watch::Receiver<bool>,
 ) {
-    let idle_time_max = reception.options.idle_time_max;
-    let told = shutdown.clone();
+    let idle_time_max = connections.options.idle_time_max;
+    let stop = shutdown.clone();
     let exchange = service_fn(move |request| {
-        let (reception, posts, told) = (reception.clone(), posts.clone(), told.clone());
+        let (connections, posts, stop) = (connections.clone(), posts.clone(), stop.clone());
         let slot = slot.clone();
         async move {
             let _busy = slot.busy();
-            let (answer, whole) = exchange(request, ends, &slot, &reception, posts).await;
+            let (answer, fully_read) = exchange(request, info, &slot, &connections, posts).await;
             let (answer, body) = match answer.feed {
                 false => (answer, None),
-                true => match open_feed(&reception, ends.from.ip(), told).await {
+                true => match open_feed(&connections, info.from.ip(), stop).await {
                     Some(body) => (answer, Some(body)),
-                    None => (reception.service.refuse_with(503, FEED_IS_FULL), None),
+                    None => (connections.service.refuse_with(503, FEED_IS_FULL), None),
                 },
             };
             telemetry::count_http(false, answer.status);
-            Ok::<_, Infallible>(response(answer, body, whole))
+            Ok::<_, Infallible>(response(answer, body, fully_read))
         }
     });
     let mut connection = std::pin::pin!(
@@ -197,54 +206,59 @@ async fn http<B: Backend>(
         }
     };
     if let Err(error) = ended {
-        tracing::trace!(from = %ends.from, %error, "a connection ended early");
+        tracing::trace!(from = %info.from, %error, "a connection ended early");
     }
 }
 
-/// One request, its answer, and whether all of the request was read.
+/// Handles one request. Returns the response, and whether the request was read completely.
 async fn exchange<B: Backend>(
     request: hyper::Request<Incoming>,
-    ends: Ends,
+    info: ConnectionInfo,
     slot: &Arc<Slot>,
-    reception: &Reception<B>,
+    connections: &Connections<B>,
     posts: Option<mpsc::Sender<Post>>,
 ) -> (Answer, bool) {
     let (head, incoming) = request.into_parts();
     let is_head = head.method == hyper::Method::HEAD;
     let fields = head.headers.iter();
     let head_bytes: usize = fields.map(|(name, v)| name.as_str().len() + v.len()).sum();
-    let mut request = request_of(head, ends);
-    // A body that cannot be a member's is not worth holding; a short one keeps the connection.
+    let mut request = request_of(head, info);
+    // Do not buffer a large body that cannot be from a member. Reading a short one keeps the
+    // connection usable.
     let large = incoming.size_hint().upper() > Some(UNREAD_BODY_BYTES_MIN)
         || incoming.size_hint().upper().is_none();
     if let (Ok(fields), true) = (&request.fields, large) {
-        if let Some(refusal) = reception.service.turn_away(fields) {
+        if let Some(refusal) = connections.service.precheck_credentials(fields) {
             return (refusal, false);
         }
-        // A token or a session is valid whatever the body is, so its share is known already.
+        // A token or session is valid regardless of the body, so the quota class is already known.
         let is_signed = (fields.authorization.as_ref()).is_some_and(|it| it.starts_with(SCHEME));
-        if !is_signed && reception.service.enter(&request).is_authenticated() {
+        if !is_signed && connections.service.enter(&request).is_authenticated() {
             slot.authenticate();
         }
     }
-    let mut memory = reception.body(slot, ends.from);
-    let (answer, whole) = match body::read(incoming, &mut memory, reception.options.pace()).await {
-        Ok(body) => {
-            request.body = body;
-            memory.add_head(head_bytes + request.target.len() + request.head_bytes());
-            (reception.attend(request, memory, slot).await, true)
-        }
-        Err(error) => {
-            drop(memory);
-            let reason = error.to_string();
-            (
-                reception.service.refuse_with(error.status(), &reason),
-                false,
-            )
-        }
-    };
+    let mut memory = connections.request_memory(slot, info.from);
+    let (answer, fully_read) =
+        match body::read(incoming, &mut memory, connections.options.pace()).await {
+            Ok(body) => {
+                request.body = body;
+                memory.add_head(head_bytes + request.target.len() + request.head_bytes());
+                (
+                    connections.handle_request(request, memory, slot).await,
+                    true,
+                )
+            }
+            Err(error) => {
+                drop(memory);
+                let reason = error.to_string();
+                (
+                    connections.service.refuse_with(error.status(), &reason),
+                    false,
+                )
+            }
+        };
     if !answer.delay.is_zero() {
-        reception.service.sleep(answer.delay).await;
+        connections.service.sleep(answer.delay).await;
     }
     if let Some(post) = answer.post.clone() {
         post::deliver(post, posts.clone());
@@ -256,11 +270,11 @@ async fn exchange<B: Backend>(
         true => answer,
         false => answer.sealed(is_head),
     };
-    (answer, whole)
+    (answer, fully_read)
 }
 
-/// The request of a head, without its body.
-fn request_of(head: hyper::http::request::Parts, ends: Ends) -> Request {
+/// Builds a request from its head, without the body.
+fn request_of(head: hyper::http::request::Parts, info: ConnectionInfo) -> Request {
     let fields = head.headers.iter();
     let mut fields = Fields::collect(fields.map(|(name, v)| (name.as_str(), v.as_bytes())));
     // The absolute form names the host in place of the header (RFC 9112 §3.2.2).
@@ -274,14 +288,14 @@ fn request_of(head: hyper::http::request::Parts, ends: Ends) -> Request {
         minor: u8::from(head.version != hyper::Version::HTTP_10),
         fields,
         body: Bytes::new(),
-        from: ends.from,
-        local: ends.local,
-        secure: ends.secure,
+        from: info.from,
+        local: info.local,
+        secure: info.secure,
         transport: Transport::Tcp,
     }
 }
 
-fn response(answer: Answer, body: Option<Outbound>, whole: bool) -> hyper::Response<Outbound> {
+fn response(answer: Answer, body: Option<Outbound>, fully_read: bool) -> hyper::Response<Outbound> {
     let body = body.unwrap_or_else(|| Outbound::whole(answer.body));
     let mut response = hyper::Response::new(body);
     *response.status_mut() = hyper::StatusCode::from_u16(answer.status)
@@ -295,10 +309,10 @@ fn response(answer: Answer, body: Option<Outbound>, whole: bool) -> hyper::Respo
             headers.insert(name, value);
         }
     }
-    if whole {
-        headers.insert(KEEP_ALIVE, KEPT.clone());
+    if fully_read {
+        headers.insert(KEEP_ALIVE, KEEP_ALIVE_VALUE.clone());
     } else {
-        // The rest of the body is not read: what follows is not a request.
+        // The rest of the body is unread, so the following bytes are not a request.
         headers.insert(CONNECTION, HeaderValue::from_static("close"));
     }
     response
@@ -314,3 +328,7 @@ impl BodyError {
         }
     }
 }
+
+// Released names, kept for programs that use them.
+#[doc(hidden)]
+pub use self::DatagramRequest as Asked;

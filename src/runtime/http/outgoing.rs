@@ -1,4 +1,4 @@
-//! The body of a response: all of it at once, or a page's feed as it comes.
+//! The body of a response: either complete, or the streamed feed of a web page.
 
 use std::convert::Infallible;
 use std::pin::Pin;
@@ -8,12 +8,12 @@ use bytes::Bytes;
 use hyper::body::{Body, Frame, SizeHint};
 use tokio::sync::mpsc;
 
-/// What is sent after the head.
+/// A response body.
 #[derive(Debug)]
 pub(super) enum Outbound {
-    /// All there is; none once it was taken.
+    /// A complete body; `None` once it has been taken.
     Whole(Option<Bytes>),
-    /// Messages until their sender is gone.
+    /// A stream of messages, which ends when the sender is dropped.
     Feed(mpsc::Receiver<Bytes>),
 }
 

@@ -1,4 +1,4 @@
-//! Connections that wait for a slot because their source has as many as it may.
+//! Connections that wait for a slot because their source has reached its limit.
 //!
 //! A host may start hundreds of watchers at once. Each needs an ordinary slot only until its call
 //! waits, so the slots turn over quickly. A connection in the backlog is not read and takes about
@@ -16,84 +16,84 @@ use roundel_base::sync::lock;
 
 /// Connections in the backlog.
 const BACKLOG_MAX: usize = 512;
-/// Of these, the connections of one source: as many as it may have waits.
+/// Maximum number of connections in the backlog.
 const BACKLOG_PER_SOURCE_MAX: usize = 256;
-/// A connection is refused when its source has got no slot for this long.
+/// Maximum for one source: equal to its limit on waiting calls.
 const STALL_TIME_MAX: Duration = Duration::from_secs(2);
 /// A connection stays in the backlog no longer than this.
 const BACKLOG_TIME_MAX: Duration = Duration::from_secs(10);
 
-/// Why a connection gets no slot.
+/// The reason why a connection gets no slot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Full {
-    /// Its source has as many connections as it may.
+    /// The source has reached its connection limit.
     Source,
     /// All slots are taken, and no connection is idle.
     Board,
 }
 
-/// See the module.
+/// The waiting connections, in one queue per source address.
 #[derive(Default)]
-pub(crate) struct Backlog(Arc<Mutex<Lines>>);
+pub(crate) struct Backlog(Arc<Mutex<Queues>>);
 
 #[derive(Default)]
-struct Lines {
-    /// Each line with its length; no line is empty.
-    by_source: HashMap<IpAddr, (Arc<Line>, usize)>,
+struct Queues {
+    /// Each source's queue with its length. No queue is empty.
+    by_source: HashMap<IpAddr, (Arc<SourceQueue>, usize)>,
     total: usize,
 }
 
 /// The connections of one source, in order of arrival.
-struct Line {
-    /// Locked by the first connection. Holds the time at which the line last advanced.
+struct SourceQueue {
+    /// Locked by the first connection. Holds the time at which the queue last advanced.
     front: tokio::sync::Mutex<Instant>,
     slot_freed: Notify,
 }
 
 /// A connection is in the backlog until this is dropped.
 pub(crate) struct Queued {
-    lines: Arc<Mutex<Lines>>,
-    line: Arc<Line>,
+    queues: Arc<Mutex<Queues>>,
+    queue: Arc<SourceQueue>,
     source: IpAddr,
 }
 
 impl Backlog {
-    /// Adds a connection. None: the backlog is full.
+    /// Adds a connection. Returns `None` if the backlog is full.
     pub(crate) fn enqueue(&self, source: IpAddr) -> Option<Queued> {
-        let mut lines = lock(&self.0);
-        let length = lines.by_source.get(&source).map_or(0, |line| line.1);
-        if lines.total >= BACKLOG_MAX || length >= BACKLOG_PER_SOURCE_MAX {
+        let mut queues = lock(&self.0);
+        let length = queues.by_source.get(&source).map_or(0, |queue| queue.1);
+        if queues.total >= BACKLOG_MAX || length >= BACKLOG_PER_SOURCE_MAX {
             return None;
         }
-        lines.total += 1;
-        let (line, length) = lines.by_source.entry(source).or_insert_with(|| {
-            let line = Line {
+        queues.total += 1;
+        let (queue, length) = queues.by_source.entry(source).or_insert_with(|| {
+            let queue = SourceQueue {
                 front: Instant::now().into(),
                 slot_freed: Notify::new(),
             };
-            (Arc::new(line), 0)
+            (Arc::new(queue), 0)
         });
         *length += 1;
         Some(Queued {
-            lines: self.0.clone(),
-            line: line.clone(),
+            queues: self.0.clone(),
+            queue: queue.clone(),
             source,
         })
     }
 
     pub(super) fn slot_freed(&self, source: IpAddr) {
-        if let Some((line, _)) = lock(&self.0).by_source.get(&source) {
-            line.slot_freed.notify_one();
+        if let Some((queue, _)) = lock(&self.0).by_source.get(&source) {
+            queue.slot_freed.notify_one();
         }
     }
 }
 
 impl Queued {
-    /// Waits until `admit` returns a slot. None: the connection is to be refused.
+    /// Waits until `admit` returns a slot. Returns `None` if the connection must be refused.
     pub(crate) async fn admitted<S>(self, admit: impl Fn() -> Result<S, Full>) -> Option<S> {
         let arrived = Instant::now();
         let admitted = async {
-            let mut advanced = self.line.front.lock().await;
+            let mut advanced = self.queue.front.lock().await;
             loop {
                 match admit() {
                     Ok(slot) => {
@@ -104,7 +104,7 @@ impl Queued {
                     Err(Full::Source) => {}
                 }
                 let stalled = arrived.max(*advanced) + STALL_TIME_MAX;
-                let freed = self.line.slot_freed.notified();
+                let freed = self.queue.slot_freed.notified();
                 timeout_at(stalled, freed).await.ok()?;
             }
         };
@@ -114,12 +114,12 @@ impl Queued {
 
 impl Drop for Queued {
     fn drop(&mut self) {
-        let mut lines = lock(&self.lines);
-        lines.total -= 1;
-        if let Some((_, length)) = lines.by_source.get_mut(&self.source) {
+        let mut queues = lock(&self.queues);
+        queues.total -= 1;
+        if let Some((_, length)) = queues.by_source.get_mut(&self.source) {
             *length -= 1;
             if *length == 0 {
-                lines.by_source.remove(&self.source);
+                queues.by_source.remove(&self.source);
             }
         }
     }
@@ -136,11 +136,11 @@ mod tests {
             let enqueue = |_| backlog.enqueue([192, 0, 2, last].into());
             (0..999).map_while(enqueue).collect()
         };
-        let lines = [fill(1), fill(2), fill(3)];
-        assert_eq!(lines.each_ref().map(Vec::len), [256, 256, 0]);
-        drop(lines);
-        let lines = lock(&backlog.0);
-        assert_eq!((lines.total, lines.by_source.len()), (0, 0));
+        let queues = [fill(1), fill(2), fill(3)];
+        assert_eq!(queues.each_ref().map(Vec::len), [256, 256, 0]);
+        drop(queues);
+        let queues = lock(&backlog.0);
+        assert_eq!((queues.total, queues.by_source.len()), (0, 0));
     }
 
     #[tokio::test]

@@ -21,23 +21,23 @@ const INTERVAL: Duration = Duration::from_micros(1_000_000 / limit::TLS_HANDSHAK
 /// Handshakes that may follow each other without a pause: a browser opens six connections at once.
 const BURST: u32 = 8;
 
-/// See the module.
-pub(crate) struct Handshakes {
+/// A fair rate limiter for TLS handshakes.
+pub(crate) struct HandshakeLimiter {
     turns: FairQueue,
-    /// When the handshakes so far would have ended at the highest rate.
+    /// The time at which the handshakes so far would have ended at the highest rate.
     paid_until: Mutex<Option<Instant>>,
 }
 
-impl Default for Handshakes {
+impl Default for HandshakeLimiter {
     fn default() -> Self {
-        Handshakes {
+        HandshakeLimiter {
             turns: FairQueue::new(1, 1),
             paid_until: Mutex::default(),
         }
     }
 }
 
-impl Handshakes {
+impl HandshakeLimiter {
     /// Waits until `source` may do a handshake. Returns false if that takes too long.
     pub(crate) async fn admit(&self, source: IpAddr) -> bool {
         let admitted = async {
@@ -67,7 +67,7 @@ mod tests {
 
     #[tokio::test]
     async fn handshakes_above_the_rate_wait_and_sources_take_turns() {
-        let handshakes = Arc::new(Handshakes::default());
+        let handshakes = Arc::new(HandshakeLimiter::default());
         let start = Instant::now();
         let mut tasks = tokio::task::JoinSet::new();
         for last in [1; 39].into_iter().chain([2]) {

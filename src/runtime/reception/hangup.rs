@@ -19,12 +19,12 @@ enum Socket {
     Closed,
 }
 
-/// See the module.
+/// Detects whether the client of one connection has disconnected.
 #[derive(Default)]
 pub(super) struct Hangup(Mutex<Socket>);
 
-/// The connection counts as closed once this is dropped. It must not outlive its stream for longer
-/// than one poll, because the descriptor may be used again.
+/// The connection counts as closed once this guard is dropped. The guard must not outlive its
+/// stream by more than one poll, because the descriptor may be reused.
 pub(crate) struct Observed<'a>(&'a Hangup);
 
 impl Hangup {
@@ -34,7 +34,7 @@ impl Hangup {
     }
 
     /// Returns whether the client has closed or reset the connection. Unread bytes hide that.
-    pub(super) fn has_happened(&self) -> bool {
+    pub(super) fn is_closed(&self) -> bool {
         match *self.socket() {
             Socket::Unknown => false,
             Socket::Open(socket) => {

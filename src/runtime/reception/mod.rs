@@ -1,11 +1,12 @@
-//! What all connections of clients share: the service, the limits on connections and handshakes.
+//! State shared by all client connections: the service, and the limits on connections and
+//! handshakes.
 //!
-//! `door` accepts connections; `http` and `router` speak with them.
+//! `door` accepts the connections; `http` and `router` serve them.
 
 mod backlog;
-mod census;
 mod handshake;
 mod hangup;
+mod limiter;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,9 +16,9 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 
 pub(crate) use backlog::{Full, Queued};
-pub use census::{MemberSource, Slot, Strangers};
+pub use limiter::{ConnectionCounts, MemberSource, Slot};
 
-use census::Census;
+use limiter::ConnectionLimiter;
 use roundel_base::endpoint::{IpAddr, SocketAddr};
 use roundel_base::limit;
 use roundel_service::exchange::{Answer, Post, Request};
@@ -26,33 +27,33 @@ use roundel_service::quota::{Class, RequestMemory, Source};
 use roundel_service::{Backend, Service};
 
 use super::tls::Terminator;
-use super::zre::Heard;
+use super::zre::PeerMessage;
 
-/// What a listener may be told besides its socket.
+/// The options of a listener.
 #[derive(Clone)]
 pub struct Options {
     /// Whether an address is that of a member of the ring, which is exempt from the limits.
     pub is_member: MemberSource,
-    /// A client has this long for its first head.
+    /// Timeout for the head of a client's first request.
     pub header_time_max: Duration,
-    /// And this long until the end of the next one.
+    /// Timeout until the end of each further request head.
     pub idle_time_max: Duration,
-    /// A client sends its body at least this fast, bytes a second.
+    /// The minimum rate at which a client must send a body.
     pub body_bytes_per_second_min: u64,
-    /// Connections of one source.
+    /// Maximum number of connections from one source.
     pub connections_per_source_max: usize,
-    /// Connections of strangers in all.
+    /// Maximum total number of connections from unauthenticated clients.
     pub connections_max: usize,
-    /// What answers TLS clients; without it they are closed.
+    /// The TLS terminator. Without one, TLS connections are closed.
     pub tls: Option<Terminator>,
-    /// Clients may speak ZeroMQ.
+    /// Whether ZeroMQ clients are accepted.
     pub zmq: bool,
-    /// Where messages of ZRE peers go; none: they are passed over.
-    pub zre: Option<mpsc::Sender<Heard>>,
+    /// The channel for messages from ZRE peers. If `None`, they are ignored.
+    pub zre: Option<mpsc::Sender<PeerMessage>>,
     /// Loopback does not count towards the limits. Tests set this to false.
     pub loopback_is_exempt: bool,
-    /// The strangers that are connected; clones of these options count together.
-    pub strangers: Strangers,
+    /// The counts of connections from other hosts. Clones of these options share them.
+    pub strangers: ConnectionCounts,
     /// Not used: the service limits the memory of requests and answers.
     #[doc(hidden)]
     pub memory: Arc<Memory>,
@@ -64,7 +65,7 @@ pub struct Options {
 pub struct Memory {}
 
 impl Options {
-    /// The product's limits.
+    /// Returns the default limits.
     pub fn new(is_member: impl Fn(IpAddr) -> bool + Send + Sync + 'static) -> Self {
         Options {
             is_member: Arc::new(is_member),
@@ -77,12 +78,12 @@ impl Options {
             zmq: true,
             zre: None,
             loopback_is_exempt: true,
-            strangers: Strangers::default(),
+            strangers: ConnectionCounts::default(),
             memory: Arc::default(),
         }
     }
 
-    /// How slowly clients may send what they have begun.
+    /// Returns the minimum rate at which clients must send a request that they have started.
     pub(crate) fn pace(&self) -> Pace {
         Pace {
             grace: self.header_time_max,
@@ -91,48 +92,48 @@ impl Options {
     }
 }
 
-/// How slowly a client may send.
+/// The minimum rate at which a client must send.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Pace {
-    /// Before its first byte.
+    /// The time allowed before the first byte.
     pub(crate) grace: Duration,
-    /// From then on.
+    /// The minimum rate after that.
     pub(crate) bytes_per_second_min: u64,
 }
 
 impl Pace {
-    /// The time that so many bytes may have taken.
-    pub(crate) fn allows(&self, bytes: usize) -> Duration {
+    /// Returns the time allowed for receiving `bytes` bytes.
+    pub(crate) fn time_for(&self, bytes: usize) -> Duration {
         let ms = bytes as u64 * 1_000 / self.bytes_per_second_min.max(1);
         self.grace + Duration::from_millis(ms)
     }
 }
 
-/// What every connection shares.
-pub(crate) struct Reception<B> {
+/// State shared by all connections of a listener.
+pub(crate) struct Connections<B> {
     pub(crate) service: Service<B>,
     pub(crate) options: Options,
-    pub(crate) census: Census,
+    pub(crate) limiter: ConnectionLimiter,
 }
 
-impl<B: Backend> Reception<B> {
+impl<B: Backend> Connections<B> {
     pub(crate) fn new(service: Service<B>, options: Options) -> Self {
-        Reception {
+        Connections {
             service,
-            census: Census::new(&options),
+            limiter: ConnectionLimiter::new(&options),
             options,
         }
     }
 
-    /// An empty charge for the next request on a connection.
-    pub(crate) fn body(&self, slot: &Slot, from: SocketAddr) -> RequestMemory {
+    /// Returns an empty memory charge for the next request on a connection.
+    pub(crate) fn request_memory(&self, slot: &Slot, from: SocketAddr) -> RequestMemory {
         let source = source(slot, from, slot.is_authenticated());
         self.service.quota().body(source)
     }
 
-    /// Answers a request. What a caller with the key asked for is carried out although it goes away
-    /// meanwhile: when it asks again, the answer is there and nothing runs twice.
-    pub(crate) async fn attend(
+    /// Executes a request. A request from a caller with the cluster key runs to completion even if
+    /// the caller disconnects, so that a retry finds the reply and nothing runs twice.
+    pub(crate) async fn handle_request(
         &self,
         request: Request,
         memory: RequestMemory,
@@ -152,9 +153,9 @@ impl<B: Backend> Reception<B> {
             return Box::pin(self.service.attend_charged(&request, entry, arrival)).await;
         }
         let service = self.service.clone();
-        let attended =
+        let task =
             tokio::spawn(async move { service.attend_charged(&request, entry, arrival).await });
-        attended.await.unwrap_or_else(|_| {
+        task.await.unwrap_or_else(|_| {
             let reason = "the request ended half done; ask again with the same id";
             self.service.refuse_with(500, reason)
         })
@@ -172,30 +173,34 @@ fn source(slot: &Slot, from: SocketAddr, is_authenticated: bool) -> Source {
     }
 }
 
-/// Ends when the listener is told to stop, or when nobody is left to tell it.
+/// Waits until shutdown is signalled or the sender is dropped.
 pub(crate) async fn stopped(shutdown: &mut watch::Receiver<bool>) {
     let _ = shutdown.wait_for(|stop| *stop).await;
 }
 
-/// A connection that was let in, and has not been read from.
+/// An admitted connection from which nothing has been read yet.
 pub(crate) struct Client {
     pub(crate) stream: TcpStream,
-    /// The first byte that it brings.
+    /// The first byte, peeked from the stream.
     pub(crate) first: u8,
-    /// It must have said by then what it wants.
+    /// The deadline for the first request head or the handshake.
     pub(crate) deadline: Instant,
-    /// The other end.
+    /// The client's address.
     pub(crate) from: SocketAddr,
     pub(crate) slot: Arc<Slot>,
-    /// Where replies go that are to be sent as datagrams.
+    /// The channel for replies that are to be sent as datagrams.
     pub(crate) posts: Option<mpsc::Sender<Post>>,
     pub(crate) shutdown: watch::Receiver<bool>,
 }
 
-/// An IPv4 address that a dual-stack listener shows as IPv6, as what it is.
+/// Converts an IPv4-mapped IPv6 address from a dual-stack listener to IPv4.
 pub(crate) fn canonical(address: SocketAddr) -> SocketAddr {
     match address.ip().to_canonical() {
         ip if ip == address.ip() => address,
         ip => SocketAddr::new(ip, address.port()),
     }
 }
+
+// Released names, kept for programs that use them.
+#[doc(hidden)]
+pub use self::ConnectionCounts as Strangers;

@@ -1,8 +1,8 @@
-//! Connections of the message log: clients on one port, daemons of other makes on another.
+//! Connections of the message log: clients on one port, third-party daemons on another.
 //!
-//! Each is a task that reads lines. A client is answered once its message was taken, so that a busy
-//! board slows it down. Messages beyond the rate of a connection, or of its address, wait. A
-//! connection that is evicted for a newcomer ends the next time it waits for its client.
+//! Each connection is a task that reads lines. A client gets its reply only once its message is
+//! queued, so a busy board slows it down. Messages above the rate of a connection, or of its
+//! address, are delayed. An evicted connection ends the next time it waits for its client.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -18,35 +18,35 @@ use roundel_base::limit;
 use roundel_base::sync::lock;
 use roundel_wire::relay::{ACK, Line, LineError, OK, read, read_daemon};
 
-use crate::rate::Rate;
-use crate::share::{Charge, Holder};
+use crate::rate::RateLimiter;
+use crate::share::{Charge, Consumer};
 
-/// A connection that says nothing for so long is closed.
-const SILENCE_MAX: Duration = Duration::from_secs(300);
-/// Between two signs of life for a daemon.
+/// A connection that is idle for this long is closed.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(300);
+/// Interval of keep-alive lines to a daemon.
 const KEEP_ALIVE_PERIOD: Duration = Duration::from_secs(120);
-/// A daemon that could not be reached is tried again after this.
+/// Delay before reconnecting to an unreachable daemon.
 const RETRY_TIME: Duration = Duration::from_secs(10);
-/// Bytes of a wrong line that are written down.
+/// Maximum number of bytes of an invalid line that are logged.
 const SHOWN_BYTES_MAX: usize = 80;
 
-/// What a connection brings.
+/// Input from a connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Said {
+pub(super) enum Input {
     /// A client's message.
     Message(String),
-    /// A daemon's, which is not to go back to daemons.
+    /// A daemon's message, which must not be sent back to daemons.
     Daemon(String),
-    /// A line that is none, and why.
-    Wrong(SocketAddr, String),
+    /// An invalid line: its sender, and a description of the error.
+    Invalid(SocketAddr, String),
 }
 
-/// Who is at the other end.
+/// The kind of peer on a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
     /// A client of this board.
     Client,
-    /// A daemon of another make.
+    /// A third-party daemon.
     Daemon,
 }
 
@@ -54,15 +54,15 @@ pub(super) enum Kind {
 pub(super) struct Admitted {
     pub(super) kind: Kind,
     pub(super) from: SocketAddr,
-    pub(super) holder: Holder,
+    pub(super) consumer: Consumer,
     pub(super) charge: Charge,
-    /// Common to all connections, so that opening more of them gains a client nothing.
-    pub(super) rate: Arc<Mutex<Rate>>,
+    /// Shared by all connections, so that opening more of them gains a client nothing.
+    pub(super) rate: Arc<Mutex<RateLimiter>>,
 }
 
 impl Admitted {
     /// Waits until the address may log another line.
-    async fn turn(&self) {
+    async fn wait_for_rate(&self) {
         let admit = || {
             let mut rate = lock(&self.rate);
             rate.admit(Instant::now(), Some(self.from.ip()))
@@ -74,18 +74,18 @@ impl Admitted {
 }
 
 /// Serves a connection until it ends or is evicted.
-pub(super) async fn serve(stream: TcpStream, admitted: Admitted, said: mpsc::Sender<Said>) {
+pub(super) async fn serve(stream: TcpStream, admitted: Admitted, inputs: mpsc::Sender<Input>) {
     tokio::select! {
         biased;
-        () = converse(stream, &admitted, said) => {}
-        () = admitted.holder.evicted() => {}
+        () = read_lines(stream, &admitted, inputs) => {}
+        () = admitted.consumer.evicted() => {}
     }
 }
 
-async fn converse(mut stream: TcpStream, admitted: &Admitted, said: mpsc::Sender<Said>) {
+async fn read_lines(mut stream: TcpStream, admitted: &Admitted, inputs: mpsc::Sender<Input>) {
     let Admitted { kind, from, .. } = *admitted;
     let mut buffer = BytesMut::with_capacity(limit::LOG_LINE_BYTES_MAX);
-    let mut second = (Instant::now(), 0);
+    let mut window = (Instant::now(), 0);
     loop {
         let Some(line) = next_line(&mut stream, &mut buffer).await else {
             return;
@@ -98,15 +98,15 @@ async fn converse(mut stream: TcpStream, admitted: &Admitted, said: mpsc::Sender
             Kind::Client => read(&line),
             Kind::Daemon => read_daemon(&line),
         };
-        let (told, answer, ends) = match read {
+        let (input, answer, closes) = match read {
             Ok(Line::Hello) => (None, OK, false),
             Ok(Line::KeepAlive) => (None, ACK, false),
             Ok(Line::Quit) => (None, OK, true),
             Ok(Line::Text(text)) => {
-                second = slow_down(second).await;
+                window = throttle(window).await;
                 let message = match kind {
-                    Kind::Client => Said::Message(text),
-                    Kind::Daemon => Said::Daemon(text),
+                    Kind::Client => Input::Message(text),
+                    Kind::Daemon => Input::Daemon(text),
                 };
                 (Some(message), OK, false)
             }
@@ -114,24 +114,24 @@ async fn converse(mut stream: TcpStream, admitted: &Admitted, said: mpsc::Sender
             Err(error) => {
                 let shown = &line[..line.len().min(SHOWN_BYTES_MAX)];
                 let text = format!("{error}: {}", shown.escape_ascii());
-                (Some(Said::Wrong(from, text)), &b""[..], true)
+                (Some(Input::Invalid(from, text)), &b""[..], true)
             }
         };
-        if let Some(told) = told {
-            admitted.turn().await;
-            if said.send(told).await.is_err() {
+        if let Some(input) = input {
+            admitted.wait_for_rate().await;
+            if inputs.send(input).await.is_err() {
                 return;
             }
         }
-        if stream.write_all(answer).await.is_err() || ends {
+        if stream.write_all(answer).await.is_err() || closes {
             let _ = stream.shutdown().await;
             return;
         }
     }
 }
 
-/// The next line with its end, or what there is of one that is too long or has none. None: the
-/// connection was silent for too long, or broke.
+/// Reads the next line with its terminator, or the available part of an overlong or unterminated
+/// line. Returns `None` if the connection timed out or failed.
 async fn next_line(stream: &mut TcpStream, buffer: &mut BytesMut) -> Option<BytesMut> {
     loop {
         if let Some(end) = buffer.iter().position(|byte| *byte == b'\n') {
@@ -141,15 +141,15 @@ async fn next_line(stream: &mut TcpStream, buffer: &mut BytesMut) -> Option<Byte
             return Some(buffer.split());
         }
         buffer.reserve(limit::LOG_LINE_BYTES_MAX);
-        let read = timeout(SILENCE_MAX, stream.read_buf(buffer)).await;
+        let read = timeout(IDLE_TIMEOUT, stream.read_buf(buffer)).await;
         if read.ok()?.ok()? == 0 {
             return Some(buffer.split());
         }
     }
 }
 
-/// Counts a message, and waits where there were too many in this second.
-async fn slow_down((began, count): (Instant, u32)) -> (Instant, u32) {
+/// Counts a message in the current one-second window, and waits if the window is full.
+async fn throttle((began, count): (Instant, u32)) -> (Instant, u32) {
     let end = began + Duration::from_secs(1);
     if end <= Instant::now() {
         return (Instant::now(), 1);
@@ -161,13 +161,13 @@ async fn slow_down((began, count): (Instant, u32)) -> (Instant, u32) {
     (Instant::now(), 1)
 }
 
-/// Keeps a connection to a daemon, for as long as lines may come. Lines of a time when it is not
-/// there are lost, as its own makers have it.
-pub(super) async fn tell_daemon(to: SocketAddr, mut lines: mpsc::Receiver<Vec<u8>>) {
+/// Maintains a connection to a daemon until `lines` is closed. Lines are dropped while the daemon
+/// is unreachable, as its own implementation does.
+pub(super) async fn feed_daemon(to: SocketAddr, mut lines: mpsc::Receiver<Vec<u8>>) {
     loop {
         if let Ok(Ok(stream)) = timeout(RETRY_TIME, TcpStream::connect(to)).await {
             tracing::info!(%to, "a daemon of the message log is there");
-            if keep(stream, &mut lines).await.is_none() {
+            if send_lines(stream, &mut lines).await.is_none() {
                 return;
             }
         }
@@ -181,8 +181,8 @@ pub(super) async fn tell_daemon(to: SocketAddr, mut lines: mpsc::Receiver<Vec<u8
     }
 }
 
-/// Sends lines until the connection breaks. None: no more will come.
-async fn keep(mut stream: TcpStream, lines: &mut mpsc::Receiver<Vec<u8>>) -> Option<()> {
+/// Sends lines until the connection fails. Returns `None` if `lines` is closed.
+async fn send_lines(mut stream: TcpStream, lines: &mut mpsc::Receiver<Vec<u8>>) -> Option<()> {
     let mut answers = [0; 64];
     let mut next = b"HELLO\r\n".to_vec();
     loop {

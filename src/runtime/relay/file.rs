@@ -1,56 +1,56 @@
-//! The files of the message log: lines go to disk in groups, and each file has a bounded size.
+//! The files of the message log. Lines are written in batches, and each file has a size limit.
 //!
-//! A line waits for others for a few seconds, and nothing is synced: flash is spared, and a power
-//! cut takes the last lines.
+//! Lines are buffered for a few seconds and never synced. This spares the SD card, but a power cut
+//! loses the last lines.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
-/// A file that is larger is put aside, in place of the one before.
+/// A file is rotated at this size, replacing the previous rotated file.
 const FILE_BYTES_MAX: u64 = 1_024 * 1_024;
 
-/// Lines are written early once this many bytes of them wait.
-const WAITING_BYTES_MAX: usize = 64 * 1_024;
+/// Buffered lines are written early once they reach this size.
+const BUFFER_BYTES_MAX: usize = 64 * 1_024;
 
-/// One file.
+/// One log file and its buffered lines.
 #[derive(Debug)]
 pub(super) struct LogFile {
     path: PathBuf,
-    waiting: String,
+    buffer: String,
 }
 
 impl LogFile {
-    /// The file of that name in the data directory; it is made with its first line.
+    /// Refers to the file of that name in `directory`. The file is created with its first line.
     pub(super) fn new(directory: &Path, name: &str) -> Self {
         LogFile {
             path: directory.join(name),
-            waiting: String::new(),
+            buffer: String::new(),
         }
     }
 
-    /// Adds a line.
+    /// Buffers a line.
     pub(super) fn add(&mut self, line: &str) {
-        self.waiting.push_str(line);
-        self.waiting.push('\n');
+        self.buffer.push_str(line);
+        self.buffer.push('\n');
     }
 
-    /// Returns whether the waiting lines must be written before more are added.
+    /// Returns whether the buffered lines must be written before more are added.
     pub(super) fn is_full(&self) -> bool {
-        self.waiting.len() >= WAITING_BYTES_MAX
+        self.buffer.len() >= BUFFER_BYTES_MAX
     }
 
-    /// What is to be written, and where.
+    /// Takes the buffered lines, if any, together with the path to write them to.
     pub(super) fn take(&mut self) -> Option<(PathBuf, String)> {
-        let lines = std::mem::take(&mut self.waiting);
+        let lines = std::mem::take(&mut self.buffer);
         (!lines.is_empty()).then(|| (self.path.clone(), lines))
     }
 }
 
-/// Writes lines at the end of a file.
+/// Appends lines to a file, rotating it first if it would exceed its limit.
 ///
 /// # Errors
-/// The medium's; the lines are lost.
+/// Any I/O error. The lines are lost.
 pub(super) fn append(path: &Path, lines: &str) -> io::Result<()> {
     let mut file = open(path)?;
     if file.metadata()?.len() + lines.len() as u64 > FILE_BYTES_MAX {
@@ -71,7 +71,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn full_files_are_put_aside_once() {
+    fn rotation_keeps_one_older_file() {
         let directory = tempfile::tempdir().unwrap();
         let mut log = LogFile::new(directory.path(), "access.log");
         assert!(log.take().is_none());

@@ -1,4 +1,4 @@
-//! The latest entries of the log, in memory. An audit line or a refusal gives way only to a newer
+//! The latest entries of the log, in memory. An audit line or a refusal is evicted only by a newer
 //! entry of its own kind, so that no client can push it out.
 
 use std::collections::VecDeque;
@@ -8,12 +8,12 @@ use roundel_base::limit;
 use roundel_base::time::WallTime;
 use roundel_service::relay::{Entry, EntryKind};
 
-/// Audit lines among the [`limit::LOG_MESSAGES_MAX`] entries.
+/// Maximum number of audit lines among the [`limit::LOG_MESSAGES_MAX`] entries.
 const AUDITS_MAX: usize = 256;
-/// Refusals among them.
+/// Maximum number of refusals among those entries.
 const REFUSALS_MAX: usize = 64;
 
-/// See the module.
+/// A bounded list of the latest entries, numbered in order.
 #[derive(Debug, Default)]
 pub(super) struct History {
     entries: VecDeque<Entry>,
@@ -42,7 +42,7 @@ impl History {
         });
     }
 
-    /// At most `max` entries: the first ones after the number `after`, or else the latest.
+    /// Returns at most `max` entries: the first ones after the number `after`, or else the latest.
     pub(super) fn read(
         &self,
         kind: Option<EntryKind>,

@@ -1,8 +1,8 @@
-//! The message log: its ports, its files, and its messages on their way to other boards.
+//! The message log: its ports, its files, and the forwarding of messages to other boards.
 //!
 //! Messages travel as calls over the ring's own links. Audit lines stay on the board that wrote
-//! them. How they spread is `proto/relay`; lines are `wire/relay`. Nothing of this exists on
-//! a board where it is off.
+//! them. `proto/relay` decides how messages spread, and `wire/relay` parses the lines. None of this
+//! runs on a board where the log is disabled.
 
 mod client;
 mod file;
@@ -25,98 +25,106 @@ use roundel_base::endpoint::SocketAddr;
 use roundel_base::id::Id;
 use roundel_base::sync::lock;
 use roundel_proto::relay::{Message, Output, Relay};
-use roundel_service::http::caller::Entrance;
-use roundel_service::relay::{Answering, Ask, Audit, Entry, EntryKind, Log, request};
+use roundel_service::http::caller::AccessPolicy;
+use roundel_service::relay::{Audit, Entry, EntryKind, Log, LogFuture, LogRequest, request};
 use roundel_service::{Backend, Failure};
 use roundel_wire::jsonrpc::Code;
 use roundel_wire::relay::{plain, to_daemon};
 
-use crate::rate::Rate;
-use client::{Kind, Said};
+use crate::rate::RateLimiter;
+use client::{Input, Kind};
 use file::LogFile;
 use history::History;
 use port::listen;
 
-/// Where clients send their messages.
+/// The port on which clients send their messages.
 pub const PORT_CLIENTS: u16 = 55_552;
-/// Where daemons of other makes talk.
+/// The port for third-party log daemons.
 pub const PORT_DAEMONS: u16 = 55_551;
-/// Lines wait for others for so long.
-const GATHER_TIME: Duration = Duration::from_secs(5);
-/// Changes of the ring within this time cause one look.
-const LOOK_DELAY: Duration = Duration::from_millis(300);
-/// What waits for this task.
-const WAITING_MAX: usize = 64;
-/// Messages on their way to other boards.
-const SENT_MAX: usize = 256;
-/// The same with those that wait for their turn. Beyond it, clients wait or are refused.
+/// Lines are buffered for this long before they are written.
+const FLUSH_DELAY: Duration = Duration::from_secs(5);
+/// Changes of the ring within this time cause a single refresh of the member list.
+const REFRESH_DELAY: Duration = Duration::from_millis(300);
+/// Capacity of each input queue of the task.
+const QUEUE_MAX: usize = 64;
+/// Maximum number of messages in flight to other boards.
+const IN_FLIGHT_MAX: usize = 256;
+/// Maximum number of messages in flight or queued. Beyond it, clients wait or are refused.
 const BACKLOG_MAX: usize = 1_024;
-/// Audit lines that wait for this task. Refusals may take half of the room.
+/// Capacity of the queue of audit lines. Refusals may use half of it.
 const AUDITS_WAITING_MAX: usize = 256;
-/// Refused calls of one address that are logged at once.
+/// The number of refused calls from one address that are logged in a burst.
 pub const REFUSALS_BURST: u32 = 5;
-/// After that, one more is logged in this time.
+/// After the burst, one more refusal is logged per interval.
 pub const REFUSAL_INTERVAL: Duration = Duration::from_secs(60);
-/// Bytes of a line's text once its control characters are escaped.
+/// Maximum size of a line's text after its control characters are escaped.
 const TEXT_BYTES_MAX: usize = 1_024;
 
-/// What the log is told at its start.
+/// The configuration of the message log.
 pub struct Settings {
-    /// This board.
+    /// This board's id.
     pub me: Id,
-    /// Its count of starts.
+    /// This board's boot number.
     pub boot: u64,
-    /// Where its files lie.
+    /// The directory of the log files.
     pub directory: PathBuf,
-    /// Daemons of other makes.
+    /// Addresses of third-party daemons.
     pub daemons: Vec<IpAddr>,
-    /// Tells who is on the LAN, and the time.
-    pub entrance: Entrance,
+    /// The access policy, which provides the on-link check and the clock.
+    pub entrance: AccessPolicy,
 }
 
-type Asked = (Ask, oneshot::Sender<Result<Vec<Entry>, Failure>>);
+type PendingRequest = (LogRequest, oneshot::Sender<Result<Vec<Entry>, Failure>>);
 
-/// The ends that exist before the task runs.
-pub struct Ends {
-    /// For the service.
+/// The task's channels, created before the task starts.
+pub struct Channels {
+    /// The service's handle to the log.
     pub log: Log,
-    asked: mpsc::Receiver<Asked>,
+    requests: mpsc::Receiver<PendingRequest>,
     audits: mpsc::Receiver<Audit>,
 }
 
-impl Default for Ends {
+impl Default for Channels {
     fn default() -> Self {
-        let (asks, asked) = mpsc::channel::<Asked>(WAITING_MAX);
+        let (sender, requests) = mpsc::channel::<PendingRequest>(QUEUE_MAX);
         let (auditor, audits) = mpsc::channel(AUDITS_WAITING_MAX);
-        let refusals = Mutex::new(Rate::new(REFUSALS_BURST, REFUSAL_INTERVAL));
-        let keeper = move |ask| -> Answering {
+        let refusals = Mutex::new(RateLimiter::new(REFUSALS_BURST, REFUSAL_INTERVAL));
+        let keeper = move |ask| -> LogFuture {
             let ask = match ask {
-                Ask::Audit(audit) => match submit(audit, &auditor, &refusals) {
+                LogRequest::Audit(audit) => match submit(audit, &auditor, &refusals) {
                     Ok(()) => return Box::pin(std::future::ready(Ok(Vec::new()))),
-                    Err(audit) => Ask::Audit(audit),
+                    Err(audit) => LogRequest::Audit(audit),
                 },
                 other => other,
             };
-            let asks = asks.clone();
+            let sender = sender.clone();
             Box::pin(async move {
                 let stopping = || Failure::new(Code::Unavailable, "the board is stopping");
-                let (answer, told) = oneshot::channel();
-                asks.send((ask, answer)).await.map_err(|_| stopping())?;
-                told.await.map_err(|_| stopping())?
+                let (reply, response) = oneshot::channel();
+                sender.send((ask, reply)).await.map_err(|_| stopping())?;
+                response.await.map_err(|_| stopping())?
             })
         };
         let log = Log {
             keeper: Some(Arc::new(keeper)),
         };
-        Ends { log, asked, audits }
+        Channels {
+            log,
+            requests,
+            audits,
+        }
     }
 }
 
 /// Queues an audit line without waiting. A refusal beyond the rate of its address is dropped.
 ///
 /// # Errors
-/// The line, if it is no refusal and the queue is full.
-fn submit(audit: Audit, queue: &mpsc::Sender<Audit>, refusals: &Mutex<Rate>) -> Result<(), Audit> {
+/// Returns the line if the queue is full and the line is not a refusal.
+fn submit(
+    audit: Audit,
+    queue: &mpsc::Sender<Audit>,
+    refusals: &Mutex<RateLimiter>,
+) -> Result<(), Audit> {
     if audit.kind == EntryKind::Refusal {
         let mut rate = lock(refusals);
         let has_room = queue.capacity() > AUDITS_WAITING_MAX / 2;
@@ -127,14 +135,14 @@ fn submit(audit: Audit, queue: &mpsc::Sender<Audit>, refusals: &Mutex<Rate>) -> 
     queue.try_send(audit).map_err(|full| full.into_inner())
 }
 
-/// A task that runs.
+/// A handle to the running task.
 pub struct Running {
     stop: oneshot::Sender<()>,
     task: JoinHandle<()>,
 }
 
 impl Running {
-    /// Has it write what waits, and end.
+    /// Flushes the buffered lines and stops the task.
     pub async fn stop(self) {
         let _ = self.stop.send(());
         let _ = self.task.await;
@@ -152,36 +160,36 @@ struct Task<B> {
     write_at: Option<Instant>,
     history: History,
     daemons: Vec<mpsc::Sender<Vec<u8>>>,
-    /// Messages that daemons know already.
+    /// Messages that came from daemons, and must not be sent back to them.
     from_daemons: BTreeSet<String>,
-    sent: Arc<Semaphore>,
-    /// Each task passes a message on, and returns it if it is to be logged then.
+    in_flight: Arc<Semaphore>,
+    /// Each task forwards a message, and returns it if it is to be logged afterwards.
     forwarding: JoinSet<Option<Message>>,
     start: Instant,
 }
 
-/// Binds the ports and starts the task. `changes` says when the ring may differ.
+/// Binds the ports and starts the task. `changes` signals that the ring may have changed.
 ///
 /// # Errors
-/// When a port is taken.
+/// Fails if a port is in use.
 pub fn start<B: Backend>(
     board: B,
     changes: watch::Receiver<()>,
     settings: Settings,
-    ends: Ends,
+    channels: Channels,
 ) -> io::Result<Running> {
-    let (said, heard) = mpsc::channel(WAITING_MAX);
+    let (input, inputs) = mpsc::channel(QUEUE_MAX);
     let on_link = settings.entrance.on_link.clone();
     let is_near = move |ip: IpAddr| ip.is_loopback() || on_link(ip);
-    listen(PORT_CLIENTS, Kind::Client, Arc::new(is_near), &said)?;
+    listen(PORT_CLIENTS, Kind::Client, Arc::new(is_near), &input)?;
     if !settings.daemons.is_empty() {
         let known = settings.daemons.clone();
         let is_known = Arc::new(move |ip: IpAddr| known.contains(&ip));
-        listen(PORT_DAEMONS, Kind::Daemon, is_known, &said)?;
+        listen(PORT_DAEMONS, Kind::Daemon, is_known, &input)?;
     }
     let daemons = settings.daemons.iter().map(|ip| {
-        let (lines, taken) = mpsc::channel(WAITING_MAX);
-        tokio::spawn(client::tell_daemon(
+        let (lines, taken) = mpsc::channel(QUEUE_MAX);
+        tokio::spawn(client::feed_daemon(
             SocketAddr::new(*ip, PORT_DAEMONS),
             taken,
         ));
@@ -198,13 +206,13 @@ pub fn start<B: Backend>(
         history: History::default(),
         daemons: daemons.collect(),
         from_daemons: BTreeSet::new(),
-        sent: Arc::new(Semaphore::new(SENT_MAX)),
+        in_flight: Arc::new(Semaphore::new(IN_FLIGHT_MAX)),
         forwarding: JoinSet::new(),
         start: Instant::now(),
         settings,
     };
     let (stop, stopped) = oneshot::channel();
-    let run = task.run(ends, stopped, changes, heard);
+    let run = task.run(channels, stopped, changes, inputs);
     Ok(Running {
         stop,
         task: tokio::spawn(run),
@@ -214,45 +222,45 @@ pub fn start<B: Backend>(
 impl<B: Backend> Task<B> {
     async fn run(
         mut self,
-        mut ends: Ends,
+        mut channels: Channels,
         mut stopped: oneshot::Receiver<()>,
         mut changes: watch::Receiver<()>,
-        mut heard: mpsc::Receiver<Said>,
+        mut inputs: mpsc::Receiver<Input>,
     ) {
-        self.look().await;
-        let mut look_at = None;
+        self.refresh_members().await;
+        let mut refresh_at = None;
         loop {
-            let due = [self.write_at, look_at].into_iter().flatten().min();
+            let due = [self.write_at, refresh_at].into_iter().flatten().min();
             tokio::select! {
                 _ = &mut stopped => break,
-                Some((ask, answer)) = ends.asked.recv() => {
+                Some((ask, reply)) = channels.requests.recv() => {
                     // A reader sees the audit lines of all calls that were answered before.
-                    self.take_audits(&mut ends.audits);
-                    // Whoever asked may have gone.
-                    let _ = answer.send(self.ask(ask));
+                    self.drain_audits(&mut channels.audits);
+                    // The caller may have disconnected.
+                    let _ = reply.send(self.handle_request(ask));
                 }
-                Some(audit) = ends.audits.recv() => self.keep_audit(&audit),
-                Some(said) = heard.recv(), if !self.is_backlogged() => self.hear(said),
+                Some(audit) = channels.audits.recv() => self.record_audit(&audit),
+                Some(input) = inputs.recv(), if !self.is_backlogged() => self.handle_input(input),
                 Some(passed) = self.forwarding.join_next() => {
                     if let Ok(Some(message)) = passed {
                         self.write(&message);
                     }
                 }
                 Ok(()) = changes.changed() => {
-                    look_at.get_or_insert_with(|| Instant::now() + LOOK_DELAY);
+                    refresh_at.get_or_insert_with(|| Instant::now() + REFRESH_DELAY);
                 }
                 () = until(due) => {}
             }
-            if look_at.take_if(|at| *at <= Instant::now()).is_some() {
-                self.look().await;
+            if refresh_at.take_if(|at| *at <= Instant::now()).is_some() {
+                self.refresh_members().await;
             }
-            self.spread();
+            self.forward_queued();
             let is_full = self.files().iter().any(|file| file.is_full());
             if is_full || self.write_at.is_some_and(|at| at <= Instant::now()) {
                 self.flush().await;
             }
         }
-        self.take_audits(&mut ends.audits);
+        self.drain_audits(&mut channels.audits);
         self.flush().await;
     }
 
@@ -260,8 +268,8 @@ impl<B: Backend> Task<B> {
         roundel_base::time::Time::ZERO + self.start.elapsed()
     }
 
-    /// Looks who is there.
-    async fn look(&mut self) {
+    /// Passes the boards that are currently online to the relay machine.
+    async fn refresh_members(&mut self) {
         if let Ok(Reply::Overview(overview)) = self.board.call(Call::Overview).await {
             let present = overview.members.iter().filter(|member| member.alive);
             let now = self.now();
@@ -273,79 +281,79 @@ impl<B: Backend> Task<B> {
         self.forwarding.len() >= BACKLOG_MAX
     }
 
-    fn ask(&mut self, ask: Ask) -> Result<Vec<Entry>, Failure> {
+    fn handle_request(&mut self, ask: LogRequest) -> Result<Vec<Entry>, Failure> {
         let now = self.now();
         match ask {
-            Ask::Log(_) if self.is_backlogged() => {
+            LogRequest::Log(_) if self.is_backlogged() => {
                 let reason = "too many messages wait for other boards; try again in a moment";
                 return Err(Failure::new(Code::Unavailable, reason));
             }
-            Ask::Log(text) => self.relay.handle_text(now, text),
-            Ask::Pass(message) if self.is_backlogged() => {
+            LogRequest::Log(text) => self.relay.handle_text(now, text),
+            LogRequest::Pass(message) if self.is_backlogged() => {
                 self.relay.handle_message(Message { wrap: 0, ..message });
             }
-            Ask::Pass(message) => self.relay.handle_message(message),
-            Ask::Note(text) => self.keep(EntryKind::Message, self.settings.me, &text),
-            Ask::Audit(audit) => self.keep_audit(&audit),
-            Ask::Read(after, max) => return Ok(self.history.read(None, after, max)),
-            Ask::ReadKind(kind, after, max) => {
+            LogRequest::Pass(message) => self.relay.handle_message(message),
+            LogRequest::Note(text) => self.record(EntryKind::Message, self.settings.me, &text),
+            LogRequest::Audit(audit) => self.record_audit(&audit),
+            LogRequest::Read(after, max) => return Ok(self.history.read(None, after, max)),
+            LogRequest::ReadKind(kind, after, max) => {
                 return Ok(self.history.read(Some(kind), after, max));
             }
         }
         Ok(Vec::new())
     }
 
-    fn take_audits(&mut self, audits: &mut mpsc::Receiver<Audit>) {
+    fn drain_audits(&mut self, audits: &mut mpsc::Receiver<Audit>) {
         for _ in 0..audits.len() {
             if let Ok(audit) = audits.try_recv() {
-                self.keep_audit(&audit);
+                self.record_audit(&audit);
             }
         }
     }
 
-    fn keep_audit(&mut self, audit: &Audit) {
-        self.keep(audit.kind, self.settings.me, &audit.text);
+    fn record_audit(&mut self, audit: &Audit) {
+        self.record(audit.kind, self.settings.me, &audit.text);
     }
 
-    fn hear(&mut self, said: Said) {
+    fn handle_input(&mut self, input: Input) {
         let now = self.now();
-        match said {
-            Said::Message(text) => self.relay.handle_text(now, text),
-            Said::Daemon(text) => {
+        match input {
+            Input::Message(text) => self.relay.handle_text(now, text),
+            Input::Daemon(text) => {
                 self.from_daemons.insert(text.clone());
                 self.relay.handle_text(now, text);
             }
-            Said::Wrong(from, text) => {
-                let line = format!("{} {from} {text}", self.stamp());
+            Input::Invalid(from, text) => {
+                let line = format!("{} {from} {text}", self.timestamp());
                 self.error.add(&line);
                 self.write_at
-                    .get_or_insert_with(|| Instant::now() + GATHER_TIME);
+                    .get_or_insert_with(|| Instant::now() + FLUSH_DELAY);
             }
         }
     }
 
-    /// Passes messages on. Each is written down once that is done, or has failed.
-    fn spread(&mut self) {
+    /// Forwards queued messages. Each is logged once forwarding has finished or failed.
+    fn forward_queued(&mut self) {
         let mut sends = Vec::new();
         while let Some(output) = self.relay.poll_output() {
             match output {
                 Output::Send(to, message) => sends.push((to, message)),
                 Output::Log(message) if sends.is_empty() => self.write(&message),
                 Output::Log(message) => {
-                    self.tell(std::mem::take(&mut sends), Some(message));
+                    self.forward(std::mem::take(&mut sends), Some(message));
                 }
             }
         }
         if !sends.is_empty() {
-            self.tell(sends, None);
+            self.forward(sends, None);
         }
     }
 
-    fn tell(&mut self, sends: Vec<(Id, Message)>, then: Option<Message>) {
-        let (board, sent) = (self.board.clone(), self.sent.clone());
+    fn forward(&mut self, sends: Vec<(Id, Message)>, then: Option<Message>) {
+        let (board, in_flight) = (self.board.clone(), self.in_flight.clone());
         self.forwarding.spawn(async move {
-            let _place = sent.acquire().await.ok()?;
-            // At the same time: one that has just died must not hold up the others.
+            let _permit = in_flight.acquire().await.ok()?;
+            // Concurrently, so that a board that has just failed does not delay the others.
             let mut calls = JoinSet::new();
             for (to, message) in sends {
                 let (board, request) = (board.clone(), request(&message));
@@ -360,32 +368,32 @@ impl<B: Backend> Task<B> {
         });
     }
 
-    /// Writes a message down, and tells daemons of this board's own.
+    /// Logs a message and, if it originated on this board, sends it to the daemons.
     fn write(&mut self, message: &Message) {
-        let is_theirs = self.from_daemons.remove(&message.text);
-        if message.origin == self.settings.me && !is_theirs {
+        let is_from_daemon = self.from_daemons.remove(&message.text);
+        if message.origin == self.settings.me && !is_from_daemon {
             for daemon in &self.daemons {
-                // One that takes nothing loses it.
+                // A daemon that is not reading loses the message.
                 let _ = daemon.try_send(to_daemon(&message.text));
             }
         }
-        self.keep(EntryKind::Message, message.origin, &message.text);
+        self.record(EntryKind::Message, message.origin, &message.text);
     }
 
-    fn keep(&mut self, kind: EntryKind, board: Id, text: &str) {
+    fn record(&mut self, kind: EntryKind, board: Id, text: &str) {
         let mut text = plain(text);
         if text.len() > TEXT_BYTES_MAX {
             let end = (0..=TEXT_BYTES_MAX).rfind(|end| text.is_char_boundary(*end));
             text = format!("{}…", &text[..end.unwrap_or_default()]);
         }
-        let line = format!("{} {text}", self.stamp());
+        let line = format!("{} {text}", self.timestamp());
         match kind {
             EntryKind::Message => self.access.add(&line),
             EntryKind::Audit => self.audit.add(&line),
             EntryKind::Refusal => self.refused.add(&line),
         }
         self.write_at
-            .get_or_insert_with(|| Instant::now() + GATHER_TIME);
+            .get_or_insert_with(|| Instant::now() + FLUSH_DELAY);
         let entrance = &self.settings.entrance;
         let time = (entrance.is_clock_set)().then(|| (entrance.now)().wall);
         self.history.add(kind, time, board, text);
@@ -400,8 +408,8 @@ impl<B: Backend> Task<B> {
         ]
     }
 
-    /// The time, or how long the board has run where its clock is not set.
-    fn stamp(&self) -> String {
+    /// Returns the wall-clock time, or the board's uptime if the clock is not set.
+    fn timestamp(&self) -> String {
         let entrance = &self.settings.entrance;
         if (entrance.is_clock_set)() {
             return (entrance.now)().wall.to_string();
@@ -434,3 +442,7 @@ async fn until(at: Option<Instant>) {
         None => std::future::pending().await,
     }
 }
+
+// Released names, kept for programs that use them.
+#[doc(hidden)]
+pub use self::Channels as Ends;

@@ -1,7 +1,7 @@
-//! The thread that writes: opens the database, makes groups of batches durable with one sync
-//! each, and brings the store back after a failed commit.
+//! The writer thread: opens the database, commits groups of batches with one fsync each, and
+//! recovers the store after a failed commit.
 //!
-//! What a group comes to is worked out by `group`; how full the medium may be is `space`.
+//! `group` computes the effect of a group, and `space` decides how full the disk may be.
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, mpsc};
@@ -16,26 +16,26 @@ use roundel_base::store::{Batch, META_OTHERS, Outcome, StoreError, StoreId};
 use roundel_base::sync::{read_lock, write_lock};
 use roundel_base::version::Stamp;
 
+use super::db::{self, Db, OpenError};
 use super::format;
 use super::group::{self, Group, GroupChange};
-use super::medium::{self, Medium, OpenError};
 use super::space::{Kind, Space};
 use super::{Opened, Options, Shared, State, StoreReply, salvage, start};
 
-/// Times a dropped database is opened anew after one failure.
+/// Maximum number of attempts to reopen the database after one failure.
 const REOPENINGS_MAX: u32 = 3;
-/// Between two of them.
+/// Delay between those attempts.
 const REOPENING_PAUSE: Duration = Duration::from_millis(100);
-/// A store that stopped for want of room looks for room no more often than this.
-const REVIVAL_INTERVAL: Duration = Duration::from_secs(1);
-/// Bytes of the medium are counted no more often than this: it looks at every file of the store.
+/// Minimum interval at which a store that stopped on a full disk checks for free space.
+const SPACE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// Minimum interval between measurements of disk usage, which visit every file of the store.
 const MEASURE_INTERVAL: Duration = Duration::from_secs(2);
 
-/// Batches of a group behind which the next one waits for company: so many come from as many
-/// clients, and are in step already. One client, or a few, never wait.
-const COMPANY_MIN: usize = 8;
+/// After a group of at least this many batches, the next group waits briefly to fill up. So many
+/// batches come from as many clients, which are already in step. A few clients never wait.
+const GATHER_BATCHES_MIN: usize = 8;
 
-/// Takes batches until the handle is gone.
+/// Commits batches until the handle is dropped.
 pub(super) struct Committer {
     path: PathBuf,
     keep_format: bool,
@@ -43,22 +43,22 @@ pub(super) struct Committer {
     shared: Arc<Shared>,
     queue: mpsc::Receiver<(StoreId, Batch)>,
     replies: UnboundedSender<StoreReply>,
-    /// How long the next group is waited for.
-    gather: Duration,
-    /// Did not fit the last group.
+    /// The delay that lets the next group fill up.
+    gather_delay: Duration,
+    /// A batch that did not fit into the last group.
     carried: Option<(StoreId, Batch)>,
-    /// As it is on the medium.
+    /// The high-water timestamp, as persisted.
     high_water: Option<Stamp>,
     failures_in_a_row: u32,
-    /// When it stopped for want of room.
+    /// Set if the store stopped on a full disk: the time of the last check for free space.
     stopped_full: Option<Instant>,
     measured: Option<Instant>,
-    /// Something was written since.
-    measured_late: bool,
-    /// Opened last, its log was found damaged.
-    fell_back: bool,
-    /// It is noted that items are kept here.
-    noted_used: bool,
+    /// Something was written since the last measurement.
+    measure_due: bool,
+    /// The journal was found damaged when the database was last opened.
+    rolled_back: bool,
+    /// The `used` marker, which records that items were stored here, has been written.
+    marked_used: bool,
 }
 
 impl Committer {
@@ -76,22 +76,22 @@ impl Committer {
             shared,
             queue,
             replies: replies.clone(),
-            gather: Duration::ZERO,
+            gather_delay: Duration::ZERO,
             carried: None,
             high_water: None,
             failures_in_a_row: 0,
             stopped_full: None,
             measured: None,
-            measured_late: false,
-            fell_back: false,
-            noted_used: false,
+            measure_due: false,
+            rolled_back: false,
+            marked_used: false,
         }
     }
 
     pub fn run(mut self) {
         match self.open() {
             Ok(opened) => {
-                self.space.keep_reserve();
+                self.space.allocate_reserve();
                 self.measure();
                 self.shared.status().state = State::Open;
                 self.reply(StoreReply::Opened(Ok(opened)));
@@ -101,30 +101,30 @@ impl Committer {
                 self.reply(StoreReply::Opened(Err(error)));
             }
         }
-        // The first load is answered after that.
+        // The reader starts serving loads only now.
         self.shared.opening_ended();
         while let Some(batches) = self.next_batches() {
             self.commit(batches);
         }
-        self.set_medium(None);
+        self.set_db(None);
     }
 
-    /// Waits for a batch, and for company where there was some, and takes those that wait behind
-    /// it, as far as they fit one group.
+    /// Waits for a batch, then for `gather_delay`, and adds further queued batches as long as they
+    /// fit into one group.
     fn next_batches(&mut self) -> Option<Vec<(StoreId, Batch)>> {
         let first = match self.carried.take() {
             Some(carried) => carried,
             None => self.next_batch()?,
         };
-        if !self.gather.is_zero() {
-            thread::sleep(self.gather);
+        if !self.gather_delay.is_zero() {
+            thread::sleep(self.gather_delay);
         }
         let until = Instant::now() + limit::COMMIT_WAIT_MAX;
-        let mut patient = first.1.patient;
+        let mut defer_sync = first.1.patient;
         let (mut writes, mut bytes) = group::size(&first.1);
         let mut batches = vec![first];
-        while let Some(next) = self.company(patient.then_some(until)) {
-            patient &= next.1.patient;
+        while let Some(next) = self.next_for_group(defer_sync.then_some(until)) {
+            defer_sync &= next.1.patient;
             let (more_writes, more_bytes) = group::size(&next.1);
             writes += more_writes;
             bytes += more_bytes;
@@ -137,8 +137,8 @@ impl Committer {
         Some(batches)
     }
 
-    /// One more batch that waits already, or that comes until then.
-    fn company(&self, until: Option<Instant>) -> Option<(StoreId, Batch)> {
+    /// Returns one more batch that is already queued or arrives before `until`.
+    fn next_for_group(&self, until: Option<Instant>) -> Option<(StoreId, Batch)> {
         let next = match until {
             None => self.queue.try_recv().ok(),
             Some(until) => {
@@ -149,10 +149,9 @@ impl Committer {
         next.map(|next| self.dequeue(next))
     }
 
-    /// Waits for a batch; counts the medium's bytes meanwhile if the last commits were not. An
-    /// idle store sleeps.
+    /// Waits for a batch. Meanwhile measures disk usage if that is overdue. An idle store sleeps.
     fn next_batch(&mut self) -> Option<(StoreId, Batch)> {
-        while self.measured_late {
+        while self.measure_due {
             let since = self.measured.map_or(MEASURE_INTERVAL, |at| at.elapsed());
             let wait = MEASURE_INTERVAL.saturating_sub(since);
             match self.queue.recv_timeout(wait) {
@@ -166,13 +165,13 @@ impl Committer {
 
     fn dequeue(&self, batch: (StoreId, Batch)) -> (StoreId, Batch) {
         let (_, bytes) = group::size(&batch.1);
-        self.shared.commits_waiting.leave(bytes);
+        self.shared.commits_waiting.release(bytes);
         batch
     }
 
-    /// Answers every batch, most of them after one sync.
+    /// Commits a group and answers every batch, most of them after one fsync.
     fn commit(&mut self, batches: Vec<(StoreId, Batch)>) {
-        self.revive();
+        self.resume_if_space();
         let mut admitted = Vec::with_capacity(batches.len());
         for (id, batch) in batches {
             match self
@@ -183,28 +182,29 @@ impl Committer {
                 Err(error) => self.reply(StoreReply::Stored(id, Err(error))),
             }
         }
-        self.gather = Duration::ZERO;
+        self.gather_delay = Duration::ZERO;
         if admitted.is_empty() {
             return;
         }
         let (count, began) = (admitted.len(), Instant::now());
         let (answers, change, failure) = self.write(admitted);
-        // Half of what a commit takes: as long as one takes saved a little more processor time and
-        // medium, and cost a sixth of the rate. A group that was carried over from is full.
-        if count >= COMPANY_MIN && self.carried.is_none() {
-            self.gather = (began.elapsed() / 2).min(limit::COMMIT_WAIT_MAX);
+        // Wait half the duration of a commit. A full duration saved a little more CPU time and disk
+        // writes, but cost a sixth of the throughput. A group that carried a batch over is already
+        // full.
+        if count >= GATHER_BATCHES_MIN && self.carried.is_none() {
+            self.gather_delay = (began.elapsed() / 2).min(limit::COMMIT_WAIT_MAX);
         }
-        self.end(answers, change, failure);
+        self.finish_group(answers, change, failure);
     }
 
-    /// Works a group out and makes it durable.
+    /// Computes a group and makes it durable.
     fn write(
         &self,
         batches: Vec<(StoreId, Batch)>,
-    ) -> (Vec<Answer>, GroupChange, Option<fjall::Error>) {
-        let medium = read_lock(&self.shared.medium);
-        let medium = medium.as_ref().expect("a writable store has a medium");
-        let mut group = Group::new(medium, &self.shared, self.high_water);
+    ) -> (Vec<BatchReply>, GroupChange, Option<fjall::Error>) {
+        let db = read_lock(&self.shared.db);
+        let db = db.as_ref().expect("a writable store has a medium");
+        let mut group = Group::new(db, &self.shared, self.high_water);
         let mut answers = Vec::with_capacity(batches.len());
         for (id, batch) in batches {
             answers.push((id, group.add(batch)));
@@ -212,26 +212,31 @@ impl Committer {
         let failure = group.write().err();
         let change = group.change;
         let failure = failure.or_else(|| {
-            let lost = change.tree_lost.then(|| self.renew_tree(medium).err());
+            let lost = change.tree_lost.then(|| self.rebuild_tree(db).err());
             lost.flatten()
         });
         (answers, change, failure)
     }
 
-    /// Works the hash tree out anew from what can be read.
-    fn renew_tree(&self, medium: &Medium) -> fjall::Result<()> {
-        let tree = medium.scan_tree();
-        medium.write_tree(&tree)?;
+    /// Rebuilds the hash tree from the readable records.
+    fn rebuild_tree(&self, db: &Db) -> fjall::Result<()> {
+        let tree = db.scan_tree();
+        db.write_tree(&tree)?;
         *self.shared.tree() = tree;
         Ok(())
     }
 
-    /// Answers a group that was written, or was not.
-    fn end(&mut self, answers: Vec<Answer>, change: GroupChange, failure: Option<fjall::Error>) {
+    /// Applies the result of a group's commit and answers its batches.
+    fn finish_group(
+        &mut self,
+        answers: Vec<BatchReply>,
+        change: GroupChange,
+        failure: Option<fjall::Error>,
+    ) {
         if let Some(error) = failure {
             let text = error.to_string();
-            // Before anybody is answered: who is told of a failure and then asks for the state is
-            // to find it.
+            // Update the status first, so that a client that sees the failure also sees the
+            // degraded state.
             self.degrade(&error);
             for (id, _) in answers {
                 let unknown = Err(StoreError::Indeterminate(text.clone()));
@@ -249,7 +254,7 @@ impl Committer {
         }
         if change.dirty {
             self.failures_in_a_row = 0;
-            self.space.note_written(change.bytes);
+            self.space.record_written(change.bytes);
         }
         let mut status = self.shared.status();
         status.items = status.items.saturating_add_signed(change.items);
@@ -261,28 +266,29 @@ impl Committer {
             status.reason.clear();
         }
         drop(status);
-        if let Some(keep_copies) = change.others {
-            self.note_others(keep_copies);
+        if let Some(has_replicas) = change.others {
+            self.mark_others(has_replicas);
         }
         for (id, answer) in answers {
             self.reply(StoreReply::Stored(id, answer));
         }
-        if change.bytes > 0 && !self.noted_used {
-            let medium = read_lock(&self.shared.medium);
-            let noted = medium.as_ref().is_some_and(|it| it.note_used().is_ok());
-            drop(medium);
-            self.noted_used = noted;
+        if change.bytes > 0 && !self.marked_used {
+            let db = read_lock(&self.shared.db);
+            let marked = db.as_ref().is_some_and(|it| it.mark_used().is_ok());
+            drop(db);
+            self.marked_used = marked;
         }
         if change.dirty {
             self.measure();
         }
     }
 
-    /// It goes into a file of its own, which changes with the first other board and the last.
-    fn note_others(&self, keep_copies: bool) {
-        let medium = read_lock(&self.shared.medium);
-        let noted = medium.as_ref().map(|it| it.note_others(keep_copies));
-        if let Some(Err(error)) = noted {
+    /// Records whether other boards hold replicas. The marker is a separate file, which changes
+    /// only when the first other board joins and the last one leaves.
+    fn mark_others(&self, has_replicas: bool) {
+        let db = read_lock(&self.shared.db);
+        let marked = db.as_ref().map(|it| it.mark_others(has_replicas));
+        if let Some(Err(error)) = marked {
             tracing::warn!(%error, "it cannot be noted whether other boards keep copies");
         }
     }
@@ -296,51 +302,51 @@ impl Committer {
         }
     }
 
-    /// Opens the database, written anew if the store's own notes cannot be read.
+    /// Opens the database, salvaging it first if the store's internal metas are unreadable.
     fn open(&mut self) -> Result<Opened, OpenError> {
-        match self.open_as_it_is() {
+        match self.try_open() {
             Err(OpenError::Damaged { source, .. })
-                if salvage::ask(&self.path, &source).is_some() =>
+                if salvage::request(&self.path, &source).is_some() =>
             {
-                self.open_as_it_is()
+                self.try_open()
             }
             opened => opened,
         }
     }
 
-    /// Opens the database and reads what the store keeps for itself.
-    fn open_as_it_is(&mut self) -> Result<Opened, OpenError> {
-        let medium = start::open(&self.path, self.keep_format)?;
-        self.fell_back = medium.is_newly_damaged;
+    /// Opens the database and reads the metas and the store's internal state.
+    fn try_open(&mut self) -> Result<Opened, OpenError> {
+        let db = start::open(&self.path, self.keep_format)?;
+        self.rolled_back = db.is_newly_damaged;
         let damaged = |source| OpenError::Damaged {
             path: self.path.clone(),
             source,
         };
         let mut metas = Vec::new();
-        for guard in medium.metas.iter() {
+        for guard in db.metas.iter() {
             let (name, value) = guard.into_inner().map_err(damaged)?;
             let name = String::from_utf8_lossy(&name).into_owned();
-            if !name.starts_with(format::OWN_NOTE) {
+            if !name.starts_with(format::INTERNAL_PREFIX) {
                 metas.push((name, Bytes::copy_from_slice(&value)));
             }
         }
-        if medium.has_others() {
+        if db.has_others() {
             metas.push((META_OTHERS.to_owned(), Bytes::new()));
         }
-        let note = medium.note(format::HIGH_WATER).map_err(damaged)?;
+        let note = db.meta(format::HIGH_WATER).map_err(damaged)?;
         let high_water = note.and_then(|bytes| format::decode_u64(&bytes)).map(Stamp);
-        let note = medium.note(format::COUNTS).map_err(damaged)?;
+        let note = db.meta(format::COUNTS).map_err(damaged)?;
         let (items, tombstones) = match note.and_then(|bytes| format::decode_counts(&bytes)) {
             Some(counts) => counts,
-            None => medium.count(),
+            None => db.count(),
         };
         let mut status = self.shared.status();
         (status.items, status.tombstones) = (items, tombstones);
-        status.damaged |= self.fell_back;
+        status.damaged |= self.rolled_back;
         drop(status);
-        *self.shared.tree() = medium.tree().map_err(damaged)?;
+        *self.shared.tree() = db.tree().map_err(damaged)?;
         self.high_water = high_water;
-        self.set_medium(Some(medium));
+        self.set_db(Some(db));
         Ok(Opened { metas, high_water })
     }
 
@@ -350,23 +356,24 @@ impl Committer {
         status.reason = format!("a commit failed ({error}); the store is opened anew");
     }
 
-    /// After a failed commit: drops the database, opens it anew, and lets it take writes again if
-    /// a probe becomes durable and this was the first failure in a row.
+    /// Recovers from a failed commit: closes and reopens the database. Writes resume if this was
+    /// the first failure in a row and a probe becomes durable.
     fn recover(&mut self, error: &fjall::Error) {
         self.failures_in_a_row += 1;
-        self.space.forget();
-        let full = medium::is_full(error) || self.space.admit(Kind::Remove).is_err();
+        self.space.invalidate();
+        let full = db::is_full(error) || self.space.admit(Kind::Remove).is_err();
         tracing::warn!(%error, full, "a commit failed: the store is opened anew");
-        self.set_medium(None);
+        self.set_db(None);
         let reopened = self.reopen();
         let reopened = match (reopened, error) {
-            // What failed was the database's own work, perhaps for a table it could not merge.
+            // Background work of the database failed, perhaps the compaction of an unreadable
+            // table.
             (Ok(()), fjall::Error::Poisoned) if !full => self.check_tables(),
             (reopened, _) => reopened,
         };
         if let Err(error) = reopened {
-            if error.asks_for_new_start() {
-                return self.end_board(error);
+            if error.needs_restart() {
+                return self.request_restart(error);
             }
             self.stopped_full = full.then(Instant::now);
             let advice = "check the medium (`dmesg`) and restart this board";
@@ -384,23 +391,23 @@ impl Committer {
             true => format!("the medium is full ({error}); free some space"),
             false => format!("commits fail ({error}); the card may be worn out: replace it"),
         };
-        // After a failed probe the database is poisoned; its reads still serve.
+        // A failed probe poisons the database, but reads still work.
         self.stop(State::ReadOnly, reason);
     }
 
-    /// Only a new start can go on from here.
-    fn end_board(&mut self, error: OpenError) {
-        self.set_medium(None);
+    /// Closes the store and asks the board to restart, which is the only way to continue.
+    fn request_restart(&mut self, error: OpenError) {
+        self.set_db(None);
         self.stopped_full = None;
         self.stop(State::Closed, error.to_string());
         self.reply(StoreReply::Opened(Err(error)));
     }
 
-    /// Reads the whole store; an error asks for a new start, by which it is written anew.
+    /// Reads the whole store. An error requests a restart, during which the store is salvaged.
     fn check_tables(&self) -> Result<(), OpenError> {
-        let medium = read_lock(&self.shared.medium);
-        let unreadable = medium.as_ref().and_then(Medium::find_unreadable);
-        match unreadable.and_then(|error| salvage::ask(&self.path, &error)) {
+        let db = read_lock(&self.shared.db);
+        let unreadable = db.as_ref().and_then(Db::find_unreadable);
+        match unreadable.and_then(|error| salvage::request(&self.path, &error)) {
             Some(end) => Err(end),
             None => Ok(()),
         }
@@ -411,8 +418,8 @@ impl Committer {
         let mut attempts = 1;
         loop {
             match self.open() {
-                Ok(_) if self.fell_back => {
-                    self.set_medium(None);
+                Ok(_) if self.rolled_back => {
+                    self.set_db(None);
                     return Err(OpenError::FellBack(self.path.clone()));
                 }
                 Ok(_) => return Ok(()),
@@ -423,24 +430,24 @@ impl Committer {
         }
     }
 
-    /// A store that stopped because the medium was full comes back when there is room.
-    fn revive(&mut self) {
+    /// Reopens a store that stopped on a full disk, once there is room again.
+    fn resume_if_space(&mut self) {
         if self
             .stopped_full
-            .is_none_or(|at| at.elapsed() < REVIVAL_INTERVAL)
+            .is_none_or(|at| at.elapsed() < SPACE_CHECK_INTERVAL)
         {
             return;
         }
         self.stopped_full = Some(Instant::now());
-        self.space.forget();
+        self.space.invalidate();
         if self.space.admit(Kind::Remove).is_err() {
             return;
         }
-        self.set_medium(None);
+        self.set_db(None);
         let reopened = self.reopen();
         if let Err(error) = reopened {
-            if error.asks_for_new_start() {
-                self.end_board(error);
+            if error.needs_restart() {
+                self.request_restart(error);
             }
         } else if self.probe().is_ok() {
             self.stopped_full = None;
@@ -453,12 +460,12 @@ impl Committer {
 
     /// Makes a few bytes durable.
     fn probe(&self) -> fjall::Result<()> {
-        let medium = read_lock(&self.shared.medium);
-        let medium = medium
+        let db = read_lock(&self.shared.db);
+        let db = db
             .as_ref()
             .expect("a store that was just opened has a medium");
-        let mut batch = medium.batch();
-        batch.insert(&medium.metas, format::PROBE, [1]);
+        let mut batch = db.batch();
+        batch.insert(&db.metas, format::PROBE, [1]);
         batch.commit()
     }
 
@@ -469,10 +476,10 @@ impl Committer {
         status.reason = reason;
     }
 
-    /// Puts a database in place, or drops the present one once nobody reads from it.
-    fn set_medium(&self, medium: Option<Medium>) {
-        let mut place = write_lock(&self.shared.medium);
-        *place = medium;
+    /// Installs a database, or closes the current one once no load is using it.
+    fn set_db(&self, db: Option<Db>) {
+        let mut slot = write_lock(&self.shared.db);
+        *slot = db;
     }
 
     /// Brings the byte counts of the status up to date.
@@ -481,14 +488,14 @@ impl Committer {
             .measured
             .is_some_and(|at| at.elapsed() < MEASURE_INTERVAL)
         {
-            self.measured_late = true;
+            self.measure_due = true;
             return;
         }
-        self.measured_late = false;
+        self.measure_due = false;
         self.measured = Some(Instant::now());
-        let medium = read_lock(&self.shared.medium);
-        let disk_bytes = medium.as_ref().map_or(0, Medium::disk_bytes);
-        drop(medium);
+        let db = read_lock(&self.shared.db);
+        let disk_bytes = db.as_ref().map_or(0, Db::disk_bytes);
+        drop(db);
         let free_bytes = self.space.free_bytes().unwrap_or(0);
         let put_bytes_min = self.space.put_bytes_min().unwrap_or(0);
         let mut status = self.shared.status();
@@ -497,10 +504,10 @@ impl Committer {
     }
 
     fn reply(&self, reply: StoreReply) {
-        // The driver may have gone first; nobody is left to tell.
+        // The driver may have stopped first.
         let _ = self.replies.send(reply);
     }
 }
 
-/// A batch's answer, ready but for the sync.
-type Answer = (StoreId, Result<Vec<Outcome>, StoreError>);
+/// The reply to a batch, held back until the fsync has completed.
+type BatchReply = (StoreId, Result<Vec<Outcome>, StoreError>);

@@ -1,8 +1,8 @@
-//! Bytes on flash: how a record and the store's own notes are laid out, and the format's version.
+//! The on-disk format: the layout of records and of the store's internal metas, and its version.
 //!
-//! It does not checksum: fjall keeps a 128-bit XXH3 over every block and every journal batch and
-//! checks it at each read from the medium, so a second sum over the same bytes would only wear the
-//! flash. What is left to catch here is a layout this version does not know.
+//! There is no checksum here. fjall keeps a 128-bit XXH3 over every block and every journal batch
+//! and verifies it on each read from disk, so a second checksum would only add wear. This module
+//! only has to detect an unknown layout.
 //!
 //! A record, under the key's UTF-8 bytes in keyspace `items`:
 //!
@@ -14,15 +14,15 @@
 //!        42  the value, to the end; a tombstone has none
 //! ```
 //!
-//! Keyspace `metas`: a machine's values under their own names; the store's notes under names that
-//! begin with a dot: `.hlc` (u64 big-endian, the high-water stamp), `.counts` (two u64 big-endian:
-//! live items, tombstones) and `.t` with the two bytes of a cell's number (u128 big-endian, the
-//! cell's digest in the hash tree; a cell without items has no note).
+//! Keyspace `metas` holds the machines' values under their own names. The store's internal metas
+//! begin with a dot: `.hlc` (u64 big-endian, the high-water timestamp), `.counts` (two u64
+//! big-endian: live items, tombstones), and `.t` followed by the two bytes of a cell's number (u128
+//! big-endian, the cell's digest in the hash tree; absent for a cell without items).
 //!
-//! Keyspace `rows`: a machine's rows as they are. It is made with the first of them, and a release
-//! that does not know it passes over it.
+//! Keyspace `rows` holds a machine's rows unchanged. It is created with the first row, and a
+//! release that does not know it ignores it.
 //!
-//! Format 1 had no tree; it is added when such a store is opened.
+//! Format 1 has no hash tree; the tree is added when such a store is opened.
 
 use bytes::Bytes;
 
@@ -31,28 +31,28 @@ use roundel_base::id::Id;
 use roundel_base::item::{self, Record, Value};
 use roundel_base::version::{Stamp, Version};
 
-/// The version of everything below the store's directory; rises when an older program could not
-/// read it.
+/// The format version of everything in the store's directory. It is raised whenever an older
+/// release could not read the store.
 pub const STORE_FORMAT: u32 = 2;
 /// First byte of a record.
 const RECORD_FORMAT: u8 = 0x01;
 /// Bytes before the value.
 const RECORD_HEAD_BYTES: usize = 42;
-/// Name of the high-water note.
+/// Name of the meta that holds the high-water timestamp.
 pub(super) const HIGH_WATER: &str = ".hlc";
-/// Name of the note that counts items and tombstones.
+/// Name of the meta that counts items and tombstones.
 pub(super) const COUNTS: &str = ".counts";
-/// Name of the note a reopened store is probed with.
+/// Name of the meta that is written to probe a reopened store.
 pub(super) const PROBE: &str = ".probe";
-/// What the name of a cell's note begins with.
-pub(super) const CELL: [u8; 2] = *b".t";
-/// First character of the store's own notes.
-pub(super) const OWN_NOTE: char = '.';
+/// Prefix of the names of the metas that hold cell digests.
+pub(super) const CELL_PREFIX: [u8; 2] = *b".t";
+/// First character of the names of the store's internal metas.
+pub(super) const INTERNAL_PREFIX: char = '.';
 
-/// What is wrong with a record's bytes; the medium, or a newer program, is to blame.
+/// The reason why a record cannot be decoded: the disk is faulty, or a newer release wrote it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum FormatError {
-    /// It ends before its head does.
+    /// The record is shorter than its head.
     #[error("a record has {RECORD_HEAD_BYTES} bytes at least; got {0}")]
     Short(usize),
     /// An unknown layout.
@@ -61,21 +61,21 @@ pub(super) enum FormatError {
     /// An unknown kind, or a tombstone with a value.
     #[error("no record has kind {kind} and {value_bytes} bytes of value")]
     Kind {
-        /// Its second byte.
+        /// The record's second byte.
         kind: u8,
         /// Bytes after the head.
         value_bytes: usize,
     },
 }
 
-/// Whether a record is a tombstone, and its version: what a comparison needs.
+/// The part of a record that comparisons need: its version, and whether it is a tombstone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Head {
     pub version: Version,
     pub tombstone: bool,
 }
 
-/// Lays a record out.
+/// Encodes a record.
 pub(super) fn encode(record: &Record) -> Vec<u8> {
     let (kind, value): (u8, &[u8]) = match &record.value {
         None => (0, &[]),
@@ -134,7 +134,7 @@ pub(super) fn decode(bytes: &[u8]) -> Result<Record, FormatError> {
     })
 }
 
-/// Reads what is to be known of a record, and copies its value only if that has at most `whole_max`
+/// Decodes a record's version and size, and copies its value only if that has at most `whole_max`
 /// bytes.
 ///
 /// # Errors
@@ -153,7 +153,7 @@ pub(super) fn decode_in_part(bytes: &[u8], whole_max: usize) -> Result<item::Hea
     })
 }
 
-/// Lays the counts note out: live items, tombstones.
+/// Encodes the counts of live items and tombstones.
 pub(super) fn encode_counts(items: u64, tombstones: u64) -> [u8; 16] {
     let mut out = [0; 16];
     out[..8].copy_from_slice(&items.to_be_bytes());
@@ -161,22 +161,22 @@ pub(super) fn encode_counts(items: u64, tombstones: u64) -> [u8; 16] {
     out
 }
 
-/// Reads the counts note; none when it is not one.
+/// Decodes the counts. Returns `None` if the length is wrong.
 pub(super) fn decode_counts(bytes: &[u8]) -> Option<(u64, u64)> {
     let bytes: &[u8; 16] = bytes.try_into().ok()?;
     let (items, tombstones) = bytes.split_at(8);
     Some((decode_u64(items)?, decode_u64(tombstones)?))
 }
 
-/// Name of a cell's note.
+/// Returns the name of the meta that holds a cell's digest.
 pub(super) fn cell_name(cell: Cell) -> [u8; 4] {
     let [high, low] = cell.0.to_be_bytes();
-    [CELL[0], CELL[1], high, low]
+    [CELL_PREFIX[0], CELL_PREFIX[1], high, low]
 }
 
-/// Reads a cell's note; none when it is another note.
+/// Decodes a cell's digest. Returns `None` for any other meta.
 pub(super) fn decode_cell(name: &[u8], bytes: &[u8]) -> Option<(Cell, u128)> {
-    let number = name.strip_prefix(&CELL)?.try_into().ok()?;
+    let number = name.strip_prefix(&CELL_PREFIX)?.try_into().ok()?;
     let digest = bytes.try_into().ok()?;
     Some((
         Cell(u16::from_be_bytes(number)),
@@ -184,7 +184,7 @@ pub(super) fn decode_cell(name: &[u8], bytes: &[u8]) -> Option<(Cell, u128)> {
     ))
 }
 
-/// Reads a big-endian u64; none when it is not eight bytes.
+/// Decodes a big-endian u64. Returns `None` unless there are exactly eight bytes.
 pub(super) fn decode_u64(bytes: &[u8]) -> Option<u64> {
     Some(u64::from_be_bytes(bytes.try_into().ok()?))
 }
@@ -196,7 +196,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn record_is_read_back_as_it_was_written(
+        fn record_round_trips(
             stamp: u64, node: [u8; 32], kind in 0u8..3, value: Vec<u8>
         ) {
             let value = Bytes::from(value);
@@ -226,14 +226,14 @@ mod tests {
         }
 
         #[test]
-        fn cell_is_read_back(cell: u16, digest: u128) {
+        fn cell_round_trips(cell: u16, digest: u128) {
             let name = cell_name(Cell(cell));
             prop_assert_eq!(decode_cell(&name, &digest.to_be_bytes()), Some((Cell(cell), digest)));
             prop_assert_eq!(decode_cell(HIGH_WATER.as_bytes(), &digest.to_be_bytes()), None);
         }
 
         #[test]
-        fn counts_are_read_back(items: u64, tombstones: u64) {
+        fn counts_round_trip(items: u64, tombstones: u64) {
             let bytes = encode_counts(items, tombstones);
             prop_assert_eq!(decode_counts(&bytes), Some((items, tombstones)));
             prop_assert_eq!(decode_counts(&bytes[1..]), None);
@@ -241,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn layout_on_flash_is_the_documented_one() {
+    fn layout_matches_the_documentation() {
         let record = Record {
             version: Version {
                 stamp: Stamp(0x0102),

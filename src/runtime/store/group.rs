@@ -1,8 +1,8 @@
-//! What a group of batches comes to: compared and joined in memory on top of what the database
-//! holds, then written as one batch of fjall.
+//! Group commit: applies several batches in memory on top of the database's contents, then writes
+//! the result as one fjall batch.
 //!
-//! fjall gives all writes of a batch one sequence number, so a key is written once a group. It
-//! answers nobody and recovers from nothing; the committer does.
+//! fjall gives all writes of a batch the same sequence number, so each key is written once per
+//! group. The committer sends the replies and handles failures.
 
 use std::collections::BTreeMap;
 
@@ -14,11 +14,11 @@ use roundel_base::store::{Batch, Change, META_OTHERS, Outcome, StoreError};
 use roundel_base::tree::item_digest;
 use roundel_base::version::{Stamp, Version};
 
-use super::medium::Medium;
+use super::db::Db;
 use super::space::Kind;
 use super::{Shared, format};
 
-/// Writes and bytes of a batch.
+/// Returns the number of writes and of bytes in a batch.
 pub(super) fn size(batch: &Batch) -> (usize, usize) {
     let bytes = |change: &Change| match change {
         Change::Merge(Item { key, record }) => {
@@ -32,7 +32,7 @@ pub(super) fn size(batch: &Batch) -> (usize, usize) {
     (batch.changes.len(), batch.changes.iter().map(bytes).sum())
 }
 
-/// Whether a batch stores values.
+/// Classifies a batch by whether it stores values.
 pub(super) fn kind(batch: &Batch) -> Kind {
     let puts =
         |change: &Change| matches!(change, Change::Merge(item) if item.record.value.is_some());
@@ -43,43 +43,43 @@ pub(super) fn kind(batch: &Batch) -> Kind {
     }
 }
 
-/// What is under a key, as far as comparisons and counts go.
+/// The state of a key, as far as comparisons and counts need it.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Held {
+enum KeyState {
     Nothing,
-    /// Counts as an item; anything may take its place.
+    /// Counts as an item, and any write may replace it.
     Unreadable,
     Record(format::Head),
 }
 
-impl Held {
+impl KeyState {
     fn version(self) -> Option<Version> {
         match self {
-            Held::Record(head) => Some(head.version),
-            Held::Nothing | Held::Unreadable => None,
+            KeyState::Record(head) => Some(head.version),
+            KeyState::Nothing | KeyState::Unreadable => None,
         }
     }
 
-    /// How it counts: (items, tombstones).
+    /// Returns the contribution to the counts: (items, tombstones).
     fn counts(self) -> (i64, i64) {
         match self {
-            Held::Nothing => (0, 0),
-            Held::Record(head) if head.tombstone => (0, 1),
-            Held::Unreadable | Held::Record(_) => (1, 0),
+            KeyState::Nothing => (0, 0),
+            KeyState::Record(head) if head.tombstone => (0, 1),
+            KeyState::Unreadable | KeyState::Record(_) => (1, 0),
         }
     }
 }
 
-/// A key's place in a group.
+/// The state of one key before and after a group.
 struct Slot {
-    before: Held,
-    after: Held,
-    /// The record to write; none with a changed `after` removes it.
+    before: KeyState,
+    after: KeyState,
+    /// The record to write. If `None` and `changed` is set, the key is deleted.
     bytes: Option<Vec<u8>>,
     changed: bool,
 }
 
-/// What a group comes to.
+/// The combined effect of a group.
 pub(super) struct GroupChange {
     /// There is something to write.
     pub dirty: bool,
@@ -89,19 +89,20 @@ pub(super) struct GroupChange {
     pub items: i64,
     /// Change of the count of tombstones.
     pub tombstones: i64,
-    /// The mark that goes with it.
+    /// The high-water timestamp to persist with the group.
     pub high_water: Option<Stamp>,
-    /// Cells of the hash tree and their digests after it.
+    /// The changed cells of the hash tree, with their new digests.
     pub cells: BTreeMap<Cell, u128>,
-    /// Whether others keep copies too, if a batch says it.
+    /// Whether other boards hold replicas, if a batch set this.
     pub others: Option<bool>,
-    /// A record that cannot be read gave way: the tree counts it, nobody knows how.
+    /// An unreadable record was replaced. Its share of the hash tree is unknown, so the tree must
+    /// be rebuilt.
     pub tree_lost: bool,
 }
 
-/// The changes of one group, worked out in memory.
+/// The changes of one group, accumulated in memory.
 pub(super) struct Group<'a> {
-    medium: &'a Medium,
+    db: &'a Db,
     shared: &'a Shared,
     slots: BTreeMap<Key, Slot>,
     metas: BTreeMap<&'static str, Option<Bytes>>,
@@ -110,9 +111,9 @@ pub(super) struct Group<'a> {
 }
 
 impl<'a> Group<'a> {
-    pub fn new(medium: &'a Medium, shared: &'a Shared, high_water: Option<Stamp>) -> Self {
+    pub fn new(db: &'a Db, shared: &'a Shared, high_water: Option<Stamp>) -> Self {
         Group {
-            medium,
+            db,
             shared,
             slots: BTreeMap::new(),
             metas: BTreeMap::new(),
@@ -130,17 +131,17 @@ impl<'a> Group<'a> {
         }
     }
 
-    /// Adds a batch whole.
+    /// Adds a batch, all or nothing.
     ///
     /// # Errors
-    /// [`StoreError::Corrupt`] when the medium cannot be read: nothing of the batch was added.
+    /// [`StoreError::Corrupt`] if the disk cannot be read. Nothing of the batch was added.
     pub fn add(&mut self, batch: Batch) -> Result<Vec<Outcome>, StoreError> {
         for change in &batch.changes {
             if let Change::Merge(Item { key, .. }) | Change::Drop { key, .. } = change {
                 self.look_up(key)?;
             }
         }
-        let held = match batch.changes.contains(&Change::ClearRows) {
+        let stored = match batch.changes.contains(&Change::ClearRows) {
             true => self.row_names()?,
             false => Vec::new(),
         };
@@ -158,15 +159,15 @@ impl<'a> Group<'a> {
                 Change::Row { name, value } => self.set_row(name, value),
                 Change::ClearRows => {
                     self.rows
-                        .extend(held.iter().map(|name| (name.clone(), None)));
+                        .extend(stored.iter().map(|name| (name.clone(), None)));
                     self.rows.values_mut().for_each(|value| *value = None);
                     self.change.dirty = true;
                     Outcome::Stored
                 }
             });
         }
-        // What changed nothing needs no sync, for its high-water mark neither: the store holds
-        // something newer, which came with a mark at least as high.
+        // A batch that changed nothing needs no fsync, not even for its high-water mark: the store
+        // holds something newer, which came with a mark at least as high.
         if self.change.dirty && batch.high_water > self.change.high_water {
             self.change.high_water = batch.high_water;
         } else if outcomes.is_empty() {
@@ -180,29 +181,29 @@ impl<'a> Group<'a> {
         if self.slots.contains_key(key) {
             return Ok(());
         }
-        let held = match self.medium.items.get(key.as_str()) {
-            Ok(None) => Held::Nothing,
+        let stored = match self.db.items.get(key.as_str()) {
+            Ok(None) => KeyState::Nothing,
             Ok(Some(bytes)) => match format::decode_head(&bytes) {
-                Ok(head) => Held::Record(head),
+                Ok(head) => KeyState::Record(head),
                 Err(error) => {
-                    self.shared.note_corrupt(key, &error);
-                    Held::Unreadable
+                    self.shared.report_corrupt(key, &error);
+                    KeyState::Unreadable
                 }
             },
             Err(fjall::Error::Storage(fjall::LsmError::ChecksumMismatch { .. })) => {
-                // A write of the key heals it: reads find the newer table first.
+                // Writing the key repairs it, because reads find the newer table first.
                 self.shared
-                    .note_corrupt(key, &"its block's checksum does not match");
-                Held::Unreadable
+                    .report_corrupt(key, &"its block's checksum does not match");
+                KeyState::Unreadable
             }
             Err(error) => {
-                self.shared.note_corrupt(key, &error);
+                self.shared.report_corrupt(key, &error);
                 return Err(StoreError::Corrupt(error.to_string()));
             }
         };
         let slot = Slot {
-            before: held,
-            after: held,
+            before: stored,
+            after: stored,
             bytes: None,
             changed: false,
         };
@@ -217,11 +218,11 @@ impl<'a> Group<'a> {
             .expect("every key was looked up");
         let version = item.record.version;
         match slot.after.version() {
-            Some(held) if held > version => return Outcome::Newer(held),
-            Some(held) if held == version => return Outcome::Stored,
+            Some(stored) if stored > version => return Outcome::Newer(stored),
+            Some(stored) if stored == version => return Outcome::Stored,
             _ => {}
         }
-        slot.after = Held::Record(format::Head {
+        slot.after = KeyState::Record(format::Head {
             version,
             tombstone: item.record.value.is_none(),
         });
@@ -234,11 +235,11 @@ impl<'a> Group<'a> {
     fn drop_record(&mut self, key: &Key, version: Version) -> Outcome {
         let slot = self.slots.get_mut(key).expect("every key was looked up");
         match slot.after.version() {
-            Some(held) if held != version => return Outcome::Newer(held),
+            Some(stored) if stored != version => return Outcome::Newer(stored),
             None => return Outcome::Stored,
             Some(_) => {}
         }
-        slot.after = Held::Nothing;
+        slot.after = KeyState::Nothing;
         slot.bytes = None;
         slot.changed = true;
         self.change.dirty = true;
@@ -247,14 +248,14 @@ impl<'a> Group<'a> {
 
     fn set_meta(&mut self, name: &'static str, value: Option<Bytes>) -> Outcome {
         assert!(
-            !name.starts_with(format::OWN_NOTE),
+            !name.starts_with(format::INTERNAL_PREFIX),
             "a meta's name does not begin with a dot, got {name}"
         );
         let same = match self.metas.get(name) {
-            Some(held) => *held == value,
-            None => match self.medium.note(name) {
-                Ok(held) => held.as_deref() == value.as_deref(),
-                // Unreadable: written anew.
+            Some(stored) => *stored == value,
+            None => match self.db.meta(name) {
+                Ok(stored) => stored.as_deref() == value.as_deref(),
+                // An unreadable meta is overwritten.
                 Err(_) => false,
             },
         };
@@ -266,10 +267,10 @@ impl<'a> Group<'a> {
     }
 
     fn row_names(&self) -> Result<Vec<Bytes>, StoreError> {
-        let rows = self.medium.rows().into_iter().flat_map(|rows| rows.iter());
+        let rows = self.db.rows().into_iter().flat_map(|rows| rows.iter());
         let names = rows.map(|row| row.key().map(|name| Bytes::copy_from_slice(&name)));
         names.collect::<fjall::Result<_>>().map_err(|error| {
-            self.shared.note_corrupt(&"the name of a row", &error);
+            self.shared.report_corrupt(&"the name of a row", &error);
             StoreError::Corrupt(error.to_string())
         })
     }
@@ -280,14 +281,14 @@ impl<'a> Group<'a> {
         Outcome::Stored
     }
 
-    /// Makes the group durable with one sync; does nothing when it changes nothing.
+    /// Makes the group durable with one fsync. Does nothing if the group changes nothing.
     pub fn write(&mut self) -> fjall::Result<()> {
         if !self.change.dirty {
             return Ok(());
         }
-        let medium = self.medium;
-        medium.wait_for_worker()?;
-        let mut batch = medium.batch();
+        let db = self.db;
+        db.wait_for_worker()?;
+        let mut batch = db.batch();
         for (key, slot) in std::mem::take(&mut self.slots) {
             if !slot.changed {
                 continue;
@@ -296,23 +297,23 @@ impl<'a> Group<'a> {
             self.change.items += after.0 - before.0;
             self.change.tombstones += after.1 - before.1;
             self.change.bytes += key.as_str().len() as u64;
-            self.change_tree(&key, slot.before, slot.after);
+            self.update_tree(&key, slot.before, slot.after);
             match slot.bytes {
                 Some(bytes) => {
                     self.change.bytes += bytes.len() as u64;
-                    batch.insert(&medium.items, key.as_str(), bytes);
+                    batch.insert(&db.items, key.as_str(), bytes);
                 }
-                None => batch.remove(&medium.items, key.as_str()),
+                None => batch.remove(&db.items, key.as_str()),
             }
         }
         for (name, value) in std::mem::take(&mut self.metas) {
             match value {
-                Some(value) => batch.insert(&medium.metas, name, &value[..]),
-                None => batch.remove(&medium.metas, name),
+                Some(value) => batch.insert(&db.metas, name, &value[..]),
+                None => batch.remove(&db.metas, name),
             }
         }
         if !self.rows.is_empty() {
-            let rows = medium.make_rows()?;
+            let rows = db.make_rows()?;
             for (name, value) in std::mem::take(&mut self.rows) {
                 self.change.bytes += name.len() as u64;
                 match value {
@@ -325,14 +326,10 @@ impl<'a> Group<'a> {
             }
         }
         for (cell, digest) in &self.change.cells {
-            medium.note_cell(&mut batch, *cell, *digest);
+            db.write_cell(&mut batch, *cell, *digest);
         }
         if let Some(high_water) = self.change.high_water {
-            batch.insert(
-                &medium.metas,
-                format::HIGH_WATER,
-                high_water.0.to_be_bytes(),
-            );
+            batch.insert(&db.metas, format::HIGH_WATER, high_water.0.to_be_bytes());
         }
         let (items, tombstones) = {
             let status = self.shared.status();
@@ -345,21 +342,24 @@ impl<'a> Group<'a> {
         };
         if (self.change.items, self.change.tombstones) != (0, 0) {
             let counts = format::encode_counts(items, tombstones);
-            batch.insert(&medium.metas, format::COUNTS, counts);
+            batch.insert(&db.metas, format::COUNTS, counts);
         }
         batch.commit()
     }
 
-    /// Moves the key's cell of the hash tree on.
-    fn change_tree(&mut self, key: &Key, before: Held, after: Held) {
-        self.change.tree_lost |= before == Held::Unreadable;
+    /// Updates the digest of the key's cell in the hash tree.
+    fn update_tree(&mut self, key: &Key, before: KeyState, after: KeyState) {
+        self.change.tree_lost |= before == KeyState::Unreadable;
         let cell = key.cell();
-        let now = self.change.cells.entry(cell);
-        let digest = now.or_insert_with(|| self.shared.tree().cell(cell));
-        let of = |held: Held| {
-            held.version()
+        let entry = self.change.cells.entry(cell);
+        let digest = entry.or_insert_with(|| self.shared.tree().cell(cell));
+        let digest_of = |stored: KeyState| {
+            stored
+                .version()
                 .map_or(0, |version| item_digest(key, version))
         };
-        *digest = digest.wrapping_sub(of(before)).wrapping_add(of(after));
+        *digest = digest
+            .wrapping_sub(digest_of(before))
+            .wrapping_add(digest_of(after));
     }
 }

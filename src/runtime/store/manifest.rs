@@ -1,21 +1,21 @@
-//! The sums of the database's manifests, compared before the database reads these files.
+//! Verifies the checksums of the database's manifests before the database reads them.
 //!
-//! The database takes counts from them and reserves memory for so many entries before it compares
-//! a sum, or never compares one. A flipped bit in a count asks for gigabytes, and a process whose
-//! memory cannot be had is ended, not told. Two things are read with that trust:
+//! The database reads counts from these files and allocates memory for that many entries before it
+//! verifies a checksum, if it ever does. A flipped bit in a count requests gigabytes, and a failed
+//! allocation aborts the process. The database trusts two structures in this way:
 //!
 //! ```text
-//! keyspaces/N/current    version (u64), sum of its file (u128), kind of sum (u8)
-//! keyspaces/N/vVERSION   the tables of the keyspace; summed as a whole
-//! keyspaces/N/tables/T   …, contents ("TOC!", …; summed), trailer of 38 bytes:
-//!                        "SFA!", format (u8), kind of sum (u8), sum of the contents (u128),
-//!                        their place (u64), their length (u64)
+//! keyspaces/N/current    version (u64), checksum of its file (u128), checksum type (u8)
+//! keyspaces/N/vVERSION   the tables of the keyspace; checksummed as a whole
+//! keyspaces/N/tables/T   …, contents ("TOC!", …; checksummed), trailer of 38 bytes:
+//!                        "SFA!", format (u8), checksum type (u8), checksum of the contents
+//!                        (u128), their offset (u64), their length (u64)
 //! ```
 //!
-//! All numbers are little-endian, the sums XXH3 of 128 bits. Everything else of a table lies in
-//! blocks, which the database compares with sums of their own before it believes them. A table
-//! whose trailer is none may be half of one that a power cut left; the database refuses or removes
-//! it by itself. Nothing is written here but the file `version`, of which all is known.
+//! All numbers are little-endian, and the checksums are 128-bit XXH3. The rest of a table consists
+//! of blocks, which the database verifies with their own checksums before use. A table without a
+//! valid trailer may be half-written after a power cut; the database refuses or removes it by
+//! itself. This module writes only the file `version`, whose contents are fully known.
 //!
 //! Source: lsm-tree 3.1, `src/version/{persist,recovery}.rs`; sfa 1.0,
 //! `src/{toc,trailer}/reader.rs`.
@@ -26,53 +26,56 @@ use std::path::{Path, PathBuf};
 
 use xxhash_rust::xxh3::Xxh3;
 
-/// The file that names the version.
+/// Size of the file `current`, which names the version.
 const CURRENT_BYTES: usize = 25;
 const TRAILER_BYTES: u64 = 38;
 const TRAILER_MAGIC: &[u8] = b"SFA!";
 const CONTENTS_MAGIC: &[u8] = b"TOC!";
-/// Bytes are summed in pieces of this.
-const PIECE_BYTES: usize = 16 * 1_024;
+/// Files are checksummed in chunks of this size.
+const CHUNK_BYTES: usize = 16 * 1_024;
 
-/// The file that says which version of the database wrote it, and what it begins with.
+/// The name and the magic of the file that records which database version wrote the store.
 const VERSION: &str = "version";
 const VERSION_MAGIC: &[u8] = b"FJL";
-/// The version that this program's database reads and writes.
+/// The database version that this release reads and writes.
 pub(super) const DATABASE_VERSION: u8 = 3;
 
-/// The version of a database that another one wrote. Nothing when the file does not say.
+/// Returns the database's version if it differs from ours. Returns `None` also if the file is
+/// missing or unrecognisable.
 pub(super) fn other_version(database: &Path) -> io::Result<Option<u8>> {
-    let said = match fs::read(database.join(VERSION)) {
-        Ok(said) => said,
+    let contents = match fs::read(database.join(VERSION)) {
+        Ok(contents) => contents,
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
         Err(error) => return Err(error),
     };
-    let version = said.strip_prefix(VERSION_MAGIC).and_then(|it| it.first());
+    let version = contents
+        .strip_prefix(VERSION_MAGIC)
+        .and_then(|it| it.first());
     Ok(version
         .copied()
         .filter(|version| *version != DATABASE_VERSION))
 }
 
-/// Writes the file anew that names the version, where it was lost.
+/// Rewrites the `version` file if it is missing or damaged.
 pub(super) fn restore_version(database: &Path) -> io::Result<()> {
-    let (file, whole) = (
+    let (file, expected) = (
         database.join(VERSION),
         [VERSION_MAGIC, &[DATABASE_VERSION]].concat(),
     );
     match fs::read(&file) {
-        Ok(said) if said.starts_with(&whole) => Ok(()),
+        Ok(contents) if contents.starts_with(&expected) => Ok(()),
         Err(error) if error.kind() != ErrorKind::NotFound => Err(error),
-        _ => crate::datadir::write_atomically(&file, &whole),
+        _ => crate::datadir::write_atomically(&file, &expected),
     }
 }
 
-/// Whether a directory is a database, whatever is wrong with its files.
+/// Returns whether a directory is a database, even a damaged one.
 pub(super) fn is_database(path: &Path) -> bool {
     path.join("keyspaces").is_dir()
 }
 
-/// The tables of a keyspace that check, with their numbers and the sums of their files.
-pub(super) fn whole_tables(keyspace: &Path) -> io::Result<Vec<(PathBuf, u64, u128)>> {
+/// Returns the valid tables of a keyspace, each with its number and the checksum of its file.
+pub(super) fn valid_tables(keyspace: &Path) -> io::Result<Vec<(PathBuf, u64, u128)>> {
     let mut tables = Vec::new();
     for path in entries(&keyspace.join("tables"))? {
         let number = path
@@ -81,9 +84,9 @@ pub(super) fn whole_tables(keyspace: &Path) -> io::Result<Vec<(PathBuf, u64, u12
         let Some(number) = number.filter(|_| path.is_file()) else {
             continue;
         };
-        if has_trailer(&path)? && table_checks(&path)? {
-            let sum = sum(&mut File::open(&path)?)?;
-            tables.push((path, number, sum));
+        if has_trailer(&path)? && verify_table(&path)? {
+            let checksum = checksum(&mut File::open(&path)?)?;
+            tables.push((path, number, checksum));
         }
     }
     Ok(tables)
@@ -100,17 +103,17 @@ fn has_trailer(path: &Path) -> io::Result<bool> {
     Ok(magic == TRAILER_MAGIC)
 }
 
-/// The first file below the database's directory that differs from its sum.
+/// Returns the first file in the database that does not match its checksum.
 ///
 /// # Errors
-/// What the system says.
+/// Any I/O error.
 pub(super) fn find_damage(database: &Path) -> io::Result<Option<PathBuf>> {
     for keyspace in entries(&database.join("keyspaces"))? {
         if let Some(file) = find_damaged_version(&keyspace)? {
             return Ok(Some(file));
         }
         for table in entries(&keyspace.join("tables"))? {
-            if !table.is_file() || !table_checks(&table)? {
+            if !table.is_file() || !verify_table(&table)? {
                 return Ok(Some(table));
             }
         }
@@ -118,7 +121,7 @@ pub(super) fn find_damage(database: &Path) -> io::Result<Option<PathBuf>> {
     Ok(None)
 }
 
-/// In the order of their names; none when there is no such directory.
+/// Lists a directory, sorted by name. Empty if the directory does not exist.
 fn entries(directory: &Path) -> io::Result<Vec<PathBuf>> {
     let found = match fs::read_dir(directory) {
         Ok(found) => found,
@@ -135,7 +138,7 @@ fn find_damaged_version(keyspace: &Path) -> io::Result<Option<PathBuf>> {
     let current = keyspace.join("current");
     let named = match fs::read(&current) {
         Ok(named) => named,
-        // A keyspace that was never written to the medium.
+        // A keyspace that was never written to disk.
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
         Err(error) => return Err(error),
     };
@@ -147,16 +150,16 @@ fn find_damaged_version(keyspace: &Path) -> io::Result<Option<PathBuf>> {
     let path = keyspace.join(format!("v{version}"));
     let mut file = match File::open(&path) {
         Ok(file) => file,
-        // Versions are synced before they are named.
+        // A version file is synced before `current` names it, so a missing one means damage.
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Some(current)),
         Err(error) => return Err(error),
     };
-    let sum = sum(&mut file)?;
-    Ok((sum != expected).then_some(path))
+    let checksum = checksum(&mut file)?;
+    Ok((checksum != expected).then_some(path))
 }
 
-/// The contents of a table are what its trailer says, or it has no trailer.
-fn table_checks(path: &Path) -> io::Result<bool> {
+/// Returns whether a table's contents match its trailer. True also if it has no trailer.
+fn verify_table(path: &Path) -> io::Result<bool> {
     let mut file = File::open(path)?;
     let Some(end) = file.metadata()?.len().checked_sub(TRAILER_BYTES) else {
         return Ok(true);
@@ -165,27 +168,27 @@ fn table_checks(path: &Path) -> io::Result<bool> {
     let mut trailer = [0; TRAILER_BYTES as usize];
     file.read_exact(&mut trailer)?;
     let expected = u128::from_le_bytes(*trailer[6..].first_chunk().expect("sixteen bytes"));
-    let place = u64::from_le_bytes(*trailer[22..].first_chunk().expect("eight bytes"));
-    if !trailer.starts_with(TRAILER_MAGIC) || place >= end {
+    let offset = u64::from_le_bytes(*trailer[22..].first_chunk().expect("eight bytes"));
+    if !trailer.starts_with(TRAILER_MAGIC) || offset >= end {
         return Ok(true);
     }
     let mut magic = [0; CONTENTS_MAGIC.len()];
-    file.seek(SeekFrom::Start(place))?;
+    file.seek(SeekFrom::Start(offset))?;
     file.read_exact(&mut magic)?;
     if magic != CONTENTS_MAGIC {
         return Ok(true);
     }
-    file.seek(SeekFrom::Start(place))?;
-    Ok(sum(&mut file.take(end - place))? == expected)
+    file.seek(SeekFrom::Start(offset))?;
+    Ok(checksum(&mut file.take(end - offset))? == expected)
 }
 
-fn sum(reader: &mut impl Read) -> io::Result<u128> {
-    let mut sum = Xxh3::new();
-    let mut piece = [0; PIECE_BYTES];
+fn checksum(reader: &mut impl Read) -> io::Result<u128> {
+    let mut checksum = Xxh3::new();
+    let mut chunk = [0; CHUNK_BYTES];
     loop {
-        match reader.read(&mut piece)? {
-            0 => return Ok(sum.digest128()),
-            length => sum.update(&piece[..length]),
+        match reader.read(&mut chunk)? {
+            0 => return Ok(checksum.digest128()),
+            length => checksum.update(&chunk[..length]),
         }
     }
 }

@@ -1,19 +1,22 @@
-//! The flash store: keeps what the machines ask to be kept, and answers what they ask to read.
+//! The on-disk store: executes the loads and commits that the machines request.
 //!
-//! A handle with two threads behind it, since fjall must never be called from an async one:
+//! The store is a handle with two threads behind it, because fjall must never be called from an
+//! async thread:
 //!
-//! - start: [`Store::open`] returns at once. The committer opens the database (a second after
-//!   heavy use) and reports [`StoreReply::Opened`]; what was asked before that waits.
-//! - steady state: the committer takes every batch that waits, up to one group, compares and
-//!   writes it with one sync and answers each; the next group gathers during the sync, so one
-//!   client alone never waits for others. Batches that nobody waits for gather a little longer. The
-//!   reader serves loads meanwhile. With nothing asked neither wakes, and nothing is written.
-//! - distress: a medium that fills up refuses puts, then removes, before they touch the database.
-//!   A failed commit is never tried again: its batches are indeterminate, the database is dropped,
-//!   opened anew and probed, and the store says `degraded` until a group has succeeded. A second
-//!   failure in a row makes it read-only, until a restart, or until there is room again when that
-//!   was the cause.
-//! - end: [`Store::close`], or dropping the handle, commits what waits and joins the threads.
+//! - Start: [`Store::open`] returns at once. The committer opens the database (about a second after
+//!   heavy use) and reports [`StoreReply::Opened`]. Earlier requests wait until then.
+//! - Steady state: the committer takes all queued batches, up to the size of one group, compares
+//!   versions, writes the group with one fsync and answers each batch. The next group accumulates
+//!   during the fsync, so a single client never waits for others. Batches that nobody waits for are
+//!   delayed a little longer. The reader serves loads concurrently. Without requests neither thread
+//!   wakes and nothing is written.
+//! - Failure: as the disk fills up, first puts and then removes are refused before they reach the
+//!   database. A failed commit is never retried. Its batches are indeterminate; the database is
+//!   closed, reopened and probed, and the store reports `degraded` until a group succeeds. A second
+//!   failure in a row makes it read-only until a restart or, if the disk was full, until there is
+//!   room again.
+//! - Shutdown: [`Store::close`], or dropping the handle, commits the queued batches and joins the
+//!   threads.
 //!
 //! ```text
 //! starting ──► open ◄──────────┐
@@ -25,15 +28,15 @@
 //!  closed    read-only
 //! ```
 //!
-//! It knows nothing of copies, hints or the ring. The contract is `base/store.rs`; settings and
-//! levels come from measurements of fjall 3.1 on boards (see `medium`, `space`).
+//! The store knows nothing about replicas, hints or the ring. Its contract is `base/store.rs`.
+//! Settings and thresholds come from measurements of fjall 3.1 on boards (see `db`, `space`).
 
 mod committer;
+mod db;
 mod format;
 mod group;
 mod journal;
 mod manifest;
-mod medium;
 mod reader;
 mod rescue;
 mod salvage;
@@ -57,58 +60,58 @@ use roundel_base::tree::Tree;
 use roundel_base::version::Stamp;
 
 use committer::Committer;
+use db::Db;
+pub use db::OpenError;
 pub use format::STORE_FORMAT;
-use medium::Medium;
-pub use medium::OpenError;
 use reader::Reader;
 pub use space::{FreeSpaceLevels, make_room};
 
-/// What the store tells the driver.
+/// A reply from the store to the driver.
 #[derive(Debug)]
 pub enum StoreReply {
-    /// Once, after [`Store::open`]: what was kept, or why there is no store.
+    /// Follows [`Store::open`]: the persisted state, or the reason why there is no store.
     Opened(Result<Opened, OpenError>),
-    /// To [`Store::load`].
+    /// The reply to [`Store::load`].
     Loaded(LoadId, Result<Loaded, StoreError>),
-    /// To [`Store::commit`]: an outcome for each change of the batch, in its order.
+    /// The reply to [`Store::commit`]: one outcome for each change of the batch, in order.
     Stored(StoreId, Result<Vec<Outcome>, StoreError>),
 }
 
-/// What a store held when it opened.
+/// The persisted state that a store found when it opened.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Opened {
-    /// Every named value, by name.
+    /// All metas (named values), sorted by name.
     pub metas: Vec<(String, Bytes)>,
-    /// The highest stamp that any batch carried.
+    /// The highest timestamp that any batch carried.
     pub high_water: Option<Stamp>,
 }
 
-/// How a store is run.
+/// The options of a store.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Options {
-    /// Below how many free bytes writes are refused.
+    /// The free-space thresholds below which writes are refused.
     pub free_space: FreeSpaceLevels,
-    /// Do not upgrade the format while a new image is on trial: after a fallback the old image must
+    /// Do not upgrade the format while a new image is on trial: after a rollback the old image must
     /// still read the store.
     pub keep_format: bool,
 }
 
-/// Where a store is in its life.
+/// The life-cycle state of a store.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum State {
     /// The database is being opened.
     #[default]
     Starting,
-    /// It serves.
+    /// The store serves loads and commits.
     Open,
-    /// It serves loads alone.
+    /// The store serves only loads.
     ReadOnly,
     /// There is no database.
     Closed,
 }
 
 impl State {
-    /// The word people are shown.
+    /// Returns the name of the state as shown to users.
     pub fn as_str(self) -> &'static str {
         match self {
             State::Starting => "starting",
@@ -119,14 +122,14 @@ impl State {
     }
 }
 
-/// A snapshot of the store for people and metrics.
+/// A snapshot of the store's state, for display and metrics.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Status {
-    /// Where it is in its life.
+    /// The life-cycle state.
     pub state: State,
     /// The last commit failed and none has succeeded since.
     pub degraded: bool,
-    /// Why it is degraded, read-only or closed; empty when all is well.
+    /// The reason why the store is degraded, read-only or closed. Empty if it is healthy.
     pub reason: String,
     /// Keys with a value.
     pub items: u64,
@@ -134,23 +137,24 @@ pub struct Status {
     pub tombstones: u64,
     /// Bytes of tables and journals, as of the last group.
     pub disk_bytes: u64,
-    /// Free bytes of the medium at the last look.
+    /// Free bytes on the disk at the last check.
     pub free_bytes: u64,
     /// Bytes that must be free for a put.
     pub put_bytes_min: u64,
     /// Records and blocks that could not be read since the start.
     pub corrupt: u64,
-    /// A part of it was found damaged at this start, and given up.
+    /// Part of the store was found damaged at this start, and was discarded.
     pub damaged: bool,
-    /// Groups made durable since the start, a sync each.
+    /// Groups made durable since the start, with one fsync each.
     pub groups: u64,
     /// Batches answered with success since the start.
     pub batches: u64,
-    /// Times the database was opened anew after a failure.
+    /// The number of times that the database was reopened after a failure.
     pub reopened: u64,
 }
 
-/// The handle. Its calls never block; answers come over the channel given to [`Store::open`].
+/// A handle to the store. Its calls never block; replies arrive on the channel given to
+/// [`Store::open`].
 pub struct Store {
     shared: Arc<Shared>,
     commits: Option<mpsc::Sender<(StoreId, Batch)>>,
@@ -163,7 +167,7 @@ impl Store {
     /// Starts the threads of a store below the directory `path`; [`StoreReply::Opened`] follows.
     ///
     /// # Panics
-    /// When the system gives no thread.
+    /// If a thread cannot be spawned.
     pub fn open(path: &Path, options: Options, replies: UnboundedSender<StoreReply>) -> Self {
         let shared = Arc::new(Shared::default());
         let (commits, commit_queue) = mpsc::channel();
@@ -189,7 +193,7 @@ impl Store {
         }
     }
 
-    /// A store without a medium: says so once and refuses everything.
+    /// Creates a store for a board without storage. It reports that once and refuses all requests.
     pub fn absent(replies: UnboundedSender<StoreReply>) -> Self {
         let shared = Arc::new(Shared::default());
         *shared.status() = Status {
@@ -207,10 +211,10 @@ impl Store {
         }
     }
 
-    /// Asks for a read; [`StoreReply::Loaded`] follows. It sees every batch answered before.
+    /// Queues a read; [`StoreReply::Loaded`] follows. The read sees every batch answered before.
     pub fn load(&self, id: LoadId, load: Load) {
         let queued = self.loads.as_ref().is_some_and(|queue| {
-            self.shared.loads_waiting.enter(0) && queue.send((id, load)).is_ok()
+            self.shared.loads_waiting.try_reserve(0) && queue.send((id, load)).is_ok()
         });
         if !queued {
             let error = self.shared.refusal();
@@ -218,15 +222,15 @@ impl Store {
         }
     }
 
-    /// Asks for a batch to be made durable; [`StoreReply::Stored`] follows. Batches take effect in
+    /// Queues a batch to be made durable; [`StoreReply::Stored`] follows. Batches take effect in
     /// the order of these calls.
     ///
     /// # Panics
-    /// On the committer, when a meta's name begins with a dot: those are the store's own.
+    /// The committer thread panics if a meta's name begins with a dot: such names are reserved.
     pub fn commit(&self, id: StoreId, batch: Batch) {
         let (_, bytes) = group::size(&batch);
         let queued = self.commits.as_ref().is_some_and(|queue| {
-            self.shared.commits_waiting.enter(bytes) && queue.send((id, batch)).is_ok()
+            self.shared.commits_waiting.try_reserve(bytes) && queue.send((id, batch)).is_ok()
         });
         if !queued {
             let error = self.shared.refusal();
@@ -234,18 +238,18 @@ impl Store {
         }
     }
 
-    /// Where the store is and what it holds, without touching the medium.
+    /// Returns the store's state and statistics, without touching the disk.
     pub fn status(&self) -> Status {
         self.shared.status().clone()
     }
 
-    /// What [`Tree::total`] says of everything that is durable.
+    /// Returns [`Tree::total`] of all durable items.
     pub fn tree_digest(&self) -> u128 {
         self.shared.tree().total()
     }
 
-    /// Commits what waits, closes the database and joins the threads. Blocks for a sync or two:
-    /// not for an async thread. Dropping the handle does the same.
+    /// Commits the queued batches, closes the database and joins the threads. Blocks for one or two
+    /// fsyncs, so do not call it on an async thread. Dropping the handle does the same.
     pub fn close(self) {
         drop(self);
     }
@@ -262,21 +266,21 @@ impl Drop for Store {
     }
 }
 
-/// Bytes of a store thread's stack: the deepest path, a compaction's start, is far below it.
+/// Stack size of a store thread. The deepest path, starting a compaction, needs far less.
 const THREAD_STACK_BYTES: usize = 512 * 1_024;
 
-/// What the handle and both threads share.
+/// State shared by the handle and both threads.
 #[derive(Default)]
 struct Shared {
-    /// None while it is being opened (anew), and when there is none.
-    medium: RwLock<Option<Medium>>,
+    /// `None` while the database is being opened or reopened, and if there is none.
+    db: RwLock<Option<Db>>,
     opening_ended: Mutex<bool>,
     opening_ended_signal: Condvar,
     status: Mutex<Status>,
-    /// As it is on the medium.
+    /// The hash tree, as persisted.
     tree: Mutex<Tree>,
-    loads_waiting: Waiting,
-    commits_waiting: Waiting,
+    loads_waiting: QueueUsage,
+    commits_waiting: QueueUsage,
 }
 
 impl Shared {
@@ -288,7 +292,7 @@ impl Shared {
         lock(&self.tree)
     }
 
-    /// Why nothing is read or written at the moment.
+    /// Returns the error for a request that cannot be queued.
     fn refusal(&self) -> StoreError {
         let status = self.status();
         StoreError::Closed(match status.state {
@@ -309,22 +313,22 @@ impl Shared {
         drop(waited.unwrap_or_else(PoisonError::into_inner));
     }
 
-    fn note_corrupt(&self, what: &dyn std::fmt::Display, error: &dyn std::fmt::Display) {
+    fn report_corrupt(&self, what: &dyn std::fmt::Display, error: &dyn std::fmt::Display) {
         self.status().corrupt += 1;
         tracing::warn!(%what, %error, "a record on flash cannot be read");
     }
 }
 
-/// How much waits in a queue.
+/// The number and total size of the requests in a queue.
 #[derive(Default)]
-struct Waiting {
+struct QueueUsage {
     requests: AtomicUsize,
     bytes: AtomicUsize,
 }
 
-impl Waiting {
-    /// Takes a place for a request of so many bytes; false when there is none.
-    fn enter(&self, bytes: usize) -> bool {
+impl QueueUsage {
+    /// Reserves room for a request of `bytes` bytes. Returns false if the queue is full.
+    fn try_reserve(&self, bytes: usize) -> bool {
         let take = |taken: &AtomicUsize, more: usize, max: usize| {
             let free = |taken: usize| (taken + more <= max).then_some(taken + more);
             let (set, fetch) = (Ordering::AcqRel, Ordering::Acquire);
@@ -338,7 +342,7 @@ impl Waiting {
         is_free
     }
 
-    fn leave(&self, bytes: usize) {
+    fn release(&self, bytes: usize) {
         self.requests.fetch_sub(1, Ordering::AcqRel);
         self.bytes.fetch_sub(bytes, Ordering::AcqRel);
     }

@@ -1,7 +1,7 @@
-//! The thread that serves loads: single items and pages, tombstones included.
+//! The reader thread, which serves loads: single items and pages, including tombstones.
 //!
-//! A record that cannot be decoded is counted and never served: alone it is an error, in a page it
-//! is left out, so that one bad record does not hide all that follow it from repair.
+//! A record that cannot be decoded is counted and never served. Loading it alone is an error. A
+//! page omits it, so that one bad record does not hide all later ones from repair.
 
 use std::ops::Bound;
 use std::path::{Path, PathBuf};
@@ -13,30 +13,30 @@ use tokio::sync::mpsc::UnboundedSender;
 
 use roundel_base::item::{Item, Key};
 use roundel_base::limit;
-use roundel_base::store::{Load, LoadId, Loaded, StoreError, Which};
+use roundel_base::store::{ItemFilter, Load, LoadId, Loaded, StoreError};
 use roundel_base::sync::read_lock;
 
 use super::format::FormatError;
 use super::{Shared, StoreReply, format, salvage};
 
-/// Which records are wanted; what [`Load::Page`] and [`Load::Heads`] share.
-struct Wanted<'a> {
+/// The record filter of [`Load::Page`] and [`Load::Heads`].
+struct Filter<'a> {
     after: Option<&'a Key>,
     prefix: &'a str,
-    which: &'a Which,
+    which: &'a ItemFilter,
 }
 
-impl Wanted<'_> {
-    /// Decides by a record's head, so that a value that is not wanted is not copied. What cannot be
-    /// read is wanted: it is counted and left out later.
-    fn has(&self, key: &Key, record: &[u8]) -> bool {
-        *self.which == Which::All
+impl Filter<'_> {
+    /// Decides by the record's head, so that an unwanted value is not copied. An unreadable record
+    /// matches; it is counted and omitted later.
+    fn matches(&self, key: &Key, record: &[u8]) -> bool {
+        *self.which == ItemFilter::All
             || format::decode_head(record)
                 .map_or(true, |head| self.which.wants(key, head.tombstone))
     }
 }
 
-/// Serves loads until the handle is gone.
+/// Serves loads until the handle is dropped.
 pub(super) struct Reader {
     path: PathBuf,
     shared: Arc<Shared>,
@@ -62,26 +62,26 @@ impl Reader {
     pub fn run(self) {
         self.shared.wait_for_opening();
         while let Ok((id, load)) = self.queue.recv() {
-            self.shared.loads_waiting.leave(0);
+            self.shared.loads_waiting.release(0);
             let loaded = self.serve(load);
-            // The driver may have gone first; nobody is left to tell.
+            // The driver may have stopped first.
             let _ = self.replies.send(StoreReply::Loaded(id, loaded));
         }
     }
 
     fn serve(&self, load: Load) -> Result<Loaded, StoreError> {
-        let medium = read_lock(&self.shared.medium);
-        let Some(medium) = medium.as_ref() else {
+        let db = read_lock(&self.shared.db);
+        let Some(db) = db.as_ref() else {
             return Err(StoreError::Closed(self.shared.status().reason.clone()));
         };
         match load {
             Load::Item(key) => {
-                let record = self.item(&medium.items, &key, format::decode);
+                let record = self.item(&db.items, &key, format::decode);
                 record.map(Loaded::Item)
             }
             Load::Head(key) => {
                 let decode = |bytes: &[u8]| format::decode_in_part(bytes, 0);
-                self.item(&medium.items, &key, decode).map(Loaded::Head)
+                self.item(&db.items, &key, decode).map(Loaded::Head)
             }
             Load::Page {
                 after,
@@ -90,12 +90,12 @@ impl Reader {
                 items_max,
                 bytes_max,
             } => {
-                let wanted = Wanted {
+                let wanted = Filter {
                     after: after.as_ref(),
                     prefix: &prefix,
                     which: &which,
                 };
-                self.page(&medium.items, &wanted, items_max, bytes_max)
+                self.page(&db.items, &wanted, items_max, bytes_max)
             }
             Load::Heads {
                 after,
@@ -104,22 +104,22 @@ impl Reader {
                 items_max,
                 whole_max,
             } => {
-                let wanted = Wanted {
+                let wanted = Filter {
                     after: after.as_ref(),
                     prefix: &prefix,
                     which: &which,
                 };
-                self.heads(&medium.items, &wanted, items_max, whole_max)
+                self.heads(&db.items, &wanted, items_max, whole_max)
             }
             Load::Tree => Ok(Loaded::Tree {
                 tree: self.shared.tree().clone(),
                 tombstones: self.shared.status().tombstones,
             }),
-            Load::Rows { after, bytes_max } => self.rows(medium.rows(), after, bytes_max),
+            Load::Rows { after, bytes_max } => self.rows(db.rows(), after, bytes_max),
         }
     }
 
-    /// What is under a key, or what is wanted of it.
+    /// Reads the record of a key and decodes it with `decode`.
     fn item<T>(
         &self,
         items: &Keyspace,
@@ -135,7 +135,7 @@ impl Reader {
         match decode(&bytes) {
             Ok(wanted) => Ok(Some(wanted)),
             Err(error) => {
-                self.shared.note_corrupt(key, &error);
+                self.shared.report_corrupt(key, &error);
                 Err(StoreError::Corrupt(error.to_string()))
             }
         }
@@ -144,7 +144,7 @@ impl Reader {
     fn page(
         &self,
         items: &Keyspace,
-        wanted: &Wanted<'_>,
+        wanted: &Filter<'_>,
         items_max: usize,
         bytes_max: usize,
     ) -> Result<Loaded, StoreError> {
@@ -170,7 +170,7 @@ impl Reader {
     fn heads(
         &self,
         items: &Keyspace,
-        wanted: &Wanted<'_>,
+        wanted: &Filter<'_>,
         items_max: usize,
         whole_max: usize,
     ) -> Result<Loaded, StoreError> {
@@ -186,12 +186,12 @@ impl Reader {
         Ok(Loaded::Heads { heads, next })
     }
 
-    /// Shows the wanted records in key order to `take`, until that says that its page is full. The
-    /// last one it took is where to go on; none: that was all.
+    /// Passes the matching records to `take` in key order, until it returns false for a full page.
+    /// Returns the key after which to continue, or `None` at the end.
     fn walk(
         &self,
         items: &Keyspace,
-        wanted: &Wanted<'_>,
+        wanted: &Filter<'_>,
         mut take: impl FnMut(&Key, &[u8]) -> Result<bool, FormatError>,
     ) -> Result<Option<Key>, StoreError> {
         let prefix = wanted.prefix;
@@ -199,7 +199,7 @@ impl Reader {
             Some(after) if after.as_str() >= prefix => Bound::Excluded(after.as_str()),
             _ => Bound::Included(prefix),
         };
-        let (mut last, mut looked_at) = (None, 0);
+        let (mut last, mut examined) = (None, 0);
         for guard in items.range::<&str, _>((start, Bound::Unbounded)) {
             let (name, record) = guard
                 .into_inner()
@@ -207,17 +207,17 @@ impl Reader {
             if !name.starts_with(prefix.as_bytes()) {
                 break;
             }
-            looked_at += 1;
+            examined += 1;
             let text = String::from_utf8_lossy(&name);
             let key = match Key::new(&text) {
                 Ok(key) => key,
                 Err(error) => {
-                    self.shared.note_corrupt(&text, &error);
+                    self.shared.report_corrupt(&text, &error);
                     continue;
                 }
             };
-            if !wanted.has(&key, &record) {
-                if looked_at >= limit::PAGE_LOOKED_AT_MAX {
+            if !wanted.matches(&key, &record) {
+                if examined >= limit::PAGE_LOOKED_AT_MAX {
                     return Ok(Some(key));
                 }
                 continue;
@@ -225,7 +225,7 @@ impl Reader {
             match take(&key, &record) {
                 Ok(true) => last = Some(key),
                 Ok(false) => return Ok(last),
-                Err(error) => self.shared.note_corrupt(&text, &error),
+                Err(error) => self.shared.report_corrupt(&text, &error),
             }
         }
         Ok(None)
@@ -262,10 +262,10 @@ impl Reader {
     }
 
     fn unreadable(&self, error: &fjall::Error) -> StoreError {
-        self.shared.note_corrupt(&"a block", error);
-        if let Some(end) = salvage::ask(&self.path, error) {
-            // The driver may have gone first.
-            let _ = self.replies.send(StoreReply::Opened(Err(end)));
+        self.shared.report_corrupt(&"a block", error);
+        if let Some(restart) = salvage::request(&self.path, error) {
+            // The driver may have stopped first.
+            let _ = self.replies.send(StoreReply::Opened(Err(restart)));
         }
         StoreError::Corrupt(error.to_string())
     }

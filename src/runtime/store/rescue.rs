@@ -1,18 +1,19 @@
-//! A database that does not open, put together anew from those of its files that check.
+//! Rebuilds a database that does not open, from those of its files that are valid.
 //!
-//! For each keyspace the database keeps a list of its tables (`manifest`); where that or a table is
-//! cut short, zeroed or gone, nothing opens at all, though the other tables and the journals are
-//! there. So a fresh database is given all of them, and `salvage` writes that one anew in order:
+//! The database keeps a list of tables for each keyspace (`manifest`). If that list or a table is
+//! truncated, zeroed or missing, nothing opens, although the other tables and the journals are
+//! intact. All of these are therefore added to a fresh database, which `salvage` then rewrites in
+//! order:
 //!
 //! ```text
-//! db.new/      the fresh one
-//! db.old/      the one that did not open, while the fresh one takes its place
-//! db.damaged/  from then on; goes at the next start at which nothing is wrong, or for want of room
+//! db.new/      the fresh database
+//! db.old/      the database that did not open, while the fresh one replaces it
+//! db.damaged/  the same afterwards; removed at the next clean start, or if space is short
 //! ```
 //!
-//! What comes out may be the board's past, as a table may have had something newer: it carries the
-//! mark of that, and boards that have others drop it and are filled by them. A board alone goes on
-//! with it. A power cut on the way leaves the old database, or the new one.
+//! The result may be a rollback, because a lost table may have held newer data, and it is marked as
+//! such. A board with peers discards the data and is resynchronised by them; a lone board continues
+//! with it. A power cut during the rebuild leaves the old or the new database.
 //!
 //! Source: lsm-tree 3.1, `src/version/{mod,persist}.rs`.
 
@@ -22,43 +23,43 @@ use std::path::{Path, PathBuf};
 
 use xxhash_rust::xxh3::xxh3_128;
 
-use super::medium::{self, Medium, OpenError};
+use super::db::{self, Db, OpenError};
 use super::space::{FreeSpaceLevels, Kind, Space};
 use super::{manifest, salvage};
 use roundel_base::store::META_ROSTER;
 
-/// The keyspaces, by the names of their directories: they are always made in this order.
+/// The directory names of the keyspaces, which are always created in this order.
 const KEYSPACES: [&str; 3] = ["1", "2", ROWS];
-/// That of the rows, which may be missing.
+/// The directory of the rows keyspace, which may be missing.
 const ROWS: &str = "3";
-/// The list's file of a keyspace that was just made is `v0`.
+/// The version number of the table list written here. A new keyspace has `v0`.
 const LIST_NUMBER: u64 = 1;
 const LEVELS: usize = 7;
-/// Runs of a level, each a table here. More tables than fit are some 7 GB.
+/// Maximum number of runs per level, here one table each. All levels together hold about 7 GB.
 const RUNS_MAX: usize = 255;
 
-/// Has a database that opens take the place of the one below `path`, for this reason.
+/// Replaces the database below `path` with one that opens, and records `reason` as damage.
 ///
 /// # Errors
-/// [`OpenError`]: the medium's; the old database is in its place then.
-pub(super) fn put_together(path: &Path, reason: &str) -> Result<(), OpenError> {
-    let fail = |error| medium::io_error(path, error);
+/// [`OpenError`] from the storage. The old database is then still in place.
+pub(super) fn rebuild(path: &Path, reason: &str) -> Result<(), OpenError> {
+    let fail = |error| db::io_error(path, error);
     tracing::warn!(
         reason,
         "the store is damaged and is put together from what can be read"
     );
-    medium::note_damage(path, reason).map_err(fail)?;
-    let (place, new) = (path.join("db"), path.join("db.new"));
-    make(path, &new)?;
-    let taken = take_files(&place, &new).map_err(fail);
-    if taken.is_err() || !is_usable(path, &new) {
-        make(path, &new)?;
+    db::record_damage(path, reason).map_err(fail)?;
+    let (live, new) = (path.join("db"), path.join("db.new"));
+    create_empty(path, &new)?;
+    let imported = import_files(&live, &new).map_err(fail);
+    if imported.is_err() || !is_usable(path, &new) {
+        create_empty(path, &new)?;
     }
     let (old, aside) = (path.join("db.old"), path.join("db.damaged"));
     salvage::remove(&old).map_err(fail)?;
     salvage::remove(&aside).map_err(fail)?;
-    fs::rename(&place, &old).map_err(fail)?;
-    fs::rename(&new, &place).map_err(fail)?;
+    fs::rename(&live, &old).map_err(fail)?;
+    fs::rename(&new, &live).map_err(fail)?;
     fs::rename(&old, &aside).map_err(fail)?;
     fs::File::open(path)
         .and_then(|it| it.sync_all())
@@ -67,38 +68,38 @@ pub(super) fn put_together(path: &Path, reason: &str) -> Result<(), OpenError> {
         .admit(Kind::Put)
         .is_err()
     {
-        forget(path);
+        remove_damaged(path);
     }
-    // Its tables lie in no order yet.
-    let _ = salvage::ask(path, &io::Error::other(reason.to_owned()).into());
+    // The tables are not ordered yet, so request a salvage.
+    let _ = salvage::request(path, &io::Error::other(reason.to_owned()).into());
     Ok(())
 }
 
-/// Removes what was set aside.
-pub(super) fn forget(path: &Path) {
+/// Removes the damaged database that was set aside.
+pub(super) fn remove_damaged(path: &Path) {
     let _ = salvage::remove(&path.join("db.damaged"));
 }
 
-fn make(path: &Path, new: &Path) -> Result<(), OpenError> {
-    salvage::remove(new).map_err(|error| medium::io_error(path, error))?;
-    let medium = Medium::open_database(path, new)?;
+fn create_empty(path: &Path, new: &Path) -> Result<(), OpenError> {
+    salvage::remove(new).map_err(|error| db::io_error(path, error))?;
+    let db = Db::open_database(path, new)?;
     if path.join("db").join("keyspaces").join(ROWS).exists() {
-        let made = medium.make_rows().map(drop);
-        made.map_err(|error| medium::database_error(path, error))?;
+        let made = db.make_rows().map(drop);
+        made.map_err(|error| db::database_error(path, error))?;
     }
     Ok(())
 }
 
-/// Whether it opens and knows its ring. A board that has items and no ring would bring back what
-/// was removed there.
+/// Returns whether the database opens and, if it has items, also has its roster. A board with items
+/// but no ring would resurrect keys that the ring has removed.
 fn is_usable(path: &Path, database: &Path) -> bool {
-    Medium::open_database(path, database).is_ok_and(|medium| {
-        let roster = medium.note(META_ROSTER);
-        roster.is_ok_and(|roster| roster.is_some()) || medium.items.first_key_value().is_none()
+    Db::open_database(path, database).is_ok_and(|db| {
+        let roster = db.meta(META_ROSTER);
+        roster.is_ok_and(|roster| roster.is_some()) || db.items.first_key_value().is_none()
     })
 }
 
-fn take_files(from: &Path, to: &Path) -> io::Result<()> {
+fn import_files(from: &Path, to: &Path) -> io::Result<()> {
     for name in KEYSPACES {
         let (from, to) = (
             from.join("keyspaces").join(name),
@@ -107,27 +108,27 @@ fn take_files(from: &Path, to: &Path) -> io::Result<()> {
         if !to.exists() {
             continue;
         }
-        let mut tables = manifest::whole_tables(&from)?;
+        let mut tables = manifest::valid_tables(&from)?;
         // Newer ones first.
         tables.sort_by_key(|(_, number, _)| std::cmp::Reverse(*number));
         tables.truncate(LEVELS * RUNS_MAX);
         for (path, number, _) in &tables {
-            take(path, &to.join("tables").join(number.to_string()))?;
+            link_or_copy(path, &to.join("tables").join(number.to_string()))?;
         }
-        list(&to, &tables)?;
+        write_table_list(&to, &tables)?;
     }
     for path in journals(to)? {
         fs::remove_file(path)?;
     }
     for path in journals(from)? {
-        // The database writes to these: they are not shared with what is set aside.
+        // Journals are copied, not linked, because the database writes to them.
         fs::copy(&path, to.join(path.file_name().unwrap_or_default()))?;
     }
     Ok(())
 }
 
-/// The same file under both names, or a copy where the file system has no such thing.
-fn take(from: &Path, to: &Path) -> io::Result<()> {
+/// Hard-links a file, or copies it if the file system has no hard links.
+fn link_or_copy(from: &Path, to: &Path) -> io::Result<()> {
     fs::hard_link(from, to).or_else(|_| fs::copy(from, to).map(drop))
 }
 
@@ -142,17 +143,17 @@ fn journals(database: &Path) -> io::Result<Vec<PathBuf>> {
     Ok(paths)
 }
 
-/// Writes the list of a keyspace's tables, and the file that names the list.
-fn list(keyspace: &Path, tables: &[(PathBuf, u64, u128)]) -> io::Result<()> {
+/// Writes the list of a keyspace's tables, and the `current` file that names it.
+fn write_table_list(keyspace: &Path, tables: &[(PathBuf, u64, u128)]) -> io::Result<()> {
     let mut levels = vec![LEVELS as u8];
     for level in 0..LEVELS {
         let runs = tables.iter().skip(level * RUNS_MAX).take(RUNS_MAX);
         levels.push(runs.len() as u8);
-        for (_, number, sum) in runs {
+        for (_, number, checksum) in runs {
             levels.extend(1_u32.to_le_bytes());
             levels.extend(number.to_le_bytes());
             levels.push(0);
-            levels.extend(sum.to_le_bytes());
+            levels.extend(checksum.to_le_bytes());
             levels.extend(0_u64.to_le_bytes());
         }
     }

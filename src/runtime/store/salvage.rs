@@ -1,19 +1,20 @@
-//! A database with a table that cannot be read, written anew from what can.
+//! Salvages a database with an unreadable table by copying everything that can be read.
 //!
-//! Where a card loses a bit or a block, reads around it go on. But the database never again merges
-//! that table, and after a merge that failed it takes no writes: one bad block stops a board in
-//! time. So the board that meets one starts anew, and at that start the database is copied:
+//! If an SD card loses a bit or a block, reads of other blocks still work. But the database can
+//! never compact that table, and it accepts no writes after a failed compaction, so one bad block
+//! eventually stops the board. A board that finds one therefore restarts, and copies the database
+//! during that start:
 //!
 //! ```text
-//! unreadable  a file beside it that says why; written when the block was met
-//! db.new/     every range of keys that can be read
-//! db.old/     the old one, while the copy takes its place
+//! unreadable  marker file with the reason; written when the bad block was found
+//! db.new/     the copy: every range of keys that can be read
+//! db.old/     the old database, while the copy replaces it
 //! ```
 //!
-//! Of a range in which one table cannot be read nothing is taken from the others either: what they
-//! have is older. So the copy lacks some records and has none that is out of date. It carries the
-//! mark of that ([`META_DAMAGE`]); other boards fill it. After a power cut on the way the old
-//! database is there, or the copy, and the file, by which it is done again.
+//! If one table is unreadable in a key range, that range is not taken from other tables either,
+//! because their data is older. The copy thus lacks some records but has no stale ones. It is
+//! marked accordingly ([`META_DAMAGE`]), and other boards refill it. A power cut leaves the old
+//! database or the copy, along with the marker, so the salvage is repeated.
 
 use std::fs;
 use std::io::{self, ErrorKind};
@@ -22,47 +23,48 @@ use std::path::Path;
 
 use fjall::Keyspace;
 
+use super::db::{Db, OpenError};
 use super::format;
-use super::medium::{Medium, OpenError};
 use super::space::{FreeSpaceLevels, Kind, Space};
 use roundel_base::store::{DAMAGE_EMPTIED, META_DAMAGE, META_ROSTER};
 
-/// The file that asks for it.
+/// The marker file that requests a salvage.
 const UNREADABLE: &str = "unreadable";
 /// Bytes copied with one write.
 const COPY_BYTES: usize = 1_024 * 1_024;
-/// A gap is halved so often without finding a record in it before it is given up: each look at a
-/// bad block may take a card a good part of a second.
+/// A gap is abandoned after this many halvings without a record: each read of a bad block may take
+/// an SD card a good part of a second.
 const HALVINGS_MAX: u32 = 4;
 
-/// Asks the next start for a copy; what to tell the board, which starts anew. None when that was
-/// asked before, and could not be done, or cannot be noted: then it goes on as it is.
-pub(super) fn ask(path: &Path, error: &fjall::Error) -> Option<OpenError> {
+/// Requests a salvage at the next start, and returns the error that makes the board restart.
+/// Returns `None` if an earlier request could not be fulfilled or the marker cannot be written; the
+/// board then continues as it is.
+pub(super) fn request(path: &Path, error: &fjall::Error) -> Option<OpenError> {
     let file = path.join(UNREADABLE);
     let reason = error.to_string();
     let is_new = !file.exists();
-    let noted = is_new && crate::datadir::write_atomically(&file, reason.as_bytes()).is_ok();
-    noted.then(|| OpenError::Unreadable {
+    let written = is_new && crate::datadir::write_atomically(&file, reason.as_bytes()).is_ok();
+    written.then(|| OpenError::Unreadable {
         path: path.to_owned(),
         reason,
     })
 }
 
-/// Puts the old database back that a power cut left without its name.
+/// Restores `db.old` if a power cut left no `db`.
 ///
 /// # Errors
-/// What the system says.
-pub(super) fn put_back(path: &Path) -> io::Result<()> {
-    let (place, old) = (path.join("db"), path.join("db.old"));
-    match !place.exists() && old.exists() {
-        true => fs::rename(&old, &place),
+/// Any I/O error.
+pub(super) fn restore_old(path: &Path) -> io::Result<()> {
+    let (live, old) = (path.join("db"), path.join("db.old"));
+    match !live.exists() && old.exists() {
+        true => fs::rename(&old, &live),
         false => Ok(()),
     }
 }
 
-/// Copies the database below `path` if that was asked for. When it cannot be done, for want of room
-/// as a rule, the database stays as it is and serves what it can. Whether something was lost.
-pub(super) fn renew(path: &Path) -> bool {
+/// Salvages the database below `path` if that was requested, and returns whether data was lost. If
+/// copying fails, usually for lack of space, the database stays as it is and serves what it can.
+pub(super) fn run_if_requested(path: &Path) -> bool {
     let file = path.join(UNREADABLE);
     let Ok(reason) = fs::read_to_string(&file) else {
         return false;
@@ -78,7 +80,7 @@ pub(super) fn renew(path: &Path) -> bool {
             lost
         }
         Err(error) => {
-            // What there is of it takes room that is wanted.
+            // The partial copy uses space that is needed.
             let _ = remove(&path.join("db.new"));
             tracing::warn!(
                 reason,
@@ -91,12 +93,12 @@ pub(super) fn renew(path: &Path) -> bool {
     }
 }
 
-/// Whether something was lost.
+/// Copies the database and swaps the copy in. Returns whether data was lost.
 fn copy(path: &Path) -> Result<bool, fjall::Error> {
-    let (place, new, aside) = (path.join("db"), path.join("db.new"), path.join("db.old"));
+    let (live, new, aside) = (path.join("db"), path.join("db.new"), path.join("db.old"));
     remove(&new)?;
     remove(&aside)?;
-    let old = open(path, &place)?;
+    let old = open(path, &live)?;
     let mut space = Space::new(path.to_owned(), FreeSpaceLevels::default());
     let free_bytes = space.free_bytes().unwrap_or(0);
     if space.admit(Kind::Remove).is_err() || free_bytes < 2 * old.disk_bytes() {
@@ -110,39 +112,40 @@ fn copy(path: &Path) -> Result<bool, fjall::Error> {
         high_water = high_water.max(stamp);
         true
     })?;
-    let own = |name: &[u8]| name.starts_with(&format::CELL) || name == format::COUNTS.as_bytes();
-    let metas = copy_all(&old.metas, &copy, &copy.metas, |name, _| !own(name))?;
+    let is_derived =
+        |name: &[u8]| name.starts_with(&format::CELL_PREFIX) || name == format::COUNTS.as_bytes();
+    let metas = copy_all(&old.metas, &copy, &copy.metas, |name, _| !is_derived(name))?;
     let rows = match old.rows() {
         Some(rows) => copy_all(rows, &copy, copy.make_rows()?, |_, _| true)?,
         None => true,
     };
     drop(old);
-    let kept = copy.note(format::HIGH_WATER)?;
-    let kept = kept.and_then(|bytes| format::decode_u64(&bytes));
+    let stored = copy.meta(format::HIGH_WATER)?;
+    let stored = stored.and_then(|bytes| format::decode_u64(&bytes));
     let mut batch = copy.batch();
-    let high_water = high_water.max(kept.unwrap_or(0));
+    let high_water = high_water.max(stored.unwrap_or(0));
     batch.insert(&copy.metas, format::HIGH_WATER, high_water.to_be_bytes());
     let is_lost = !(items && metas && rows);
-    if !metas && copy.note(META_ROSTER)?.is_none() && copy.items.first_key_value().is_some() {
-        // A board that does not know its ring would bring back what was removed there.
+    if !metas && copy.meta(META_ROSTER)?.is_none() && copy.items.first_key_value().is_some() {
+        // A board that does not know its ring would resurrect keys that the ring has removed.
         let lost = "the part that says which ring the board belongs to cannot be read";
         return Err(io::Error::other(lost).into());
     }
-    if is_lost && copy.note(META_DAMAGE)?.is_none() {
+    if is_lost && copy.meta(META_DAMAGE)?.is_none() {
         batch.insert(&copy.metas, META_DAMAGE, DAMAGE_EMPTIED);
     }
     batch.commit()?;
     copy.write_tree(&copy.scan_tree())?;
     drop(copy);
-    fs::rename(&place, &aside)?;
-    fs::rename(&new, &place)?;
+    fs::rename(&live, &aside)?;
+    fs::rename(&new, &live)?;
     fs::File::open(path)?.sync_all()?;
     remove(&aside)?;
     Ok(is_lost)
 }
 
-fn open(path: &Path, database: &Path) -> Result<Medium, fjall::Error> {
-    Medium::open_database(path, database).map_err(|error| match error {
+fn open(path: &Path, database: &Path) -> Result<Db, fjall::Error> {
+    Db::open_database(path, database).map_err(|error| match error {
         OpenError::Damaged { source, .. } => source,
         other => io::Error::other(other).into(),
     })
@@ -155,18 +158,18 @@ pub(super) fn remove(directory: &Path) -> io::Result<()> {
     }
 }
 
-/// Copies what can be read and is wanted; whether that was all there is.
+/// Copies the readable records that `wants` accepts. Returns whether all records were readable.
 fn copy_all(
     from: &Keyspace,
-    medium: &Medium,
+    db: &Db,
     to: &Keyspace,
     mut wants: impl FnMut(&[u8], &[u8]) -> bool,
 ) -> fjall::Result<bool> {
-    // The last write makes all of them durable.
-    let begin = || medium.batch().durability(None);
+    // The final commit makes all of these batches durable.
+    let begin = || db.batch().durability(None);
     let mut batch = begin();
     let mut bytes = 0;
-    let is_whole = read_around(from, |key, value| {
+    let is_complete = read_around(from, |key, value| {
         if !wants(&key, &value) {
             return Ok(());
         }
@@ -176,11 +179,11 @@ fn copy_all(
             return Ok(());
         }
         bytes = 0;
-        medium.wait_for_worker()?;
+        db.wait_for_worker()?;
         std::mem::replace(&mut batch, begin()).commit()
     })?;
     batch.commit()?;
-    Ok(is_whole)
+    Ok(is_complete)
 }
 
 /// A range of keys, and how often it was halved since a record was found in it.
@@ -190,8 +193,9 @@ struct Gap {
     halvings: u32,
 }
 
-/// Hands over every record that can be read: from both ends up to what cannot be, and then between
-/// two such places. The record next to one may be lost with it. Whether that was all.
+/// Passes every readable record to `take`: reads from both ends up to the first error, then bisects
+/// the gap. A record next to a bad block may be lost with it. Returns whether all records were
+/// readable.
 fn read_around(
     from: &Keyspace,
     mut take: impl FnMut(fjall::Slice, fjall::Slice) -> fjall::Result<()>,
@@ -201,7 +205,7 @@ fn read_around(
         to: Bound::Unbounded,
         halvings: 0,
     }];
-    let mut is_whole = true;
+    let mut is_complete = true;
     while let Some(mut gap) = gaps.pop() {
         let mut found = false;
         let mut is_read = true;
@@ -217,7 +221,7 @@ fn read_around(
         if is_read {
             continue;
         }
-        is_whole = false;
+        is_complete = false;
         for guard in from
             .range::<Vec<u8>, _>((gap.from.clone(), gap.to.clone()))
             .rev()
@@ -243,10 +247,10 @@ fn read_around(
             });
         }
     }
-    Ok(is_whole)
+    Ok(is_complete)
 }
 
-/// A key about half way through the gap; none when there is no room between its ends.
+/// Returns a key about halfway through the gap, or `None` if there is no room between its ends.
 fn middle(gap: &Gap) -> Option<Vec<u8>> {
     let (from, to) = (key_of(&gap.from).unwrap_or_default(), key_of(&gap.to));
     let same = from.iter().zip(to.unwrap_or_default());

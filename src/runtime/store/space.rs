@@ -1,10 +1,10 @@
-//! Free space of the medium, asked for at most once a second, and the levels below which writes
-//! are refused before they touch the store.
+//! Tracks the disk's free space, sampled at most once per second, and refuses writes below a
+//! threshold before they reach the store.
 //!
-//! Others may fill the medium between two looks; the levels leave room for that (fjall poisons
-//! itself at ENOSPC, so it must not come to it). And they may fill it while the board is off: then
-//! it gives up its reserve, a file that was allocated while there was room and never written, and
-//! takes removes.
+//! Other programs may fill the disk between two samples, and the thresholds leave room for that:
+//! fjall poisons itself on ENOSPC, so that must never happen. They may also fill it while the board
+//! is off. The board then releases its reserve, a file that was allocated but never written while
+//! there was room, so that it can still accept removes.
 
 use std::fs::{self, File};
 use std::io;
@@ -18,54 +18,55 @@ use nix::sys::statfs::{TMPFS_MAGIC, statfs};
 use roundel_base::limit;
 use roundel_base::store::StoreError;
 
-/// A look at the medium is good for this long.
-const LOOK_AGE_MAX: Duration = Duration::from_secs(1);
+/// A sample of the free space is valid for this long.
+const SAMPLE_AGE_MAX: Duration = Duration::from_secs(1);
 
-/// Bytes a byte may take at once: in the journal, in a table, and in the table that a compaction
-/// makes of it before the older one goes.
+/// Disk space that one written byte may occupy at once: in the journal, in a table, and in the
+/// table that a compaction writes before it deletes the older one.
 const WRITE_AMPLIFICATION: u64 = 4;
 
-/// The file that takes the reserved bytes.
+/// The file that holds the reserve.
 pub(super) const RESERVE: &str = "reserve";
 
-/// Gives the reserve of the store at `path` up if its medium is full; whether there was one. A
-/// board calls this before anything else, as its start writes a few bytes too.
+/// Releases the reserve of the store at `path` if its disk is full. Returns whether it released
+/// one. A board calls this first, because its start also writes a few bytes.
 pub fn make_room(path: &Path) -> bool {
-    let free_bytes = nix::sys::statvfs::statvfs(path).map(|medium| free_bytes(&medium));
+    let free_bytes = nix::sys::statvfs::statvfs(path).map(|stats| free_bytes(&stats));
     free_bytes.is_ok_and(|bytes| bytes < limit::FREE_BYTES_REMOVE_MIN) && release(path)
 }
 
 fn release(path: &Path) -> bool {
-    let given = fs::remove_file(path.join(RESERVE)).is_ok();
-    if given {
+    let released = fs::remove_file(path.join(RESERVE)).is_ok();
+    if released {
         tracing::warn!(
             "the medium is full: the store's reserve was given up, so that it takes removes"
         );
     }
-    given
+    released
 }
 
 // The counts' widths differ between 32- and 64-bit systems.
 #[allow(clippy::useless_conversion)]
-fn free_bytes(medium: &nix::sys::statvfs::Statvfs) -> u64 {
-    u64::from(medium.blocks_available()) * u64::from(medium.fragment_size())
+fn free_bytes(stats: &nix::sys::statvfs::Statvfs) -> u64 {
+    u64::from(stats.blocks_available()) * u64::from(stats.fragment_size())
 }
 
-/// Below how many free bytes what is refused.
+/// The free-space thresholds below which writes are refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FreeSpaceLevels {
-    /// Puts are refused below this many bytes,
+    /// Puts are refused below this many free bytes.
     pub put_bytes_min: u64,
-    /// or below this share of the medium (1 GiB at most), if that is more.
+    /// Puts are also refused below this percentage of the disk, capped at 1 GiB.
     pub put_percent_min: u64,
-    /// Removes and notes are refused below this many bytes.
+    /// Removes and metas are refused below this many free bytes.
     pub remove_bytes_min: u64,
-    /// So many are put aside for a start on a full medium.
+    /// Size of the reserve for a start on a full disk.
     pub reserve_bytes: u64,
 }
 
 impl FreeSpaceLevels {
-    /// Of a store that keeps a board's notes in memory: 2 MiB for all that is written.
+    /// Returns the thresholds for a store that holds only a board's metas, in memory: 2 MiB for
+    /// every kind of write.
     pub fn in_memory() -> Self {
         FreeSpaceLevels {
             put_bytes_min: limit::FREE_BYTES_MEMORY_MIN,
@@ -75,7 +76,7 @@ impl FreeSpaceLevels {
         }
     }
 
-    /// Bytes that must be free for a put on a medium of this size.
+    /// Returns the bytes that must be free for a put on a disk of this size.
     fn put_bytes(&self, total_bytes: u64) -> u64 {
         let share_bytes = total_bytes / 100 * self.put_percent_min;
         self.put_bytes_min
@@ -84,7 +85,7 @@ impl FreeSpaceLevels {
 }
 
 impl Default for FreeSpaceLevels {
-    /// 96 MiB or 5 % (1 GiB at most), and 32 MiB.
+    /// 96 MiB or 5 % (at most 1 GiB) for puts, and 32 MiB for removes.
     fn default() -> Self {
         FreeSpaceLevels {
             put_bytes_min: limit::FREE_BYTES_PUT_MIN,
@@ -95,23 +96,23 @@ impl Default for FreeSpaceLevels {
     }
 }
 
-/// What a batch does to the medium in the long run.
+/// The long-term effect of a batch on disk usage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
-    /// It stores values.
+    /// The batch stores values.
     Put,
-    /// Tombstones, drops and notes only.
+    /// The batch has only tombstones, drops and metas.
     Remove,
 }
 
-/// Watches the medium a directory lies on.
+/// Monitors the free space of the file system that holds a directory.
 pub(super) struct Space {
     path: PathBuf,
     levels: FreeSpaceLevels,
-    looked: Option<Look>,
+    last_sample: Option<Sample>,
 }
 
-struct Look {
+struct Sample {
     at: Instant,
     free_bytes: u64,
     total_bytes: u64,
@@ -122,116 +123,119 @@ impl Space {
         Space {
             path,
             levels,
-            looked: None,
+            last_sample: None,
         }
     }
 
-    /// Refuses what the medium has no room for.
+    /// Checks that the disk has room for a batch of this kind.
     ///
     /// # Errors
-    /// [`StoreError::Full`] below the level; [`StoreError::ReadOnly`] when the medium cannot even
-    /// be asked. Nothing was written.
+    /// [`StoreError::Full`] below the threshold; [`StoreError::ReadOnly`] if the free space cannot
+    /// be queried. Nothing was written.
     pub fn admit(&mut self, kind: Kind) -> Result<(), StoreError> {
         if self.check(kind).is_ok() {
             return Ok(());
         }
-        // What was noted since the last look is an upper bound; the medium has the last word.
-        self.forget();
+        // The estimate of writes since the last sample is an upper bound, so sample again.
+        self.invalidate();
         match self.check(kind) {
             Err(StoreError::Full { .. }) if kind == Kind::Remove && release(&self.path) => {
-                self.forget();
+                self.invalidate();
                 self.check(kind)
             }
             checked => checked,
         }
     }
 
-    /// Puts the reserve aside where there is room for it beside puts. Allocated, not written: that
-    /// wears no flash.
-    pub fn keep_reserve(&mut self) {
+    /// Allocates the reserve if that leaves room for puts. It is never written, so it causes no
+    /// wear.
+    pub fn allocate_reserve(&mut self) {
         let (file, wanted_bytes) = (self.path.join(RESERVE), self.levels.reserve_bytes);
         let levels = self.levels;
-        let has_room =
-            |look: &Look| look.free_bytes >= levels.put_bytes(look.total_bytes) + 2 * wanted_bytes;
-        if wanted_bytes == 0 || file.exists() || !self.look().is_ok_and(has_room) {
+        let has_room = |sample: &Sample| {
+            sample.free_bytes >= levels.put_bytes(sample.total_bytes) + 2 * wanted_bytes
+        };
+        if wanted_bytes == 0 || file.exists() || !self.sample().is_ok_and(has_room) {
             return;
         }
         if statfs(&self.path).is_ok_and(|it| it.filesystem_type() == TMPFS_MAGIC) {
-            // What is set aside there is memory.
+            // On tmpfs a reserve would consume memory.
             return;
         }
         let length = libc::off_t::try_from(wanted_bytes).unwrap_or(libc::off_t::MAX);
-        let taken = File::create(&file).and_then(|file| {
+        let allocated = File::create(&file).and_then(|file| {
             fallocate(&file, FallocateFlags::FALLOC_FL_KEEP_SIZE, 0, length)
                 .map_err(io::Error::from)
         });
-        if let Err(error) = taken {
-            // A file system that cannot set bytes aside goes without.
+        if let Err(error) = allocated {
+            // A file system that cannot preallocate gets no reserve.
             tracing::debug!(%error, "no reserve");
         }
-        self.forget();
+        self.invalidate();
     }
 
     fn check(&mut self, kind: Kind) -> Result<(), StoreError> {
         let levels = self.levels;
-        let look = self.look()?;
+        let sample = self.sample()?;
         let needed_bytes = match kind {
-            Kind::Put => levels.put_bytes(look.total_bytes),
+            Kind::Put => levels.put_bytes(sample.total_bytes),
             Kind::Remove => levels.remove_bytes_min,
         };
-        if look.free_bytes < needed_bytes {
+        if sample.free_bytes < needed_bytes {
             return Err(StoreError::Full {
-                free_bytes: look.free_bytes,
+                free_bytes: sample.free_bytes,
                 needed_bytes,
             });
         }
         Ok(())
     }
 
-    /// Free bytes; none when the medium cannot be asked.
+    /// Returns the free bytes, or `None` if they cannot be queried.
     pub fn free_bytes(&mut self) -> Option<u64> {
-        self.look().ok().map(|look| look.free_bytes)
+        self.sample().ok().map(|sample| sample.free_bytes)
     }
 
-    /// Bytes that must be free for a put; none when the medium cannot be asked.
+    /// Returns the bytes that must be free for a put, or `None` if the disk cannot be queried.
     pub fn put_bytes_min(&mut self) -> Option<u64> {
         let levels = self.levels;
-        self.look()
+        self.sample()
             .ok()
-            .map(|look| levels.put_bytes(look.total_bytes))
+            .map(|sample| levels.put_bytes(sample.total_bytes))
     }
 
-    /// Takes what a group wrote off the last look, and what tables and compactions will make
-    /// of it.
-    pub fn note_written(&mut self, bytes: u64) {
-        if let Some(look) = &mut self.looked {
-            look.free_bytes = look.free_bytes.saturating_sub(WRITE_AMPLIFICATION * bytes);
+    /// Subtracts a group's writes from the last sample, including the space that tables and
+    /// compactions will need for them.
+    pub fn record_written(&mut self, bytes: u64) {
+        if let Some(sample) = &mut self.last_sample {
+            sample.free_bytes = sample
+                .free_bytes
+                .saturating_sub(WRITE_AMPLIFICATION * bytes);
         }
     }
 
-    /// Makes the next question look at the medium itself.
-    pub fn forget(&mut self) {
-        self.looked = None;
+    /// Discards the sample, so that the next query reads the file system.
+    pub fn invalidate(&mut self) {
+        self.last_sample = None;
     }
 
-    fn look(&mut self) -> Result<&Look, StoreError> {
-        let fresh = |look: &Look| look.at.elapsed() < LOOK_AGE_MAX;
-        if !self.looked.as_ref().is_some_and(fresh) {
-            let medium = nix::sys::statvfs::statvfs(&self.path).map_err(|error| {
+    fn sample(&mut self) -> Result<&Sample, StoreError> {
+        let fresh = |sample: &Sample| sample.at.elapsed() < SAMPLE_AGE_MAX;
+        if !self.last_sample.as_ref().is_some_and(fresh) {
+            let stats = nix::sys::statvfs::statvfs(&self.path).map_err(|error| {
                 StoreError::ReadOnly(format!(
                     "cannot ask for the free space of {}: {error}",
                     self.path.display()
                 ))
             })?;
             #[allow(clippy::useless_conversion)]
-            let total_bytes = u64::from(medium.blocks()) * u64::from(medium.fragment_size());
-            self.looked = Some(Look {
+            let total_bytes = u64::from(stats.blocks()) * u64::from(stats.fragment_size());
+            self.last_sample = Some(Sample {
                 at: Instant::now(),
-                free_bytes: free_bytes(&medium),
+                free_bytes: free_bytes(&stats),
                 total_bytes,
             });
         }
-        Ok(self.looked.as_ref().expect("a look was just taken"))
+        Ok(self.last_sample.as_ref().expect("a look was just taken"))
     }
 }
 
@@ -250,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn puts_keep_a_share_of_the_medium_free_between_two_bounds() {
+    fn put_threshold_is_a_clamped_share_of_the_disk() {
         let levels = FreeSpaceLevels::default();
         let (mib, gib) = (1_u64 << 20, 1_u64 << 30);
         assert_eq!(levels.put_bytes(64 * mib), 96 * mib);
@@ -259,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn removes_go_on_where_puts_are_refused() {
+    fn removes_are_admitted_when_puts_are_refused() {
         let mut space = space(u64::MAX, 0);
         let Err(StoreError::Full { needed_bytes, .. }) = space.admit(Kind::Put) else {
             panic!("a put needs more than any medium has");
@@ -269,17 +273,17 @@ mod tests {
     }
 
     #[test]
-    fn what_was_written_makes_the_next_question_look_at_the_medium() {
+    fn exhausted_estimate_triggers_a_new_sample() {
         let mut space = space(0, 1);
         let free_bytes = space.free_bytes().unwrap();
-        space.note_written(free_bytes / WRITE_AMPLIFICATION + 1);
+        space.record_written(free_bytes / WRITE_AMPLIFICATION + 1);
         assert_eq!(space.free_bytes(), Some(0));
         assert_eq!(space.admit(Kind::Remove), Ok(()));
         assert!(space.free_bytes().unwrap() > 0);
     }
 
     #[test]
-    fn reserve_is_kept_while_there_is_room_and_given_up_for_removes() {
+    fn reserve_is_allocated_and_released_for_removes() {
         let temp = tempfile::tempdir().unwrap();
         let levels = |remove_bytes_min| FreeSpaceLevels {
             put_bytes_min: 0,
@@ -289,7 +293,7 @@ mod tests {
         };
         let reserve = temp.path().join(RESERVE);
         let mut space = Space::new(temp.path().to_owned(), levels(0));
-        space.keep_reserve();
+        space.allocate_reserve();
         assert!(reserve.exists());
         assert!(space.admit(Kind::Remove).is_ok() && reserve.exists());
         let mut full = Space::new(temp.path().to_owned(), levels(u64::MAX));

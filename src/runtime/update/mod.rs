@@ -1,12 +1,12 @@
-//! Keeps an update of the image until the system takes it, and reads what the system says of the
-//! slots.
+//! Stages an image update until the system installs it, and reads the system's state of the slots.
 //!
-//! The program may write no partition: an update is a file on the data partition, and root, which
-//! alone reaches the slots, copies it and checks its signature anew (image/readme.md). Start: a
-//! head whose signature holds and that fits the board opens `update.new`. Steady state: parts are
-//! appended in their order and summed. End: a file of the right length and sum is synced and named
-//! `update.ready`, which root looks for; any other is removed. A file that a power cut left is
-//! replaced by the next upload.
+//! This process may not write to any partition. An update is a file on the data partition; root,
+//! which alone can reach the slots, copies it and verifies its signature again (image/readme.md).
+//!
+//! An upload begins with a head that is validly signed and fits the board, which creates
+//! `update.new`. Parts are appended in order and hashed. A file with the right length and hash is
+//! synced and renamed to `update.ready`, which root looks for; any other is removed. A file left by
+//! a power cut is replaced by the next upload.
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read, Seek, SeekFrom, Write};
@@ -23,40 +23,43 @@ use roundel_base::id::Id;
 use roundel_base::limit;
 use roundel_base::sync::lock;
 use roundel_security::identity;
-use roundel_service::update::{Ask, Image, Installer, LastUpdate, Refused, Taken, Taking};
+use roundel_service::update::{
+    Image, Installer, LastUpdate, ProgressFuture, Refused, UpdateRequest, UploadProgress,
+};
 use roundel_wire::update::{HEAD_BYTES, Installed, SLOT_BYTES, Signed, Update};
 
-/// What the image says of itself.
+/// The release file, which describes the image.
 const RELEASE: &str = "etc/roundel-release";
-/// Its public key, PEM of a SubjectPublicKeyInfo (RFC 7468).
+/// The image's public key: a SubjectPublicKeyInfo in PEM (RFC 7468).
 const PUBLIC_KEY: &str = "etc/roundel/update.pub";
-/// What the initramfs says: card, its partitions' prefix, slot.
+/// Written by the initramfs: the SD card's device, the prefix of its partitions, and the slot.
 const CARD: &str = "dev/.roundel-card";
-/// It is there while the slot is tried.
+/// Exists while the slot is on trial.
 const TRIAL: &str = "dev/.roundel-trial";
-/// How the last update went, see [`LastUpdate::parse`]; written by root.
+/// The outcome of the last update, written by root; see [`LastUpdate::parse`].
 const OUTCOME: &str = "data/update";
-/// Bytes of each of these files; more is none of them.
+/// Maximum number of bytes read from each of these files.
 const FILE_BYTES_MAX: u64 = 4_096;
-/// An update that is being sent, below the data directory.
+/// The file of an upload in progress, in the data directory.
 const NEW: &str = "update.new";
-/// A whole one, which root takes.
+/// The file of a complete update, which root installs.
 const READY: &str = "update.ready";
 
-/// What a running image says of itself, and its key.
+/// The description and the public key of the running image.
 #[derive(Debug)]
-struct Running {
+struct RunningImage {
     image: Image,
     installed: Installed,
     public_key: Option<Vec<u8>>,
 }
 
-impl Running {
-    /// Of the system below `root`; none: it was not started from an image.
+impl RunningImage {
+    /// Reads the image of the system below `root`. Returns `None` if it was not booted from an
+    /// image.
     fn read(root: &Path) -> Option<Self> {
-        let card = text(&root.join(CARD))?;
+        let card = read_text(&root.join(CARD))?;
         let slot = card.split_whitespace().nth(2)?.to_owned();
-        let release = text(&root.join(RELEASE))?;
+        let release = read_text(&root.join(RELEASE))?;
         let value = |name: &str| {
             let mut lines = release.lines().filter_map(|line| line.split_once('='));
             lines.find(|line| line.0 == name).map(|line| line.1)
@@ -77,14 +80,14 @@ impl Running {
             kernel: image.kernel.clone(),
             store: STORE_FORMAT,
         };
-        Some(Running {
+        Some(RunningImage {
             image,
             installed,
-            public_key: text(&root.join(PUBLIC_KEY)).and_then(|pem| read_pem(&pem)),
+            public_key: read_text(&root.join(PUBLIC_KEY)).and_then(|pem| read_pem(&pem)),
         })
     }
 
-    /// The head of an update that is signed with this image's key.
+    /// Verifies that an update's head is signed with this image's key and fits the board.
     fn admit(&self, head: &[u8], downgrade: bool) -> Result<Update, Refused> {
         let key = self.public_key.as_ref().ok_or(Refused::NoKey)?;
         let signed = Signed::parse(head)?;
@@ -97,36 +100,38 @@ impl Running {
     }
 }
 
-/// An update that is being sent.
+/// An upload in progress.
 struct Upload {
     update: Update,
     file: File,
-    sum: Sha256,
+    hasher: Sha256,
     written: u64,
-    touched: Instant,
+    last_write: Instant,
 }
 
-/// Takes the updates of one board.
+/// Receives the image updates of one board.
 pub struct Images {
     root: PathBuf,
-    running: Option<Running>,
-    /// Where an update is kept; none: nothing can be.
+    running: Option<RunningImage>,
+    /// The directory for staged updates. `None` if the board has no storage.
     directory: Option<PathBuf>,
     upload: Mutex<Option<Upload>>,
 }
 
 impl Images {
-    /// Of the system below `root` (`/` but in tests), whose updates wait in the data directory.
+    /// Creates the installer for the system below `root` (`/` except in tests). Updates are staged
+    /// in `directory`.
     pub fn new(root: &Path, directory: Option<&Path>) -> Arc<Self> {
         Arc::new(Images {
             root: root.to_owned(),
-            running: Running::read(root),
+            running: RunningImage::read(root),
             directory: directory.map(Path::to_owned),
             upload: Mutex::default(),
         })
     }
 
-    /// One that root has not taken yet goes before what root says of others.
+    /// Returns the last update. One that root has not installed yet takes precedence over root's
+    /// report.
     fn last_update(&self) -> Option<LastUpdate> {
         let directory = self.directory.as_ref();
         let ready = directory.and_then(|it| File::open(it.join(READY)).ok());
@@ -139,18 +144,18 @@ impl Images {
                 reason: None,
             });
         }
-        LastUpdate::parse(&text(&self.root.join(OUTCOME))?)
+        LastUpdate::parse(&read_text(&self.root.join(OUTCOME))?)
     }
 
-    /// Carries it out; blocks while the medium is written.
-    fn take(&self, ask: Ask) -> Result<Taken, Refused> {
+    /// Executes a request. Blocks while the disk is written.
+    fn execute(&self, ask: UpdateRequest) -> Result<UploadProgress, Refused> {
         let running = self.running.as_ref().ok_or(Refused::NoImage)?;
         let directory = self.directory.as_ref().ok_or(Refused::Diskless)?;
         let mut upload = lock(&self.upload);
         match ask {
-            Ask::Begin { head, downgrade } => {
+            UpdateRequest::Begin { head, downgrade } => {
                 let update = running.admit(&head, downgrade)?;
-                let busy = |upload: &Upload| upload.touched.elapsed() < limit::UPDATE_IDLE_MAX;
+                let busy = |upload: &Upload| upload.last_write.elapsed() < limit::UPDATE_IDLE_MAX;
                 if upload.as_ref().is_some_and(busy) {
                     return Err(Refused::Busy("another update is being sent"));
                 }
@@ -160,38 +165,38 @@ impl Images {
                 if directory.join(READY).exists() {
                     return Err(Refused::Busy("an update is about to be tried"));
                 }
-                let mut file = File::create(directory.join(NEW)).map_err(of_storage)?;
+                let mut file = File::create(directory.join(NEW)).map_err(storage_error)?;
                 let head = &head[..HEAD_BYTES];
-                file.write_all(head).map_err(of_storage)?;
-                let begun = upload.insert(Upload {
+                file.write_all(head).map_err(storage_error)?;
+                let active = upload.insert(Upload {
                     update,
                     file,
-                    sum: Sha256::new(),
+                    hasher: Sha256::new(),
                     written: 0,
-                    touched: Instant::now(),
+                    last_write: Instant::now(),
                 });
-                Ok(begun.taken())
+                Ok(active.progress())
             }
-            Ask::Write { offset, bytes } => {
-                let begun = upload.as_mut().ok_or(Refused::NotBegun)?;
-                match begun.write(offset, &bytes) {
-                    // What is in the file is unknown from here on.
+            UpdateRequest::Write { offset, bytes } => {
+                let active = upload.as_mut().ok_or(Refused::NotBegun)?;
+                match active.write(offset, &bytes) {
+                    // The file's contents are unknown after a failed write.
                     Err(Refused::Storage(kind)) => {
                         *upload = None;
                         let _ = fs::remove_file(directory.join(NEW));
                         Err(Refused::Storage(kind))
                     }
-                    told => told,
+                    result => result,
                 }
             }
-            Ask::Finish => {
-                let begun = upload.take().ok_or(Refused::NotBegun)?;
-                let (written, length) = (begun.written, begun.update.length);
+            UpdateRequest::Finish => {
+                let active = upload.take().ok_or(Refused::NotBegun)?;
+                let (written, length) = (active.written, active.update.length);
                 if written < length {
-                    *upload = Some(begun);
+                    *upload = Some(active);
                     return Err(Refused::Incomplete { written, length });
                 }
-                let finished = begun.finish(directory);
+                let finished = active.finish(directory);
                 if finished.is_err() {
                     let _ = fs::remove_file(directory.join(NEW));
                 }
@@ -211,23 +216,23 @@ impl Installer for Images {
         })
     }
 
-    fn ask(self: Arc<Self>, ask: Ask) -> Taking {
+    fn ask(self: Arc<Self>, ask: UpdateRequest) -> ProgressFuture {
         Box::pin(async move {
-            let taken = tokio::task::spawn_blocking(move || self.take(ask)).await;
+            let taken = tokio::task::spawn_blocking(move || self.execute(ask)).await;
             taken.unwrap_or(Err(Refused::Storage(ErrorKind::Other)))
         })
     }
 }
 
 impl Upload {
-    fn taken(&self) -> Taken {
-        Taken {
+    fn progress(&self) -> UploadProgress {
+        UploadProgress {
             written: self.written,
             length: self.update.length,
         }
     }
 
-    fn write(&mut self, offset: u64, bytes: &[u8]) -> Result<Taken, Refused> {
+    fn write(&mut self, offset: u64, bytes: &[u8]) -> Result<UploadProgress, Refused> {
         let (expected, length) = (self.written, self.update.length);
         if offset != expected {
             let got = offset;
@@ -236,57 +241,57 @@ impl Upload {
         if bytes.len() as u64 > length - expected {
             return Err(Refused::TooLong { length });
         }
-        self.file.write_all(bytes).map_err(of_storage)?;
-        self.sum.update(bytes);
+        self.file.write_all(bytes).map_err(storage_error)?;
+        self.hasher.update(bytes);
         self.written += bytes.len() as u64;
-        self.touched = Instant::now();
-        Ok(self.taken())
+        self.last_write = Instant::now();
+        Ok(self.progress())
     }
 
-    fn finish(self, directory: &Path) -> Result<Taken, Refused> {
-        let taken = self.taken();
-        if Id::from_bytes(self.sum.finalize().into()) != self.update.sha256 {
+    fn finish(self, directory: &Path) -> Result<UploadProgress, Refused> {
+        let taken = self.progress();
+        if Id::from_bytes(self.hasher.finalize().into()) != self.update.sha256 {
             return Err(Refused::Damaged);
         }
-        self.file.sync_all().map_err(of_storage)?;
+        self.file.sync_all().map_err(storage_error)?;
         drop(self.file);
-        fs::rename(directory.join(NEW), directory.join(READY)).map_err(of_storage)?;
-        let directory = File::open(directory).map_err(of_storage)?;
-        directory.sync_all().map_err(of_storage)?;
+        fs::rename(directory.join(NEW), directory.join(READY)).map_err(storage_error)?;
+        let directory = File::open(directory).map_err(storage_error)?;
+        directory.sync_all().map_err(storage_error)?;
         Ok(taken)
     }
 }
 
-/// Why a slot may not be started.
+/// The reason why a slot must not be booted.
 #[derive(Debug, thiserror::Error)]
 pub enum CheckError {
-    /// It cannot be read.
+    /// The slot cannot be read.
     #[error("{path} cannot be read: {source}")]
     Io {
-        /// Which.
+        /// The path of the slot or file.
         path: String,
-        /// What the system says.
+        /// The underlying error.
         source: io::Error,
     },
-    /// What is in it is not to be started here.
+    /// The slot's contents must not be booted on this board.
     #[error("{path}: {refused}")]
     Refused {
-        /// Which.
+        /// The path of the slot or file.
         path: String,
-        /// Why.
+        /// The reason for the refusal.
         refused: Refused,
     },
 }
 
-/// Checks a slot, or an update's file: the head's signature with the key of the image that runs,
-/// whether it fits this board (it may be older), and the sum of the root. For root, before a slot
-/// is started.
+/// Verifies a slot or an update file: the head's signature against the running image's key, that it
+/// fits this board (it may be older), and the hash of the root file system. Root calls this before
+/// it boots a slot.
 ///
 /// # Errors
 /// [`CheckError`].
 pub fn check(system: &Path, path: &Path) -> Result<Update, CheckError> {
     let shown = path.display().to_string();
-    let of_io = |source| CheckError::Io {
+    let io_error = |source| CheckError::Io {
         path: shown.clone(),
         source,
     };
@@ -294,47 +299,47 @@ pub fn check(system: &Path, path: &Path) -> Result<Update, CheckError> {
         path: shown.clone(),
         refused,
     };
-    let running = Running::read(system).ok_or_else(|| refuse(Refused::NoImage))?;
-    let mut file = File::open(path).map_err(of_io)?;
-    let size = file.seek(SeekFrom::End(0)).map_err(of_io)?;
-    // A slot has its head at its end, a file in front.
+    let running = RunningImage::read(system).ok_or_else(|| refuse(Refused::NoImage))?;
+    let mut file = File::open(path).map_err(io_error)?;
+    let size = file.seek(SeekFrom::End(0)).map_err(io_error)?;
+    // A slot has its head at the end, a file at the start.
     let (head_at, root_at) = match size == SLOT_BYTES {
         true => (SLOT_BYTES - HEAD_BYTES as u64, 0),
         false => (0, HEAD_BYTES as u64),
     };
     let mut head = vec![0; HEAD_BYTES];
-    file.seek(SeekFrom::Start(head_at)).map_err(of_io)?;
-    file.read_exact(&mut head).map_err(of_io)?;
+    file.seek(SeekFrom::Start(head_at)).map_err(io_error)?;
+    file.read_exact(&mut head).map_err(io_error)?;
     let update = running.admit(&head, true).map_err(refuse)?;
-    file.seek(SeekFrom::Start(root_at)).map_err(of_io)?;
-    let (mut sum, mut left) = (Sha256::new(), update.length);
+    file.seek(SeekFrom::Start(root_at)).map_err(io_error)?;
+    let (mut hasher, mut left) = (Sha256::new(), update.length);
     let mut piece = vec![0; 64 * 1_024];
     while left > 0 {
         let wanted = piece.len().min(usize::try_from(left).unwrap_or(usize::MAX));
         let part = &mut piece[..wanted];
-        file.read_exact(part).map_err(of_io)?;
-        sum.update(&*part);
+        file.read_exact(part).map_err(io_error)?;
+        hasher.update(&*part);
         left -= part.len() as u64;
     }
-    match Id::from_bytes(sum.finalize().into()) == update.sha256 {
+    match Id::from_bytes(hasher.finalize().into()) == update.sha256 {
         true => Ok(update),
         false => Err(refuse(Refused::Damaged)),
     }
 }
 
-fn of_storage(error: io::Error) -> Refused {
+fn storage_error(error: io::Error) -> Refused {
     Refused::Storage(error.kind())
 }
 
-/// A small file of text; none: it is not there, or none of ours.
-fn text(path: &Path) -> Option<String> {
+/// Reads a small text file. Returns `None` if it is missing or unreadable.
+fn read_text(path: &Path) -> Option<String> {
     let mut text = String::new();
     let file = File::open(path).ok()?;
     file.take(FILE_BYTES_MAX).read_to_string(&mut text).ok()?;
     Some(text)
 }
 
-/// The bytes of a PEM document of one part.
+/// Decodes a PEM document with a single public key.
 fn read_pem(pem: &str) -> Option<Vec<u8>> {
     let inner = pem.trim().strip_prefix("-----BEGIN PUBLIC KEY-----")?;
     let inner = inner.strip_suffix("-----END PUBLIC KEY-----")?;

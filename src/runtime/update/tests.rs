@@ -1,4 +1,4 @@
-//! Updates as they come and as they must not: signatures, parts, sums, and what is left behind.
+//! Tests of valid and invalid updates: signatures, parts, hashes and leftover files.
 
 use bytes::Bytes;
 use tempfile::TempDir;
@@ -7,7 +7,7 @@ use super::*;
 use roundel_security::identity::{Identity, Signer};
 use roundel_wire::update::Release;
 
-/// A system started from an image, with a key of its own.
+/// A system booted from an image, with its own signing key.
 struct System {
     root: TempDir,
     key: Identity,
@@ -40,7 +40,7 @@ fn system() -> System {
     System { root, key, images }
 }
 
-/// A head for that root, signed with that key.
+/// Builds the head for this root file system, signed with `key`.
 fn head(root: &[u8], key: &Identity, change: impl FnOnce(&mut Update)) -> Vec<u8> {
     let mut update = Update {
         board: "rpi4".into(),
@@ -58,31 +58,32 @@ fn head(root: &[u8], key: &Identity, change: impl FnOnce(&mut Update)) -> Vec<u8
 }
 
 impl System {
-    fn begin(&self, head: Vec<u8>) -> Result<Taken, Refused> {
+    fn begin(&self, head: Vec<u8>) -> Result<UploadProgress, Refused> {
         let head = Bytes::from(head);
         let downgrade = false;
-        self.images.take(Ask::Begin { head, downgrade })
+        self.images
+            .execute(UpdateRequest::Begin { head, downgrade })
     }
 
-    fn write(&self, offset: u64, bytes: &'static [u8]) -> Result<Taken, Refused> {
+    fn write(&self, offset: u64, bytes: &'static [u8]) -> Result<UploadProgress, Refused> {
         let bytes = Bytes::from_static(bytes);
-        self.images.take(Ask::Write { offset, bytes })
+        self.images.execute(UpdateRequest::Write { offset, bytes })
     }
 
-    fn kept(&self, name: &str) -> Option<Vec<u8>> {
+    fn staged(&self, name: &str) -> Option<Vec<u8>> {
         fs::read(self.root.path().join("data/roundel").join(name)).ok()
     }
 }
 
 #[test]
-fn a_signed_update_is_kept_whole_for_root_to_take() {
+fn signed_update_is_staged_for_root() {
     let system = system();
     let head = head(b"new root", &system.key, |_| {});
     assert_eq!(system.begin(head.clone()).unwrap().length, 8);
     assert_eq!(system.write(0, b"new ").unwrap().written, 4);
     let error = system.write(0, b"new ").unwrap_err().to_string();
     assert!(error.contains("begins at byte 4, not 0"), "{error}");
-    let error = system.images.take(Ask::Finish).unwrap_err();
+    let error = system.images.execute(UpdateRequest::Finish).unwrap_err();
     assert!(matches!(
         error,
         Refused::Incomplete {
@@ -93,13 +94,13 @@ fn a_signed_update_is_kept_whole_for_root_to_take() {
     let error = system.write(4, b"roots").unwrap_err();
     assert!(matches!(error, Refused::TooLong { length: 8 }));
     system.write(4, b"root").unwrap();
-    system.images.take(Ask::Finish).unwrap();
-    let file = system.kept(READY).expect("it waits");
+    system.images.execute(UpdateRequest::Finish).unwrap();
+    let file = system.staged(READY).expect("it waits");
     assert_eq!(file, [&head[..], b"new root"].concat());
-    assert!(system.kept(NEW).is_none());
-    let told = system.images.image().unwrap().last_update.unwrap();
+    assert!(system.staged(NEW).is_none());
+    let last = system.images.image().unwrap().last_update.unwrap();
     assert_eq!(
-        (told.outcome.as_str(), told.version.as_str()),
+        (last.outcome.as_str(), last.version.as_str()),
         ("waiting", "0.2.0")
     );
     let checked = check(
@@ -116,58 +117,58 @@ fn an_update_signed_with_another_key_is_refused_before_a_byte_is_written() {
     let system = system();
     let refused = system.begin(head(b"root", &new_key(), |_| {}));
     assert!(matches!(refused, Err(Refused::Signature)));
-    // Signed for something else than it says.
+    // The head was changed after it was signed.
     let mut changed = head(b"root", &system.key, |_| {});
     let at = changed.windows(3).position(|it| it == b"rpi").unwrap() + 3;
     changed[at] = b'5';
     assert!(matches!(system.begin(changed), Err(Refused::Signature)));
-    assert!(system.kept(NEW).is_none());
+    assert!(system.staged(NEW).is_none());
 }
 
 #[test]
-fn an_update_that_was_damaged_on_its_way_is_removed() {
+fn update_with_wrong_hash_is_removed() {
     let system = system();
     system
         .begin(head(b"new root", &system.key, |_| {}))
         .unwrap();
     system.write(0, b"new rOOt").unwrap();
-    let refused = system.images.take(Ask::Finish);
+    let refused = system.images.execute(UpdateRequest::Finish);
     assert!(matches!(refused, Err(Refused::Damaged)));
-    assert!(system.kept(NEW).is_none() && system.kept(READY).is_none());
+    assert!(system.staged(NEW).is_none() && system.staged(READY).is_none());
     assert!(matches!(system.write(8, b"x"), Err(Refused::NotBegun)));
 }
 
 #[test]
-fn an_upload_under_way_is_not_displaced_and_an_old_one_is() {
+fn only_an_idle_upload_can_be_replaced() {
     let system = system();
     system.begin(head(b"one", &system.key, |_| {})).unwrap();
     let refused = system.begin(head(b"two", &system.key, |_| {}));
     assert!(matches!(refused, Err(Refused::Busy(_))));
     let mut upload = system.images.upload.lock().unwrap();
     let long_ago = Instant::now() - limit::UPDATE_IDLE_MAX;
-    upload.as_mut().unwrap().touched = long_ago;
+    upload.as_mut().unwrap().last_write = long_ago;
     drop(upload);
     system.begin(head(b"two", &system.key, |_| {})).unwrap();
 }
 
 #[test]
-fn a_board_that_takes_no_updates_says_why() {
+fn board_without_update_support_reports_the_reason() {
     let empty = tempfile::tempdir().unwrap();
     let head = Bytes::from(vec![0; HEAD_BYTES]);
     let ask = |images: &Images| {
         let (head, downgrade) = (head.clone(), false);
-        let refused = images.take(Ask::Begin { head, downgrade });
+        let refused = images.execute(UpdateRequest::Begin { head, downgrade });
         refused.unwrap_err().to_string()
     };
-    let said = ask(&Images::new(empty.path(), Some(empty.path())));
-    assert!(said.contains("update its package"), "{said}");
+    let reported = ask(&Images::new(empty.path(), Some(empty.path())));
+    assert!(reported.contains("update its package"), "{reported}");
     let system = system();
-    let said = ask(&Images::new(system.root.path(), None));
-    assert!(said.contains("no data partition"), "{said}");
+    let reported = ask(&Images::new(system.root.path(), None));
+    assert!(reported.contains("no data partition"), "{reported}");
     assert!(ask(&system.images).contains("no update file"));
     fs::remove_file(system.root.path().join(PUBLIC_KEY)).unwrap();
-    let said = ask(&Images::new(system.root.path(), Some(empty.path())));
-    assert!(said.contains("without a signing key"), "{said}");
+    let reported = ask(&Images::new(system.root.path(), Some(empty.path())));
+    assert!(reported.contains("without a signing key"), "{reported}");
 }
 
 #[test]
@@ -185,11 +186,11 @@ fn a_slot_is_checked_by_its_head_at_the_end_and_every_byte_of_its_root() {
     write(&good, b"new root");
     assert!(check(system.root.path(), &slot).is_ok());
     write(&good, b"new r00t");
-    let said = check(system.root.path(), &slot).unwrap_err().to_string();
-    assert!(said.contains("damaged"), "{said}");
+    let reported = check(system.root.path(), &slot).unwrap_err().to_string();
+    assert!(reported.contains("damaged"), "{reported}");
     write(&head(b"new root", &new_key(), |_| {}), b"new root");
-    let said = check(system.root.path(), &slot).unwrap_err().to_string();
-    assert!(said.contains("not signed"), "{said}");
+    let reported = check(system.root.path(), &slot).unwrap_err().to_string();
+    assert!(reported.contains("not signed"), "{reported}");
     write(&[0; HEAD_BYTES], b"new root");
     assert!(check(system.root.path(), &slot).is_err());
     let older = head(b"new root", &system.key, |it| it.version = Release(0, 0, 1));
@@ -201,7 +202,7 @@ fn a_slot_is_checked_by_its_head_at_the_end_and_every_byte_of_its_root() {
 }
 
 #[test]
-fn what_runs_and_how_the_last_update_went_is_told() {
+fn running_image_and_last_update_are_reported() {
     let system = system();
     let image = system.images.image().unwrap();
     assert_eq!((image.slot.as_str(), image.trial), ("a", false));
@@ -211,14 +212,14 @@ fn what_runs_and_how_the_last_update_went_is_told() {
     let tried = Images::new(system.root.path(), Some(system.root.path()));
     let image = tried.image().unwrap();
     assert!(image.trial);
-    let said = image.last_update.unwrap();
+    let reported = image.last_update.unwrap();
     assert_eq!(
-        (said.outcome.as_str(), said.version.as_str()),
+        (reported.outcome.as_str(), reported.version.as_str()),
         ("back", "0.2.0")
     );
-    assert_eq!(said.reason.as_deref(), Some("it crashed"));
+    assert_eq!(reported.reason.as_deref(), Some("it crashed"));
     let head = head(b"root", &system.key, |_| {}).into();
-    let refused = tried.take(Ask::Begin {
+    let refused = tried.execute(UpdateRequest::Begin {
         head,
         downgrade: false,
     });

@@ -1,5 +1,5 @@
-//! When a run has to end. Its clock is paused while it waits for a device, up to a limit for the
-//! whole run.
+//! The deadline of a run. Its clock is paused while it waits for a device, up to a limit on the
+//! run's total duration.
 
 use std::time::Duration;
 
@@ -7,15 +7,15 @@ use tokio::time::Instant;
 
 use roundel_script::Fault;
 
-/// The end of one run.
+/// The deadline of one run.
 #[derive(Debug)]
 pub(super) struct Deadline {
-    /// The time that the run has by itself.
+    /// The run's own time limit.
     time: Duration,
-    /// During a pause: the limit for the whole run.
+    /// The current deadline. During a pause, it is the limit on the total duration.
     end: Instant,
     pause: Option<Pause>,
-    /// The limit for the whole run, if that is what `end` is.
+    /// The limit on the total duration, if that determines `end`.
     cap: Option<Duration>,
 }
 
@@ -39,7 +39,7 @@ impl Deadline {
         self.end
     }
 
-    /// Pauses the clock, at most until `total_max` after `began`. A later end stays as it is.
+    /// Pauses the clock, at most until `total_max` after `began`. A later deadline is unchanged.
     pub(super) fn pause(&mut self, now: Instant, began: Instant, total_max: Duration) {
         let limit = began + total_max;
         if self.pause.is_none() && now < self.end && self.end < limit {
@@ -51,7 +51,7 @@ impl Deadline {
         }
     }
 
-    /// Ends a pause, and returns how much later the run ends for it.
+    /// Ends a pause, and returns by how much it has extended the deadline.
     pub(super) fn resume(&mut self) -> Option<Duration> {
         let pause = self.pause.take()?;
         let end = pause.end_before + pause.since.elapsed();
@@ -61,12 +61,13 @@ impl Deadline {
         Some(self.end - pause.end_before)
     }
 
-    /// The run ends by the limit for the whole run, and not by its own time.
+    /// Returns whether the deadline comes from the limit on the total duration, and not from the
+    /// run's own time limit.
     pub(super) fn is_capped(&self) -> bool {
         self.cap.is_some()
     }
 
-    /// The fault of a run that has passed this deadline.
+    /// Returns the fault of a run that has missed this deadline.
     pub(super) fn fault(&self) -> Fault {
         self.cap.map_or(Fault::Late(self.time), Fault::Waited)
     }

@@ -1,20 +1,20 @@
-//! The engine of a board: JavaScript in processes of their own.
+//! The script engine of a board: runs JavaScript in separate worker processes.
 //!
-//! There is no process before the first job, and at most [`WORKERS_MAX`] at a time, each with one
-//! run and those that its calls wait for ([`run`]). A process is kept while it is of use. One that
-//! crashes or does not end is killed and replaced: its runs are lost, and no others. [`inside`] is
-//! the other end.
+//! No process exists before the first job, and at most [`WORKERS_MAX`] at a time. Each executes one
+//! run and the runs nested in its calls ([`run`]). A process is reused until it has been idle for
+//! too long. One that crashes or overruns its deadline is killed and replaced, which loses only its
+//! own runs. [`inside`] is the code that runs in the worker.
 //!
-//! The event loop has to run on the thread that lives as long as the program (`node/process.rs`):
-//! a worker dies with the thread that started it.
+//! The event loop must run on a thread that lives as long as the program (`node/process.rs`),
+//! because a worker dies with the thread that spawned it.
 
-mod ahead;
 mod deadline;
-mod follow;
+mod dispatch;
 pub mod inside;
+mod pending;
+mod pipeline;
 mod process;
 mod run;
-mod start;
 mod syscall;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -26,49 +26,51 @@ use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep_until};
 
+use pending::Start;
 use process::Process;
 use roundel_base::sync::lock;
 use roundel_script::queue::Queue;
-use roundel_script::{Engine, Fault, Host, Job, Later, Ran, Realm, RunId};
+use roundel_script::{BoxFuture, Engine, Fault, Host, Job, JobResult, Realm, RunId};
 use run::Runs;
-use start::Start;
 
-/// By this name a board starts its own program as a worker; no shell would.
+/// The `argv[0]` with which a board starts its own executable as a worker. No shell would use it.
 const NAME: &str = "roundel worker";
 
-/// Processes at a time.
+/// Maximum number of worker processes.
 pub const WORKERS_MAX: usize = 4;
-/// Jobs that wait for a process. Beyond this, those of the heaviest source are refused.
+/// Maximum number of jobs that wait for a process. Beyond it, jobs of the heaviest source are
+/// refused.
 pub const WAITING_MAX: usize = 64;
-/// A process without work is ended after this.
+/// A process that is idle for this long is terminated.
 pub const IDLE_TIME_MAX: Duration = Duration::from_secs(60);
-/// A job that has not ended by itself so long after its time is ended with its process.
+/// A job that is still running this long after its deadline is killed with its process.
 pub const GRACE: Duration = Duration::from_millis(100);
-/// Realms that a process keeps.
+/// Maximum number of realms that a process caches.
 pub const REALMS_MAX: usize = 16;
 
-/// Memory of a process beyond the program itself: some realms that keep little, and one that works.
+/// Memory limit of a process beyond the executable itself: enough for several small idle realms and
+/// one running realm.
 pub const PROCESS_BYTES_MAX: usize = 96 << 20;
-/// Memory of a run, together with the runs that are nested in it.
+/// Memory limit of a run, together with the runs nested in it.
 pub const HEAP_BYTES_MAX: usize = 16 << 20;
-/// A realm that keeps more is made anew for its next run.
+/// A realm that retains more memory than this is recreated for its next run.
 pub const IDLE_HEAP_BYTES_MAX: usize = 2 << 20;
-/// What all idle realms of a process keep.
+/// Maximum memory retained by all idle realms of a process.
 const IDLE_HEAPS_BYTES_MAX: usize = 6 << 20;
-/// What nested calls of a realm may take.
+/// Maximum stack size of a realm.
 pub const STACK_BYTES_MAX: usize = 256 << 10;
-/// Questions of a run to its board.
+/// Maximum number of calls from one run to its board.
 pub const CALLS_MAX: usize = 1_000;
-/// What a run may print.
+/// Maximum number of bytes that a run may print.
 pub const LINE_BYTES_MAX: usize = 64 << 10;
-/// Ends the last line of a run that printed more.
-const LEFT_OUT: &str = " … (what follows is left out)";
+/// Appended to the last line of a run that printed too much.
+const TRUNCATION_NOTICE: &str = " … (what follows is left out)";
 
-/// Runs scripts in processes that it starts when there is something to run.
+/// A pool of processes that run scripts, started on demand.
 #[derive(Clone, Debug)]
 pub struct Workers(Arc<Shared>);
 
-/// What the runs of all processes share.
+/// State shared by the runs of all processes.
 #[derive(Debug)]
 struct Shared {
     program: PathBuf,
@@ -78,22 +80,22 @@ struct Shared {
 
 #[derive(Debug, Default)]
 struct State {
-    /// Processes that work, or are about to.
+    /// The number of processes that are busy or about to be.
     working: usize,
-    /// Some of these, which have not taken a job yet.
-    setting_out: usize,
-    /// Jobs that wait for one of these.
+    /// The number of those that have not taken a job yet.
+    starting: usize,
+    /// Jobs that wait for a process.
     waiting: Queue<Start>,
-    /// The one that worked last stands last.
+    /// Idle processes, the most recently used last.
     idle: Vec<Idle>,
-    /// Somebody ends those that are idle for long.
-    is_watched: bool,
-    /// Why the last process could not be started.
-    trouble: Option<String>,
-    /// The POSIX rule that `Date` follows. A process that has another one gets no more jobs.
+    /// The task that terminates long-idle processes is running.
+    has_reaper: bool,
+    /// The reason why the last process could not be started.
+    start_error: Option<String>,
+    /// The POSIX time-zone rule that `Date` follows. A process with another rule gets no more jobs.
     zone: Option<Arc<str>>,
-    /// By which way a job gets into the process of a run.
-    doors: BTreeMap<RunId, mpsc::UnboundedSender<Start>>,
+    /// For each active run, the channel that starts a nested call in the same process.
+    nested_calls: BTreeMap<RunId, mpsc::UnboundedSender<Start>>,
 }
 
 #[derive(Debug)]
@@ -103,14 +105,14 @@ struct Idle {
 }
 
 impl Default for Workers {
-    /// Workers that are this very program, even if its file has been replaced since.
+    /// Uses the running executable for workers, even if its file has since been replaced.
     fn default() -> Self {
         Workers::of("/proc/self/exe".into())
     }
 }
 
 impl Workers {
-    /// Workers that are another copy of this program.
+    /// Uses another copy of this executable for workers.
     pub fn of(program: PathBuf) -> Workers {
         Workers(Arc::new(Shared {
             program,
@@ -119,7 +121,7 @@ impl Workers {
         }))
     }
 
-    fn start(&self, job: Job, host: Arc<dyn Host>, calls: bool) -> Later<'static, Ran> {
+    fn start(&self, job: Job, host: Arc<dyn Host>, calls: bool) -> BoxFuture<'static, JobResult> {
         let shared = self.0.clone();
         Box::pin(async move {
             let (reply, replied) = oneshot::channel();
@@ -132,35 +134,35 @@ impl Workers {
                 calls,
                 reply,
             };
-            let door = within.and_then(|outer| shared.state().doors.get(&outer).cloned());
-            match door {
-                // Where nobody takes it, nobody replies.
-                Some(door) => _ = door.send(start),
-                None => shared.begin(start),
+            let sender = within.and_then(|outer| shared.state().nested_calls.get(&outer).cloned());
+            match sender {
+                // If the send fails, the reply channel is dropped, which is handled below.
+                Some(sender) => _ = sender.send(start),
+                None => shared.enqueue(start),
             }
-            replied.await.unwrap_or_else(|_| failed(gone()))
+            replied.await.unwrap_or_else(|_| failed(caller_ended()))
         })
     }
 }
 
-fn gone() -> Fault {
+fn caller_ended() -> Fault {
     Fault::Crashed("the script that had called it has ended".into())
 }
 
-/// A job that was not begun.
-fn failed(fault: Fault) -> Ran {
-    Ran {
+/// Returns the result of a job that never started.
+fn failed(fault: Fault) -> JobResult {
+    JobResult {
         result: Err(fault),
         cpu: Duration::ZERO,
     }
 }
 
 impl Engine for Workers {
-    fn run(&self, job: Job, host: Arc<dyn Host>) -> Later<'static, Ran> {
+    fn run(&self, job: Job, host: Arc<dyn Host>) -> BoxFuture<'static, JobResult> {
         self.start(job, host, true)
     }
 
-    fn check(&self, job: Job, host: Arc<dyn Host>) -> Later<'static, Ran> {
+    fn check(&self, job: Job, host: Arc<dyn Host>) -> BoxFuture<'static, JobResult> {
         self.start(job, host, false)
     }
 
@@ -173,7 +175,7 @@ impl Engine for Workers {
     }
 
     fn trouble(&self) -> Option<String> {
-        self.0.state().trouble.clone()
+        self.0.state().start_error.clone()
     }
 }
 
@@ -182,104 +184,106 @@ impl Shared {
         lock(&self.state)
     }
 
-    fn move_in(&self, run: RunId, door: mpsc::UnboundedSender<Start>) {
-        self.state().doors.insert(run, door);
+    fn register_run(&self, run: RunId, sender: mpsc::UnboundedSender<Start>) {
+        self.state().nested_calls.insert(run, sender);
     }
 
-    fn move_out(&self, run: RunId) {
-        self.state().doors.remove(&run);
+    fn unregister_run(&self, run: RunId) {
+        self.state().nested_calls.remove(&run);
     }
 
-    /// Has a job begin in a process of its own, once there is one.
-    fn begin(self: &Arc<Self>, start: Start) {
+    /// Queues a job to run once a process is available.
+    fn enqueue(self: &Arc<Self>, start: Start) {
         let mut state = self.state();
         let (source, bytes) = (start.host.source(), start.bytes());
         state.waiting.push(source, bytes, start);
-        self.set_out(&mut state);
-        let places = WAITING_MAX + state.setting_out;
-        let refused = state.waiting.shed(places, |it| it.reply.is_closed());
+        self.spawn_worker(&mut state);
+        let capacity = WAITING_MAX + state.starting;
+        let refused = state.waiting.shed(capacity, |it| it.reply.is_closed());
         drop(state);
         for start in refused {
             let _ = start.reply.send(failed(Fault::Busy));
         }
     }
 
-    /// Has another process work, if there may be one.
-    fn set_out(self: &Arc<Self>, state: &mut State) {
+    /// Spawns another worker task, if the limit allows it.
+    fn spawn_worker(self: &Arc<Self>, state: &mut State) {
         if state.working < WORKERS_MAX {
             state.working += 1;
-            state.setting_out += 1;
-            // It outlives whoever waits for it: what a process does has to be watched to its end.
+            state.starting += 1;
+            // Spawned, so that it outlives the caller: a process must be supervised until its run
+            // ends.
             tokio::spawn(self.clone().work());
         }
     }
 
-    /// Has a process carry out jobs that wait, until there is none.
+    /// Runs queued jobs on one process until the queue is empty.
     async fn work(self: Arc<Self>) {
         let mut runs = None;
-        self.state().setting_out -= 1;
-        while let Some(start) = self.next(&mut runs) {
-            runs = self.carry_out(runs, start).await;
+        self.state().starting -= 1;
+        while let Some(start) = self.next_job(&mut runs) {
+            runs = self.execute(runs, start).await;
         }
     }
 
-    /// The next job for a process that works; none: it is idle now.
-    fn next(self: &Arc<Self>, runs: &mut Option<Runs>) -> Option<Start> {
+    /// Returns the next job for a busy process. If there is none, parks the process as idle.
+    fn next_job(self: &Arc<Self>, runs: &mut Option<Runs>) -> Option<Start> {
         let mut state = self.state();
         runs.take_if(|runs| runs.process.zone != state.zone);
         while let Some(start) = state.waiting.pop(|_, _| true) {
-            // Else whoever asked for it has gone.
+            // Skip jobs whose caller has gone.
             if !start.reply.is_closed() {
                 return Some(start);
             }
         }
         state.working -= 1;
         if let Some(runs) = runs.take() {
-            self.keep(&mut state, runs.into_process());
+            self.park(&mut state, runs.into_process());
         }
         None
     }
 
-    /// Waiting jobs of this realm, until another one is next. Processes that set out have a share.
-    fn take_waiting(&self, realm: &Realm, most: usize) -> Vec<Start> {
+    /// Takes jobs of this realm from the front of the queue, leaving a share for processes that are
+    /// starting.
+    fn take_waiting(&self, realm: &Realm, max: usize) -> Vec<Start> {
         let mut state = self.state();
         let is_next = |it: &Start| {
             it.calls
                 && it.job.realm.as_ref() == Some(realm)
-                && it.job.params.len() + it.job.event.len() <= ahead::GIVEN_BYTES_MAX
+                && it.job.params.len() + it.job.event.len() <= pipeline::INPUT_BYTES_MAX
         };
-        let most = most.min(state.waiting.len() / (state.setting_out + 1));
+        let max = max.min(state.waiting.len() / (state.starting + 1));
         let mut taken = Vec::new();
-        while taken.len() < most && state.waiting.peek().is_some_and(is_next) {
+        while taken.len() < max && state.waiting.peek().is_some_and(is_next) {
             taken.extend(state.waiting.pop(|_, _| true));
         }
         taken
     }
 
-    /// These were to begin in a process that has no time for them.
-    fn begin_again(self: &Arc<Self>, starts: VecDeque<Start>) {
+    /// Returns pipelined jobs to the front of the queue, because their process is held up.
+    fn requeue(self: &Arc<Self>, starts: VecDeque<Start>) {
         let mut state = self.state();
         for start in starts.into_iter().rev() {
             let (source, bytes) = (start.host.source(), start.bytes());
             state.waiting.push_front(source, bytes, start);
         }
         for _ in 0..state.waiting.len().min(WORKERS_MAX) {
-            self.set_out(&mut state);
+            self.spawn_worker(&mut state);
         }
     }
 
-    /// Answers its process for the next one, unless that is lost.
-    async fn carry_out(self: &Arc<Self>, runs: Option<Runs>, start: Start) -> Option<Runs> {
+    /// Runs a job, and returns its process for the next one unless the process was lost.
+    async fn execute(self: &Arc<Self>, runs: Option<Runs>, start: Start) -> Option<Runs> {
         if let Some(runs) = runs {
             return runs.serve(start).await;
         }
-        let process = match self.idle(start.job.realm.as_ref()) {
+        let process = match self.take_idle(start.job.realm.as_ref()) {
             Some(process) => process,
             None => {
                 let zone = self.state().zone.clone();
                 let started = Process::start(&self.program, zone).await;
                 let started = started.map_err(|error| error.to_string());
-                self.state().trouble = started.as_ref().err().cloned();
+                self.state().start_error = started.as_ref().err().cloned();
                 match started {
                     Ok(process) => process,
                     Err(reason) => {
@@ -292,49 +296,49 @@ impl Shared {
         Runs::new(process, self.clone()).serve(start).await
     }
 
-    /// An idle process, best one that knows the realm, else the one that worked last: the others
-    /// may end.
-    fn idle(&self, realm: Option<&Realm>) -> Option<Process> {
+    /// Takes an idle process: preferably one that has the realm loaded, otherwise the most recently
+    /// used, so that the others can time out.
+    fn take_idle(&self, realm: Option<&Realm>) -> Option<Process> {
         let mut state = self.state();
-        let knows = |it: &Idle| realm.is_some_and(|realm| it.process.knows(realm));
+        let has_realm = |it: &Idle| realm.is_some_and(|realm| it.process.has_realm(realm));
         loop {
-            let place = state.idle.iter().rposition(knows);
-            let place = place.or_else(|| state.idle.len().checked_sub(1))?;
-            let mut process = state.idle.remove(place).process;
-            // The system may have ended it, for its memory.
+            let index = state.idle.iter().rposition(has_realm);
+            let index = index.or_else(|| state.idle.len().checked_sub(1))?;
+            let mut process = state.idle.remove(index).process;
+            // The OOM killer may have ended it.
             if process.is_alive() {
                 return Some(process);
             }
         }
     }
 
-    fn keep(self: &Arc<Self>, state: &mut State, process: Process) {
+    fn park(self: &Arc<Self>, state: &mut State, process: Process) {
         let since = Instant::now();
         state.idle.push(Idle { process, since });
-        if !std::mem::replace(&mut state.is_watched, true) {
-            tokio::spawn(watch_idle(Arc::downgrade(self)));
+        if !std::mem::replace(&mut state.has_reaper, true) {
+            tokio::spawn(reap_idle(Arc::downgrade(self)));
         }
     }
 }
 
 impl State {
-    /// Ends processes that have been idle for long. Answers when the next is due; none is left
-    /// else.
-    fn end_idle(&mut self, now: Instant) -> Option<Instant> {
+    /// Terminates processes that have been idle for too long. Returns when the next one is due, or
+    /// `None` if none is left.
+    fn expire_idle(&mut self, now: Instant) -> Option<Instant> {
         self.idle.retain(|it| now < it.since + IDLE_TIME_MAX);
-        // The one that has been idle for longest stands first.
+        // The process that has been idle longest comes first.
         let next = self.idle.first().map(|it| it.since + IDLE_TIME_MAX);
-        self.is_watched = next.is_some();
+        self.has_reaper = next.is_some();
         next
     }
 }
 
-async fn watch_idle(shared: Weak<Shared>) {
+async fn reap_idle(shared: Weak<Shared>) {
     let mut due = Some(Instant::now() + IDLE_TIME_MAX);
     while let Some(next) = due {
         sleep_until(next).await;
         let shared = shared.upgrade();
-        due = shared.and_then(|it| it.state().end_idle(Instant::now()));
+        due = shared.and_then(|it| it.state().expire_idle(Instant::now()));
     }
 }
 

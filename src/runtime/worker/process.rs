@@ -1,4 +1,5 @@
-//! A worker process as its board holds it: started, spoken to, measured, ended.
+//! The board's handle to a worker process: spawns it, exchanges frames, measures it and terminates
+//! it.
 
 use std::collections::VecDeque;
 use std::io;
@@ -23,77 +24,78 @@ use roundel_script::{Fault, Job, Realm};
 
 use super::{NAME, REALMS_MAX, syscall};
 
-/// A machine that needs longer for a few milliseconds of work is in trouble.
+/// Timeout for a worker's start, which takes a few milliseconds on a healthy machine.
 const START_TIME_MAX: Duration = Duration::from_secs(10);
-/// A buffer that has grown beyond this for one large frame is not kept.
-const BUFFER_BYTES_KEPT_MAX: usize = 64 * 1_024;
+/// A buffer that has grown beyond this size for one large frame is freed.
+const BUFFER_RETAINED_BYTES_MAX: usize = 64 * 1_024;
 
-/// Why no worker runs.
+/// The reason why a worker could not be started.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// No memory, no processes left, or no such program.
+    /// The system is out of memory or processes, or the executable is missing.
     #[error("no process for scripts can be started ({0}): free some memory, or restart the board")]
     System(#[from] io::Error),
-    /// Its kernel lacks a guard.
+    /// The kernel lacks a feature that the sandbox needs.
     #[error("this system cannot confine scripts ({0}): update it; Linux needs seccomp filters")]
     Unfit(String),
-    /// It ended, said something else or nothing.
+    /// The worker exited, sent an unexpected frame, or timed out.
     #[error("the process for scripts does not start: restart the board")]
     Silent,
 }
 
-/// A process has ended, or its board must end it.
+/// The reason why a process has ended or must be killed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Broken {
-    /// It has closed its pipes: it is gone, or as good as that.
+pub enum ProcessError {
+    /// The process has closed its pipes: it has exited or is about to.
     #[error("it has ended")]
     Ended,
-    /// It tried the forbidden system call of this number.
-    #[error("{}", forbidden(*.0))]
+    /// The process attempted the forbidden system call with this number.
+    #[error("{}", describe_forbidden(*.0))]
     Forbidden(u32),
-    /// What it said is no frame, or none that may come.
+    /// The process sent a malformed or unexpected frame.
     #[error(transparent)]
     Damaged(#[from] Damaged),
 }
 
-/// What a worker has compiled, or will when it is first run.
+/// A realm that a worker has compiled, or will compile on its first run.
 #[derive(Debug)]
-struct Loaded {
+struct LoadedRealm {
     realm: Realm,
     code: Arc<str>,
     function: Option<Arc<str>>,
     me: Arc<str>,
 }
 
-impl Loaded {
-    fn is(&self, job: &Job) -> bool {
+impl LoadedRealm {
+    fn matches(&self, job: &Job) -> bool {
         self.code == job.code && self.function == job.function && self.me == job.me
     }
 }
 
-/// A worker that is ready. Dropped, it is killed; the event loop reaps it.
+/// A worker that is ready. Dropping it kills the process, and the event loop reaps it.
 #[derive(Debug)]
 pub struct Process {
     child: Child,
-    /// Pipes cost less than a socket: what is written in turn is read at once, and reading wakes
+    /// Pipes cost less than a socket: consecutive writes are read at once, and reading wakes
     /// nobody.
     orders: pipe::Sender,
     reports: pipe::Receiver,
     clock: Option<ClockId>,
-    /// Bytes that came and are no whole frame yet.
+    /// Received bytes that do not form a complete frame yet.
     buffer: Vec<u8>,
-    /// The one that was used last stands last.
-    loaded: VecDeque<Loaded>,
-    /// The definition whose run was the last one here, if that was short.
-    pub(super) short: Option<Realm>,
-    /// Its `TZ`. The C library may open files to read that, so it cannot change in the sandbox.
+    /// The loaded realms, the most recently used last.
+    loaded: VecDeque<LoadedRealm>,
+    /// The realm of the last run in this process, if that run was short.
+    pub(super) short_realm: Option<Realm>,
+    /// The worker's `TZ`. The C library may open files to interpret it, so it cannot change in the
+    /// sandbox.
     pub(super) zone: Option<Arc<str>>,
 }
 
 impl Process {
-    /// Starts this program anew and waits until it is ready.
+    /// Spawns the executable as a worker and waits until it is ready.
     ///
-    /// It dies with the thread that calls this.
+    /// The worker dies with the thread that calls this.
     ///
     /// # Errors
     /// [`StartError`]; nothing is left behind.
@@ -117,7 +119,7 @@ impl Process {
             clock: id.and_then(|id| ClockId::pid_cpu_clock_id(Pid::from_raw(id)).ok()),
             buffer: Vec::new(),
             loaded: VecDeque::new(),
-            short: None,
+            short_realm: None,
             zone,
         };
         match timeout(START_TIME_MAX, process.receive()).await {
@@ -127,39 +129,40 @@ impl Process {
         }
     }
 
-    /// Its process id, while it runs.
+    /// Returns the process id, while the process runs.
     pub fn id(&self) -> Option<u32> {
         self.child.id()
     }
 
-    /// It has not ended.
+    /// Returns whether the process is still running.
     pub fn is_alive(&mut self) -> bool {
         matches!(self.child.try_wait(), Ok(None))
     }
 
-    /// It has this realm already.
-    pub fn knows(&self, realm: &Realm) -> bool {
+    /// Returns whether the worker has this realm loaded.
+    pub fn has_realm(&self, realm: &Realm) -> bool {
         self.loaded.iter().any(|it| it.realm == *realm)
     }
 
-    /// Its next frame is here already.
+    /// Returns whether a complete frame is already buffered.
     pub fn has_report(&self) -> bool {
         let length = self.buffer.first_chunk().map(|head| frame::length(*head));
         length.is_some_and(|length| length.is_ok_and(|length| self.buffer.len() >= 4 + length))
     }
 
-    /// Processor time that it has used, by the kernel's account.
+    /// Returns the CPU time that the process has used, as measured by the kernel.
     pub fn cpu(&self) -> Option<Duration> {
         self.clock?.now().ok().map(Duration::from)
     }
 
-    /// From now on it works only while nothing else wants to. There is no way back.
-    pub fn give_way(&self) {
+    /// Switches the process to `SCHED_IDLE`, so that it runs only when the CPU is free. This cannot
+    /// be undone.
+    pub fn set_idle_priority(&self) {
         if let Some(id) = self.child.id() {
-            // The kernel's parameters are this one number; musl's have more, and its function does
-            // nothing.
+            // The kernel's `sched_param` is this one number. musl's struct is larger, and its
+            // wrapper does nothing.
             let priority: libc::c_int = 0;
-            // SAFETY: the kernel reads the number while this call lasts.
+            // SAFETY: the kernel reads the number only during this call.
             let _ = unsafe {
                 libc::syscall(
                     libc::SYS_sched_setscheduler,
@@ -171,8 +174,8 @@ impl Process {
         }
     }
 
-    /// What has to be sent so that it knows a job's realm. Realms that are used in this moment are
-    /// never forgotten.
+    /// Returns the frames that load a job's realm into the worker. Realms that are in use are never
+    /// evicted.
     ///
     /// # Errors
     /// [`Damaged`]: the code is longer than a frame.
@@ -182,9 +185,9 @@ impl Process {
         job: &Job,
         is_used: impl Fn(&Realm) -> bool,
     ) -> Result<Vec<u8>, Damaged> {
-        let place = self.loaded.iter().position(|it| it.realm == *realm);
-        let known = place.and_then(|place| self.loaded.remove(place));
-        if let Some(known) = known.filter(|it| it.is(job)) {
+        let index = self.loaded.iter().position(|it| it.realm == *realm);
+        let known = index.and_then(|index| self.loaded.remove(index));
+        if let Some(known) = known.filter(|it| it.matches(job)) {
             self.loaded.push_back(known);
             return Ok(Vec::new());
         }
@@ -200,7 +203,7 @@ impl Process {
         {
             bytes.extend(frame::encode(&Order::Forget(loaded.realm))?);
         }
-        self.loaded.push_back(Loaded {
+        self.loaded.push_back(LoadedRealm {
             realm: realm.clone(),
             code: job.code.clone(),
             function: job.function.clone(),
@@ -209,8 +212,8 @@ impl Process {
         Ok(bytes)
     }
 
-    /// What has to be sent so that it forgets a realm.
-    pub fn forget(&mut self, realm: &Realm) -> Vec<u8> {
+    /// Returns the frame that unloads a realm from the worker.
+    pub fn unload(&mut self, realm: &Realm) -> Vec<u8> {
         self.loaded.retain(|it| it.realm != *realm);
         frame::encode(&Order::Forget(realm.clone())).unwrap_or_default()
     }
@@ -219,59 +222,60 @@ impl Process {
     ///
     /// # Errors
     /// [`Broken::Ended`].
-    pub async fn send(&mut self, bytes: &[u8]) -> Result<(), Broken> {
+    pub async fn send(&mut self, bytes: &[u8]) -> Result<(), ProcessError> {
         let sent = self.orders.write_all(bytes).await;
-        sent.map_err(|_| Broken::Ended)
+        sent.map_err(|_| ProcessError::Ended)
     }
 
-    /// Waits for its next frame. It can be dropped at any time: nothing is lost.
+    /// Waits for the next frame. Cancel-safe.
     ///
     /// # Errors
     /// [`Broken`].
-    pub async fn receive(&mut self) -> Result<Report, Broken> {
+    pub async fn receive(&mut self) -> Result<Report, ProcessError> {
         loop {
             if let Some(head) = self.buffer.first_chunk() {
                 let end = 4 + frame::length(*head)?;
                 if let Some(bytes) = self.buffer.get(4..end) {
                     let report = frame::decode(bytes)?;
                     self.buffer.drain(..end);
-                    if self.buffer.is_empty() && self.buffer.capacity() > BUFFER_BYTES_KEPT_MAX {
+                    if self.buffer.is_empty() && self.buffer.capacity() > BUFFER_RETAINED_BYTES_MAX
+                    {
                         self.buffer = Vec::new();
                     }
                     return match report {
-                        Report::Forbidden(number) => Err(Broken::Forbidden(number)),
-                        _ if is_sound(&report) => Ok(report),
+                        Report::Forbidden(number) => Err(ProcessError::Forbidden(number)),
+                        _ if is_valid(&report) => Ok(report),
                         _ => Err(Damaged.into()),
                     };
                 }
             }
             match self.reports.read_buf(&mut self.buffer).await {
                 Ok(1..) => {}
-                _ => return Err(Broken::Ended),
+                _ => return Err(ProcessError::Ended),
             }
         }
     }
 
-    /// Ends it, and says why if it had ended by itself.
+    /// Terminates the process, and returns a description of why it ended.
     pub async fn end(mut self) -> String {
-        // A process that has closed its pipes may need a moment to be gone.
+        // A process that has closed its pipes may need a moment to exit.
         let ended = timeout(Duration::from_millis(100), self.child.wait()).await;
         let status = match ended {
             Ok(Ok(status)) => Some(status),
             _ => None,
         };
         let _ = self.child.kill().await;
-        reason(status)
+        describe_exit(status)
     }
 
-    /// Kills it and waits until it is gone.
+    /// Kills the process and waits until it has exited.
     pub async fn kill(mut self) {
         let _ = self.child.kill().await;
     }
 }
 
-/// What calls itself JSON is that: it goes into answers as it is.
-fn is_sound(report: &Report) -> bool {
+/// Checks that the JSON in a report is valid, because it is spliced into replies unchanged.
+fn is_valid(report: &Report) -> bool {
     let is_json = |text: &str| serde_json::from_str::<&RawValue>(text).is_ok();
     match report {
         Report::Ask { asked, .. } => asked.params.as_deref().is_none_or(is_json),
@@ -284,7 +288,7 @@ fn is_sound(report: &Report) -> bool {
     }
 }
 
-fn forbidden(number: u32) -> String {
+fn describe_forbidden(number: u32) -> String {
     let call = match syscall::name(number) {
         // This is how abort(3) raises its signal.
         Some("tgkill" | "tkill") => return "its process aborted: the engine failed".to_owned(),
@@ -297,7 +301,7 @@ fn forbidden(number: u32) -> String {
     )
 }
 
-fn reason(status: Option<ExitStatus>) -> String {
+fn describe_exit(status: Option<ExitStatus>) -> String {
     let signal = status.and_then(|it| it.signal());
     let signal = signal.and_then(|it| Signal::try_from(it).ok());
     match signal {

@@ -1,18 +1,18 @@
-//! The runs of one worker process: one that came first, and those that its calls wait for.
+//! The runs of one worker process: the outermost run, and those nested in its calls.
 //!
-//! A run works, or has asked its host for something and waits. While the last one waits, another
-//! that belongs to its answer may begin in the same process; the last one that began ends first.
+//! A run is either executing or waiting for the reply to a host call. While the innermost run
+//! waits, a job that belongs to that call may start in the same process. Runs end in reverse order.
 //!
 //! ```text
-//!           Ask                    answer
-//! working ───────▶ asking ──────────────────────▶ working
-//!    │               │  a run within it begins; its end ▲
-//!    ▼ Done          ╰──────────────────────────────────╯
+//!         host call                 reply
+//! working ─────────▶ calling ─────────────────────▶ working
+//!    │                  │  a nested run starts and ends ▲
+//!    ▼ Done             ╰───────────────────────────────╯
 //! ```
 //!
-//! A run whose time is up while it waits has its call fail. One that goes on all the same is ended
-//! with its process [`GRACE`] later, and so are those that it is nested in. While one waits for a
-//! device, the clocks of all of them are paused ([`Deadline`]).
+//! If a run's deadline passes while it waits, its call fails. A run that continues anyway is killed
+//! with its process [`GRACE`] later, together with the runs that it is nested in. While a run waits
+//! for a device, the clocks of all runs are paused ([`Deadline`]).
 
 use std::future::poll_fn;
 use std::sync::Arc;
@@ -23,66 +23,67 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 use roundel_script::frame::{self, Damaged, Order, Report};
-use roundel_script::{Answered, Fault, Host, Job, Later, Ran, Realm, RunId, line_bytes};
+use roundel_script::{BoxFuture, Fault, Host, HostReply, Job, JobResult, Realm, RunId, line_bytes};
 
-use super::ahead::{Ahead, SHORT_TIME};
 use super::deadline::Deadline;
-use super::process::{Broken, Process};
-use super::start::Start;
-use super::{CALLS_MAX, GRACE, LEFT_OUT, LINE_BYTES_MAX, Shared, failed};
+use super::pending::Start;
+use super::pipeline::{Pipeline, SHORT_TIME};
+use super::process::{Process, ProcessError};
+use super::{CALLS_MAX, GRACE, LINE_BYTES_MAX, Shared, TRUNCATION_NOTICE, failed};
 
-/// The call of a run whose time is up (JSON-RPC's error object).
+/// The JSON-RPC error object for a call whose run has missed its deadline.
 const TIME_IS_UP: &str = r#"{"code":-32000,"message":"the script's time is up"}"#;
 
-/// A run that lasts is looked at so often.
-const LOOK_PERIOD: Duration = Duration::from_millis(50);
-/// One that has used so much processor time gives way to everything else.
+/// Interval at which the CPU time of a long run is checked.
+const CPU_CHECK_INTERVAL: Duration = Duration::from_millis(50);
+/// A run that has used this much CPU time gets idle priority.
 const BUSY_TIME: Duration = Duration::from_millis(40);
 
-/// What a run does.
+/// The state of a run.
 enum State {
     Working,
-    Asking(Later<'static, Answered>),
-    Answered(Answered),
+    Calling(BoxFuture<'static, HostReply>),
+    Answered(HostReply),
 }
 
 struct Run {
     id: RunId,
     realm: Realm,
-    /// No other run has this realm.
-    is_alone: bool,
+    /// The run has a private realm, which no other run uses.
+    has_private_realm: bool,
     deadline: Deadline,
     state: State,
     host: Arc<dyn Host>,
-    reply: oneshot::Sender<Ran>,
-    /// What the process had used before it, and runs within it since.
+    reply: oneshot::Sender<JobResult>,
+    /// The process's CPU time when the run started. `cpu_within` is the time used by its nested
+    /// runs.
     cpu: Option<Duration>,
     cpu_within: Duration,
     began: Instant,
     calls: usize,
     line_bytes: usize,
-    /// Its time was up while it waited.
+    /// The deadline passed while the run was waiting.
     is_late: bool,
 }
 
 impl Run {
-    /// Others of its realm may follow at once.
+    /// Returns whether further runs of the same realm may be pipelined after this one.
     fn was_short(&self) -> bool {
-        self.calls == 0 && !self.is_alone && self.began.elapsed() < SHORT_TIME
+        self.calls == 0 && !self.has_private_realm && self.began.elapsed() < SHORT_TIME
     }
 }
 
-/// Why a process is given up.
+/// The reason why a process is abandoned.
 pub(super) enum Lost {
-    Broken(Broken),
+    Broken(ProcessError),
     /// A run did not end in time.
     Overdue,
-    /// It would begin what others do by now.
-    Spoilt,
+    /// The process would start pipelined runs that were moved elsewhere.
+    Stale,
 }
 
-impl From<Broken> for Lost {
-    fn from(broken: Broken) -> Self {
+impl From<ProcessError> for Lost {
+    fn from(broken: ProcessError) -> Self {
         Lost::Broken(broken)
     }
 }
@@ -96,88 +97,89 @@ impl From<Damaged> for Lost {
 /// The runs of a process, the outermost first.
 pub struct Runs {
     pub(super) process: Process,
-    /// What it had used when the last run ended.
+    /// The process's CPU time when the last run ended.
     cpu: Option<Duration>,
     runs: Vec<Run>,
-    /// Jobs that belong to an answer and have not begun.
+    /// Nested jobs that have not started yet.
     waiting: Vec<Start>,
     arrivals: mpsc::UnboundedReceiver<Start>,
-    door: mpsc::UnboundedSender<Start>,
-    pub(super) ahead: Ahead,
-    /// When it is looked how busy the process is; none: it is, and gives way to all others.
-    look: Option<Instant>,
+    nested_sender: mpsc::UnboundedSender<Start>,
+    pub(super) pipeline: Pipeline,
+    /// When to check the CPU time next. `None` once the process has been given idle priority.
+    cpu_check_at: Option<Instant>,
     pub(super) shared: Arc<Shared>,
 }
 
 impl Runs {
-    /// No run yet.
+    /// Wraps a process that has no run yet.
     pub fn new(process: Process, shared: Arc<Shared>) -> Runs {
-        let (door, arrivals) = mpsc::unbounded_channel();
+        let (nested_sender, arrivals) = mpsc::unbounded_channel();
         Runs {
             process,
             cpu: None,
             runs: Vec::new(),
             waiting: Vec::new(),
             arrivals,
-            door,
-            ahead: Ahead::default(),
-            look: None,
+            nested_sender,
+            pipeline: Pipeline::default(),
+            cpu_check_at: None,
             shared,
         }
     }
 
-    /// Carries out a job and all that come to run within it. None: the process is lost.
+    /// Executes a job and all jobs nested in it. Returns `None` if the process is lost.
     pub async fn serve(mut self, first: Start) -> Option<Self> {
-        self.look = Some(Instant::now() + LOOK_PERIOD);
+        self.cpu_check_at = Some(Instant::now() + CPU_CHECK_INTERVAL);
         let mut result = self.begin(first).await;
         while result.is_ok() && !self.runs.is_empty() {
-            result = self.next().await;
+            result = self.step().await;
         }
         match result {
-            Ok(()) if self.look.is_none() => {
+            Ok(()) if self.cpu_check_at.is_none() => {
                 self.process.kill().await;
                 None
             }
             Ok(()) => Some(self),
             Err(lost) => {
-                self.give_up(lost).await;
+                self.abort(lost).await;
                 None
             }
         }
     }
 
-    /// The process, once nothing runs.
+    /// Returns the process, once all runs have ended.
     pub fn into_process(self) -> Process {
         self.process
     }
 
-    async fn next(&mut self) -> Result<(), Lost> {
-        self.go_on().await?;
+    async fn step(&mut self) -> Result<(), Lost> {
+        self.resume_innermost().await?;
         let due = self.due();
         tokio::select! {
-            report = self.process.receive() => self.heed(report?).await,
+            report = self.process.receive() => self.handle_report(report?).await,
             Some(start) = self.arrivals.recv() => {
                 self.waiting.push(start);
                 Ok(())
             }
-            () = answer(&mut self.runs) => Ok(()),
+            () = host_reply(&mut self.runs) => Ok(()),
             () = sleep_until(due) => self.expire(),
         }
     }
 
-    /// If the last run waits: begins what belongs to its answer, else hands it the answer.
-    async fn go_on(&mut self) -> Result<(), Lost> {
+    /// If the innermost run is waiting, starts a job nested in its call, or else delivers the
+    /// reply.
+    async fn resume_innermost(&mut self) -> Result<(), Lost> {
         let Some(last) = self.runs.last_mut() else {
             return Ok(());
         };
         if matches!(last.state, State::Working) {
             return Ok(());
         }
-        // Whoever asked for these has gone.
+        // Drop jobs whose caller has gone.
         self.waiting.retain(|start| !start.reply.is_closed());
         let id = Some(last.id);
-        if let Some(place) = self.waiting.iter().position(|it| it.job.within == id) {
-            let start = self.waiting.remove(place);
+        if let Some(index) = self.waiting.iter().position(|it| it.job.within == id) {
+            let start = self.waiting.remove(index);
             return self.begin(start).await;
         }
         if let State::Answered(answered) = &mut last.state {
@@ -201,7 +203,7 @@ impl Runs {
         }
     }
 
-    /// Ends a pause, if there is one, and tells the worker what the last run has gained.
+    /// Ends a pause, if there is one, and sends the worker the innermost run's extension.
     async fn resume_clocks(&mut self) -> Result<(), Lost> {
         let mut gained = None;
         for run in &mut self.runs {
@@ -216,38 +218,38 @@ impl Runs {
     async fn begin(&mut self, start: Start) -> Result<(), Lost> {
         let realm = start.realm();
         let now = Instant::now();
-        let time = self.end_of(&start.job, now) - now;
-        let Ok(mut orders) = self.orders(&start, &realm, time, false) else {
-            self.process.forget(&realm);
+        let time = self.deadline_for(&start.job, now) - now;
+        let Ok(mut orders) = self.encode_start(&start, &realm, time, false) else {
+            self.process.unload(&realm);
             let fault = Fault::Room("its code and parameters are too long".into());
             let _ = start.reply.send(failed(fault));
             return Ok(());
         };
         let is_first = self.runs.is_empty();
-        self.enter(start);
-        if is_first && self.process.short.as_ref() == Some(&realm) {
-            orders.extend(self.orders_ahead()?);
+        self.push_run(start);
+        if is_first && self.process.short_realm.as_ref() == Some(&realm) {
+            orders.extend(self.fill_pipeline()?);
         }
         self.send(&orders).await
     }
 
-    /// When a job has to have ended that begins now.
-    fn end_of(&self, job: &Job, now: Instant) -> Instant {
+    /// Returns the deadline of a job that starts now.
+    fn deadline_for(&self, job: &Job, now: Instant) -> Instant {
         let outer = self.runs.last().map(|run| run.deadline.end());
         outer.map_or(now + job.time_max, |it| it.min(now + job.time_max))
     }
 
-    /// The job is a run from now on.
-    pub(super) fn enter(&mut self, start: Start) {
+    /// Records a job as the innermost run.
+    pub(super) fn push_run(&mut self, start: Start) {
         let now = Instant::now();
-        let end = self.end_of(&start.job, now);
-        // A worker that waits for its next run uses nothing.
+        let end = self.deadline_for(&start.job, now);
+        // A worker uses no CPU time while it waits for its next run.
         let known = self.cpu.take().filter(|_| self.runs.is_empty());
         let cpu = known.or_else(|| self.process.cpu());
         self.runs.push(Run {
             id: start.run,
             realm: start.realm(),
-            is_alone: start.job.realm.is_none(),
+            has_private_realm: start.job.realm.is_none(),
             deadline: Deadline::new(start.job.time_max, end),
             state: State::Working,
             host: start.host,
@@ -261,8 +263,8 @@ impl Runs {
         });
     }
 
-    /// What a worker is told to begin a job: its code, if that is new to it, and what to do.
-    pub(super) fn orders(
+    /// Encodes the frames that start a job: its code, if the worker lacks it, and the command.
+    pub(super) fn encode_start(
         &mut self,
         start: &Start,
         realm: &Realm,
@@ -292,50 +294,56 @@ impl Runs {
         Ok(orders)
     }
 
-    /// Sends to a worker that has to read in time.
+    /// Sends frames to the worker, which must read them before the kill deadline.
     pub(super) async fn send(&mut self, bytes: &[u8]) -> Result<(), Lost> {
-        let sent = timeout_at(self.last_moment(), self.process.send(bytes)).await;
+        let sent = timeout_at(self.kill_at(), self.process.send(bytes)).await;
         Ok(sent.map_err(|_| Lost::Overdue)??)
     }
 
-    /// When the process is killed unless something ends.
-    fn last_moment(&self) -> Instant {
+    /// Returns the time at which the process is killed unless a run ends.
+    fn kill_at(&self) -> Instant {
         let ends = self.runs.iter().map(|run| run.deadline.end());
         ends.min().unwrap_or_else(Instant::now) + GRACE
     }
 
     fn due(&self) -> Instant {
         let due = match self.runs.last() {
-            Some(last) if matches!(last.state, State::Asking(_)) => last.deadline.end(),
-            _ => self.last_moment(),
+            Some(last) if matches!(last.state, State::Calling(_)) => last.deadline.end(),
+            _ => self.kill_at(),
         };
         let first = self.runs.first();
-        let ahead = first.and_then(|run| self.ahead.due(run.began));
-        ahead.into_iter().chain(self.look).fold(due, Instant::min)
+        let pipeline = first.and_then(|run| self.pipeline.due(run.began));
+        pipeline
+            .into_iter()
+            .chain(self.cpu_check_at)
+            .fold(due, Instant::min)
     }
 
     fn expire(&mut self) -> Result<(), Lost> {
         let now = Instant::now();
-        if now >= self.last_moment() {
+        if now >= self.kill_at() {
             return Err(Lost::Overdue);
         }
         let first = self.runs.first();
-        let ahead = first.and_then(|run| self.ahead.due(run.began));
-        if ahead.is_some_and(|due| due <= now) {
-            self.fetch_back();
+        let pipeline = first.and_then(|run| self.pipeline.due(run.began));
+        if pipeline.is_some_and(|due| due <= now) {
+            self.recall_pipeline();
         }
-        if self.look.is_some_and(|look| look <= now) {
-            self.look = Some(now + LOOK_PERIOD);
+        if self
+            .cpu_check_at
+            .is_some_and(|cpu_check_at| cpu_check_at <= now)
+        {
+            self.cpu_check_at = Some(now + CPU_CHECK_INTERVAL);
             let first = self.runs.first().and_then(|run| run.cpu);
             let used = self.process.cpu().zip(first);
             if used.is_some_and(|(used, before)| used >= before + BUSY_TIME) {
-                self.process.give_way();
-                self.look = None;
+                self.process.set_idle_priority();
+                self.cpu_check_at = None;
             }
         }
         if let Some(last) = self.runs.last_mut()
             && now >= last.deadline.end()
-            && matches!(last.state, State::Asking(_))
+            && matches!(last.state, State::Calling(_))
         {
             last.is_late = true;
             last.state = State::Answered(Err(TIME_IS_UP.into()));
@@ -343,8 +351,8 @@ impl Runs {
         Ok(())
     }
 
-    /// Hears the last run, which alone may speak.
-    async fn heed(&mut self, report: Report) -> Result<(), Lost> {
+    /// Handles a report. Only the innermost run may send one.
+    async fn handle_report(&mut self, report: Report) -> Result<(), Lost> {
         let damaged = Err(Lost::from(Damaged));
         let Some(last) = self.runs.last_mut() else {
             return damaged;
@@ -353,23 +361,23 @@ impl Runs {
             return damaged;
         }
         match report {
-            Report::Ask { run, asked } if run == last.id && last.calls < CALLS_MAX => {
-                // Its answer may take another job, which then comes by this way.
+            Report::Ask { run, asked: call } if run == last.id && last.calls < CALLS_MAX => {
+                // The call may start a nested job, which arrives through this channel.
                 if last.calls == 0 {
-                    self.shared.move_in(run, self.door.clone());
+                    self.shared.register_run(run, self.nested_sender.clone());
                 }
                 last.calls += 1;
                 let host = last.host.clone();
-                let pause_limit = host.pause_limit(&asked);
-                last.state = State::Asking(Box::pin(async move { host.ask(run, asked).await }));
+                let pause_limit = host.pause_limit(&call);
+                last.state = State::Calling(Box::pin(async move { host.ask(run, call).await }));
                 if let Some(total_max) = pause_limit {
                     self.pause_clocks(total_max);
                 }
-                self.call_back().await
+                self.cancel_pipeline().await
             }
             Report::Line { run, text }
                 if run == last.id
-                    && last.line_bytes + text.len() <= LINE_BYTES_MAX + LEFT_OUT.len() =>
+                    && last.line_bytes + text.len() <= LINE_BYTES_MAX + TRUNCATION_NOTICE.len() =>
             {
                 last.line_bytes += line_bytes(&text);
                 last.host.print(text);
@@ -384,12 +392,12 @@ impl Runs {
         let Some(run) = self.runs.pop() else {
             return Ok(());
         };
-        let forgotten = match run.is_alone {
-            true => self.process.forget(&run.realm),
+        let unload = match run.has_private_realm {
+            true => self.process.unload(&run.realm),
             false => Vec::new(),
         };
         let is_late = run.is_late || matches!(result, Err(Fault::Late(_)));
-        let cpu = self.settle(&run);
+        let cpu = self.account_cpu(&run);
         let result = match run.is_late || is_late && run.deadline.is_capped() {
             true => Err(run.deadline.fault()),
             false => result,
@@ -398,38 +406,41 @@ impl Runs {
             && is_late
             && outer.deadline.end() <= run.deadline.end()
         {
-            // It was the outer one's time that was up.
+            // The deadline that passed was the outer run's.
             outer.is_late = true;
         }
         let was_short = run.was_short();
-        let _ = run.reply.send(Ran { result, cpu });
-        // A host may hold its definition's turn, and so may those of nested jobs that never began.
+        let _ = run.reply.send(JobResult { result, cpu });
+        // A host may hold its definition's turn to run, and so may the hosts of nested jobs that
+        // never started.
         drop(run.host);
         if self.runs.is_empty() {
             self.waiting.clear();
             while self.arrivals.try_recv().is_ok() {}
-            self.go_ahead(was_short.then_some(run.realm)).await?;
+            self.advance_pipeline(was_short.then_some(run.realm))
+                .await?;
         }
-        match forgotten.is_empty() {
+        match unload.is_empty() {
             true => Ok(()),
-            false => self.send(&forgotten).await,
+            false => self.send(&unload).await,
         }
     }
 
-    /// What a run cost that is no longer one of ours, without those within it.
-    fn settle(&mut self, run: &Run) -> Duration {
+    /// Returns the CPU time of a run that was just removed, excluding its nested runs.
+    fn account_cpu(&mut self, run: &Run) -> Duration {
         if run.calls > 0 {
-            self.shared.move_out(run.id);
+            self.shared.unregister_run(run.id);
         }
-        // One that was so short that the next of its definition has ended as well is counted with
-        // that. Where none follows, no report of the worker's keeps its time from being taken.
-        self.cpu = match !self.ahead.starts.is_empty() && self.process.has_report() {
+        // If the next pipelined run has already reported, this run's time is charged to that one.
+        // If no run follows, the clock is always read, so that no report from the worker can avoid
+        // the charge.
+        self.cpu = match !self.pipeline.starts.is_empty() && self.process.has_report() {
             true => run.cpu,
             false => self.process.cpu(),
         };
         let used = self.cpu.zip(run.cpu);
         let used = used.map(|(after, before)| after.saturating_sub(before));
-        // A kernel that does not say is no gift to the script.
+        // If the kernel does not report CPU time, charge the elapsed time.
         let used = used.unwrap_or_else(|| run.began.elapsed());
         if let Some(outer) = self.runs.last_mut() {
             outer.cpu_within += used;
@@ -437,33 +448,33 @@ impl Runs {
         used.saturating_sub(run.cpu_within)
     }
 
-    /// Ends the process and all its runs.
-    async fn give_up(mut self, lost: Lost) {
+    /// Terminates the process and fails all its runs.
+    async fn abort(mut self, lost: Lost) {
         let now = Instant::now();
         tracing::debug!(
             id = self.process.id(),
             runs = self.runs.len(),
             "a worker is lost"
         );
-        self.shared.begin_again(self.ahead.take());
+        self.shared.requeue(self.pipeline.take());
         let mut ended = Vec::new();
-        // Before it is gone, and its clock with it.
+        // Read the CPU times first, because the clock disappears with the process.
         while let Some(run) = self.runs.pop() {
-            let cpu = self.settle(&run);
+            let cpu = self.account_cpu(&run);
             ended.push((run, cpu));
         }
         let is_overdue = matches!(lost, Lost::Overdue);
         let reason = match lost {
-            Lost::Broken(Broken::Ended) => self.process.end().await,
-            Lost::Broken(forbidden @ Broken::Forbidden(_)) => {
+            Lost::Broken(ProcessError::Ended) => self.process.end().await,
+            Lost::Broken(forbidden @ ProcessError::Forbidden(_)) => {
                 self.process.kill().await;
                 forbidden.to_string()
             }
-            Lost::Broken(Broken::Damaged(_)) => {
+            Lost::Broken(ProcessError::Damaged(_)) => {
                 self.process.kill().await;
                 "its process was ended: what it sent was damaged".to_owned()
             }
-            Lost::Overdue | Lost::Spoilt => {
+            Lost::Overdue | Lost::Stale => {
                 self.process.kill().await;
                 "its process was ended: another script in it had not ended in time".to_owned()
             }
@@ -473,16 +484,16 @@ impl Runs {
                 true => Err(run.deadline.fault()),
                 false => Err(Fault::Crashed(reason.clone())),
             };
-            let _ = run.reply.send(Ran { result, cpu });
+            let _ = run.reply.send(JobResult { result, cpu });
         }
     }
 }
 
-/// Waits until the host has an answer for one of them.
-async fn answer(runs: &mut [Run]) {
+/// Waits until the host has replied to one of the runs.
+async fn host_reply(runs: &mut [Run]) {
     poll_fn(|context| {
         for run in &mut *runs {
-            if let State::Asking(future) = &mut run.state
+            if let State::Calling(future) = &mut run.state
                 && let Poll::Ready(answered) = future.as_mut().poll(context)
             {
                 run.state = State::Answered(answered);

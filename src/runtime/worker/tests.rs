@@ -1,4 +1,5 @@
-//! The whole engine: this test program is the board, and is started again as its workers.
+//! Tests of the whole engine. The test executable acts as the board and is spawned again as its
+//! workers.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -6,12 +7,13 @@ use std::path::Path;
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
-use roundel_script::{Answered, Asked};
+use roundel_script::{HostCall, HostReply};
 use tokio::time::timeout;
 
 use super::*;
 
-/// A test program has no `main` of its own, in which a worker would begin.
+/// Runs before `main`, because a test executable has no `main` of its own that could start a
+/// worker.
 #[used]
 #[unsafe(link_section = ".init_array")]
 static BEFORE_MAIN: extern "C" fn() = serve_if_asked;
@@ -23,19 +25,22 @@ extern "C" fn serve_if_asked() {
     }
 }
 
-/// Answers `deeper` by a job within the one that asks, and `wait` never.
-struct Home(Workers);
+/// A host that answers `deeper` with a nested job, and never answers `wait`.
+struct NestingHost(Workers);
 
-impl Host for Home {
-    fn ask(&self, run: RunId, asked: Asked) -> Later<'_, Answered> {
+impl Host for NestingHost {
+    fn ask(&self, run: RunId, call: HostCall) -> BoxFuture<'_, HostReply> {
         Box::pin(async move {
-            if asked.method == "wait" {
+            if call.method == "wait" {
                 return std::future::pending().await;
             }
             let mut deeper = job("sum");
-            deeper.params = asked.params.unwrap_or_default();
+            deeper.params = call.params.unwrap_or_default();
             deeper.within = Some(run);
-            let ran = self.0.run(deeper, Arc::new(Home(self.0.clone()))).await;
+            let ran = self
+                .0
+                .run(deeper, Arc::new(NestingHost(self.0.clone())))
+                .await;
             ran.result.map_err(|fault| {
                 format!(
                     r#"{{"code":-32023,"message":"{}"}}"#,
@@ -50,7 +55,7 @@ impl Host for Home {
 
 const SUM: &str = "function sum(n) { return n ? n + ring.call('deeper', n - 1) : 0 }";
 
-/// A call of [`SUM`] in a realm of that name.
+/// Returns a job that calls [`SUM`] in the named realm.
 fn job(realm: &str) -> Job {
     Job {
         realm: Some(Realm(realm.into())),
@@ -76,7 +81,7 @@ fn text(code: &str, time_ms: u64) -> Job {
 
 async fn run(workers: &Workers, job: Job) -> Result<String, Fault> {
     workers
-        .run(job, Arc::new(Home(workers.clone())))
+        .run(job, Arc::new(NestingHost(workers.clone())))
         .await
         .result
 }
@@ -87,7 +92,7 @@ fn idle(workers: &Workers) -> Vec<u32> {
 }
 
 #[tokio::test]
-async fn the_first_job_starts_a_process_and_the_next_has_it_again() {
+async fn worker_starts_on_demand_and_is_reused() {
     let workers = Workers::default();
     assert!(idle(&workers).is_empty());
     assert_eq!(run(&workers, text("1 + 1", 20_000)).await.unwrap(), "2");
@@ -97,7 +102,7 @@ async fn the_first_job_starts_a_process_and_the_next_has_it_again() {
         r#""attic""#
     );
     assert_eq!(first.len(), 1);
-    // Local time comes from a file, which was read before files were forbidden.
+    // Local time needs a file, which was read before the sandbox forbade files.
     let hours = run(&workers, text("typeof new Date(0).getHours()", 20_000)).await;
     assert_eq!(hours.unwrap(), r#""number""#);
     assert_eq!(idle(&workers), first);
@@ -118,7 +123,10 @@ async fn the_first_job_starts_a_process_and_the_next_has_it_again() {
         assert!(status.contains(line), "{status}");
     }
 
-    workers.0.state().end_idle(Instant::now() + IDLE_TIME_MAX);
+    workers
+        .0
+        .state()
+        .expire_idle(Instant::now() + IDLE_TIME_MAX);
     assert!(idle(&workers).is_empty());
     let gone = async {
         while Path::new(&process).exists() {
@@ -131,19 +139,19 @@ async fn the_first_job_starts_a_process_and_the_next_has_it_again() {
 }
 
 #[tokio::test]
-async fn what_does_not_end_is_ended_and_harms_nobody() {
+async fn endless_job_times_out_without_affecting_others() {
     let workers = Workers::default();
     let time = Duration::from_millis(200);
     for code in [
         "while (true) {}",
         "/^(a+)+$/.test('a'.repeat(60) + 'b')",
-        // A single call of the engine, which heeds no interrupt.
+        // A single call into the engine, which ignores interrupts.
         "const a = 'a'.repeat(1 << 20); (a + a).indexOf(a + 'b')",
         "ring.call('wait')",
         "try { ring.call('wait') } catch { 1 }",
     ] {
         let start = Instant::now();
-        let host = Arc::new(Home(workers.clone()));
+        let host = Arc::new(NestingHost(workers.clone()));
         let late = workers.run(text(code, 200), host);
         let (late, other) = tokio::join!(late, run(&workers, text("2 + 2", 20_000)));
         assert_eq!(late.result, Err(Fault::Late(time)), "{code}");
@@ -183,7 +191,7 @@ async fn only_the_run_of_a_process_that_dies_is_lost() {
     assert_eq!(other.unwrap(), r#""fine""#);
     assert_eq!(run(&workers, text("5", 20_000)).await.unwrap(), "5");
 
-    // One that dies while it has no work is not noticed by anybody.
+    // A process that dies while idle affects no job.
     for id in idle(&workers) {
         kill(Pid::from_raw(i32::try_from(id).unwrap()), Signal::SIGKILL).unwrap();
     }
@@ -211,32 +219,32 @@ async fn full_workers_never_wait_for_each_other() {
         assert_eq!(result.unwrap(), "10");
     }
     assert_eq!(idle(&workers).len(), WORKERS_MAX);
-    assert!(workers.0.state().doors.is_empty());
+    assert!(workers.0.state().nested_calls.is_empty());
 }
 
 #[tokio::test]
-async fn a_run_within_another_ends_with_its_time() {
+async fn nested_run_ends_at_the_outer_deadline() {
     let workers = Workers::default();
     let mut outer = job("a");
     outer.code = "function sum(n) { while (!n); return ring.call('deeper', 3) }".into();
     outer.params = "1".into();
     outer.time_max = Duration::from_millis(300);
     let start = Instant::now();
-    let host = Arc::new(Endless(workers.clone()));
+    let host = Arc::new(EndlessHost(workers.clone()));
     let late = workers.run(outer, host).await.result;
     assert_eq!(late, Err(Fault::Late(Duration::from_millis(300))));
     assert!(start.elapsed() < Duration::from_secs(10));
     assert_eq!(run(&workers, text("7", 20_000)).await.unwrap(), "7");
 }
 
-/// Answers by an endless job with a minute's time.
-struct Endless(Workers);
+/// A host that answers with an endless nested job, limited to one minute.
+struct EndlessHost(Workers);
 
-impl Host for Endless {
-    fn ask(&self, run: RunId, _: Asked) -> Later<'_, Answered> {
+impl Host for EndlessHost {
+    fn ask(&self, run: RunId, _: HostCall) -> BoxFuture<'_, HostReply> {
         let mut job = text("while (true) {}", 60_000);
         job.within = Some(run);
-        let ran = self.0.run(job, Arc::new(Endless(self.0.clone())));
+        let ran = self.0.run(job, Arc::new(EndlessHost(self.0.clone())));
         Box::pin(async move {
             ran.await
                 .result
@@ -269,7 +277,7 @@ async fn a_realm_is_kept_until_others_need_its_place_or_its_code_changes() {
 async fn code_is_checked_without_a_call() {
     let workers = Workers::default();
     let check = |job: Job| {
-        let ran = workers.check(job, Arc::new(Home(workers.clone())));
+        let ran = workers.check(job, Arc::new(NestingHost(workers.clone())));
         async { ran.await.result }
     };
     let mut endless = job("a");
@@ -306,7 +314,7 @@ async fn too_many_jobs_are_refused() {
     assert_eq!(run(&workers, text("1", 1_000)).await, Err(Fault::Busy));
 }
 
-/// Runs a job on a program that is no worker of ours.
+/// Runs a job with a shell script as a fake worker, and returns the error.
 async fn on(directory: &Path, script: &str) -> String {
     let program = directory.join("worker");
     fs::write(&program, format!("#!/bin/sh\n{script}\n")).unwrap();
@@ -318,15 +326,15 @@ async fn on(directory: &Path, script: &str) -> String {
 }
 
 #[tokio::test]
-async fn a_worker_that_does_not_start_or_says_nonsense_is_given_up() {
+async fn worker_that_fails_to_start_or_sends_garbage_is_dropped() {
     let directory = tempfile::tempdir().unwrap();
     let on = |script: &'static str| on(directory.path(), script);
     assert!(on("exit 1").await.contains("restart the board"));
-    // Unfit, with a reason.
+    // The report `Unfit`, with a reason.
     let unfit = r"printf '\0\0\0\4\1\2no'";
     assert!(on(unfit).await.contains("(no): update it"));
     let ready = r"printf '\0\0\0\1\0'; ";
-    // No frame; one of a run that does not exist; a result that is no JSON; too long.
+    // A malformed frame, an unknown run, a result that is not JSON, an oversized frame.
     for nonsense in [
         r"\0\0\0\1\11",
         r"\0\0\0\5\4\7\0\1\61",
@@ -334,13 +342,13 @@ async fn a_worker_that_does_not_start_or_says_nonsense_is_given_up() {
         r"\377\0\0\0",
     ] {
         let script = format!("{ready}printf '{nonsense}'; read -r line");
-        let said = super::tests::on(directory.path(), &script).await;
-        assert!(said.contains("damaged"), "{nonsense}: {said}");
+        let error = super::tests::on(directory.path(), &script).await;
+        assert!(error.contains("damaged"), "{nonsense}: {error}");
     }
     // Call 435 is the same on every architecture.
     let forbidden = format!(r"{ready}printf '\0\0\0\3\5\263\3'; read -r line");
-    let said = super::tests::on(directory.path(), &forbidden).await;
-    assert!(said.contains("forbidden system call clone3"), "{said}");
+    let error = super::tests::on(directory.path(), &forbidden).await;
+    assert!(error.contains("forbidden system call clone3"), "{error}");
     let none = Workers::of("/nowhere".into());
     let fault = run(&none, text("1", 1_000)).await.unwrap_err();
     assert!(
@@ -350,7 +358,8 @@ async fn a_worker_that_does_not_start_or_says_nonsense_is_given_up() {
     assert_eq!(none.trouble(), Some(fault.to_string()));
 }
 
-/// Answers its parameter; the one that is to loop never does. Some ask the board first.
+/// A script that returns its parameter, or loops forever if that is 'loop'. Some runs call the
+/// board first.
 const MOSTLY_SHORT: &str = "function sum(n) {
     if (n === 'loop') for (;;);
     return n % 16 === 9 ? ring.call('deeper', 0) + n : n
@@ -369,7 +378,7 @@ async fn short_runs_follow_each_other_and_none_waits_for_a_loop_among_them() {
     for turn in 0..20 {
         let mut tasks = tokio::task::JoinSet::new();
         for n in 0..WAITING_MAX {
-            // Two of them come when it is known that such runs are short.
+            // Two loops arrive once these runs are known to be short.
             let is_loop = turn == 19 && (20..20 + loops).contains(&n);
             let params = if is_loop {
                 "\"loop\"".to_owned()
@@ -394,33 +403,35 @@ async fn short_runs_follow_each_other_and_none_waits_for_a_loop_among_them() {
         }
         assert_eq!(late, if turn == 19 { loops } else { 0 });
     }
-    // The processes that were in their way are gone, and new ones work.
+    // The processes that ran the loops were killed, and new ones work.
     assert_eq!(run(&workers, call("1".into(), 4_000)).await.unwrap(), "1");
 }
 
 #[tokio::test]
-async fn a_process_that_has_worked_for_long_gives_way_and_is_not_kept() {
+async fn busy_process_gets_idle_priority_and_is_not_reused() {
     let workers = Workers::default();
     let waits = "const end = Date.now() + 400; while (Date.now() < end); 1";
     let busy = tokio::spawn({
         let workers = workers.clone();
         async move { run(&workers, text(waits, 20_000)).await }
     });
-    let gives_way = async {
+    let has_idle_priority = async {
         // The 41st field is the policy: 5 is SCHED_IDLE.
-        while !of_children(|stat| stat.split(' ').nth(40) == Some("5")) {
+        while !any_child_stat(|stat| stat.split(' ').nth(40) == Some("5")) {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
-    timeout(Duration::from_secs(20), gives_way).await.unwrap();
+    timeout(Duration::from_secs(20), has_idle_priority)
+        .await
+        .unwrap();
     assert_eq!(busy.await.unwrap().unwrap(), "1");
     assert!(idle(&workers).is_empty());
     assert_eq!(run(&workers, text("1", 20_000)).await.unwrap(), "1");
     assert_eq!(idle(&workers).len(), 1);
 }
 
-/// Whether the kernel's line about a child of this process is as wanted.
-fn of_children(is_wanted: impl Fn(&str) -> bool) -> bool {
+/// Returns whether the `/proc/PID/stat` line of any child process matches.
+fn any_child_stat(is_wanted: impl Fn(&str) -> bool) -> bool {
     let tasks = fs::read_dir("/proc/self/task").unwrap().flatten();
     let children = tasks.filter_map(|task| fs::read_to_string(task.path().join("children")).ok());
     let children: Vec<String> = children.collect();

@@ -1,4 +1,4 @@
-//! Beacons on sockets: where they are sent, and those that come.
+//! The beacon socket, and the broadcast addresses that beacons are sent to.
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -10,10 +10,10 @@ use tokio::net::UdpSocket;
 
 use crate::interface::Interface;
 
-/// A datagram that is a beacon has 22 bytes. A longer one is none.
+/// Size of the receive buffer. A beacon has 22 bytes, and a longer datagram is not one.
 const DATAGRAM_BYTES: usize = 64;
 
-/// A socket that shares the port with other programs on this machine, as they do.
+/// Opens a socket that shares the port with other programs on this machine, as they do.
 pub(super) fn socket(port: u16) -> io::Result<UdpSocket> {
     let socket = Socket::new(Domain::IPV4, Type::DGRAM, Some(Protocol::UDP))?;
     socket.set_reuse_address(true)?;
@@ -24,7 +24,7 @@ pub(super) fn socket(port: u16) -> io::Result<UdpSocket> {
     UdpSocket::from_std(socket.into())
 }
 
-/// The next datagram of a socket; never when there is none.
+/// Waits for a datagram on the socket, or forever if there is none.
 pub(super) async fn receive(socket: Option<&UdpSocket>) -> (SocketAddr, Bytes) {
     let Some(socket) = socket else {
         return std::future::pending().await;
@@ -33,7 +33,7 @@ pub(super) async fn receive(socket: Option<&UdpSocket>) -> (SocketAddr, Bytes) {
     loop {
         match socket.recv_from(&mut bytes).await {
             Ok((length, from)) => return (from, Bytes::copy_from_slice(&bytes[..length])),
-            // An answer to one of ours: nobody listens there.
+            // An ICMP error for one of our beacons: nothing listens there.
             Err(error) => {
                 tracing::trace!(%error, "no beacon");
                 tokio::time::sleep(Duration::from_millis(50)).await;

@@ -12,7 +12,7 @@ use roundel_proto::zre::once::LISTED_TIME;
 
 use super::PORT_WIDE;
 
-/// Bytes of a host name (RFC 1035 §2.3.4).
+/// Maximum length of a host name (RFC 1035 §2.3.4).
 const HOST_BYTES_MAX: usize = 253;
 
 #[derive(Debug, Default)]
@@ -23,7 +23,7 @@ struct Invitation {
     expires: Option<Instant>,
 }
 
-/// See the module.
+/// The invited hosts and their addresses.
 #[derive(Debug)]
 pub(super) struct Invitations {
     hosts: BTreeMap<String, Invitation>,

@@ -1,7 +1,7 @@
 //! The connection over which this board sends to one ZRE peer, and the queue in front of it.
 //!
 //! Everything in the queue is charged to the peer's address. A peer that does not read is
-//! disconnected when its address has no room left, or when a lighter one needs the room.
+//! disconnected when its address has no room left, or when a lighter address needs the room.
 
 use std::net::{IpAddr, SocketAddr};
 
@@ -12,9 +12,9 @@ use tokio::time::timeout;
 
 use roundel_base::limit;
 
-use super::Key;
+use super::LinkKey;
 use crate::dealer;
-use crate::share::{Charge, Holder};
+use crate::share::{Charge, Consumer};
 use crate::zmtp::Channel;
 
 /// Bytes charged for a queued message besides its frames.
@@ -23,9 +23,9 @@ const MESSAGE_OVERHEAD_BYTES: usize = 512;
 /// A change of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Event {
-    /// It is open; this is our address on it.
+    /// The connection is open, with this local address.
     Opened(IpAddr),
-    /// It could not be opened, or has ended.
+    /// The connection could not be opened, or has ended.
     Closed,
 }
 
@@ -33,27 +33,27 @@ type Queued = (Vec<Bytes>, Charge);
 
 /// A connection. Dropping it closes the connection and frees its queue.
 pub(super) struct Link {
-    /// Tells it from earlier connections to the same peer.
+    /// Distinguishes this connection from earlier ones to the same peer.
     pub(super) number: u64,
-    /// Is charged for what is sent to the peer.
-    pub(super) holder: Holder,
+    /// The consumer that is charged for data sent to the peer.
+    pub(super) consumer: Consumer,
     queue: mpsc::UnboundedSender<Queued>,
-    task: Sending,
+    task: SendTask,
 }
 
 /// The task of a connection, which ends when this is dropped.
-pub(super) struct Sending(AbortHandle);
+pub(super) struct SendTask(AbortHandle);
 
 impl Link {
     pub(super) fn open(
-        key: Key,
+        key: LinkKey,
         to: SocketAddr,
         identity: Bytes,
-        holder: Holder,
-        events: mpsc::UnboundedSender<(Key, Event)>,
+        consumer: Consumer,
+        events: mpsc::UnboundedSender<(LinkKey, Event)>,
     ) -> Self {
         let (queue, queued) = mpsc::unbounded_channel();
-        let charged = holder.clone();
+        let charged = consumer.clone();
         let task = tokio::spawn(async move {
             let run = async {
                 let opened = timeout(limit::LINK_OPEN_TIME_MAX, dealer::connect(to, identity));
@@ -70,9 +70,9 @@ impl Link {
         });
         Link {
             number: key.2,
-            holder,
+            consumer,
             queue,
-            task: Sending(task.abort_handle()),
+            task: SendTask(task.abort_handle()),
         }
     }
 
@@ -80,24 +80,24 @@ impl Link {
     /// false if there is no room or the connection has ended.
     pub(super) fn send(&self, frames: Vec<Bytes>) -> bool {
         let bytes = MESSAGE_OVERHEAD_BYTES + frames.first().map_or(0, Bytes::len);
-        let charge = self.holder.charge(bytes);
+        let charge = self.consumer.charge(bytes);
         charge.is_some_and(|charge| self.queue.send((frames, charge)).is_ok())
     }
 
     /// Closes the connection once its queue is empty, or when the result is dropped.
-    pub(super) fn finish(self) -> Sending {
+    pub(super) fn finish(self) -> SendTask {
         self.task
     }
 }
 
-impl Drop for Sending {
+impl Drop for SendTask {
     fn drop(&mut self) {
         self.0.abort();
     }
 }
 
-/// Sends until the queue or the connection ends. Peers answer over connections of their own, so
-/// what arrives here is discarded, and must be small.
+/// Sends until the queue or the connection ends. Peers reply over their own connections, so input
+/// here is discarded, and must be small.
 async fn send_queued(mut channel: Channel, mut queued: mpsc::UnboundedReceiver<Queued>) {
     loop {
         tokio::select! {
@@ -119,10 +119,10 @@ async fn send_queued(mut channel: Channel, mut queued: mpsc::UnboundedReceiver<Q
     }
 }
 
-/// Drops what has arrived. Returns false if it is malformed or large.
+/// Discards buffered input. Returns false if it is malformed or large.
 async fn discard(channel: &mut Channel) -> bool {
     loop {
-        match channel.arrived().await {
+        match channel.next_arrival().await {
             Ok(Some(_)) => {}
             Ok(None) => return channel.held_bytes() <= limit::ZMTP_HANDSHAKE_BYTES_MAX,
             Err(_) => return false,

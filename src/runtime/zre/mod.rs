@@ -1,16 +1,14 @@
-//! ZRE on sockets: beacons over UDP, a connection to each peer, and the requests that are
-//! whispered.
+//! The ZRE driver: beacons over UDP, a connection to each peer, and requests sent as whispers.
 //!
-//! The messages of others come in by the board's own port (`router`). Two networks may run at once,
-//! each with an id of its own: that of the LAN, and the wide one of @Once, which has no broadcasts.
-//! A whisper that is a request is answered by a whisper. Its sender may do what it may do over
-//! HTTP.
+//! Messages from peers arrive on the board's own port (`router`). Two networks may run at once,
+//! each with its own id: the LAN, and the wide network of @Once, which has no broadcasts. A whisper
+//! that is a request is answered by a whisper. Its sender has the same rights as over HTTP.
 //!
-//! What a peer can fill is charged to its address: the message that arrives (`router`), its entry
-//! in the table of peers (`proto/zre`), its calls and its lines of the log (`talk`), and what is
-//! queued for it (`link`).
+//! Everything that a peer can fill is charged to its address: incoming messages (`router`), its
+//! entry in the peer table (`proto/zre`), its calls and its log lines (`talk`), and its send queue
+//! (`link`).
 //!
-//! Nothing of this exists on a board where it is off.
+//! None of this runs on a board where ZRE is disabled.
 
 mod beacon;
 mod invitation;
@@ -34,7 +32,7 @@ use tokio::time::Instant;
 use roundel_base::time::Time;
 use roundel_proto::zre::once::{Once, Roles};
 use roundel_proto::zre::{Event, Network, View};
-use roundel_service::zre::{Answering, Ask, Peer, Peers, Told};
+use roundel_service::zre::{Peer, Peers, ZreFuture, ZreReply, ZreRequest};
 use roundel_service::{Backend, Failure, Service};
 use roundel_wire::jsonrpc::Code;
 use roundel_wire::zre::{SIGNATURE, Uuid};
@@ -42,90 +40,90 @@ use roundel_wire::zre::{SIGNATURE, Uuid};
 use super::share::Shares;
 use beacon::{receive, socket};
 use invitation::Invitations;
-use link::{Link, Sending};
-use talk::Chatter;
+use link::{Link, SendTask};
+use talk::PeerLog;
 
 /// The port of the wide network's beacons.
 pub const PORT_WIDE: u16 = 5_671;
-/// Calls of methods that wait for this task.
-const WAITING_MAX: usize = 64;
-/// Messages of peers that wait for this task. Further ones stay charged to their connections.
+/// Capacity of the queue of requests from the service.
+const REQUESTS_MAX: usize = 64;
+/// Capacity of the queue of peer messages. Further ones stay charged to their connections.
 const INBOX_MAX: usize = 1;
-/// Bytes that are queued for all peers.
+/// Maximum number of bytes queued for all peers.
 pub const QUEUED_BYTES_MAX: usize = 8 * 1_024 * 1_024;
-/// Of these, the bytes for one address: room for the largest answer.
+/// The same limit for one address: room for the largest reply.
 pub const QUEUED_BYTES_PER_SOURCE_MAX: usize = 5 * 1_024 * 1_024;
-/// Bytes of whispered calls that run or wait.
+/// Maximum number of bytes of whispered calls that are running or waiting.
 pub const CALLS_BYTES_MAX: usize = 4 * 1_024 * 1_024;
-/// Of these, the bytes of one address: room for the largest request.
+/// The same limit for one address: room for the largest request.
 pub const CALLS_BYTES_PER_SOURCE_MAX: usize = 2 * 1_024 * 1_024;
-/// Between two beacons to a host that was invited.
+/// Interval between beacons to an invited host.
 const INVITE_PERIOD: Duration = Duration::from_secs(1);
 
-/// A message of a peer, as it came in.
+/// A message received from a ZRE peer.
 #[derive(Clone, Debug)]
-pub struct Heard {
-    /// The peer, as its connection says.
+pub struct PeerMessage {
+    /// The peer's id, as claimed by its connection.
     pub peer: Uuid,
-    /// Its address.
+    /// The peer's address.
     pub from: SocketAddr,
-    /// Ours.
+    /// The local address of the connection.
     pub local: SocketAddr,
-    /// All of it.
+    /// All frames of the message.
     pub frames: Vec<Bytes>,
 }
 
-/// Returns whether a message is one of ZRE.
+/// Returns whether a message belongs to ZRE.
 pub(crate) fn is_message(frames: &[Bytes]) -> bool {
     frames
         .first()
         .is_some_and(|frame| frame.starts_with(&SIGNATURE))
 }
 
-/// What this board does among ZRE peers.
+/// The ZRE configuration of this board.
 #[derive(Clone, Debug)]
 pub struct Settings {
-    /// The interfaces that were named; none: all that lead to a LAN.
+    /// Interface names. If empty, all that lead to a LAN are used.
     pub interfaces: Vec<String>,
-    /// The network of the LAN, and the port of its beacons.
+    /// The settings of the LAN network, and the port of its beacons.
     pub lan: Option<(roundel_proto::zre::Settings, u16)>,
-    /// The network of @Once.
+    /// The settings of the wide network of @Once.
     pub wide: Option<roundel_proto::zre::Settings>,
-    /// What it does there.
+    /// This board's roles in @Once.
     pub roles: Roles,
-    /// Hosts that are invited until they say HELLO.
+    /// Hosts that are invited until they send HELLO.
     pub join: Vec<String>,
-    /// Groups whose shouts are carried.
+    /// Groups whose shouts are bridged.
     pub carry: Vec<String>,
 }
 
-/// The ends that others hold before the task runs.
-pub struct Ends {
-    /// For the service.
+/// The task's channels, created before the task starts.
+pub struct Channels {
+    /// The service's handle to the task.
     pub peers: Peers,
-    /// For the door.
-    pub heard: mpsc::Sender<Heard>,
-    asked: mpsc::Receiver<(Ask, oneshot::Sender<Result<Told, Failure>>)>,
-    inbox: mpsc::Receiver<Heard>,
+    /// The channel on which the listener passes on messages from peers.
+    pub heard: mpsc::Sender<PeerMessage>,
+    requests: mpsc::Receiver<(ZreRequest, oneshot::Sender<Result<ZreReply, Failure>>)>,
+    inbox: mpsc::Receiver<PeerMessage>,
 }
 
-impl Default for Ends {
+impl Default for Channels {
     fn default() -> Self {
-        let (asks, asked) = mpsc::channel(WAITING_MAX);
+        let (sender, requests) = mpsc::channel(REQUESTS_MAX);
         let (heard, inbox) = mpsc::channel(INBOX_MAX);
-        let ask = move |ask| -> Answering {
-            let asks = asks.clone();
+        let ask = move |ask| -> ZreFuture {
+            let sender = sender.clone();
             Box::pin(async move {
                 let stopping = || Failure::new(Code::Unavailable, "the board is stopping");
-                let (answer, told) = oneshot::channel();
-                asks.send((ask, answer)).await.map_err(|_| stopping())?;
-                told.await.map_err(|_| stopping())?
+                let (answer, result) = oneshot::channel();
+                sender.send((ask, answer)).await.map_err(|_| stopping())?;
+                result.await.map_err(|_| stopping())?
             })
         };
-        Ends {
+        Channels {
             peers: Arc::new(ask),
             heard,
-            asked,
+            requests,
             inbox,
         }
     }
@@ -133,43 +131,43 @@ impl Default for Ends {
 
 /// One of the two networks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Kind {
+enum NetworkKind {
     Lan,
     Wide,
 }
 
-/// A connection: its network, its peer, and a number, since one may follow another.
-type Key = (Kind, Uuid, u64);
+/// Identifies a connection: its network, its peer, and a number, because a peer may reconnect.
+type LinkKey = (NetworkKind, Uuid, u64);
 
 struct Task<B> {
     service: Service<B>,
     settings: Settings,
-    networks: BTreeMap<Kind, (Network, UdpSocket)>,
+    networks: BTreeMap<NetworkKind, (Network, UdpSocket)>,
     once: Once,
     invited: Invitations,
     invite_at: Option<Instant>,
-    links: BTreeMap<(Kind, Uuid), Link>,
-    /// The connection that was hung up last, which may still send its queue. Only one is kept, so
+    links: BTreeMap<(NetworkKind, Uuid), Link>,
+    /// The most recently closed connection, which may still send its queue. Only one is kept, so
     /// that a peer cannot pile them up by repeating its HELLO.
-    closing: Option<Sending>,
+    closing: Option<SendTask>,
     opened: u64,
-    dealers: mpsc::UnboundedSender<(Key, link::Event)>,
-    /// Bounded by `queued`, to which each answer is charged.
-    answers: mpsc::UnboundedSender<(Kind, Uuid, Bytes)>,
+    link_events: mpsc::UnboundedSender<(LinkKey, link::Event)>,
+    /// Bounded by `queued`, to which each reply is charged.
+    answers: mpsc::UnboundedSender<(NetworkKind, Uuid, Bytes)>,
     queued: Shares,
     calls: Shares,
-    chatter: Chatter,
+    peer_log: PeerLog,
     start: Instant,
 }
 
-/// A task that runs.
+/// A handle to the running task.
 pub struct Running {
     stop: oneshot::Sender<()>,
     task: JoinHandle<()>,
 }
 
 impl Running {
-    /// Has it say farewell and end.
+    /// Sends the farewell beacon and stops the task.
     pub async fn stop(self) {
         let _ = self.stop.send(());
         let _ = self.task.await;
@@ -179,11 +177,11 @@ impl Running {
 /// Binds the sockets and starts the task.
 ///
 /// # Errors
-/// When a port of beacons cannot be had.
+/// Fails if a beacon port cannot be bound.
 pub fn start<B: Backend>(
     service: Service<B>,
     settings: Settings,
-    ends: Ends,
+    channels: Channels,
 ) -> io::Result<Running> {
     let mut networks = BTreeMap::new();
     let begin = |settings: &roundel_proto::zre::Settings, port| {
@@ -191,21 +189,21 @@ pub fn start<B: Backend>(
         Ok::<_, io::Error>((network, socket(port)?))
     };
     if let Some((lan, port)) = &settings.lan {
-        networks.insert(Kind::Lan, begin(lan, *port)?);
+        networks.insert(NetworkKind::Lan, begin(lan, *port)?);
     }
     let me = match &settings.wide {
         Some(wide) => {
-            networks.insert(Kind::Wide, begin(wide, PORT_WIDE)?);
+            networks.insert(NetworkKind::Wide, begin(wide, PORT_WIDE)?);
             wide.me
         }
         None => Uuid([0; 16]),
     };
-    let (dealers, dealt) = mpsc::unbounded_channel();
+    let (link_events, dealt) = mpsc::unbounded_channel();
     let (answers, answered) = mpsc::unbounded_channel();
     let task = Task {
         once: Once::new(settings.roles, settings.carry.clone(), me),
         invited: Invitations::new(&settings.join),
-        chatter: Chatter::start(service.facts().log.clone()),
+        peer_log: PeerLog::start(service.env().log.clone()),
         invite_at: (!settings.join.is_empty()).then(Instant::now),
         service,
         settings,
@@ -213,7 +211,7 @@ pub fn start<B: Backend>(
         links: BTreeMap::new(),
         closing: None,
         opened: 0,
-        dealers,
+        link_events,
         answers,
         queued: Shares::new(QUEUED_BYTES_PER_SOURCE_MAX, QUEUED_BYTES_MAX),
         calls: Shares::new(CALLS_BYTES_PER_SOURCE_MAX, CALLS_BYTES_MAX),
@@ -222,47 +220,47 @@ pub fn start<B: Backend>(
     let (stop, stopped) = oneshot::channel();
     Ok(Running {
         stop,
-        task: tokio::spawn(task.run(ends, stopped, dealt, answered)),
+        task: tokio::spawn(task.run(channels, stopped, dealt, answered)),
     })
 }
 
 impl<B: Backend> Task<B> {
     async fn run(
         mut self,
-        mut ends: Ends,
+        mut channels: Channels,
         mut stopped: oneshot::Receiver<()>,
-        mut dealt: mpsc::UnboundedReceiver<(Key, link::Event)>,
-        mut answered: mpsc::UnboundedReceiver<(Kind, Uuid, Bytes)>,
+        mut dealt: mpsc::UnboundedReceiver<(LinkKey, link::Event)>,
+        mut answered: mpsc::UnboundedReceiver<(NetworkKind, Uuid, Bytes)>,
     ) {
-        let mut keys = self.service.facts().entrance.keys.clone();
+        let mut keys = self.service.env().entrance.keys.clone();
         loop {
             if self.service.is_private() {
                 tokio::select! {
                     _ = &mut stopped => return,
-                    () = self.suspend(&mut ends) => {}
+                    () = self.suspend(&mut channels) => {}
                 }
             }
             let due = self.deadline();
             tokio::select! {
                 _ = &mut stopped => break,
-                Some((ask, answer)) = ends.asked.recv() => {
-                    let told = self.ask(ask);
-                    let _ = answer.send(told);
+                Some((ask, answer)) = channels.requests.recv() => {
+                    let result = self.handle_request(ask);
+                    let _ = answer.send(result);
                 }
-                Some(heard) = ends.inbox.recv() => self.hear(heard).await,
-                Some((key, event)) = dealt.recv() => self.dealt(key, event),
+                Some(heard) = channels.inbox.recv() => self.handle_message(heard).await,
+                Some((key, event)) = dealt.recv() => self.handle_link_event(key, event),
                 Some((kind, peer, content)) = answered.recv() => {
-                    self.pass_answer(kind, &peer, content);
+                    self.whisper_reply(kind, &peer, content);
                 }
-                (kind, from, bytes) = datagram(&self.networks) => self.beacon(kind, from, &bytes),
+                (kind, from, bytes) = receive_any(&self.networks) => self.handle_beacon(kind, from, &bytes),
                 Ok(()) = keys.changed() => {}
                 () = until(due) => {}
             }
             if !self.service.is_private() {
-                self.settle().await;
+                self.process_pending().await;
             }
         }
-        self.farewell().await;
+        self.send_farewell().await;
     }
 
     fn now(&self) -> Time {
@@ -279,22 +277,24 @@ impl<B: Backend> Task<B> {
         [machines, self.invite_at].into_iter().flatten().min()
     }
 
-    fn network(&mut self, kind: Kind) -> Option<&mut Network> {
+    fn network(&mut self, kind: NetworkKind) -> Option<&mut Network> {
         self.networks.get_mut(&kind).map(|(network, _)| network)
     }
 
-    fn ask(&mut self, ask: Ask) -> Result<Told, Failure> {
+    fn handle_request(&mut self, ask: ZreRequest) -> Result<ZreReply, Failure> {
         let missing = |reason: String| Err(Failure::new(Code::NotFound, reason));
         match ask {
-            Ask::Peers => {
+            ZreRequest::Peers => {
                 let networks = self.networks.values();
                 let peers = networks.flat_map(|(network, _)| network.peers());
-                Ok(Told::Peers(peers.map(|view| row(&view)).collect()))
+                Ok(ZreReply::Peers(
+                    peers.map(|view| peer_info(&view)).collect(),
+                ))
             }
-            Ask::Whisper(called, content) => {
+            ZreRequest::Whisper(name, content) => {
                 let fits = |view: &View<'_>| {
                     let id = view.id.to_string();
-                    view.hello.name == called || (called.len() >= 4 && id.starts_with(&called))
+                    view.hello.name == name || (name.len() >= 4 && id.starts_with(&name))
                 };
                 let found = self.networks.iter().find_map(|(kind, (network, _))| {
                     let peers: Vec<_> = network.peers().into_iter().filter(fits).collect();
@@ -302,36 +302,37 @@ impl<B: Backend> Task<B> {
                 });
                 if let Some((kind, id)) = found {
                     return match self.whisper(kind, &id, content) {
-                        true => Ok(Told::Heard(1)),
+                        true => Ok(ZreReply::Heard(1)),
                         false => Err(Failure::new(
                             Code::Unavailable,
                             "the peer has not read earlier messages; try again in a moment",
                         )),
                     };
                 }
-                let shown: String = called.chars().take(64).collect();
+                let shown: String = name.chars().take(64).collect();
                 missing(format!(
                     "no peer, or more than one, is called '{shown}'; `roundel zre list` shows them"
                 ))
             }
-            Ask::Shout(group, content) => {
-                let heard = [Kind::Lan, Kind::Wide].map(|kind| self.shout(kind, &group, &content));
-                Ok(Told::Heard(heard.iter().sum()))
+            ZreRequest::Shout(group, content) => {
+                let heard = [NetworkKind::Lan, NetworkKind::Wide]
+                    .map(|kind| self.shout(kind, &group, &content));
+                Ok(ZreReply::Heard(heard.iter().sum()))
             }
         }
     }
 
-    /// Returns false if the peer is not there, or its address has no room for the content.
-    fn whisper(&mut self, kind: Kind, to: &Uuid, content: Bytes) -> bool {
+    /// Returns false if the peer is not connected, or its address has no room for the content.
+    fn whisper(&mut self, kind: NetworkKind, to: &Uuid, content: Bytes) -> bool {
         let now = self.now();
         let link = self.links.get(&(kind, *to));
-        let content = link.and_then(|link| link.holder.hold(content));
+        let content = link.and_then(|link| link.consumer.hold(content));
         let both = self.network(kind).zip(content);
         both.is_some_and(|(network, content)| network.whisper(now, to, vec![content]))
     }
 
-    /// Whispers an answer that is charged already.
-    fn pass_answer(&mut self, kind: Kind, to: &Uuid, content: Bytes) {
+    /// Whispers a reply that is already charged.
+    fn whisper_reply(&mut self, kind: NetworkKind, to: &Uuid, content: Bytes) {
         let now = self.now();
         if let Some(network) = self.network(kind) {
             network.whisper(now, to, vec![content]);
@@ -339,22 +340,22 @@ impl<B: Backend> Task<B> {
     }
 
     /// Returns the number of peers in the group whose addresses had room for the content.
-    fn shout(&mut self, kind: Kind, group: &str, content: &Bytes) -> usize {
+    fn shout(&mut self, kind: NetworkKind, group: &str, content: &Bytes) -> usize {
         let now = self.now();
         let Some((network, _)) = self.networks.get_mut(&kind) else {
             return 0;
         };
         network.shout_each(now, group, |id| {
             let link = self.links.get(&(kind, *id))?;
-            Some(vec![link.holder.hold(content.clone())?])
+            Some(vec![link.consumer.hold(content.clone())?])
         })
     }
 
-    /// Beacons count only from a LAN of this board, or on the wide network.
-    fn beacon(&mut self, kind: Kind, from: SocketAddr, bytes: &[u8]) {
+    /// Handles a beacon. On the LAN network, only on-link senders are accepted.
+    fn handle_beacon(&mut self, kind: NetworkKind, from: SocketAddr, bytes: &[u8]) {
         let now = self.now();
-        let on_link = &self.service.facts().entrance.on_link;
-        if kind == Kind::Lan && !on_link(from.ip()) {
+        let on_link = &self.service.env().entrance.on_link;
+        if kind == NetworkKind::Lan && !on_link(from.ip()) {
             return;
         }
         if let Some(network) = self.network(kind) {
@@ -362,11 +363,11 @@ impl<B: Backend> Task<B> {
         }
     }
 
-    fn dealt(&mut self, (kind, peer, number): Key, event: link::Event) {
+    fn handle_link_event(&mut self, (kind, peer, number): LinkKey, event: link::Event) {
         let now = self.now();
         let link = self.links.get(&(kind, peer));
         if link.is_none_or(|link| link.number != number) {
-            // Another one has taken its place.
+            // A newer connection has replaced this one.
             return;
         }
         let Some((network, _)) = self.networks.get_mut(&kind) else {
@@ -381,8 +382,8 @@ impl<B: Backend> Task<B> {
         }
     }
 
-    /// A message of a peer. Whom it knows here tells the network that it means.
-    async fn hear(&mut self, heard: Heard) {
+    /// Handles a message from a peer. The network that knows the peer receives it.
+    async fn handle_message(&mut self, heard: PeerMessage) {
         let now = self.now();
         let from = heard.from.ip().to_canonical();
         let knows = |kind| {
@@ -390,10 +391,10 @@ impl<B: Backend> Task<B> {
             network.is_some_and(|(network, _)| network.knows(&heard.peer))
         };
         let invited = self.invited.contains(from);
-        let is_wide = knows(Kind::Wide) || (!knows(Kind::Lan) && invited);
-        let kind = match is_wide || !self.networks.contains_key(&Kind::Lan) {
-            true => Kind::Wide,
-            false => Kind::Lan,
+        let is_wide = knows(NetworkKind::Wide) || (!knows(NetworkKind::Lan) && invited);
+        let kind = match is_wide || !self.networks.contains_key(&NetworkKind::Lan) {
+            true => NetworkKind::Wide,
+            false => NetworkKind::Lan,
         };
         let Some(network) = self.network(kind) else {
             return;
@@ -401,46 +402,48 @@ impl<B: Backend> Task<B> {
         network.handle_message(now, &heard.peer, from, &heard.frames);
         roundel_telemetry::count_zre_skipped(network.take_skipped());
         // A peer that has just entered needs its link before anything is whispered to it.
-        self.carry_out_all(kind).await;
+        self.drain_outputs(kind).await;
         while let Some(event) = self.network(kind).and_then(Network::poll_event) {
-            self.happened(kind, event, Some((heard.from, heard.local)));
+            self.handle_event(kind, event, Some((heard.from, heard.local)));
         }
     }
 
-    /// Does what is due and what the machines ask for.
-    async fn settle(&mut self) {
+    /// Handles due timeouts, and executes the machines' outputs and events.
+    async fn process_pending(&mut self) {
         let now = self.now();
         for (network, _) in self.networks.values_mut() {
             network.handle_timeout(now);
         }
         for action in self.once.handle_timeout(now) {
-            self.act(action);
+            self.execute_action(action);
         }
         if self.invite_at.is_some_and(|at| at <= Instant::now()) {
             self.invite().await;
         }
-        // An event of one network may send on the other, and sending may end a peer.
+        // An event on one network may send on the other, and sending may disconnect a peer.
         while let Some((kind, event)) = self.next_event().await {
-            self.happened(kind, event, None);
+            self.handle_event(kind, event, None);
         }
     }
 
-    /// Carries out all outputs, and returns the next event of either network.
-    async fn next_event(&mut self) -> Option<(Kind, Event)> {
-        self.carry_out_all(Kind::Lan).await;
-        self.carry_out_all(Kind::Wide).await;
+    /// Executes all outputs, and returns the next event of either network.
+    async fn next_event(&mut self) -> Option<(NetworkKind, Event)> {
+        self.drain_outputs(NetworkKind::Lan).await;
+        self.drain_outputs(NetworkKind::Wide).await;
         let mut networks = self.networks.iter_mut();
         networks.find_map(|(kind, (network, _))| Some((*kind, network.poll_event()?)))
     }
 }
 
-/// The next datagram of any network; never when there is none.
-async fn datagram(networks: &BTreeMap<Kind, (Network, UdpSocket)>) -> (Kind, SocketAddr, Bytes) {
-    let lan = receive(networks.get(&Kind::Lan).map(|(_, it)| it));
-    let wide = receive(networks.get(&Kind::Wide).map(|(_, it)| it));
+/// Waits for a datagram on either network, or forever if there is none.
+async fn receive_any(
+    networks: &BTreeMap<NetworkKind, (Network, UdpSocket)>,
+) -> (NetworkKind, SocketAddr, Bytes) {
+    let lan = receive(networks.get(&NetworkKind::Lan).map(|(_, it)| it));
+    let wide = receive(networks.get(&NetworkKind::Wide).map(|(_, it)| it));
     tokio::select! {
-        (from, bytes) = lan => (Kind::Lan, from, bytes),
-        (from, bytes) = wide => (Kind::Wide, from, bytes),
+        (from, bytes) = lan => (NetworkKind::Lan, from, bytes),
+        (from, bytes) = wide => (NetworkKind::Wide, from, bytes),
     }
 }
 
@@ -451,7 +454,7 @@ async fn until(at: Option<Instant>) {
     }
 }
 
-fn row(view: &View<'_>) -> Peer {
+fn peer_info(view: &View<'_>) -> Peer {
     Peer {
         id: view.id.to_string(),
         name: view.hello.name.clone(),
@@ -460,3 +463,9 @@ fn row(view: &View<'_>) -> Peer {
         headers: view.hello.headers.iter().cloned().collect(),
     }
 }
+
+// Released names, kept for programs that use them.
+#[doc(hidden)]
+pub use self::Channels as Ends;
+#[doc(hidden)]
+pub use self::PeerMessage as Heard;

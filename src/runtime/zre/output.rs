@@ -1,4 +1,4 @@
-//! What the networks ask for, done on sockets: beacons, connections, invitations.
+//! Executes the networks' outputs on sockets: beacons, connections and invitations.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -11,25 +11,25 @@ use roundel_wire::zre::Beacon;
 
 use super::beacon::broadcasts;
 use super::link::Link;
-use super::{INVITE_PERIOD, Kind, PORT_WIDE, Task};
+use super::{INVITE_PERIOD, NetworkKind, PORT_WIDE, Task};
 use crate::interface;
 
 impl<B: Backend> Task<B> {
-    pub(super) async fn carry_out_all(&mut self, kind: Kind) {
+    pub(super) async fn drain_outputs(&mut self, kind: NetworkKind) {
         while let Some(output) = self.network(kind).and_then(Network::poll_output) {
-            self.carry_out(kind, output).await;
+            self.execute(kind, output).await;
         }
     }
 
-    async fn carry_out(&mut self, kind: Kind, output: Output) {
+    async fn execute(&mut self, kind: NetworkKind, output: Output) {
         match output {
             Output::Beacon(beacon) => self.broadcast(kind, &beacon).await,
             Output::Dial(peer, to) => {
                 self.opened += 1;
                 let identity = self.networks[&kind].0.me().identity();
                 let key = (kind, peer, self.opened);
-                let holder = self.queued.holder(to.ip());
-                let link = Link::open(key, to, identity, holder, self.dealers.clone());
+                let consumer = self.queued.consumer(to.ip());
+                let link = Link::open(key, to, identity, consumer, self.link_events.clone());
                 self.links.insert((kind, peer), link);
             }
             Output::Send(peer, frames) => {
@@ -49,8 +49,13 @@ impl<B: Backend> Task<B> {
         }
     }
 
-    async fn broadcast(&self, kind: Kind, beacon: &Beacon) {
-        let Some((_, port)) = self.settings.lan.as_ref().filter(|_| kind == Kind::Lan) else {
+    async fn broadcast(&self, kind: NetworkKind, beacon: &Beacon) {
+        let Some((_, port)) = self
+            .settings
+            .lan
+            .as_ref()
+            .filter(|_| kind == NetworkKind::Lan)
+        else {
             return;
         };
         let interfaces = interface::list().unwrap_or_default();
@@ -69,26 +74,27 @@ impl<B: Backend> Task<B> {
 
     /// Sends a beacon to each invited host that has no peer yet.
     pub(super) async fn invite(&mut self) {
-        let Some((network, socket)) = self.networks.get(&Kind::Wide) else {
+        let Some((network, socket)) = self.networks.get(&NetworkKind::Wide) else {
             self.invite_at = None;
             return;
         };
-        let there: BTreeSet<IpAddr> = network.peers().iter().map(|it| it.endpoint.ip()).collect();
+        let connected: BTreeSet<IpAddr> =
+            network.peers().iter().map(|it| it.endpoint.ip()).collect();
         let port = self.settings.wide.as_ref().map_or(0, |it| it.port);
         let beacon = Beacon {
             peer: network.me(),
             port,
         };
-        for address in self.invited.absent(Instant::now(), &there) {
+        for address in self.invited.absent(Instant::now(), &connected) {
             let _ = socket.send_to(&beacon.emit(), (address, PORT_WIDE)).await;
         }
         self.invite_at = Some(Instant::now() + INVITE_PERIOD);
     }
 
-    pub(super) async fn farewell(&mut self) {
-        let farewell = self.network(Kind::Lan).and_then(Network::farewell);
+    pub(super) async fn send_farewell(&mut self) {
+        let farewell = self.network(NetworkKind::Lan).and_then(Network::farewell);
         if let Some(beacon) = farewell {
-            self.broadcast(Kind::Lan, &beacon).await;
+            self.broadcast(NetworkKind::Lan, &beacon).await;
         }
     }
 }

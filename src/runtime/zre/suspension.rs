@@ -1,6 +1,6 @@
 //! ZRE has neither encryption nor credentials, so it is suspended while the ring is private.
 
-use super::{Ends, Kind, Task, datagram};
+use super::{Channels, NetworkKind, Task, receive_any};
 use roundel_proto::zre::Network;
 use roundel_proto::zre::once::Once;
 use roundel_service::{Backend, Failure};
@@ -13,25 +13,25 @@ const SUSPENDED: &str =
 impl<B: Backend> Task<B> {
     /// Closes all connections and discards all input until the ring is public again. Peers are then
     /// discovered as after a start.
-    pub(super) async fn suspend(&mut self, ends: &mut Ends) {
+    pub(super) async fn suspend(&mut self, channels: &mut Channels) {
         self.links.clear();
         self.closing = None;
-        let mut keys = self.service.facts().entrance.keys.clone();
+        let mut keys = self.service.env().entrance.keys.clone();
         while keys.borrow_and_update().is_private {
             tokio::select! {
                 Ok(()) = keys.changed() => {}
-                Some((_, answer)) = ends.asked.recv() => {
+                Some((_, answer)) = channels.requests.recv() => {
                     let _ = answer.send(Err(Failure::new(Code::Unavailable, SUSPENDED)));
                 }
-                Some(_) = ends.inbox.recv() => {}
-                _ = datagram(&self.networks) => {}
+                Some(_) = channels.inbox.recv() => {}
+                _ = receive_any(&self.networks) => {}
             }
         }
         let (now, settings) = (self.now(), &self.settings);
         for (kind, (network, _)) in &mut self.networks {
             let peer = match kind {
-                Kind::Lan => settings.lan.as_ref().map(|(peer, _)| peer),
-                Kind::Wide => settings.wide.as_ref(),
+                NetworkKind::Lan => settings.lan.as_ref().map(|(peer, _)| peer),
+                NetworkKind::Wide => settings.wide.as_ref(),
             };
             if let Some(peer) = peer {
                 *network = Network::new(peer.clone(), now);

@@ -1,5 +1,5 @@
-//! What peers say and do: requests are answered, @Once is told, and the rest goes to the message
-//! log.
+//! Handles events from peers: requests are answered, @Once is informed, and the rest goes to the
+//! message log.
 
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
@@ -16,26 +16,26 @@ use roundel_service::exchange::Request;
 use roundel_service::relay::Log;
 use roundel_wire::zre::Uuid;
 
-use super::{Kind, Task};
-use crate::rate::Rate;
+use super::{NetworkKind, Task};
+use crate::rate::RateLimiter;
 
 /// Bytes charged for a whispered call besides its text: its task.
 const CALL_OVERHEAD_BYTES: usize = 16 * 1_024;
-/// Lines that wait for the message log.
+/// Capacity of the queue of lines for the message log.
 const LINES_WAITING_MAX: usize = 256;
-/// Lines that one address may log at once, before its rate applies.
+/// The number of lines that one address may log in a burst, before its rate applies.
 const LINES_BURST: u32 = 50;
-const CALLS_ARE_MANY: &str = "too many whispered requests at once; try again in a moment";
-const ANSWERS_ARE_MANY: &str =
+const TOO_MANY_CALLS: &str = "too many whispered requests at once; try again in a moment";
+const TOO_MANY_REPLIES: &str =
     "too many answers wait to be read at this address; read them, or ask for less";
 
-/// The way to the message log for what peers say. Lines beyond an address's rate are dropped.
-pub(super) struct Chatter {
-    rate: Rate,
+/// Writes peers' messages to the message log. Lines beyond an address's rate are dropped.
+pub(super) struct PeerLog {
+    rate: RateLimiter,
     lines: mpsc::Sender<String>,
 }
 
-impl Chatter {
+impl PeerLog {
     pub(super) fn start(log: Log) -> Self {
         let (lines, mut waiting) = mpsc::channel(LINES_WAITING_MAX);
         tokio::spawn(async move {
@@ -44,8 +44,8 @@ impl Chatter {
             }
         });
         let interval = Duration::from_secs(1) / limit::LOG_MESSAGES_PER_SECOND_MAX;
-        let rate = Rate::new(LINES_BURST, interval);
-        Chatter { rate, lines }
+        let rate = RateLimiter::new(LINES_BURST, interval);
+        PeerLog { rate, lines }
     }
 
     fn log(&mut self, source: Option<IpAddr>, line: impl FnOnce() -> String) {
@@ -58,52 +58,52 @@ impl Chatter {
 }
 
 impl<B: Backend> Task<B> {
-    pub(super) fn happened(
+    pub(super) fn handle_event(
         &mut self,
-        kind: Kind,
+        kind: NetworkKind,
         event: Event,
-        ends: Option<(SocketAddr, SocketAddr)>,
+        addresses: Option<(SocketAddr, SocketAddr)>,
     ) {
         let actions = match (kind, event) {
-            (Kind::Wide, Event::Enter(id)) => self.enter_wide(id).unwrap_or_default(),
-            (Kind::Wide, Event::Exit(id, _)) => {
+            (NetworkKind::Wide, Event::Enter(id)) => self.enter_wide(id).unwrap_or_default(),
+            (NetworkKind::Wide, Event::Exit(id, _)) => {
                 self.once.handle_exit(&id);
                 Vec::new()
             }
-            (Kind::Lan, Event::Enter(id)) => {
+            (NetworkKind::Lan, Event::Enter(id)) => {
                 let network = self.network(kind);
                 let name = network.and_then(|it| Some(it.peer(&id)?.hello.name.clone()));
                 self.once.handle_local(true, &id, &name.unwrap_or_default())
             }
-            (Kind::Lan, Event::Exit(id, name)) => self.once.handle_local(false, &id, &name),
-            (_, Event::Whisper(id, content)) => match (&content[..], ends) {
-                ([request], Some(ends)) if is_request(request) => {
-                    self.answer(kind, id, request.clone(), ends);
+            (NetworkKind::Lan, Event::Exit(id, name)) => self.once.handle_local(false, &id, &name),
+            (_, Event::Whisper(id, content)) => match (&content[..], addresses) {
+                ([request], Some(addresses)) if is_request(request) => {
+                    self.serve_request(kind, id, request.clone(), addresses);
                     Vec::new()
                 }
-                ([frame], _) if kind == Kind::Wide => {
+                ([frame], _) if kind == NetworkKind::Wide => {
                     let local = self.local_peers();
                     self.once.handle_whisper(&id, frame, &local)
                 }
                 _ => {
-                    self.tell(kind, &id, None, &content);
+                    self.log_message(kind, &id, None, &content);
                     Vec::new()
                 }
             },
             (_, Event::Shout(id, group, content)) => {
-                self.tell(kind, &id, Some(&group), &content);
+                self.log_message(kind, &id, Some(&group), &content);
                 self.once.handle_shout(&id, &group, &content)
             }
         };
         for action in actions {
-            self.act(action);
+            self.execute_action(action);
         }
     }
 
     fn enter_wide(&mut self, id: Uuid) -> Option<Vec<Action>> {
         let now = self.now();
-        let network = self.network(Kind::Wide)?;
-        // The address of its HELLO: the one of its beacon can be forged.
+        let network = self.network(NetworkKind::Wide)?;
+        // Use the address of the peer's HELLO, because that of its beacon can be spoofed.
         let endpoint = SocketAddr::new(network.source(&id)?, network.peer(&id)?.endpoint.port());
         let actions = self.once.handle_enter(now, id, endpoint);
         if self.invited.is_server(endpoint.ip()) {
@@ -112,16 +112,16 @@ impl<B: Backend> Task<B> {
         Some(actions)
     }
 
-    pub(super) fn act(&mut self, action: Action) {
+    pub(super) fn execute_action(&mut self, action: Action) {
         match action {
             Action::Answer(to, content) => {
-                self.whisper(Kind::Wide, &to, content);
+                self.whisper(NetworkKind::Wide, &to, content);
             }
             Action::Shout(group, content) => {
-                self.shout(Kind::Lan, &group, &content);
+                self.shout(NetworkKind::Lan, &group, &content);
             }
             Action::Whisper(to, content) => {
-                let network = self.network(Kind::Lan);
+                let network = self.network(NetworkKind::Lan);
                 let to = network.and_then(|network| {
                     let mut peers = network.peers().into_iter();
                     peers
@@ -129,7 +129,7 @@ impl<B: Backend> Task<B> {
                         .map(|view| view.id)
                 });
                 if let Some(to) = to {
-                    self.whisper(Kind::Lan, &to, content);
+                    self.whisper(NetworkKind::Lan, &to, content);
                 }
             }
             Action::Invite(host) => self.invited.add(Instant::now(), host),
@@ -137,41 +137,53 @@ impl<B: Backend> Task<B> {
     }
 
     fn local_peers(&mut self) -> Vec<(String, String)> {
-        let lan = self.network(Kind::Lan);
+        let lan = self.network(NetworkKind::Lan);
         let peers = lan.map(|network| network.peers()).unwrap_or_default();
-        let told = peers
+        let entries = peers
             .iter()
             .map(|it| (it.id.to_string(), it.hello.name.clone()));
-        told.collect()
+        entries.collect()
     }
 
-    /// What was said and is no request goes to the message log.
-    fn tell(&mut self, kind: Kind, from: &Uuid, group: Option<&str>, content: &[Bytes]) {
+    /// Logs a message that is not a request.
+    fn log_message(
+        &mut self,
+        kind: NetworkKind,
+        from: &Uuid,
+        group: Option<&str>,
+        content: &[Bytes],
+    ) {
         let Some((network, _)) = self.networks.get(&kind) else {
             return;
         };
         let name = network.peer(from).map_or("", |peer| &peer.hello.name);
-        self.chatter.log(network.source(from), || match group {
+        self.peer_log.log(network.source(from), || match group {
             Some(group) => format!("{name} in {group}: {}", excerpt(content)),
             None => format!("{name} to this board: {}", excerpt(content)),
         });
     }
 
-    /// Has the service answer a request; the answer is whispered. The service limits the calls
-    /// that run at the same time, and a call that waits holds only its own address's memory.
-    fn answer(&mut self, kind: Kind, peer: Uuid, body: Bytes, ends: (SocketAddr, SocketAddr)) {
-        let Some(queue) = self.links.get(&(kind, peer)).map(|it| it.holder.clone()) else {
+    /// Passes a request to the service and whispers the reply. The service limits concurrent calls,
+    /// and a waiting call holds only its own address's memory.
+    fn serve_request(
+        &mut self,
+        kind: NetworkKind,
+        peer: Uuid,
+        body: Bytes,
+        addresses: (SocketAddr, SocketAddr),
+    ) {
+        let Some(queue) = self.links.get(&(kind, peer)).map(|it| it.consumer.clone()) else {
             return;
         };
-        let call = self.calls.holder(ends.0.ip());
+        let call = self.calls.consumer(addresses.0.ip());
         let Some(charge) = call.charge(CALL_OVERHEAD_BYTES + body.len()) else {
-            let refused = self.service.refuse_with(503, CALLS_ARE_MANY);
+            let refused = self.service.refuse_with(503, TOO_MANY_CALLS);
             self.whisper(kind, &peer, refused.body);
             return;
         };
         let (service, answers) = (self.service.clone(), self.answers.clone());
         tokio::spawn(async move {
-            let request = Request::of_message(body, ends.0, ends.1);
+            let request = Request::of_message(body, addresses.0, addresses.1);
             let refusal = |reason| service.refuse_with(503, reason).body;
             let run = async {
                 let answer = service.handle(&request).await;
@@ -182,21 +194,21 @@ impl<B: Backend> Task<B> {
             };
             let body = tokio::select! {
                 body = run => body,
-                () = call.evicted() => refusal(CALLS_ARE_MANY),
+                () = call.evicted() => refusal(TOO_MANY_CALLS),
             };
             drop(charge);
             if body.is_empty() {
                 return;
             }
-            let held = queue.hold(body);
-            if let Some(body) = held.or_else(|| queue.hold(refusal(ANSWERS_ARE_MANY))) {
+            let charged = queue.hold(body);
+            if let Some(body) = charged.or_else(|| queue.hold(refusal(TOO_MANY_REPLIES))) {
                 let _ = answers.send((kind, peer, body));
             }
         });
     }
 }
 
-/// The frames of a message as text, cut to the length of a line of the log.
+/// Formats the frames of a message as text, truncated to the length of a log line.
 fn excerpt(content: &[Bytes]) -> String {
     let spaced = content.iter().flat_map(|frame| b" ".iter().chain(frame));
     let mut bytes = spaced.skip(1).copied();
@@ -205,7 +217,7 @@ fn excerpt(content: &[Bytes]) -> String {
     format!("{}{more}", String::from_utf8_lossy(&shown))
 }
 
-/// JSON that could be a request; the service says what is wrong with it.
+/// Returns whether the content looks like a JSON request. The service validates it.
 fn is_request(content: &[u8]) -> bool {
     let content = content.trim_ascii();
     let names = |name: &[u8]| content.windows(name.len()).any(|part| part == name);
@@ -217,7 +229,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn requests_are_told_from_talk() {
+    fn requests_are_distinguished_from_other_messages() {
         assert!(is_request(br#" {"do":"get"}"#) && is_request(br#"{"jsonrpc":"2.0"}"#));
         assert!(!is_request(b"hello") && !is_request(b"{}") && !is_request(b"do"));
     }

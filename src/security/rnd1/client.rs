@@ -1,4 +1,4 @@
-//! A client's end of a session: signs its requests and checks their answers.
+//! The client side of a session, which signs requests and verifies responses.
 
 use super::{
     CHALLENGE_BYTES, Canonical, Carriage, Credentials, PARTY_BYTES, Party, Proof, SessionKeys,
@@ -7,7 +7,7 @@ use super::{
 use crate::hmac::TAG_BYTES;
 use crate::key::{ClusterKey, Kid};
 
-/// A session with one start of one board.
+/// A session with one board, valid until that board restarts.
 #[derive(Debug)]
 pub struct ClientSession {
     kid: Kid,
@@ -18,37 +18,37 @@ pub struct ClientSession {
     seq: u64,
 }
 
-/// A request as it is sent: what its answer is checked against.
+/// The signed fields of a request, which are also needed to verify its response.
 #[derive(Clone, Copy, Debug)]
 pub struct Sent<'a> {
-    /// How it travels.
+    /// The transport of the request.
     pub carriage: Carriage,
-    /// Its method.
+    /// The HTTP method.
     pub method: &'a str,
-    /// Path and query.
+    /// The path and query.
     pub target: &'a str,
-    /// Its Host field.
+    /// The Host header.
     pub host: &'a str,
-    /// Its Content-Type; empty when there is none.
+    /// The Content-Type header; empty if absent.
     pub content_type: &'a str,
 }
 
-/// An answer as it came.
+/// A response as received.
 #[derive(Clone, Copy, Debug)]
 pub struct Received<'a> {
-    /// The status.
+    /// The HTTP status code.
     pub status: u16,
-    /// Its Content-Type; empty when there is none.
+    /// The Content-Type header; empty if absent.
     pub content_type: &'a str,
-    /// Its body.
+    /// The body.
     pub body: &'a [u8],
-    /// Its Authentication-Info.
+    /// The Authentication-Info header.
     pub proof: &'a str,
 }
 
 impl ClientSession {
-    /// Begins a session with what the board's challenge says and 16 random bytes; the board learns
-    /// of it by the first request.
+    /// Creates a session from the board's challenge and 16 random bytes. The board learns of it
+    /// with the first request.
     pub fn new(
         key: &ClusterKey,
         board: Party,
@@ -69,8 +69,8 @@ impl ClientSession {
         }
     }
 
-    /// Bytes of the text of the next request's credentials: the room to leave for them in the
-    /// member `digest`.
+    /// Returns the length of the next request's credentials, which is the space to reserve in the
+    /// `digest` member.
     pub fn text_bytes(&self) -> usize {
         let blank = Credentials {
             kid: self.kid,
@@ -82,7 +82,7 @@ impl ClientSession {
         blank.to_string().len()
     }
 
-    /// The credentials of the next request.
+    /// Signs the next request and returns its credentials.
     pub fn sign(&mut self, sent: &Sent<'_>, body: &[u8]) -> Credentials {
         self.seq += 1;
         let canonical = self.canonical(sent, self.seq, sent.content_type, body, None);
@@ -95,7 +95,7 @@ impl ClientSession {
         }
     }
 
-    /// The answer is the board's to the request of that number.
+    /// Returns whether this is the board's authentic response to the request with number `seq`.
     pub fn check(&self, sent: &Sent<'_>, seq: u64, answer: &Received<'_>) -> bool {
         let Ok(proof) = Proof::parse(answer.proof) else {
             return false;

@@ -1,42 +1,44 @@
-//! RND1: the message authentication of calls over HTTP and HTTPU, on requests and on answers.
+//! RND1: message authentication of requests and responses over HTTP, HTTPU and ZeroMQ.
 //!
-//! A client that holds the cluster's key asks a board for a challenge, adds 16 random bytes of its
-//! own and derives the two keys of a session ([`SessionKeys`]); every request and every answer of
-//! the session carries a tag over its canonical form ([`Canonical`]). Who keeps sessions and what
-//! was seen is `proto/admission`; this module is arithmetic on values.
+//! A client that holds the cluster key fetches a challenge from a board, adds 16 random bytes and
+//! derives the two keys of a session ([`SessionKeys`]). Every request and response in the session
+//! carries a tag over its canonical form ([`Canonical`]). This module is stateless;
+//! `proto/admission` tracks sessions and replays.
 //!
 //! # Canonical form
 //!
-//! Each field is its length in bytes (u32, big-endian) and its bytes, in this order:
+//! Each field is encoded as its length in bytes (u32, big-endian) followed by its bytes, in this
+//! order:
 //!
 //! ```text
 //! scheme        RND1                          method        POST
 //! transport     http | httpu | zmq            path?query    /rpc
 //! direction     request | answer              host          192.168.1.7:38400, as in the request
 //! kid           8 bytes                       content type  of this message, as sent; else empty
-//! from          32 bytes: who sends this      digest        SHA-256 of this message's body
-//! to            32 bytes: who is to read it   status        answers only: u16
-//! boot          u64: starts of the board
+//! from          32 bytes: the sender          digest        SHA-256 of this message's body
+//! to            32 bytes: the recipient       status        responses only: u16
+//! boot          u64: the board's boot count
 //! seq           u64: the request's number
 //! ```
 //!
-//! Numbers are big-endian. A client is named by its session, a board by its id. Method, path and
-//! host of an answer are those of its request. `http` is HTTP over TCP, with TLS or without.
+//! Numbers are big-endian. A client is identified by its session id, a board by its id. A response
+//! uses the method, path and host of its request. `http` is HTTP over TCP, with or without TLS.
 //!
-//! # Carriers
+//! # Headers
 //!
 //! ```text
 //! Authorization: RND1 kid=<16 hex>,from=<64 hex>,boot=<number>,seq=<number>,mac=<64 hex>
 //! Authentication-Info: RND1 seq=<number>,mac=<64 hex>
 //! ```
 //!
-//! in exactly this form: this order, no blanks, lower-case digits, no leading zeros. A request
-//! that cannot have a header of its own carries the same credentials as the text of the member
-//! `digest` of its object, be it JSON or BSON; the digest is then of the body with each character
-//! of that text replaced by `0` ([`body_digest_without`]). `tests/vectors/rnd1` has examples to
-//! check another implementation against.
+//! The form must be exact: this order, no extra spaces, lower-case hex and no leading zeros. A
+//! request that cannot have its own header carries the same credentials as the text of the `digest`
+//! member of its JSON or BSON object. The body is then hashed with each character of that text
+//! replaced by `0` ([`body_digest_without`]). `tests/vectors/rnd1` has test vectors for other
+//! implementations.
 //!
-//! Source: RFC 2104, RFC 5869, RFC 9110 §11 (fields); the scheme is this product's.
+//! Source: RFC 2104, RFC 5869, RFC 9110 §11 (header fields). The scheme itself is specific to
+//! roundel.
 
 pub mod client;
 
@@ -53,27 +55,28 @@ use super::key::{ClusterKey, Kid};
 
 /// The scheme's name.
 pub const SCHEME: &str = "RND1";
-/// Bytes of the name of a session or of a board.
+/// The length of a session id or board id.
 pub const PARTY_BYTES: usize = 32;
-/// Bytes of a challenge: the first half of a session's name. The client draws the other half.
+/// The length of a challenge, which is the first half of a session id. The client generates the
+/// other half.
 pub const CHALLENGE_BYTES: usize = 16;
 
-/// A board's id or a session's name.
+/// A board id or session id.
 pub type Party = [u8; PARTY_BYTES];
 
-/// How a message travels.
+/// The transport of a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Carriage {
     /// HTTP over TCP.
     Http,
-    /// One HTTP message a datagram.
+    /// One HTTP message per datagram.
     Httpu,
-    /// A message of ZeroMQ.
+    /// A ZeroMQ message.
     Zmq,
 }
 
 impl Carriage {
-    /// The word in the canonical form.
+    /// Returns the transport's name in the canonical form.
     pub const fn as_str(self) -> &'static str {
         match self {
             Carriage::Http => "http",
@@ -83,44 +86,44 @@ impl Carriage {
     }
 }
 
-/// Everything a tag binds.
+/// All fields that a tag authenticates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Canonical<'a> {
-    /// How it travels.
+    /// The transport of the message.
     pub carriage: Carriage,
-    /// The cluster key of the session.
+    /// The id of the session's cluster key.
     pub kid: Kid,
-    /// The session.
+    /// The session id.
     pub session: Party,
-    /// The board.
+    /// The board's id.
     pub board: Party,
-    /// The board's count of starts.
+    /// The board's boot count.
     pub boot: u64,
-    /// The number of the request.
+    /// The request's sequence number.
     pub seq: u64,
     /// The method of the request.
     pub method: &'a str,
     /// Path and query of the request.
     pub target: &'a str,
-    /// Its Host field.
+    /// The request's Host header.
     pub host: &'a str,
-    /// Content-Type of this message; empty when there is none.
+    /// The Content-Type of this message; empty if absent.
     pub content_type: &'a str,
     /// SHA-256 of the body of this message.
     pub digest: [u8; 32],
-    /// Of an answer; none: this is a request.
+    /// The status of a response; `None` for a request.
     pub status: Option<u16>,
 }
 
 impl Canonical<'_> {
-    /// The bytes that are authenticated.
+    /// Returns the bytes that are authenticated.
     pub fn bytes(&self) -> Vec<u8> {
         let mut bytes = self.head();
         bytes.extend_from_slice(&self.tail());
         bytes
     }
 
-    /// All fields up to the host.
+    /// Encodes the fields up to and including the host.
     fn head(&self) -> Vec<u8> {
         let (direction, from, to) = match self.status {
             None => ("request", &self.session, &self.board),
@@ -146,12 +149,12 @@ impl Canonical<'_> {
         tail(self.content_type, &self.digest, self.status)
     }
 
-    /// The tag of the message under the key of its direction.
+    /// Returns the message's tag under the key of its direction.
     pub fn tag(&self, keys: &SessionKeys) -> Tag {
         self.key(keys).tag(&[&self.bytes()])
     }
 
-    /// The tag is that of the message; compared in constant time.
+    /// Verifies the message's tag in constant time.
     pub fn verify(&self, keys: &SessionKeys, tag: &Tag) -> bool {
         self.key(keys).verify(&[&self.bytes()], tag)
     }
@@ -164,14 +167,14 @@ impl Canonical<'_> {
     }
 }
 
-/// The fields after the host.
+/// Encodes the fields after the host.
 fn tail(content_type: &str, digest: &[u8; 32], status: Option<u16>) -> Vec<u8> {
     let status = status.map(u16::to_be_bytes);
     let fields: [&[u8]; 2] = [content_type.as_bytes(), digest];
     prefixed(fields.into_iter().chain(status.as_ref().map(|it| &it[..])))
 }
 
-/// The fields, each after its length.
+/// Concatenates the fields, each prefixed with its length.
 fn prefixed<'a>(fields: impl Iterator<Item = &'a [u8]> + Clone) -> Vec<u8> {
     let bytes = fields.clone().map(|field| 4 + field.len()).sum();
     let mut out = Vec::with_capacity(bytes);
@@ -183,7 +186,7 @@ fn prefixed<'a>(fields: impl Iterator<Item = &'a [u8]> + Clone) -> Vec<u8> {
     out
 }
 
-/// The keys of a client's session, one for each direction, made ready once.
+/// The precomputed keys of a client session, one per direction.
 #[derive(Clone, Debug)]
 pub struct SessionKeys {
     request: MacKey,
@@ -191,8 +194,8 @@ pub struct SessionKeys {
 }
 
 impl SessionKeys {
-    /// HKDF-SHA256 of the cluster key: salt = the session's name, info = "roundel rnd1" ‖ the
-    /// board's id ‖ its boot (u64, big-endian) ‖ "request" or "answer".
+    /// Derives the keys by HKDF-SHA256 from the cluster key: salt = the session id, info = "roundel
+    /// rnd1" ‖ the board's id ‖ its boot count (u64, big-endian) ‖ "request" or "answer".
     pub fn derive(key: &ClusterKey, session: &Party, board: &Party, boot: u64) -> Self {
         let boot = boot.to_be_bytes();
         let of = |direction: &[u8]| {
@@ -206,30 +209,30 @@ impl SessionKeys {
     }
 }
 
-/// An answer that is not made yet: what its tag binds of the request.
+/// Signs the response to one request. Holds the request fields that the response's tag covers.
 #[derive(Debug)]
-pub struct Awaited {
+pub struct ResponseSigner {
     keys: Arc<SessionKeys>,
-    /// Its canonical form up to the host.
+    /// The response's canonical form up to and including the host.
     head: Vec<u8>,
     seq: u64,
 }
 
-impl Awaited {
-    /// The answer to a request that was found genuine.
+impl ResponseSigner {
+    /// Prepares to sign the response to a verified request.
     pub fn new(request: &Canonical<'_>, keys: Arc<SessionKeys>) -> Self {
         let answer = Canonical {
             status: Some(0),
             ..*request
         };
-        Awaited {
+        ResponseSigner {
             keys,
             head: answer.head(),
             seq: request.seq,
         }
     }
 
-    /// Proves the answer, as it is sent.
+    /// Signs the response exactly as it will be sent.
     pub fn proof(&self, status: u16, content_type: &str, body: &[u8]) -> Proof {
         let tail = tail(content_type, &body_digest(body), Some(status));
         Proof {
@@ -239,15 +242,15 @@ impl Awaited {
     }
 }
 
-/// SHA-256 of a body.
+/// Returns the SHA-256 of a body.
 pub fn body_digest(body: &[u8]) -> [u8; 32] {
     Sha256::digest(body).into()
 }
 
-/// SHA-256 of a body with the bytes of `hole` replaced by `0`.
+/// Returns the SHA-256 of a body with the bytes in `hole` replaced by `0`.
 ///
 /// # Panics
-/// When the hole is not within the body: a mistake of the caller.
+/// If `hole` is not within the body.
 pub fn body_digest_without(body: &[u8], hole: &Range<usize>) -> [u8; 32] {
     let mut digest = Sha256::new_with_prefix(&body[..hole.start]);
     for _ in hole.clone() {
@@ -256,35 +259,35 @@ pub fn body_digest_without(body: &[u8], hole: &Range<usize>) -> [u8; 32] {
     digest.chain_update(&body[hole.end..]).finalize().into()
 }
 
-/// Text that is not of the form; its sender is to blame.
+/// The sender's credentials do not have the required form.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "RND1 credentials are 'RND1 kid=<16 hex>,from=<64 hex>,boot=<n>,seq=<n>,mac=<64 hex>' exactly"
 )]
 pub struct Malformed;
 
-/// What a request proves itself with.
+/// The credentials that authenticate a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Credentials {
-    /// The cluster key.
+    /// The id of the cluster key.
     pub kid: Kid,
-    /// The session.
+    /// The session id.
     pub session: Party,
-    /// The start of the board that the session is for.
+    /// The boot count of the board when the session was created.
     pub boot: u64,
-    /// The number of the request within the session, from 1.
+    /// The request's sequence number within the session, starting at 1.
     pub seq: u64,
-    /// The tag.
+    /// The tag over the request's canonical form.
     pub mac: Tag,
 }
 
 impl Credentials {
-    /// Reads them; only what [`fmt::Display`] writes is accepted.
+    /// Parses credentials. Only the exact output of [`fmt::Display`] is accepted.
     ///
     /// # Errors
     /// [`Malformed`].
     pub fn parse(text: &str) -> Result<Self, Malformed> {
-        let mut fields = Cut::of(text)?;
+        let mut fields = FieldReader::new(text)?;
         let credentials = Credentials {
             kid: Kid(fields.bytes("kid=")?),
             session: fields.bytes("from=")?,
@@ -308,22 +311,22 @@ impl fmt::Display for Credentials {
     }
 }
 
-/// What an answer proves itself with.
+/// The proof that authenticates a response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Proof {
-    /// The number of the request it answers.
+    /// The sequence number of the request.
     pub seq: u64,
-    /// The tag.
+    /// The tag over the response's canonical form.
     pub mac: Tag,
 }
 
 impl Proof {
-    /// Reads it; only what [`fmt::Display`] writes is accepted.
+    /// Parses a proof. Only the exact output of [`fmt::Display`] is accepted.
     ///
     /// # Errors
     /// [`Malformed`].
     pub fn parse(text: &str) -> Result<Self, Malformed> {
-        let mut fields = Cut::of(text)?;
+        let mut fields = FieldReader::new(text)?;
         let proof = Proof {
             seq: fields.number("seq=")?,
             mac: fields.bytes::<TAG_BYTES>("mac=")?,
@@ -344,15 +347,15 @@ impl fmt::Display for Proof {
     }
 }
 
-/// Cuts credentials into their fields, in order.
-struct Cut<'a>(std::str::Split<'a, char>);
+/// Reads the fields of credentials in order.
+struct FieldReader<'a>(std::str::Split<'a, char>);
 
-impl<'a> Cut<'a> {
-    fn of(text: &'a str) -> Result<Self, Malformed> {
+impl<'a> FieldReader<'a> {
+    fn new(text: &'a str) -> Result<Self, Malformed> {
         let fields = text
             .strip_prefix(SCHEME)
             .and_then(|it| it.strip_prefix(' '));
-        Ok(Cut(fields.ok_or(Malformed)?.split(',')))
+        Ok(FieldReader(fields.ok_or(Malformed)?.split(',')))
     }
 
     fn next(&mut self, name: &str) -> Result<&'a str, Malformed> {
@@ -362,7 +365,7 @@ impl<'a> Cut<'a> {
 
     fn bytes<const N: usize>(&mut self, name: &str) -> Result<[u8; N], Malformed> {
         let text = self.next(name)?;
-        // One value has one text.
+        // Refuse upper case, so that each value has exactly one encoding.
         if text.bytes().any(|byte| byte.is_ascii_uppercase()) {
             return Err(Malformed);
         }
@@ -379,6 +382,10 @@ impl<'a> Cut<'a> {
         self.0.next().map_or(Ok(()), |_| Err(Malformed))
     }
 }
+
+// Released names, kept for programs that use them.
+#[doc(hidden)]
+pub use self::ResponseSigner as Awaited;
 
 #[cfg(test)]
 mod tests;

@@ -1,4 +1,4 @@
-//! The vectors of `tests/vectors/rnd1`, and what no message may survive.
+//! Tests against the vectors in `tests/vectors/rnd1`, and tests that any tampering is detected.
 
 use std::path::{Path, PathBuf};
 
@@ -7,7 +7,7 @@ use serde::Deserialize;
 
 use super::*;
 
-/// A file of vectors; `tests/vectors/rnd1/README.md` says what is in it.
+/// One vector file, as described in `tests/vectors/rnd1/README.md`.
 #[derive(Deserialize)]
 struct Vector {
     key: String,
@@ -22,7 +22,7 @@ struct Vector {
     host: String,
     content_type: String,
     body: String,
-    /// The text of the `digest` member, when that is the carrier.
+    /// The text of the `digest` member, if that carries the credentials.
     member: Option<String>,
     status: Option<u16>,
     request_key: String,
@@ -48,7 +48,7 @@ fn vectors() -> Vec<(PathBuf, Vector)> {
         .collect()
 }
 
-/// The two keys of a session before they are made ready.
+/// Returns the two raw session keys in hex.
 fn session_keys(key: &ClusterKey, vector: &Vector) -> [String; 2] {
     let session: Party = hex::decode(&vector.session).unwrap();
     let board: Party = hex::decode(&vector.board).unwrap();
@@ -129,9 +129,9 @@ fn the_vectors_hold() {
     }
 }
 
-/// A message with every field, as bytes so that each bit of each can be flipped.
+/// All fields of a message as bytes, so that any bit can be flipped.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Whole {
+struct RawMessage {
     numbers: [u8; 16],
     kid: [u8; 8],
     session: Party,
@@ -141,7 +141,7 @@ struct Whole {
     status: [u8; 2],
 }
 
-impl Whole {
+impl RawMessage {
     fn parts(&mut self) -> Vec<&mut [u8]> {
         let mut parts: Vec<&mut [u8]> = vec![
             &mut self.numbers,
@@ -175,13 +175,13 @@ impl Whole {
             digest: self.digest,
             status: is_answer.then(|| u16::from_be_bytes(self.status)),
         };
-        // The same keys for all: what is tried is the canonical form alone.
+        // Always use the same keys, so that only the canonical form is tested.
         let key = ClusterKey::new(0, [3; 32]);
         canonical.tag(&SessionKeys::derive(&key, &[1; 32], &[2; 32], 1))
     }
 }
 
-fn whole() -> impl Strategy<Value = Whole> {
+fn raw_message() -> impl Strategy<Value = RawMessage> {
     let text = || prop::collection::vec(any::<u8>(), 1..20);
     (
         any::<([u8; 16], [u8; 8], Party, Party)>(),
@@ -189,7 +189,7 @@ fn whole() -> impl Strategy<Value = Whole> {
         any::<([u8; 32], [u8; 2])>(),
     )
         .prop_map(
-            |((numbers, kid, session, board), texts, (digest, status))| Whole {
+            |((numbers, kid, session, board), texts, (digest, status))| RawMessage {
                 numbers,
                 kid,
                 session,
@@ -216,42 +216,42 @@ fn credentials() -> impl Strategy<Value = Credentials> {
 proptest! {
     #[test]
     fn flipping_any_bit_of_any_canonical_field_changes_the_tag(
-        whole in whole(), part in any::<prop::sample::Index>(), bit in any::<prop::sample::Index>(),
+        raw_message in raw_message(), part in any::<prop::sample::Index>(), bit in any::<prop::sample::Index>(),
     ) {
-        let mut forged = whole.clone();
+        let mut forged = raw_message.clone();
         let mut parts = forged.parts();
         let count = parts.len();
         let part = &mut parts[part.index(count)];
         let bit = bit.index(8 * part.len());
         part[bit / 8] ^= 1 << (bit % 8);
-        let tag = whole.tag(Carriage::Http, true);
+        let tag = raw_message.tag(Carriage::Http, true);
         prop_assert_ne!(forged.tag(Carriage::Http, true), tag);
-        prop_assert_ne!(whole.tag(Carriage::Httpu, true), tag);
-        prop_assert_ne!(whole.tag(Carriage::Http, false), tag);
+        prop_assert_ne!(raw_message.tag(Carriage::Httpu, true), tag);
+        prop_assert_ne!(raw_message.tag(Carriage::Http, false), tag);
     }
 
     #[test]
     fn bytes_moved_between_fields_change_the_canonical_form(
         a in "[a-z]{1,8}", b in "[a-z]{1,8}",
     ) {
-        let whole = |target: &str, host: &str| Whole {
+        let raw_message = |target: &str, host: &str| RawMessage {
             numbers: [0; 16], kid: [0; 8], session: [0; 32], board: [0; 32],
             texts: ["POST", target, host, ""].map(|text| text.as_bytes().to_vec()),
             digest: [0; 32], status: [0; 2],
         };
-        let (joined, split) = (whole(&format!("{a}{b}"), ""), whole(&a, &b));
+        let (joined, split) = (raw_message(&format!("{a}{b}"), ""), raw_message(&a, &b));
         prop_assert_ne!(joined.tag(Carriage::Http, false), split.tag(Carriage::Http, false));
     }
 
     #[test]
-    fn credentials_written_are_read_back(credentials in credentials()) {
+    fn credentials_round_trip(credentials in credentials()) {
         prop_assert_eq!(Credentials::parse(&credentials.to_string()), Ok(credentials));
         let proof = Proof { seq: credentials.seq, mac: credentials.mac };
         prop_assert_eq!(Proof::parse(&proof.to_string()), Ok(proof));
     }
 
     #[test]
-    fn credentials_have_one_text(credentials in credentials(), at in any::<prop::sample::Index>(),
+    fn credentials_have_one_encoding(credentials in credentials(), at in any::<prop::sample::Index>(),
         byte in 0x20_u8..0x7f) {
         let mut text = credentials.to_string().into_bytes();
         let at = at.index(text.len());

@@ -32,13 +32,13 @@ pub enum Denial {
 }
 
 impl<B: Backend> Service<B> {
-    /// Decides whether a caller may make a call of that scope.
-    pub(crate) fn permit(&self, caller: Caller, needed: Scope) -> Result<(), Denial> {
+    /// Checks that a caller may make a call that needs the given scope.
+    pub(crate) fn authorize(&self, caller: Caller, needed: Scope) -> Result<(), Denial> {
         Ok(may(caller, needed, self.keys().access)?)
     }
 
     /// Returns the highest scope that a caller has on this board.
-    pub(crate) fn granted(&self, caller: Caller) -> Scope {
+    pub(crate) fn granted_scope(&self, caller: Caller) -> Scope {
         granted(caller, self.keys().access)
     }
 

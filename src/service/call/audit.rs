@@ -1,5 +1,5 @@
-//! Records administrative calls in the message log: those that change something, and attempts at
-//! them that were refused. Reads and dry runs change nothing and are not recorded.
+//! Records administrative calls in the message log: calls that change something, and refused
+//! attempts at them. Reads and dry runs change nothing and are not recorded.
 //!
 //! A line consists of the built-in name of the method and of facts that the board has established.
 //! No parameter, alias or other text of the caller is part of it.
@@ -9,20 +9,20 @@ use std::net::IpAddr;
 use super::error::ErrorCode;
 use roundel_base::access::{Caller, Scope};
 
-use crate::asker::Asker;
+use crate::context::CallContext;
 use crate::method::Method;
 use crate::program::Callee;
-use crate::relay::{Answering, Ask, Audit, EntryKind, Log, PASS};
+use crate::relay::{Audit, EntryKind, Log, LogFuture, LogRequest, PASS};
 use crate::{Backend, Service};
 
-/// A call that is under way. It is also recorded if it is dropped because its client disconnects.
-struct Pending<'a> {
+/// A call in progress. It is also recorded if it is dropped because its client disconnects.
+struct PendingAudit<'a> {
     log: &'a Log,
-    /// None once it is recorded.
-    call: Option<Subject>,
+    /// `None` once the call is recorded.
+    call: Option<AuditedCall>,
 }
 
-struct Subject {
+struct AuditedCall {
     method: &'static str,
     caller: Caller,
     source: Option<IpAddr>,
@@ -33,7 +33,7 @@ impl<B: Backend> Service<B> {
     pub(crate) async fn run_audited<T, E, F>(
         &self,
         method: &Method,
-        asker: &Asker,
+        context: &CallContext,
         is_dry: bool,
         run: impl FnOnce() -> F,
     ) -> Result<T, E>
@@ -41,10 +41,10 @@ impl<B: Backend> Service<B> {
         E: ErrorCode,
         F: Future<Output = Result<T, E>>,
     {
-        let log = &self.facts().log;
-        let pending = (log.is_on() && is_audited(method) && !is_dry).then(|| Pending {
+        let log = &self.env().log;
+        let pending = (log.is_on() && is_audited(method) && !is_dry).then(|| PendingAudit {
             log,
-            call: Some(Subject::new(method, asker)),
+            call: Some(AuditedCall::new(method, context)),
         });
         let result = run().await;
         if let Some(pending) = pending {
@@ -54,17 +54,17 @@ impl<B: Backend> Service<B> {
         result
     }
 
-    /// Records that a caller may not make a call. The log limits such lines for each address.
-    pub(super) fn audit_refusal(&self, callee: &Callee, asker: &Asker, code: i64) {
-        let log = &self.facts().log;
+    /// Records a call that the caller may not make. The log rate-limits such lines per address.
+    pub(super) fn audit_refusal(&self, callee: &Callee, context: &CallContext, code: i64) {
+        let log = &self.env().log;
         if let Some(method) = callee.built_in().filter(|it| log.is_on() && is_audited(it)) {
             let how = format!("refused ({code})");
-            drop(Subject::new(method, asker).record(log, EntryKind::Refusal, &how));
+            drop(AuditedCall::new(method, context).record(log, EntryKind::Refusal, &how));
         }
     }
 }
 
-impl Pending<'_> {
+impl PendingAudit<'_> {
     /// Records how the call ended.
     async fn finish(mut self, error_code: Option<i64>) {
         let how = match error_code {
@@ -78,7 +78,7 @@ impl Pending<'_> {
     }
 }
 
-impl Drop for Pending<'_> {
+impl Drop for PendingAudit<'_> {
     fn drop(&mut self) {
         if let Some(call) = self.call.take() {
             drop(call.record(self.log, EntryKind::Audit, "interrupted, outcome unknown"));
@@ -86,16 +86,16 @@ impl Drop for Pending<'_> {
     }
 }
 
-impl Subject {
-    fn new(method: &Method, asker: &Asker) -> Self {
-        Subject {
+impl AuditedCall {
+    fn new(method: &Method, context: &CallContext) -> Self {
+        AuditedCall {
             method: method.name,
-            caller: asker.caller,
-            source: asker.from,
+            caller: context.caller,
+            source: context.from,
         }
     }
 
-    fn record(self, log: &Log, kind: EntryKind, how: &str) -> Answering {
+    fn record(self, log: &Log, kind: EntryKind, how: &str) -> LogFuture {
         let who = match self.caller {
             Caller::Loopback(_) => "a process on this board",
             Caller::Member => "a holder of the key",
@@ -105,10 +105,10 @@ impl Subject {
             Caller::Script(_) => "a script",
             Caller::Stranger { .. } => "an unauthenticated client",
         };
-        let Subject { method, source, .. } = self;
+        let AuditedCall { method, source, .. } = self;
         let from = source.map(|it| format!(", from {it}")).unwrap_or_default();
         let text = format!("{method} by {who}: {how}{from}");
-        log.ask(Ask::Audit(Audit { kind, source, text }))
+        log.request(LogRequest::Audit(Audit { kind, source, text }))
     }
 }
 

@@ -25,7 +25,7 @@ impl<B> Drop for Charged<B> {
 }
 
 impl<B: Backend> Service<B> {
-    /// The limits of this board.
+    /// Returns the limits of this board.
     pub fn quota(&self) -> &Quota {
         &self.shared.quota
     }
@@ -44,15 +44,15 @@ impl<B: Backend> Service<B> {
         })
     }
 
-    /// The service for a request of `bytes` bytes that another board has passed on. That board has
-    /// charged its client; here the waits of all such requests count as those of one source.
-    pub(crate) fn charged_as_relayed(&self, bytes: usize) -> Charged<B> {
+    /// Returns the service for a request of `bytes` bytes that another board forwarded. That board
+    /// has charged its client; here the waits of all forwarded requests count against one source.
+    pub(crate) fn charged_as_forwarded(&self, bytes: usize) -> Charged<B> {
         let source = Source {
             address: [0, 0, 0, 0].into(),
             class: Class::Unauthenticated,
         };
         let service = self.charged(source, None, None);
-        service.0.keep(bytes);
+        service.0.retain_bytes(bytes);
         service
     }
 
@@ -77,10 +77,10 @@ impl<B: Backend> Service<B> {
         Ok(())
     }
 
-    /// Records that the request keeps `bytes` more bytes until it is answered.
-    pub(crate) fn keep(&self, bytes: usize) {
+    /// Records that the request holds `bytes` more bytes until its response is ready.
+    pub(crate) fn retain_bytes(&self, bytes: usize) {
         if let Some(ticket) = &self.ticket {
-            ticket.keep(bytes);
+            ticket.retain_bytes(bytes);
         }
     }
 

@@ -38,7 +38,7 @@ pub use error::ExecuteError;
 use self::charge::payload_bytes;
 
 use self::method_name::method_name;
-use crate::asker::Asker;
+use crate::context::CallContext;
 use crate::method::Method;
 use crate::program::Callee;
 use crate::quota::{Connection, Source};
@@ -128,10 +128,10 @@ impl<B: Backend> Service<B> {
         service.begin_work(false).await?;
 
         let sets_privacy = matches!(call, Call::SetPrivate(_));
-        let asker = &Asker::of_client(caller, client.address);
-        let run = move || service.call_board(method, call, options, asker);
-        let audited = move || service.run_audited(method, asker, false, run);
-        let result = service.run_authorized(&callee, asker, audited).await;
+        let context = &CallContext::of_client(caller, client.address);
+        let run = move || service.call_board(method, call, options, context);
+        let audited = move || service.run_audited(method, context, false, run);
+        let result = service.run_authorized(&callee, context, audited).await;
         match self.may_see_result(caller, is_confidential, || sets_privacy) {
             true => result,
             false => Err(ExecuteError::Withheld),
@@ -144,18 +144,18 @@ impl<B: Backend> Service<B> {
     pub(crate) async fn run_authorized<T, E, F>(
         &self,
         callee: &Callee,
-        asker: &Asker,
+        context: &CallContext,
         run: impl FnOnce() -> F,
     ) -> Result<T, E>
     where
         E: ErrorCode + From<Denial>,
         F: Future<Output = Result<T, E>>,
     {
-        let result = match self.permit(asker.caller, callee.scope()) {
+        let result = match self.authorize(context.caller, callee.scope()) {
             Ok(()) => run().await,
             Err(denial) => {
                 let error = E::from(denial);
-                self.audit_refusal(callee, asker, error.error_code());
+                self.audit_refusal(callee, context, error.error_code());
                 Err(error)
             }
         };
@@ -170,13 +170,16 @@ impl<B: Backend> Service<B> {
         method: &Method,
         call: Call,
         options: CallOptions,
-        asker: &Asker,
+        context: &CallContext,
     ) -> Result<Reply, ExecuteError> {
         if matches!(call, Call::Overview) {
             return Ok(Reply::Overview(self.overview().await?));
         }
         let has_triggers = method.scope == Scope::Write && self.has_triggers();
-        if has_triggers && options.skips_triggers && self.granted(asker.caller) < Scope::Admin {
+        if has_triggers
+            && options.skips_triggers
+            && self.granted_scope(context.caller) < Scope::Admin
+        {
             return Err(Denial::SkipsTriggers.into());
         }
         let write = (has_triggers && !options.skips_triggers).then(|| call.clone());
@@ -186,7 +189,7 @@ impl<B: Backend> Service<B> {
             false => self.board.call(call).await?,
         };
         if let Some(write) = &write {
-            self.tell_triggers(write, &reply, asker.hops).await;
+            self.notify_triggers(write, &reply, context.hops).await;
         }
         Ok(reply)
     }

@@ -1,4 +1,4 @@
-//! Calls that wait: `watch_items` for a change, and `take_lock` for its lock.
+//! Blocking calls: `watch_items` waits for a change, and `take_lock` for its lock.
 //!
 //! Such a call holds no work permit while it waits, and counts against the limits on waits
 //! (`quota`). That also holds when its `dest` names other boards.
@@ -22,7 +22,7 @@ const HALF_CLOSE_TIME: Duration = Duration::from_millis(200);
 /// Returns whether the board may keep a call waiting for longer than an operation takes.
 pub(crate) fn may_wait(call: &Call) -> bool {
     match call {
-        // Without `since`, or with `after`, a watch is answered with a page at once.
+        // A watch without `since`, or with `after`, returns a page at once.
         Call::Strong(StrongCall::Watch {
             since, after, wait, ..
         }) => since.is_some() && after.is_none() && *wait > Duration::ZERO,
@@ -37,20 +37,20 @@ impl<B: Backend> Service<B> {
         call: Call,
         is_exact: bool,
     ) -> Result<Reply, ExecuteError> {
-        self.keep_copies(&call);
+        self.charge_copies(&call);
         match Watch::of(&call) {
-            // The slot is kept until there is a permit: it bounds the replies that are in memory.
-            Some(watch) if is_exact => Ok(self.waiting(self.watch_key(watch)).await?.0),
-            Some(watch) => Ok(self.waiting(self.watch(watch)).await?.0),
+            // The slot is held until there is a permit: it bounds the replies that are in memory.
+            Some(watch) if is_exact => Ok(self.run_waiting(self.watch_key(watch)).await?.0),
+            Some(watch) => Ok(self.run_waiting(self.watch(watch)).await?.0),
             None => {
                 let connection = self.ticket.as_ref().and_then(|it| it.connection());
-                self.waiting(self.wait_for_lock(call, connection)).await
+                self.run_waiting(self.wait_for_lock(call, connection)).await
             }
         }
     }
 
-    /// Waits for a lock. Releases it at once if the client has hung up in the meantime, because it
-    /// would otherwise block the other waiters for its whole ttl.
+    /// Waits for a lock. Releases it at once if the client has disconnected in the meantime,
+    /// because it would otherwise block the other waiters for its whole ttl.
     async fn wait_for_lock(
         &self,
         call: Call,
@@ -75,7 +75,7 @@ impl<B: Backend> Service<B> {
     }
 
     /// Runs `wait` as a waiting call, and then waits for a work permit again.
-    pub(crate) async fn waiting<T, E: From<Overload>>(
+    pub(crate) async fn run_waiting<T, E: From<Overload>>(
         &self,
         wait: impl Future<Output = Result<T, E>>,
     ) -> Result<T, E> {
@@ -90,12 +90,12 @@ impl<B: Backend> Service<B> {
     }
 
     /// Charges the parts of the request that the call has copied.
-    pub(crate) fn keep_copies(&self, call: &Call) {
+    pub(crate) fn charge_copies(&self, call: &Call) {
         match call {
             Call::Strong(StrongCall::Lock { key, value, .. }) => {
-                self.keep(key.as_str().len() + value.bytes().len());
+                self.retain_bytes(key.as_str().len() + value.bytes().len());
             }
-            Call::Strong(StrongCall::Watch { prefix, .. }) => self.keep(2 * prefix.len()),
+            Call::Strong(StrongCall::Watch { prefix, .. }) => self.retain_bytes(2 * prefix.len()),
             _ => {}
         }
     }

@@ -1,6 +1,6 @@
-//! Lets many clients watch strong keys through a few calls to the leader.
+//! Multiplexes many clients' watches of strong keys onto a few calls to the leader.
 //!
-//! One change can wake every watch, and each answer can have 512 KiB. So only the first few watches
+//! One change can wake every watch, and each reply can have 512 KiB. So only the first few watches
 //! wait at the leader. All others wait here, and share one watch of all strong keys. When that
 //! reports a key below their prefix, they fetch their changes, a few at a time.
 //!
@@ -21,15 +21,15 @@ use roundel_base::limit;
 use roundel_base::strong::PREFIX;
 use roundel_base::strong::request::Revision;
 use roundel_base::sync::lock;
-use roundel_script::Later;
+use roundel_script::BoxFuture;
 
 use crate::quota::Overload;
 use crate::race;
 use crate::{Backend, Service};
 
-/// The shared watch waits this long at a time. It outlives its last client by no more.
+/// The timeout of each call of the shared watch. It outlives its last client by at most this.
 const SHARED_WAIT: Duration = Duration::from_secs(10);
-/// After the shared watch has failed, the watches fetch again after this.
+/// After the shared watch has failed, the watches fetch again after this delay.
 const RETRY_DELAY: Duration = Duration::from_millis(250);
 
 /// A call that waits for a change.
@@ -44,8 +44,8 @@ pub(crate) struct Watch {
 #[derive(Default)]
 pub(crate) struct Watches {
     registry: Mutex<Registry>,
-    /// The call of the shared watch. It is kept here so that no client's timeout abandons it.
-    shared: tokio::sync::Mutex<Option<Later<'static, Result<Reply, CallError>>>>,
+    /// The call of the shared watch. It is stored here so that no client's timeout cancels it.
+    shared: tokio::sync::Mutex<Option<BoxFuture<'static, Result<Reply, CallError>>>>,
 }
 
 #[derive(Default)]
@@ -63,7 +63,7 @@ struct Registration<'a> {
 }
 
 impl Watch {
-    /// None: the call is no watch for changes.
+    /// Returns the watch in a call, or `None` if the call does not wait for changes.
     pub(crate) fn of(call: &Call) -> Option<Self> {
         match call {
             Call::Strong(StrongCall::Watch {
@@ -95,7 +95,7 @@ impl Watches {
         }
     }
 
-    /// Makes the watches fetch whose prefixes are affected.
+    /// Wakes the watches whose prefixes are affected, so that they fetch their changes.
     fn wake(&self, is_affected: impl Fn(&str) -> bool) {
         for (prefix, changed) in lock(&self.registry).watches.values() {
             if is_affected(prefix) {
@@ -117,35 +117,35 @@ impl<B: Backend> Service<B> {
         &self,
         watch: Watch,
     ) -> Result<(Reply, Option<SemaphorePermit<'_>>), ExecuteError> {
-        let ask = |wait| self.board.call(call(&watch.prefix, watch.since, wait));
+        let fetch = |wait| self.board.call(call(&watch.prefix, watch.since, wait));
         let Some(ticket) = &self.ticket else {
-            return Ok((ask(watch.wait).await?, None));
+            return Ok((fetch(watch.wait).await?, None));
         };
         let slots = self.quota().watch_slots(ticket.source());
         if let Ok(slot) = slots.waiting.try_acquire() {
-            return Ok((ask(watch.wait).await?, Some(slot)));
+            return Ok((fetch(watch.wait).await?, Some(slot)));
         }
         let registration = self.shared.watches.register(&watch.prefix);
         let mut deadline = pin!(self.sleep(watch.wait));
-        let mut is_late = false;
+        let mut timed_out = false;
         loop {
             let slot = race(
                 slots.fetching.acquire(),
                 self.sleep(limit::OPERATION_TIME_MAX),
             );
             let slot = slot.await.ok_or(Overload::Work)?.ok();
-            let reply = ask(Duration::ZERO).await?;
+            let reply = fetch(Duration::ZERO).await?;
             let revision = match &reply {
-                Reply::Strong(StrongReply::Seen(seen))
-                    if !is_late && !seen.whole && seen.items.is_empty() =>
+                Reply::Strong(StrongReply::Seen(page))
+                    if !timed_out && !page.whole && page.items.is_empty() =>
                 {
-                    seen.since
+                    page.since
                 }
                 _ => return Ok((reply, slot)),
             };
             drop(slot);
             let changed = race(registration.changed.notified(), self.share_watch(revision));
-            is_late = race(changed, deadline.as_mut()).await.is_none();
+            timed_out = race(changed, deadline.as_mut()).await.is_none();
         }
     }
 
@@ -155,18 +155,18 @@ impl<B: Backend> Service<B> {
         &self,
         mut watch: Watch,
     ) -> Result<(Reply, Option<SemaphorePermit<'_>>), ExecuteError> {
-        let now = || (self.facts().entrance.now)().time;
+        let now = || (self.env().entrance.now)().time;
         let until = now() + watch.wait;
         loop {
             let (reply, slot) = self.watch(watch.clone()).await?;
-            let Reply::Strong(StrongReply::Seen(seen)) = &reply else {
+            let Reply::Strong(StrongReply::Seen(page)) = &reply else {
                 return Ok((reply, slot));
             };
-            let has_key = seen.items.iter().any(|it| it.0.as_str() == watch.prefix);
-            if seen.whole || seen.items.is_empty() || has_key || now() >= until {
+            let has_key = page.items.iter().any(|it| it.0.as_str() == watch.prefix);
+            if page.whole || page.items.is_empty() || has_key || now() >= until {
                 return Ok((reply, slot));
             }
-            (watch.since, watch.wait) = (seen.since, until.since(now()));
+            (watch.since, watch.wait) = (page.since, until.since(now()));
         }
     }
 
@@ -174,7 +174,7 @@ impl<B: Backend> Service<B> {
     /// watch, it starts at `revision`.
     async fn share_watch(&self, revision: Revision) {
         let watches = &self.shared.watches;
-        let begin = |since| -> Later<'static, _> {
+        let begin = |since| -> BoxFuture<'static, _> {
             let board = self.board.clone();
             Box::pin(async move { board.call(call(PREFIX, since, SHARED_WAIT)).await })
         };
@@ -185,11 +185,11 @@ impl<B: Backend> Service<B> {
                 watches.wake(|_| true);
                 begin(revision)
             });
-            if let Ok(Reply::Strong(StrongReply::Seen(seen))) = reply.await {
-                *shared = Some(begin(seen.since));
+            if let Ok(Reply::Strong(StrongReply::Seen(page))) = reply.await {
+                *shared = Some(begin(page.since));
                 watches.wake(|prefix| {
-                    let mut keys = seen.items.iter().map(|(key, ..)| key.as_str());
-                    seen.whole || keys.any(|key| key.starts_with(prefix))
+                    let mut keys = page.items.iter().map(|(key, ..)| key.as_str());
+                    page.whole || keys.any(|key| key.starts_with(prefix))
                 });
             } else {
                 *shared = None;

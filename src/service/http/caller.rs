@@ -1,9 +1,9 @@
-//! Identifies the sender of a request: its credentials and address become a [`Caller`] here alone.
+//! Authentication: the only place where a request's credentials and address become a [`Caller`].
 //!
-//! This happens after the check of the Host, and before any of the body is interpreted. Credentials
-//! that are not valid are refused, in one way for all causes. A request without credentials is
-//! judged by its address. `base/access` says what a caller may do. `rpc` asks [`Service::permit`]
-//! before each request runs or is passed on.
+//! Authentication happens after the Host check and before the body is interpreted. Invalid
+//! credentials get the same refusal whatever the cause. A request without credentials is classified
+//! by its address. `base/access` defines what a caller may do. `rpc` calls `Service::authorize`
+//! before it runs or forwards a request.
 //!
 //! Source: RFC 9110 §11 (Authorization, 401), RFC 6750 §5.3 (bearer tokens).
 
@@ -18,30 +18,30 @@ use roundel_base::access::{Access, Caller, Scope};
 use roundel_base::id::Id;
 use roundel_base::sync::lock;
 use roundel_base::time::Now;
-use roundel_proto::admission::{Admission, Asked};
+use roundel_proto::admission::{Admission, RequestFields};
 use roundel_security::hkdf;
 use roundel_security::key::{Keyring, Kid};
 use roundel_security::rnd1::{Carriage, Credentials, SCHEME, body_digest, body_digest_without};
 use roundel_security::token::Token;
 use roundel_wire::jsonrpc::Code;
 
-use super::guard::admit;
+use super::guard::check_head;
 use super::notation::Notation;
 use super::path::{answer_notation, takes_documents};
 use crate::exchange::{Answer, Fields, Request, Seal, Transport};
-use crate::visitor::{Refusal, Visitor, is_here, refuse};
-use crate::{Backend, Facts, Failure, Service};
+use crate::principal::{Principal, Refusal, is_local, refuse};
+use crate::{Backend, Environment, Failure, Service};
 
-/// Why credentials of the key are refused, whatever is wrong with them.
-const NOT_VALID: &str = "the RND1 credentials are not valid here; ask /rnd1 for a challenge and \
+/// The reason given for any invalid RND1 credentials, whatever is wrong with them.
+const INVALID_CREDENTIALS: &str = "the RND1 credentials are not valid here; ask /rnd1 for a challenge and \
                          sign with this cluster's key";
 
-/// The access state of the cluster, and its keys.
+/// The access state of the ring, and its cluster keys.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Keys {
-    /// How far the cluster keeps strangers out.
+    /// The access level of unauthenticated clients.
     pub access: Access,
-    /// The keys; none in an open cluster, or before there are any.
+    /// The cluster keys; `None` in an open ring, or before the board has a key.
     pub keyring: Option<Keyring>,
     /// The ring serves only authenticated clients, and only over TLS or loopback.
     pub is_private: bool,
@@ -49,95 +49,99 @@ pub struct Keys {
     pub generation: u64,
 }
 
-/// Tells whether an address is on one of this board's links.
+/// Returns whether an address is on one of this board's local links.
 pub type OnLinkSource = Arc<dyn Fn(IpAddr) -> bool + Send + Sync>;
-/// Tells whether the wall clock was set since the power came.
+/// Returns whether the wall clock has been set since power-on.
 pub type ClockCheck = Arc<dyn Fn() -> bool + Send + Sync>;
-/// The board's clocks.
+/// Reads the board's monotonic and wall clocks.
 pub type NowSource = Arc<dyn Fn() -> Now + Send + Sync>;
 
-/// The facts by which callers are judged.
+/// The settings and state by which callers are authenticated and authorised.
 #[derive(Clone)]
-pub struct Entrance {
-    /// The present keys.
+pub struct AccessPolicy {
+    /// The current keys and access state.
     pub keys: watch::Receiver<Arc<Keys>>,
-    /// The scope of processes on this board.
+    /// The scope granted to processes on this board.
     pub loopback: Scope,
-    /// SOAP actions may change something.
+    /// Whether SOAP actions may change anything.
     pub soap_writes: bool,
-    /// Tells strangers on the LAN from others.
+    /// Distinguishes unauthenticated clients on the LAN from remote ones.
     pub on_link: OnLinkSource,
-    /// For challenges and tokens.
+    /// The clock for challenges and tokens.
     pub now: NowSource,
-    /// Tells whether the wall clock is right. Otherwise it may be behind, and never ahead.
+    /// Returns whether the wall clock is correct. If not, it may be behind, but never ahead.
     pub is_clock_set: ClockCheck,
 }
 
-/// The result of identifying the sender of a request.
+/// The result of authenticating the sender of a request.
 #[derive(Debug)]
 pub struct Entry {
-    pub(super) visitor: Result<Visitor, Refusal>,
-    /// The notation of the answer.
+    pub(super) principal: Result<Principal, Refusal>,
+    /// The notation of the response.
     pub(super) notation: Notation,
     is_bounded: bool,
 }
 
 impl Entry {
-    /// Returns whether the answer must not be larger than the request, since a stranger asked over
-    /// UDP.
+    /// Returns whether the response must not be larger than the request, because an unauthenticated
+    /// client sent it over UDP.
     pub fn is_bounded(&self) -> bool {
         self.is_bounded
     }
 
-    /// Returns whether the caller proved its identity. It is then exempt from limits for strangers.
+    /// Returns whether the request was signed with the cluster key. It is then exempt from the
+    /// limits on unauthenticated clients.
     pub fn is_proved(&self) -> bool {
-        matches!(&self.visitor, Ok(visitor) if visitor.seal.is_some())
+        matches!(&self.principal, Ok(principal) if principal.seal.is_some())
     }
 }
 
-/// Makes this board's [`Admission`], without sessions.
-pub(crate) fn admission(facts: &Facts) -> Admission {
-    let secret = hkdf::derive(&facts.seed, &[], &[b"roundel rnd1 challenge"]);
-    Admission::new(*facts.id.as_bytes(), facts.boot, &secret)
+/// Creates this board's [`Admission`], without sessions.
+pub(crate) fn admission(env: &Environment) -> Admission {
+    let secret = hkdf::derive(&env.seed, &[], &[b"roundel rnd1 challenge"]);
+    Admission::new(*env.id.as_bytes(), env.boot, &secret)
 }
 
 impl<B: Backend> Service<B> {
-    /// Identifies the sender; the first step of [`Service::handle`], taken once for each request.
+    /// Authenticates the sender. This is the first step of [`Service::handle`], taken once per
+    /// request.
     pub fn enter(&self, request: &Request) -> Entry {
         let keys = self.keys();
-        let visitor =
-            admit(self.facts(), request).and_then(|fields| self.visitor(request, fields, &keys));
-        let visitor = visitor.and_then(|it| self.admit_private(request, it.caller).map(|()| it));
-        let proved = matches!(&visitor,
-            Ok(visitor) if !matches!(visitor.caller, Caller::Stranger { .. }));
+        let principal = check_head(self.env(), request)
+            .and_then(|fields| self.principal(request, fields, &keys));
+        let principal =
+            principal.and_then(|it| self.enforce_privacy(request, it.caller).map(|()| it));
+        let is_authenticated = matches!(&principal,
+            Ok(principal) if !matches!(principal.caller, Caller::Stranger { .. }));
         let is_bounded = request.transport == Transport::Udp
             && keys.access == Access::Keyed
-            && !proved
-            && !is_here(request);
+            && !is_authenticated
+            && !is_local(request);
         let notation = match &request.fields {
             Ok(fields) => answer_notation(&request.target, fields),
             Err(_) => Notation::Json,
         };
         Entry {
-            visitor,
+            principal,
             notation,
             is_bounded,
         }
     }
 
-    /// Returns whether the answer to an unreadable datagram from there must not be larger than it.
+    /// Returns whether the response to a malformed datagram from `from` must not be larger than the
+    /// datagram.
     pub fn is_bounded(&self, from: IpAddr) -> bool {
         self.keys().access == Access::Keyed && !from.is_loopback()
     }
 
     /// Returns whether the ring is private.
     pub fn is_private(&self) -> bool {
-        self.facts().entrance.keys.borrow().is_private
+        self.env().entrance.keys.borrow().is_private
     }
 
     /// Returns [`Keys::generation`].
     pub(crate) fn generation(&self) -> u64 {
-        self.facts().entrance.keys.borrow().generation
+        self.env().entrance.keys.borrow().generation
     }
 
     /// Checks that credentials which were accepted in `generation` are still valid. A request can
@@ -153,53 +157,59 @@ impl<B: Backend> Service<B> {
         }
     }
 
-    /// Returns the present keys.
+    /// Returns the current keys and access state.
     pub(crate) fn keys(&self) -> Arc<Keys> {
-        self.facts().entrance.keys.borrow().clone()
+        self.env().entrance.keys.borrow().clone()
     }
 
-    /// Refuses credentials that cannot be valid, before the body is read. None when they may be
-    /// valid, or when there are none.
-    pub fn turn_away(&self, fields: &Fields) -> Option<Answer> {
+    /// Rejects credentials that cannot be valid, before the body is read. Returns `None` if they
+    /// may be valid, or if there are none.
+    pub fn precheck_credentials(&self, fields: &Fields) -> Option<Answer> {
         let shown = fields.authorization.as_deref()?;
         if !shown.starts_with(SCHEME) {
             return None;
         }
         let keys = self.keys();
-        let now = (self.facts().entrance.now)().time;
+        let now = (self.env().entrance.now)().time;
         let possible = Credentials::parse(shown).ok().zip(keys.keyring.as_ref());
         let possible = possible.is_some_and(|(shown, keyring)| {
             let admission = lock(&self.shared.admission);
             admission.may_admit(now, keyring, &shown)
         });
-        (!possible).then(|| self.refuse_with(401, NOT_VALID))
+        (!possible).then(|| self.refuse_with(401, INVALID_CREDENTIALS))
     }
 
-    fn visitor(&self, request: &Request, fields: &Fields, keys: &Keys) -> Result<Visitor, Refusal> {
-        let documented = takes_documents(request);
+    fn principal(
+        &self,
+        request: &Request,
+        fields: &Fields,
+        keys: &Keys,
+    ) -> Result<Principal, Refusal> {
+        let has_document = takes_documents(request);
         let notation = Notation::of_body(fields);
-        let member = documented.then(|| notation.digest_member(&request.body));
+        let member = has_document.then(|| notation.digest_member(&request.body));
         match (&fields.authorization, member.flatten()) {
-            (None, None) if self.is_owner(request, fields) => Ok(Visitor {
+            (None, None) if self.is_owner(request, fields) => Ok(Principal {
                 caller: Caller::Owner,
                 seal: None,
                 waits: true,
                 from: request.from.ip(),
             }),
-            (None, None) => Ok(self.by_address(request)),
+            (None, None) => Ok(self.identify_by_address(request)),
             (Some(_), Some(_)) => refuse(
                 401,
                 "the request has credentials twice; send either Authorization or digest",
             ),
-            (None, Some((hole, shown))) => self.by_key(request, fields, keys, shown, || {
-                body_digest_without(&request.body, &hole)
-            }),
+            (None, Some((hole, shown))) => {
+                self.identify_by_key(request, fields, keys, shown, || {
+                    body_digest_without(&request.body, &hole)
+                })
+            }
             (Some(shown), None) => match shown.split_once(' ') {
-                Some((SCHEME, _)) => {
-                    self.by_key(request, fields, keys, shown, || body_digest(&request.body))
-                }
+                Some((SCHEME, _)) => self
+                    .identify_by_key(request, fields, keys, shown, || body_digest(&request.body)),
                 Some((scheme, token)) if scheme.eq_ignore_ascii_case("bearer") => {
-                    self.by_token(request, keys, token.trim())
+                    self.identify_by_token(request, keys, token.trim())
                 }
                 _ => refuse(
                     401,
@@ -210,15 +220,15 @@ impl<B: Backend> Service<B> {
     }
 
     /// Identifies a sender without credentials.
-    pub(crate) fn by_address(&self, request: &Request) -> Visitor {
-        let entrance = &self.facts().entrance;
-        let caller = match is_here(request) {
-            true => Caller::Loopback(entrance.loopback),
+    pub(crate) fn identify_by_address(&self, request: &Request) -> Principal {
+        let policy = &self.env().entrance;
+        let caller = match is_local(request) {
+            true => Caller::Loopback(policy.loopback),
             false => Caller::Stranger {
-                on_link: (entrance.on_link)(request.from.ip().to_canonical()),
+                on_link: (policy.on_link)(request.from.ip().to_canonical()),
             },
         };
-        Visitor {
+        Principal {
             caller,
             seal: None,
             waits: true,
@@ -226,18 +236,18 @@ impl<B: Backend> Service<B> {
         }
     }
 
-    fn by_key(
+    fn identify_by_key(
         &self,
         request: &Request,
         fields: &Fields,
         keys: &Keys,
         shown: &str,
         digest: impl FnOnce() -> [u8; 32],
-    ) -> Result<Visitor, Refusal> {
+    ) -> Result<Principal, Refusal> {
         let (Ok(shown), Some(keyring)) = (Credentials::parse(shown), &keys.keyring) else {
-            return refuse(401, NOT_VALID);
+            return refuse(401, INVALID_CREDENTIALS);
         };
-        let asked = Asked {
+        let head = RequestFields {
             carriage: match request.transport {
                 Transport::Tcp => Carriage::Http,
                 Transport::Udp => Carriage::Httpu,
@@ -248,21 +258,29 @@ impl<B: Backend> Service<B> {
             host: fields.host.as_deref().unwrap_or_default(),
             content_type: fields.content_type.as_deref().unwrap_or_default(),
         };
-        let now = (self.facts().entrance.now)().time;
+        let now = (self.env().entrance.now)().time;
         let mut admission = lock(&self.shared.admission);
-        match admission.admit(now, keyring, &shown, &asked, digest) {
-            Ok(awaited) => Ok(Visitor {
+        match admission.admit(now, keyring, &shown, &head, digest) {
+            Ok(awaited) => Ok(Principal {
                 caller: Caller::Member,
-                seal: Some(Arc::new(Seal { awaited, shown })),
+                seal: Some(Arc::new(Seal {
+                    awaited,
+                    credentials: shown,
+                })),
                 waits: true,
                 from: request.from.ip(),
             }),
-            Err(_) => refuse(401, NOT_VALID),
+            Err(_) => refuse(401, INVALID_CREDENTIALS),
         }
     }
 
-    fn by_token(&self, request: &Request, keys: &Keys, token: &str) -> Result<Visitor, Refusal> {
-        if !request.secure && !is_here(request) {
+    fn identify_by_token(
+        &self,
+        request: &Request,
+        keys: &Keys,
+        token: &str,
+    ) -> Result<Principal, Refusal> {
+        if !request.secure && !is_local(request) {
             return refuse(
                 401,
                 "tokens are taken over TLS or on the board itself, others could read this one; \
@@ -272,10 +290,10 @@ impl<B: Backend> Service<B> {
         let Some(keyring) = &keys.keyring else {
             return refuse(401, "this board has no key and so no tokens; leave it out");
         };
-        let entrance = &self.facts().entrance;
-        let wall = (entrance.now)().wall;
-        match Token::check(token, keyring, wall, (entrance.is_clock_set)()) {
-            Ok(scope) => Ok(Visitor {
+        let policy = &self.env().entrance;
+        let wall = (policy.now)().wall;
+        match Token::check(token, keyring, wall, (policy.is_clock_set)()) {
+            Ok(scope) => Ok(Principal {
                 caller: Caller::Token(scope),
                 seal: None,
                 waits: true,
@@ -285,13 +303,13 @@ impl<B: Backend> Service<B> {
         }
     }
 
-    /// Answers with a challenge.
+    /// Responds with an RND1 challenge.
     pub(super) fn challenge(&self, request: &Request) -> Answer {
         let text = self.challenge_data(request).get().to_owned();
         Answer::json(200, text).with("Cache-Control", "no-store")
     }
 
-    /// Makes a challenge, which opens one session.
+    /// Creates a challenge, which is good for one session.
     pub(super) fn challenge_data(&self, request: &Request) -> Box<RawValue> {
         #[derive(Serialize)]
         struct Challenge {
@@ -300,18 +318,18 @@ impl<B: Backend> Service<B> {
             boot: u64,
             kid: Option<String>,
             nonce: String,
-            /// The ring is private and will refuse signed requests that come this way.
+            /// The ring is private and will refuse signed requests over this connection.
             #[serde(skip_serializing_if = "std::ops::Not::not")]
             needs_tls: bool,
         }
-        let facts = self.facts();
-        let now = (facts.entrance.now)().time;
+        let env = self.env();
+        let now = (env.entrance.now)().time;
         let nonce = lock(&self.shared.admission).challenge(now);
         let kid: Option<Kid> = self.keys().keyring.as_ref().map(|it| it.current.kid());
         let challenge = Challenge {
             scheme: SCHEME,
-            to: facts.id,
-            boot: facts.boot,
+            to: env.id,
+            boot: env.boot,
             kid: kid.map(|kid| kid.to_string()),
             nonce: roundel_security::hex::encode(&nonce),
             needs_tls: self.is_locked_for(request, Caller::Member),
@@ -319,3 +337,14 @@ impl<B: Backend> Service<B> {
         to_raw_value(&challenge).expect("a challenge can be written as JSON")
     }
 }
+
+// Released names, kept for programs that use them.
+impl<B: Backend> Service<B> {
+    #[doc(hidden)]
+    pub fn turn_away(&self, fields: &Fields) -> Option<Answer> {
+        self.precheck_credentials(fields)
+    }
+}
+
+#[doc(hidden)]
+pub use self::AccessPolicy as Entrance;

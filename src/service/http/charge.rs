@@ -9,38 +9,41 @@ use crate::exchange::{Answer, Fields, Request};
 
 use crate::quota::{Connection, Overload, RequestMemory, Source, has_credentials};
 
-use crate::visitor::is_here;
+use crate::principal::is_local;
 use crate::{Backend, Service};
 
-/// A part of the web page up to this size is not charged, so that the page loads while other
-/// clients hold all memory for answers.
+/// An asset of the web page up to this size is not charged, so that the page loads while other
+/// clients hold all memory for responses.
 const FREE_PAGE_BYTES_MAX: usize = 32 * 1_024;
 
-/// What a transport knows about a request that it has received.
+/// The information that a transport has about a request that it received.
 pub struct Arrival {
-    /// Who is charged for the request.
+    /// The source that is charged for the request.
     pub source: Source,
-    /// The charge for its text.
+    /// The charge for the request's text.
     pub memory: RequestMemory,
-    /// Its connection; none for a datagram.
+    /// The request's connection; `None` for a datagram.
     pub connection: Option<Arc<dyn Connection>>,
 }
 
 impl Entry {
-    /// Returns whether the caller has shown the cluster key, a token or the owner's session.
+    /// Returns whether the caller presented the cluster key, a token or the owner's session.
     pub fn is_authenticated(&self) -> bool {
         self.caller().is_some_and(has_credentials)
     }
 
     fn caller(&self) -> Option<Caller> {
-        self.visitor.as_ref().ok().map(|visitor| visitor.caller)
+        self.principal
+            .as_ref()
+            .ok()
+            .map(|principal| principal.caller)
     }
 }
 
 impl Source {
-    /// The source of a request whose transport exempts only this board itself.
+    /// Returns the source of a request whose transport exempts only this board itself from limits.
     pub fn of(request: &Request, entry: &Entry) -> Self {
-        Source::new(request.from.ip(), is_here(request), entry.caller())
+        Source::new(request.from.ip(), is_local(request), entry.caller())
     }
 }
 
@@ -53,10 +56,10 @@ impl<B: Backend> Service<B> {
         arrival: Arrival,
     ) -> Answer {
         let source = arrival.source;
-        let seal = entry.visitor.as_ref().ok().and_then(|it| it.seal.clone());
+        let seal = entry.principal.as_ref().ok().and_then(|it| it.seal.clone());
         let service = self.charged(source, Some(arrival.memory), arrival.connection);
         let answer = match service.0.begin_work(is_heavy(request)).await {
-            Ok(()) => self.hold(service.0.attend(request, entry).await, source),
+            Ok(()) => self.charge_answer(service.0.attend(request, entry).await, source),
             Err(overload) => Err(overload),
         };
         answer.unwrap_or_else(|overload| Answer {
@@ -85,8 +88,8 @@ impl<B: Backend> Service<B> {
         answer.with("Retry-After", "1")
     }
 
-    /// Charges an answer, and the reply that is posted with it, until they are sent.
-    fn hold(&self, mut answer: Answer, source: Source) -> Result<Answer, Overload> {
+    /// Charges a response, and the reply that is posted with it, until they are sent.
+    fn charge_answer(&self, mut answer: Answer, source: Source) -> Result<Answer, Overload> {
         let is_page = answer.content_type.starts_with("text/");
         if !is_page || answer.body.len() > FREE_PAGE_BYTES_MAX {
             let body = std::mem::take(&mut answer.body);
@@ -100,8 +103,8 @@ impl<B: Backend> Service<B> {
     }
 }
 
-/// Returns whether a request is known to be heavy before its members are read: a batch, or BSON.
-/// A request for several boards becomes heavy once it is parsed.
+/// Returns whether a request is known to be heavy before it is parsed: a batch, or BSON. A request
+/// for several boards becomes heavy once it is parsed.
 pub(crate) fn is_heavy(request: &Request) -> bool {
     request.body.trim_ascii_start().starts_with(b"[")
         || request.fields.as_ref().is_ok_and(Fields::name_bson)

@@ -1,13 +1,13 @@
 //! Ring messages: `{"do": "put", "data": {…}, "reply-to": address}` and the reply
 //! `{"reply": "put", "id": …, "status": "ok", "from": address, "data": {…}}`.
 //!
-//! The methods are those of the table, under their hyphenated names. A reply may be sent to another
-//! address: a member's, or over TCP the sender's own. Any other would let a stranger aim this board
-//! at others. A keyed cluster sends no datagram elsewhere for a stranger, who may have forged its
-//! source address. The configuration may delay each reply by a drawn time; the transport waits, and
-//! holds up nothing else.
+//! The methods are those of the method table, under their hyphenated names. A reply may be sent to
+//! another address: a member's or, over TCP, the sender's own. Any other address would let a client
+//! direct this board's traffic at third parties. A ring with a cluster key redirects no datagram
+//! for an unauthenticated client, whose source address may be forged. The configuration may delay
+//! each reply by a random time; the transport does the waiting, so nothing else is blocked.
 //!
-//! The delay is exponential, drawn by inversion.
+//! The delay is exponentially distributed, and sampled by inversion.
 
 use std::borrow::Cow;
 use std::time::Duration;
@@ -23,17 +23,17 @@ use roundel_wire::jsonrpc::{Code, Json, Params, Request as RpcRequest};
 
 use super::path::CHORD;
 use crate::address::Address;
-use crate::asker::Asker;
+use crate::context::CallContext;
 use crate::exchange::{Answer, Post, Request, Transport};
 use crate::method::Outcome;
 use crate::{Backend, Failure, Service};
 
-/// Asks for a challenge, as a GET of `/rnd1` does.
+/// The method that requests a challenge, as a GET of `/rnd1` does.
 const CHALLENGE_METHOD: &str = "rnd1";
 
-/// A ring message.
+/// A parsed ring message.
 #[derive(Debug, Default)]
-struct Ask<'a> {
+struct RingMessage<'a> {
     method: Cow<'a, str>,
     id: Option<Json<'a>>,
     reply_to: Option<Cow<'a, str>>,
@@ -51,9 +51,9 @@ struct Reply<'a> {
     data: &'a RawValue,
 }
 
-/// The data of a reply that is not ok.
+/// The data of an error reply.
 #[derive(Serialize)]
-struct Trouble<'a> {
+struct ErrorData<'a> {
     code: i64,
     message: &'a str,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -61,44 +61,44 @@ struct Trouble<'a> {
 }
 
 impl<B: Backend> Service<B> {
-    /// Answers a ring message.
-    pub(super) async fn chord(&self, request: &Request, caller: Caller) -> Answer {
-        let ask = match read(&request.body) {
-            // A reply that was sent here: nobody waits for it, and it must never be answered.
+    /// Handles a ring message.
+    pub(super) async fn handle_ring_message(&self, request: &Request, caller: Caller) -> Answer {
+        let message = match parse_message(&request.body) {
+            // An incoming reply: nothing waits for it, and it must never be answered.
             Ok(None) => return Answer::silent(204),
-            Ok(Some(ask)) => ask,
-            Err(failure) => return self.chord_answer(&Ask::default(), &Err(failure)),
+            Ok(Some(message)) => message,
+            Err(failure) => return self.chord_answer(&RingMessage::default(), &Err(failure)),
         };
-        if ask.method == CHALLENGE_METHOD {
+        if message.method == CHALLENGE_METHOD {
             let challenge = self.challenge_data(request);
-            return self.chord_answer(&ask, &Ok(challenge));
+            return self.chord_answer(&message, &Ok(challenge));
         }
-        if let Err(refused) = self.refuse_secret(&ask.method) {
-            return self.chord_answer(&ask, &Err(refused));
+        if let Err(refused) = self.refuse_secret(&message.method) {
+            return self.chord_answer(&message, &Err(refused));
         }
-        let to = match self.reply_address(&ask, request, caller).await {
+        let to = match self.reply_address(&message, request, caller).await {
             Ok(to) => to,
-            Err(failure) => return self.chord_answer(&ask, &Err(failure)),
+            Err(failure) => return self.chord_answer(&message, &Err(failure)),
         };
-        let params = match ask.params.is_empty() {
+        let params = match message.params.is_empty() {
             true => Params::None,
-            false => Params::Named(ask.params.clone()),
+            false => Params::Named(message.params.clone()),
         };
         let outcome = self
             .run_here(
                 &RpcRequest {
-                    method: ask.method.clone(),
+                    method: message.method.clone(),
                     params,
-                    params_text: ask.data,
+                    params_text: message.data,
                     ..RpcRequest::default()
                 },
-                &Asker {
+                &CallContext {
                     from: Some(request.from.ip().to_canonical()),
                     ..caller.into()
                 },
             )
             .await;
-        let mut answer = self.chord_answer(&ask, &outcome);
+        let mut answer = self.chord_answer(&message, &outcome);
         if let Some(to) = to {
             let post = Some(Post {
                 to: to.endpoint,
@@ -106,8 +106,8 @@ impl<B: Backend> Service<B> {
                 path: CHORD.into(),
                 body: answer.body.clone(),
             });
-            // Clients that speak ZeroMQ name the address they listen at, and yet wait for the reply
-            // on the socket they asked with.
+            // ZeroMQ clients name the address at which they listen, but still wait for the reply on
+            // the socket that sent the request.
             if request.transport != Transport::Zmq {
                 let delay = answer.delay;
                 answer = Answer::silent(202);
@@ -118,14 +118,14 @@ impl<B: Backend> Service<B> {
         answer
     }
 
-    /// Where the reply goes; none: back to the sender on the same way.
+    /// Returns the address for the reply, or `None` to reply on the request's own transport.
     async fn reply_address(
         &self,
-        ask: &Ask<'_>,
+        message: &RingMessage<'_>,
         request: &Request,
         caller: Caller,
     ) -> Result<Option<Address>, Failure> {
-        let Some(text) = &ask.reply_to else {
+        let Some(text) = &message.reply_to else {
             return Ok(None);
         };
         let address = Address::parse(text).ok_or_else(|| {
@@ -134,10 +134,10 @@ impl<B: Backend> Service<B> {
         let own = request.transport != Transport::Udp
             && address.endpoint.ip().to_canonical() == request.from.ip().to_canonical();
         if own {
-            return self.admit_post(request).map(|()| Some(address));
+            return self.check_post_allowed(request).map(|()| Some(address));
         }
         if self.is_private() {
-            return Err(super::privacy::not_posted());
+            return Err(super::privacy::post_refused());
         }
         if matches!(caller, Caller::Stranger { .. }) && self.keys().access == Access::Keyed {
             return Err(Failure::new(
@@ -159,27 +159,27 @@ impl<B: Backend> Service<B> {
         Ok(Some(address))
     }
 
-    fn chord_answer(&self, ask: &Ask<'_>, outcome: &Outcome) -> Answer {
+    fn chord_answer(&self, message: &RingMessage<'_>, outcome: &Outcome) -> Answer {
         let (status, http, data) = match outcome {
             Ok(result) => ("ok", 200, Ok(Cow::Borrowed(&**result))),
             Err(failure) => {
                 let not_found = failure.code == Code::NotFound.number();
                 let status = if not_found { "not-found" } else { "error" };
-                let trouble = Trouble {
+                let error = ErrorData {
                     code: failure.code,
                     message: &failure.message,
                     data: failure.data.as_deref(),
                 };
-                let data = to_raw_value(&trouble).map(Cow::Owned);
+                let data = to_raw_value(&error).map(Cow::Owned);
                 (status, failure.status(), data)
             }
         };
         let data = data.unwrap_or(Cow::Borrowed(RawValue::NULL));
         let reply = Reply {
-            reply: &ask.method,
-            id: ask.id.unwrap_or(Json::NULL).to_raw(),
+            reply: &message.method,
+            id: message.id.unwrap_or(Json::NULL).to_raw(),
             status,
-            from: self.facts().endpoint,
+            from: self.env().endpoint,
             data: &data,
         };
         let text = serde_json::to_string(&reply).expect("a reply can be written as JSON");
@@ -188,9 +188,9 @@ impl<B: Backend> Service<B> {
         answer
     }
 
-    /// Draws from the exponential distribution of the configured mean.
+    /// Samples a delay from the exponential distribution with the configured mean.
     fn reply_delay(&self) -> Duration {
-        let mean_ms = self.facts().reply_delay_mean_ms;
+        let mean_ms = self.env().reply_delay_mean_ms;
         if mean_ms == 0 {
             return Duration::ZERO;
         }
@@ -202,8 +202,8 @@ impl<B: Backend> Service<B> {
     }
 }
 
-/// Reads a message; none when it is a reply.
-fn read(body: &[u8]) -> Result<Option<Ask<'_>>, Failure> {
+/// Parses a ring message. Returns `None` if it is a reply.
+fn parse_message(body: &[u8]) -> Result<Option<RingMessage<'_>>, Failure> {
     let document =
         Json::parse_bytes(body).map_err(|fault| Failure::new(fault.code(), fault.to_string()))?;
     let members = document.members().ok_or_else(|| {
@@ -215,12 +215,12 @@ fn read(body: &[u8]) -> Result<Option<Ask<'_>>, Failure> {
     if members.iter().any(|(name, _)| name == "reply") {
         return Ok(None);
     }
-    let mut ask = Ask::default();
+    let mut message = RingMessage::default();
     let mut reply_to = None;
     for (name, value) in members {
         match name.as_ref() {
             "do" => {
-                ask.method = value.as_string().ok_or_else(|| {
+                message.method = value.as_string().ok_or_else(|| {
                     Failure::new(
                         Code::InvalidRequest,
                         "member 'do' is a string: a method's name",
@@ -231,41 +231,41 @@ fn read(body: &[u8]) -> Result<Option<Ask<'_>>, Failure> {
                 let address = value.as_string().ok_or_else(|| {
                     Failure::params("member 'reply-to' is a string: an address and port")
                 })?;
-                ask.reply_to = Some(address);
+                message.reply_to = Some(address);
                 reply_to = Some(value);
             }
-            "id" => ask.id = Some(value),
-            // Credentials: judged before the message was read.
+            "id" => message.id = Some(value),
+            // Credentials were checked before the message was parsed.
             "digest" => {}
             "data" => {
-                ask.data = Some(value);
+                message.data = Some(value);
                 let data = value.members().ok_or_else(|| {
                     Failure::params("member 'data' is an object; put key and value into it")
                 })?;
                 for (name, value) in data {
-                    ask.push(name, value)?;
+                    message.push(name, value)?;
                 }
             }
-            _ => ask.push(name, value)?,
+            _ => message.push(name, value)?,
         }
     }
-    if ask.method.is_empty() {
+    if message.method.is_empty() {
         return Err(Failure::new(
             Code::InvalidRequest,
             "member 'do' is missing; name a method, as in {\"do\": \"get-ring-fingers\"}",
         ));
     }
-    // A notifying board is named by the address that it wants the reply at.
-    if matches!(ask.method.as_ref(), "ring-notify" | "ring_notify")
+    // A notifying board is identified by its `reply-to` address.
+    if matches!(message.method.as_ref(), "ring-notify" | "ring_notify")
         && let Some(value) = reply_to
-        && !ask.params.iter().any(|(name, _)| name == "node")
+        && !message.params.iter().any(|(name, _)| name == "node")
     {
-        ask.push("node".into(), value)?;
+        message.push("node".into(), value)?;
     }
-    Ok(Some(ask))
+    Ok(Some(message))
 }
 
-impl<'a> Ask<'a> {
+impl<'a> RingMessage<'a> {
     /// Adds a parameter under its snake_case name.
     fn push(&mut self, name: Cow<'a, str>, value: Json<'a>) -> Result<(), Failure> {
         let name = match name.contains('-') {

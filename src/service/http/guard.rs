@@ -1,8 +1,8 @@
 //! Checks the head of a request before its body is read.
 //!
-//! Refused are a missing or foreign Host (DNS rebinding), an Origin of another site, a content type
-//! that a web page can send unasked, and unsupported codings. Every refusal has a status and a
-//! sentence; `route` makes a JSON body of it.
+//! The checks refuse a missing or foreign Host (DNS rebinding), a cross-site Origin, a content type
+//! that a web page can send without a preflight, and unsupported encodings. Every refusal has a
+//! status and a reason; `route` turns it into a JSON body.
 //!
 //! Source: RFC 9110 §7.2, §15.5.20 (421); RFC 6454 §7 (Origin); RFC 9112 §3.2.
 
@@ -11,12 +11,15 @@ use std::net::IpAddr;
 use roundel_wire::mdns::LABEL_BYTES_MAX;
 
 use super::notation::Notation;
-use crate::Facts;
+use crate::Environment;
 use crate::exchange::{Fields, Request};
-use crate::visitor::{Refusal, refuse};
+use crate::principal::{Refusal, refuse};
 
 /// Checks target, Host and Origin. Returns the header fields.
-pub(crate) fn admit<'r>(facts: &Facts, request: &'r Request) -> Result<&'r Fields, Refusal> {
+pub(crate) fn check_head<'r>(
+    env: &Environment,
+    request: &'r Request,
+) -> Result<&'r Fields, Refusal> {
     let fields = match &request.fields {
         Ok(fields) => fields,
         Err(error) => return refuse(400, error.to_string()),
@@ -28,7 +31,7 @@ pub(crate) fn admit<'r>(facts: &Facts, request: &'r Request) -> Result<&'r Field
         None if request.minor >= 1 => {
             return refuse(400, "an HTTP/1.1 request needs a Host header; add it");
         }
-        Some(host) if !is_ours(facts, request.local.ip(), host) => {
+        Some(host) if !is_own_host(env, request.local.ip(), host) => {
             let shown: String = host.chars().take(64).collect();
             return refuse(
                 421,
@@ -61,8 +64,8 @@ pub(crate) fn admit<'r>(facts: &Facts, request: &'r Request) -> Result<&'r Field
     Ok(fields)
 }
 
-/// Checks that a body is JSON and says so.
-pub(crate) fn admit_json(fields: &Fields) -> Result<(), Refusal> {
+/// Checks that the body is declared as JSON.
+pub(crate) fn check_json(fields: &Fields) -> Result<(), Refusal> {
     const USE_JSON: &str = "send Content-Type: application/json";
     let Some(content_type) = &fields.content_type else {
         return refuse(415, format!("the body has no content type; {USE_JSON}"));
@@ -76,21 +79,21 @@ pub(crate) fn admit_json(fields: &Fields) -> Result<(), Refusal> {
             format!("content type '{shown}' is not supported; {USE_JSON}"),
         );
     }
-    admit_utf8(fields, parts)
+    check_utf8(fields, parts)
 }
 
-/// Checks that a body is a document of JSON-RPC, and says in which notation.
-pub(super) fn admit_document(fields: &Fields) -> Result<Notation, Refusal> {
+/// Checks that the body is declared as a JSON-RPC document, and returns its notation.
+pub(super) fn check_document(fields: &Fields) -> Result<Notation, Refusal> {
     let notation = Notation::of_body(fields);
     match notation {
-        Notation::Json => admit_json(fields)?,
-        Notation::Bson => admit_plain(fields)?,
+        Notation::Json => check_json(fields)?,
+        Notation::Bson => check_uncompressed(fields)?,
     }
     Ok(notation)
 }
 
-/// Checks that a body is XML and says so.
-pub(super) fn admit_xml(fields: &Fields) -> Result<(), Refusal> {
+/// Checks that the body is declared as XML.
+pub(super) fn check_xml(fields: &Fields) -> Result<(), Refusal> {
     const USE_XML: &str = "send Content-Type: text/xml; charset=\"utf-8\"";
     let mut parts = fields.content_type.iter().flat_map(|text| text.split(';'));
     let kind = parts.next().unwrap_or_default().trim();
@@ -98,11 +101,11 @@ pub(super) fn admit_xml(fields: &Fields) -> Result<(), Refusal> {
         let shown: String = kind.chars().take(64).collect();
         return refuse(415, format!("content type '{shown}' is no SOAP; {USE_XML}"));
     }
-    admit_utf8(fields, parts.map(str::trim))
+    check_utf8(fields, parts.map(str::trim))
 }
 
-/// Checks that a body is UTF-8, by the parameters of its content type, and not packed.
-fn admit_utf8<'a>(
+/// Checks that the content type's parameters declare UTF-8, and that the body is not compressed.
+fn check_utf8<'a>(
     fields: &Fields,
     mut parameters: impl Iterator<Item = &'a str>,
 ) -> Result<(), Refusal> {
@@ -113,11 +116,11 @@ fn admit_utf8<'a>(
     if charset.is_some_and(|charset| !charset.eq_ignore_ascii_case("utf-8")) {
         return refuse(415, "only UTF-8 is supported; send charset=utf-8 or none");
     }
-    admit_plain(fields)
+    check_uncompressed(fields)
 }
 
-/// Checks that a body is not packed.
-fn admit_plain(fields: &Fields) -> Result<(), Refusal> {
+/// Checks that the body is not compressed.
+fn check_uncompressed(fields: &Fields) -> Result<(), Refusal> {
     match &fields.content_encoding {
         Some(coding) if !coding.eq_ignore_ascii_case("identity") => {
             refuse(415, "compressed bodies are not supported; send it as it is")
@@ -126,9 +129,10 @@ fn admit_plain(fields: &Fields) -> Result<(), Refusal> {
     }
 }
 
-/// `host` names this board: an address of ours, `localhost`, a name of its certificate, or such a
-/// name after an mDNS conflict. The port is not looked at: it may be that of a tunnel.
-fn is_ours(facts: &Facts, local: IpAddr, host: &str) -> bool {
+/// Returns whether `host` names this board: one of its addresses, `localhost`, a name in its
+/// certificate, or such a name after an mDNS conflict. The port is ignored, since it may be a
+/// tunnel's.
+fn is_own_host(env: &Environment, local: IpAddr, host: &str) -> bool {
     let name = without_port(host);
     let name = name.strip_suffix('.').unwrap_or(name);
     let literal = name.split('%').next().unwrap_or_default();
@@ -136,20 +140,20 @@ fn is_ours(facts: &Facts, local: IpAddr, host: &str) -> bool {
         let ip = ip.to_canonical();
         return ip.is_loopback()
             || ip == local.to_canonical()
-            || ip == facts.endpoint.ip().to_canonical();
+            || ip == env.endpoint.ip().to_canonical();
     }
     let is = |known: &str| name.eq_ignore_ascii_case(known.strip_suffix('.').unwrap_or(known));
-    let mut hosts = facts.hosts.iter();
+    let mut hosts = env.hosts.iter();
     is("localhost")
-        || is(facts.name.as_str())
+        || is(env.name.as_str())
         || hosts.any(|known| is(known) || is_renumbered(name, known))
 }
 
-/// Whether an mDNS responder may have renamed `known` to `name` after a conflict (RFC 6762 §9).
-/// `pi.local` becomes `pi-2.local`, or `pi7.local` under systemd-resolved; a number at the end is
-/// replaced or extended, and a long label is cut.
+/// Returns whether an mDNS responder may have renamed `known` to `name` after a conflict (RFC 6762
+/// §9). `pi.local` becomes `pi-2.local`, or `pi7.local` under systemd-resolved; a trailing number
+/// is replaced or extended, and a long label is truncated.
 ///
-/// Avahi does not tell which number it took, so all are accepted. That opens nothing to DNS
+/// Avahi does not report which number it took, so all are accepted. That does not enable DNS
 /// rebinding: only hosts on the link answer for `.local`, and they can forge `known` just as well.
 fn is_renumbered(name: &str, known: &str) -> bool {
     fn local_label(name: &str) -> Option<&str> {
@@ -175,7 +179,7 @@ fn is_renumbered(name: &str, known: &str) -> bool {
     stems.any(|it| it.eq_ignore_ascii_case(stem))
 }
 
-/// The host part of `host`, `host:port`, `[v6]` or `[v6]:port`.
+/// Returns the host part of `host`, `host:port`, `[v6]` or `[v6]:port`.
 pub(super) fn without_port(host: &str) -> &str {
     if let Some(rest) = host.strip_prefix('[') {
         return match rest.split_once(']') {
@@ -200,7 +204,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn hosts_are_cut_from_their_ports() {
+    fn port_is_stripped_from_host() {
         for (host, name) in [
             ("a", "a"),
             ("a:80", "a"),
@@ -243,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn a_body_must_say_that_it_is_utf8_json() {
+    fn body_must_be_declared_as_utf8_json() {
         let with = |content_type: &str| Fields {
             content_type: Some(content_type.into()),
             ..Fields::default()
@@ -253,7 +257,7 @@ mod tests {
             "Application/JSON; charset=UTF-8",
             "application/json-rpc;charset=\"utf-8\"",
         ] {
-            assert_eq!(admit_json(&with(good)), Ok(()), "{good}");
+            assert_eq!(check_json(&with(good)), Ok(()), "{good}");
         }
         for bad in [
             "text/plain",
@@ -262,13 +266,13 @@ mod tests {
             "application/json; charset=latin1",
             "",
         ] {
-            assert_eq!(admit_json(&with(bad)).unwrap_err().status, 415, "{bad}");
+            assert_eq!(check_json(&with(bad)).unwrap_err().status, 415, "{bad}");
         }
-        assert_eq!(admit_json(&Fields::default()).unwrap_err().status, 415);
+        assert_eq!(check_json(&Fields::default()).unwrap_err().status, 415);
         let gzip = Fields {
             content_encoding: Some("gzip".into()),
             ..with("application/json")
         };
-        assert_eq!(admit_json(&gzip).unwrap_err().status, 415);
+        assert_eq!(check_json(&gzip).unwrap_err().status, 415);
     }
 }

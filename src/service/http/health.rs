@@ -1,7 +1,7 @@
-//! `/healthz`: does it live, is it ready.
+//! `/healthz`: liveness and readiness.
 //!
-//! It answers, as `/metrics` does, within a second whatever the board is doing, so that a
-//! supervisor can tell a slow store from a dead process.
+//! Like `/metrics`, it responds within a second whatever the board is doing, so that a supervisor
+//! can distinguish a slow store from a dead process.
 
 use serde::Serialize;
 
@@ -17,17 +17,17 @@ struct Health<'a> {
     live: bool,
     ready: bool,
     state: &'a str,
-    /// How many things were wrong at the start.
+    /// The number of problems found at startup.
     problems: usize,
     store: &'a str,
-    /// Boards of its ring that are there, this one counted.
+    /// The number of online boards in the ring, including this one.
     boards: usize,
 }
 
 impl<B: Backend> Service<B> {
-    /// 200 when the board is in the ring and its store answers, 503 until then.
-    pub(super) async fn health(&self) -> Answer {
-        let overview = self.overview_soon().await;
+    /// Responds with 200 when the board is in a ring and its store is usable, and 503 until then.
+    pub(super) async fn handle_health(&self) -> Answer {
+        let overview = self.try_overview().await;
         let state = overview
             .as_ref()
             .map_or(NodeState::Activating, |overview| overview.state);
@@ -43,7 +43,7 @@ impl<B: Backend> Service<B> {
             live: true,
             ready,
             state: state.as_str(),
-            problems: self.facts().problems.len(),
+            problems: self.env().problems.len(),
             store,
             boards: boards.max(1),
         };
@@ -51,9 +51,9 @@ impl<B: Backend> Service<B> {
         Answer::json(if ready { 200 } else { 503 }, text)
     }
 
-    /// The overview, unless the board takes too long.
-    pub(crate) async fn overview_soon(&self) -> Option<Box<Overview>> {
-        let bound = self.sleep(limit::PROBE_TIME_MAX);
-        race(self.overview(), bound).await?.ok()
+    /// Returns the overview, or `None` if the board fails or takes too long.
+    pub(crate) async fn try_overview(&self) -> Option<Box<Overview>> {
+        let timeout = self.sleep(limit::PROBE_TIME_MAX);
+        race(self.overview(), timeout).await?.ok()
     }
 }

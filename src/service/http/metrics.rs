@@ -1,7 +1,7 @@
-//! `/metrics`: what was counted, as Prometheus text.
+//! `/metrics`: counters and gauges in the Prometheus text format.
 //!
-//! Every figure has a line in a table here, with what it means, and is shown from the start: a
-//! counter that appears with its first 1 has never risen to whoever watches it.
+//! Every metric is listed here with its help text and is exported from the start. A scraper would
+//! miss the first increment of a counter that only appeared with the value 1.
 
 use std::fmt::Write;
 
@@ -11,7 +11,7 @@ use roundel_telemetry as telemetry;
 use crate::exchange::Answer;
 use crate::{Backend, Service};
 
-/// What a board's state comes to; the names go out as `roundel_NAME`.
+/// Gauges of the board's state, exported as `roundel_NAME`.
 const GAUGES: &[(&str, &str)] = &[
     ("uptime_seconds", "Time since the start."),
     ("boot", "Starts of this board so far."),
@@ -47,7 +47,7 @@ const GAUGES: &[(&str, &str)] = &[
     ("store_free_bytes", "Free space of the medium."),
 ];
 
-/// What a board counts; the names go out as `roundel_NAME_total`.
+/// The board's counters, exported as `roundel_NAME_total`.
 const COUNTERS: &[(&str, &str)] = &[
     ("boards_given_up", "Boards struck off after a long absence."),
     (
@@ -200,8 +200,8 @@ const COUNTERS: &[(&str, &str)] = &[
 ];
 
 impl<B: Backend> Service<B> {
-    /// What was counted, and the board's own figures while it answers.
-    pub(super) async fn metrics(&self) -> Answer {
+    /// Renders the process's counters, and the board's metrics if it responds in time.
+    pub(super) async fn handle_metrics(&self) -> Answer {
         let mut page = telemetry::render();
         page += &telemetry::operation::read().render();
         let name = "roundel_build_info";
@@ -211,11 +211,11 @@ impl<B: Backend> Service<B> {
             name,
             "Always 1; the label has the version.",
         );
-        let version = &self.facts().version;
-        line(&mut page, format_args!("{name}{{version=\"{version}\"}} 1"));
-        if let Some(bytes) = (self.facts().written_bytes)() {
+        let version = &self.env().version;
+        write_line(&mut page, format_args!("{name}{{version=\"{version}\"}} 1"));
+        if let Some(bytes) = (self.env().written_bytes)() {
             let help = "Bytes written to media by this process.";
-            figure(
+            write_metric(
                 &mut page,
                 "counter",
                 "storage_written_bytes_total",
@@ -223,21 +223,21 @@ impl<B: Backend> Service<B> {
                 bytes,
             );
         }
-        if let Some(bytes) = (self.facts().memory_bytes)() {
+        if let Some(bytes) = (self.env().memory_bytes)() {
             let help = "Memory that this process takes.";
-            figure(&mut page, "gauge", "resident_memory_bytes", help, bytes);
+            write_metric(&mut page, "gauge", "resident_memory_bytes", help, bytes);
         }
-        if let Some(overview) = self.overview_soon().await {
-            figures(&mut page, &overview, self.facts().problems.len());
+        if let Some(overview) = self.try_overview().await {
+            write_board_metrics(&mut page, &overview, self.env().problems.len());
         }
         Answer::new(200, "text/plain; version=0.0.4; charset=utf-8", page)
     }
 }
 
-fn figures(page: &mut String, overview: &Overview, problems_of_start: usize) {
+fn write_board_metrics(page: &mut String, overview: &Overview, startup_problems: usize) {
     let health = &overview.health;
     let alive = overview.members.iter().filter(|member| member.alive);
-    let problems = problems_of_start + health.troubles.len();
+    let problems = startup_problems + health.troubles.len();
     let counted = |name: &str| {
         let mut counters = overview.counters.iter();
         counters.find(|(it, _)| *it == name).map_or(0, |it| it.1)
@@ -258,10 +258,10 @@ fn figures(page: &mut String, overview: &Overview, problems_of_start: usize) {
             "problems" => problems as u64,
             other => counted(other),
         };
-        figure(page, "gauge", name, help, value);
+        write_metric(page, "gauge", name, help, value);
     }
     for (name, help) in COUNTERS {
-        figure(
+        write_metric(
             page,
             "counter",
             &format!("{name}_total"),
@@ -271,12 +271,12 @@ fn figures(page: &mut String, overview: &Overview, problems_of_start: usize) {
     }
 }
 
-fn figure(page: &mut String, kind: &str, name: &str, help: &str, value: u64) {
+fn write_metric(page: &mut String, kind: &str, name: &str, help: &str, value: u64) {
     let name = format!("roundel_{name}");
     telemetry::head(page, kind, &name, help);
-    line(page, format_args!("{name} {value}"));
+    write_line(page, format_args!("{name} {value}"));
 }
 
-fn line(page: &mut String, text: std::fmt::Arguments<'_>) {
+fn write_line(page: &mut String, text: std::fmt::Arguments<'_>) {
     writeln!(page, "{text}").expect("a String takes all that is written");
 }

@@ -10,15 +10,15 @@
 //! | `chord`, `message` | ring messages; requests that arrive over ZeroMQ |
 //! | `health`, `metrics` | endpoints for monitoring |
 
+mod async_reply;
 pub mod caller;
 pub mod charge;
 mod chord;
 pub(crate) mod guard;
 mod health;
-mod later;
-mod message;
 mod metrics;
 mod notation;
 mod path;
 mod privacy;
 mod route;
+mod zmq;

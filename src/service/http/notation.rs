@@ -1,8 +1,8 @@
 //! The notation of documents at `/rpc`: JSON or BSON.
 //!
-//! All other code works on JSON. A BSON request is turned into JSON once its caller is known. An
-//! answer is turned into BSON as the last step before it is signed and sent. So credentials cover
-//! the bytes that travel, and BSON is refused for the same faults as JSON.
+//! All other code works on JSON. A BSON request is converted to JSON after authentication. A
+//! response is converted to BSON as the last step before it is signed and sent. Signatures
+//! therefore cover the bytes on the wire, and BSON is refused for the same faults as JSON.
 //!
 //! Source: RFC 9110 §8.3 (Content-Type), §12.5.1 (Accept).
 
@@ -12,46 +12,48 @@ use std::ops::Range;
 use roundel_wire::jsonrpc::{Code, Fault, Json, Response, bson, digest_member};
 
 use crate::exchange::{Answer, Fields};
-use crate::visitor::{Refusal, refuse};
+use crate::principal::{Refusal, refuse};
 use crate::{Backend, Failure, Service};
 
 /// The content type of BSON.
 const BSON: &str = "application/bson";
-/// Those of JSON; answers have the first.
+/// The content types of JSON. Responses use the first.
 const JSON: [&str; 2] = ["application/json", "application/json-rpc"];
 /// A longer id would not leave room for the error in a datagram.
 const ECHOED_ID_BYTES_MAX: usize = 256;
 
-/// How a document is written.
+/// The encoding of a document.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Notation {
-    /// As text.
+    /// JSON text.
     #[default]
     Json,
-    /// In BSON.
+    /// Binary BSON.
     Bson,
 }
 
 impl Notation {
-    /// That of a request's body. Any other type is taken for JSON here, and refused as such.
+    /// Returns the notation of a request's body. Any other content type counts as JSON here, and is
+    /// refused by the JSON check.
     pub(super) fn of_body(fields: &Fields) -> Self {
-        match fields.content_type.as_deref().map(kind) {
+        match fields.content_type.as_deref().map(media_type) {
             Some(kind) if kind.eq_ignore_ascii_case(BSON) => Notation::Bson,
             _ => Notation::Json,
         }
     }
 
-    /// That of the answer: the one the client names, else that of the request.
+    /// Returns the notation of the response: the one that the client accepts, or else the
+    /// request's.
     ///
     /// # Errors
-    /// 406 when it takes neither.
+    /// 406 if the client accepts neither notation.
     pub(super) fn of_answer(fields: &Fields) -> Result<Self, Refusal> {
         let accept = fields.accept.as_deref().unwrap_or_default().trim();
         if accept.is_empty() {
             return Ok(Notation::of_body(fields));
         }
         let names = |known: &[&str]| {
-            let mut kinds = accept.split(',').map(kind);
+            let mut kinds = accept.split(',').map(media_type);
             kinds.any(|kind| known.iter().any(|it| kind.eq_ignore_ascii_case(it)))
         };
         match (names(&JSON), names(&[BSON])) {
@@ -67,7 +69,7 @@ impl Notation {
         }
     }
 
-    /// The credentials that a document carries, and where; as [`digest_member`].
+    /// Returns the credentials in a document and their byte range, as [`digest_member`] does.
     pub(super) fn digest_member(self, body: &[u8]) -> Option<(Range<usize>, &str)> {
         match self {
             Notation::Json => digest_member(body),
@@ -75,11 +77,11 @@ impl Notation {
         }
     }
 
-    /// The JSON of a body.
+    /// Converts a body to JSON.
     ///
     /// # Errors
-    /// What is answered when there is none.
-    pub(crate) fn read(self, body: &[u8]) -> Result<Cow<'_, [u8]>, Failure> {
+    /// The failure to respond with, if the body cannot be converted.
+    pub(crate) fn to_json(self, body: &[u8]) -> Result<Cow<'_, [u8]>, Failure> {
         match self {
             Notation::Json => Ok(body.into()),
             Notation::Bson => match bson::to_json(body) {
@@ -90,28 +92,28 @@ impl Notation {
     }
 }
 
-/// A media type without its parameters.
-fn kind(text: &str) -> &str {
+/// Returns a media type without its parameters.
+fn media_type(text: &str) -> &str {
     text.split(';').next().unwrap_or_default().trim()
 }
 
 impl Fields {
-    /// The request or its answer is in BSON: a copy in the other notation is made on the way.
+    /// Returns whether the request or its response is BSON, so that a converted copy is made.
     pub fn name_bson(&self) -> bool {
         Notation::of_body(self) == Notation::Bson || Notation::of_answer(self) == Ok(Notation::Bson)
     }
 }
 
 impl<B: Backend> Service<B> {
-    /// The answer in that notation, if it is a JSON document.
-    pub(super) fn written(&self, answer: Answer, notation: Notation) -> Answer {
+    /// Converts a response to `notation`, if it is a JSON document.
+    pub(super) fn encode_answer(&self, answer: Answer, notation: Notation) -> Answer {
         if notation == Notation::Json || answer.content_type != JSON[0] {
             return answer;
         }
         let text = std::str::from_utf8(&answer.body).expect("a JSON answer is text");
         let (status, document) = match bson::from_json(text) {
             Ok(document) => (answer.status, document),
-            Err(fault) => (406, self.unwritten(text, &fault)),
+            Err(fault) => (406, self.unencodable_error(text, &fault)),
         };
         Answer {
             status,
@@ -121,21 +123,21 @@ impl<B: Backend> Service<B> {
         }
     }
 
-    /// The error in place of an answer that BSON cannot carry.
-    fn unwritten(&self, text: &str, fault: &Fault) -> Vec<u8> {
+    /// Returns the error that replaces a response which BSON cannot represent.
+    fn unencodable_error(&self, text: &str, fault: &Fault) -> Vec<u8> {
         let reason = format!(
             "the request was carried out, but its answer has what BSON has not: {fault}; ask with \
              Accept: application/json"
         );
         let failure = Failure::new(Code::InvalidRequest, reason);
-        // The id may be what BSON has not.
-        let with_id = bson::from_json(&self.in_place_of(text.as_bytes(), &failure));
+        // The id itself may be the value that BSON cannot represent.
+        let with_id = bson::from_json(&self.replacement_error(text.as_bytes(), &failure));
         with_id
-            .or_else(|_| bson::from_json(&self.in_place_of(b"", &failure)))
+            .or_else(|_| bson::from_json(&self.replacement_error(b"", &failure)))
             .expect("BSON has all of an error without an id")
     }
 
-    /// What is sent in place of an answer with that body, which does not fit a datagram.
+    /// Returns the error that replaces a response with this body, which does not fit a datagram.
     pub fn too_large(&self, body: &[u8], content_type: &str, location: String) -> Answer {
         let failure = Failure::new(
             Code::TooLarge,
@@ -145,32 +147,32 @@ impl<B: Backend> Service<B> {
             BSON => Notation::Bson,
             _ => Notation::Json,
         };
-        let text = self.in_place_of(&notation.read(body).unwrap_or_default(), &failure);
+        let text = self.replacement_error(&notation.to_json(body).unwrap_or_default(), &failure);
         let answer = Answer::json(failure.status(), text).with("Location", location);
-        self.written(answer, notation)
+        self.encode_answer(answer, notation)
     }
 
-    /// The same answer without a vector time, which may be what makes it too long; none: it has
-    /// none.
+    /// Returns the response without its vector timestamp, which may be what makes it too long.
+    /// Returns `None` if it has none.
     pub fn without_vts(&self, answer: &Answer) -> Option<Answer> {
         self.shared.vector.as_ref()?;
         let notation = match answer.content_type {
             BSON => Notation::Bson,
             _ => Notation::Json,
         };
-        let text = notation.read(&answer.body).ok()?;
+        let text = notation.to_json(&answer.body).ok()?;
         let mut response = Response::parse(&text).ok()?;
         response.vts.take()?;
-        let written = self.written(Answer::json(answer.status, response.emit()), notation);
+        let written = self.encode_answer(Answer::json(answer.status, response.emit()), notation);
         Some(Answer {
             body: written.body,
             ..answer.clone()
         })
     }
 
-    /// An error in place of that answer. It keeps the request's id, so that the client can tell
-    /// what to ask again.
-    fn in_place_of(&self, answer: &[u8], failure: &Failure) -> String {
+    /// Returns an error that replaces `answer`. It keeps the request's id, so that the client knows
+    /// which request to repeat.
+    fn replacement_error(&self, answer: &[u8], failure: &Failure) -> String {
         let id = Response::parse(answer)
             .map(|response| response.id)
             .ok()
@@ -190,7 +192,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_answer_is_in_the_notation_the_client_names_or_the_requests() {
+    fn response_uses_accepted_notation_or_that_of_the_request() {
         use Notation::{Bson, Json};
         for (accept, to_json, to_bson) in [
             ("", Json, Bson),

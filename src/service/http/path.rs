@@ -1,4 +1,4 @@
-//! Paths of the JSON-RPC endpoints, and the documents that they take.
+//! Paths of the JSON-RPC endpoints, and the documents that they accept.
 
 use super::notation::Notation;
 use crate::exchange::{Fields, Request, Transport};
@@ -6,11 +6,11 @@ use roundel_wire::description::PRESENTATION_PATH;
 
 /// The JSON-RPC endpoint.
 pub(crate) const RPC: &str = "/rpc";
-/// JSON-RPC to the letter of its specification, for libraries.
+/// Strict JSON-RPC without extensions, for client libraries.
 pub(super) const JSON_RPC: &str = "/jsonrpc";
 /// The endpoint of ring messages.
 pub(super) const CHORD: &str = "/chord";
-/// Where clients that hold the key ask for a challenge.
+/// The endpoint at which clients with the cluster key request a challenge.
 pub(super) const CHALLENGE: &str = "/rnd1";
 
 /// Returns whether a request carries a JSON-RPC document, which may have credentials in it.
@@ -20,7 +20,7 @@ pub(super) fn takes_documents(request: &Request) -> bool {
         || posts && matches!(path(&request.target), RPC | JSON_RPC | CHORD)
 }
 
-/// Returns the notation of the answer to a request with these header fields.
+/// Returns the notation of the response to a request with these header fields.
 pub(super) fn answer_notation(target: &str, fields: &Fields) -> Notation {
     match path(target) {
         RPC => Notation::of_answer(fields).unwrap_or_default(),
@@ -33,7 +33,7 @@ pub(crate) fn path(target: &str) -> &str {
     target.split_once('?').map_or(target, |(path, _)| path)
 }
 
-/// Returns whether a path is the page's, or below it, or the root, which leads there.
+/// Returns whether a path is the web page's, is below it, or is the root, which redirects there.
 pub(super) fn is_page(path: &str) -> bool {
     let below = path.strip_prefix(PRESENTATION_PATH);
     path == "/" || below.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))

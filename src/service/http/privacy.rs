@@ -1,4 +1,4 @@
-//! The rules of a private ring for clients.
+//! The access rules of a private ring.
 //!
 //! Discovery documents, `/healthz`, the RND1 challenge and the login page stay public. Every other
 //! request needs credentials and TLS, unless it comes from the board itself. The check is made for
@@ -10,8 +10,8 @@ use roundel_wire::jsonrpc::{Code, Message};
 
 use super::path::{CHALLENGE, is_page, path};
 use crate::exchange::{Request, Transport};
+use crate::principal::{Refusal, is_confidential, is_local, refuse};
 use crate::upnp::device;
-use crate::visitor::{Refusal, is_here, is_private, refuse};
 use crate::{Backend, Failure, Service};
 
 const FEED: &str = "/presentation/events";
@@ -21,20 +21,21 @@ impl<B: Backend> Service<B> {
     ///
     /// # Errors
     /// 401 with the next step.
-    pub(super) fn admit_private(&self, request: &Request, caller: Caller) -> Result<(), Refusal> {
-        match self.check_privacy(caller, is_private(request)) {
+    pub(super) fn enforce_privacy(&self, request: &Request, caller: Caller) -> Result<(), Refusal> {
+        match self.check_privacy(caller, is_confidential(request)) {
             Err(denial) if !is_public(request) => refuse(401, denial.to_string()),
             _ => Ok(()),
         }
     }
 
-    /// Checks a request again before its result leaves. A watch may have waited since a time when
-    /// the ring was public.
+    /// Checks a request again before its result is sent. A watch may have started while the ring
+    /// was still public.
     ///
     /// # Errors
     /// 503, because the request may have been carried out.
-    pub(super) fn admit_result(&self, request: &Request, caller: Caller) -> Result<(), Refusal> {
-        let may_see = self.may_see_result(caller, is_private(request), || sets_privacy(request));
+    pub(super) fn recheck_privacy(&self, request: &Request, caller: Caller) -> Result<(), Refusal> {
+        let may_see =
+            self.may_see_result(caller, is_confidential(request), || sets_privacy(request));
         match may_see || is_public(request) {
             true => Ok(()),
             false => refuse(503, ExecuteError::Withheld.to_string()),
@@ -43,29 +44,30 @@ impl<B: Backend> Service<B> {
 
     /// Returns whether the ring is private and this caller may see only what is public.
     pub(crate) fn is_locked_for(&self, request: &Request, caller: Caller) -> bool {
-        self.check_privacy(caller, is_private(request)).is_err()
+        self.check_privacy(caller, is_confidential(request))
+            .is_err()
     }
 
     /// Checks that a result may be posted to the caller's host, which happens without TLS.
     ///
     /// # Errors
     /// -32002 in a private ring, unless the caller runs on this board.
-    pub(super) fn admit_post(&self, request: &Request) -> Result<(), Failure> {
-        match self.is_private() && !is_here(request) {
+    pub(super) fn check_post_allowed(&self, request: &Request) -> Result<(), Failure> {
+        match self.is_private() && !is_local(request) {
             false => Ok(()),
-            true => Err(not_posted()),
+            true => Err(post_refused()),
         }
     }
 }
 
-/// The refusal of a private ring to send a result to another address.
-pub(super) fn not_posted() -> Failure {
+/// Returns the error with which a private ring refuses to send a result to another address.
+pub(super) fn post_refused() -> Failure {
     let reason = "this ring is private and posts no results in clear text; leave out reply-to and \
                   X-Async-Location, and read the result from the connection";
     Failure::new(Code::Unauthorized, reason)
 }
 
-/// Returns whether a private ring answers this request for anybody.
+/// Returns whether a private ring serves this request without credentials.
 fn is_public(request: &Request) -> bool {
     let path = path(&request.target);
     let service = path.strip_prefix("/service/");
@@ -77,7 +79,7 @@ fn is_public(request: &Request) -> bool {
             || is_page(path) && path != FEED)
 }
 
-/// Returns whether this is the very call that made the ring private. Its result holds no value.
+/// Returns whether this is the call that made the ring private. Its result holds no stored value.
 fn sets_privacy(request: &Request) -> bool {
     let Ok(Message::Single(Ok(call))) = Message::parse(&request.body) else {
         return false;

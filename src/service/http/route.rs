@@ -8,57 +8,57 @@ use roundel_base::access::Caller;
 use roundel_wire::jsonrpc::{Code, Message, Query};
 
 use super::caller::Entry;
-use super::guard::{admit_document, admit_json, admit_xml, without_port};
+use super::guard::{check_document, check_json, check_xml, without_port};
 use super::notation::Notation;
 use super::path::{CHALLENGE, CHORD, JSON_RPC, RPC, is_page};
 use crate::exchange::{Answer, Fields, Request, Transport};
-use crate::rpc::{Answered, Manner};
+use crate::principal::{Principal, Refusal, is_confidential, refuse};
+use crate::rpc::{Dialect, RpcResponse};
 use crate::upnp::control::XML;
 use crate::upnp::device;
-use crate::visitor::{Refusal, Visitor, is_private, refuse};
 use crate::{Backend, Failure, Service};
 
-/// The port that browsers ask when none is named.
-const PORT_OF_PAGES: u16 = 80;
-/// The credentials that a refused caller may send (RFC 9110 §11.6.1).
+/// The port that browsers use when a URL names none.
+const HTTP_PORT_DEFAULT: u16 = 80;
+/// The authentication schemes offered to a refused caller (RFC 9110 §11.6.1).
 const CHALLENGE_FIELD: (&str, &str) = ("WWW-Authenticate", "RND1, Bearer");
 
 impl<B: Backend> Service<B> {
-    /// Answers an HTTP request.
+    /// Handles an HTTP request.
     ///
-    /// The caller carries out the answer's delay and post. Nothing in a request makes this panic.
+    /// The caller must apply the response's delay and send its post. No request makes this panic.
     pub async fn handle(&self, request: &Request) -> Answer {
         let entry = self.enter(request);
         self.charge_and_attend(request, entry).await
     }
 
-    /// As [`Service::handle`], once the sender is identified, and without the limits of its source.
+    /// As [`Service::handle`], for an authenticated sender and without the limits of its source.
     pub async fn attend(&self, request: &Request, entry: Entry) -> Answer {
-        let visitor = match entry.visitor {
-            Ok(visitor) => visitor,
-            Err(refusal) => return self.written(self.refuse(&refusal), entry.notation),
+        let principal = match entry.principal {
+            Ok(principal) => principal,
+            Err(refusal) => return self.encode_answer(self.refuse(&refusal), entry.notation),
         };
-        let routed = self.route(request, &visitor).await;
+        let routed = self.route(request, &principal).await;
         let answer = routed.unwrap_or_else(|refusal| self.refuse(&refusal));
-        let mut answer = self.written(answer, entry.notation);
-        answer.seal = visitor.seal;
-        let told = answer
+        let mut answer = self.encode_answer(answer, entry.notation);
+        answer.seal = principal.seal;
+        let has_challenge = answer
             .headers
             .iter()
             .any(|field| field.0 == CHALLENGE_FIELD.0);
-        match answer.status == 401 && !told {
+        match answer.status == 401 && !has_challenge {
             true => answer.with(CHALLENGE_FIELD.0, CHALLENGE_FIELD.1),
             false => answer,
         }
     }
 
-    /// Returns the refusal of a caller that is not let in. It needs no wait.
+    /// Returns the refusal for a sender that failed authentication, without waiting.
     pub fn refused(&self, entry: &Entry) -> Option<Answer> {
-        let refusal = entry.visitor.as_ref().err()?;
-        Some(self.written(self.refuse(refusal), entry.notation))
+        let refusal = entry.principal.as_ref().err()?;
+        Some(self.encode_answer(self.refuse(refusal), entry.notation))
     }
 
-    /// A refusal as a JSON-RPC error, for transports that must refuse by themselves.
+    /// Encodes a refusal as a JSON-RPC error, for transports that refuse a request themselves.
     pub fn refuse_with(&self, status: u16, reason: &str) -> Answer {
         self.refuse(&Refusal {
             status,
@@ -74,7 +74,7 @@ impl<B: Backend> Service<B> {
             _ => Code::InvalidRequest,
         };
         let failure = Failure::new(code, &refusal.reason);
-        let text = Answered::whole(&failure, self.clock().now(), Manner::Own).text;
+        let text = RpcResponse::from_failure(&failure, self.clock().now(), Dialect::Extended).text;
         let answer = Answer::json(refusal.status, text.unwrap_or_default());
         match refusal.status {
             401 => answer.with(CHALLENGE_FIELD.0, CHALLENGE_FIELD.1),
@@ -86,60 +86,67 @@ impl<B: Backend> Service<B> {
     pub(super) async fn route(
         &self,
         request: &Request,
-        visitor: &Visitor,
+        principal: &Principal,
     ) -> Result<Answer, Refusal> {
-        let answer = self.route_by_path(request, visitor).await?;
-        self.admit_result(request, visitor.caller)?;
+        let answer = self.route_by_path(request, principal).await?;
+        self.recheck_privacy(request, principal.caller)?;
         Ok(answer)
     }
 
-    async fn route_by_path(&self, request: &Request, visitor: &Visitor) -> Result<Answer, Refusal> {
+    async fn route_by_path(
+        &self,
+        request: &Request,
+        principal: &Principal,
+    ) -> Result<Answer, Refusal> {
         let fields = match &request.fields {
             Ok(fields) => fields,
             Err(error) => return refuse(400, error.to_string()),
         };
         if request.transport == Transport::Zmq {
-            return Ok(self.message(request, visitor).await);
+            return Ok(self.handle_zmq(request, principal).await);
         }
-        let caller = visitor.caller;
+        let caller = principal.caller;
         let (path, query) = match request.target.split_once('?') {
             Some((path, query)) => (path, Some(query)),
             None => (request.target.as_str(), None),
         };
         let method = request.method.as_str();
         let reads = matches!(method, "GET" | "HEAD");
-        if let Some(answer) = self.lead_to_page(request, fields) {
+        if let Some(answer) = self.redirect_port_80(request, fields) {
             return Ok(answer);
         }
         if let Some(location) = &fields.async_location
             && matches!(path, RPC | CHORD)
         {
-            return Ok(match self.answer_later(request, visitor, location) {
+            return Ok(match self.answer_later(request, principal, location) {
                 Ok(answer) => answer,
                 Err(failure) => self.fail(failure),
             });
         }
         match path {
-            RPC => self.rpc_own(request, fields, method, query, visitor).await,
-            JSON_RPC => self.rpc_plain(request, fields, visitor).await,
+            RPC => {
+                self.handle_extended_rpc(request, fields, method, query, principal)
+                    .await
+            }
+            JSON_RPC => self.handle_strict_rpc(request, fields, principal).await,
             CHORD if matches!(method, "POST" | "PUT") => {
-                admit_json(fields)?;
-                Ok(self.chord(request, caller).await)
+                check_json(fields)?;
+                Ok(self.handle_ring_message(request, caller).await)
             }
             CHORD => Ok(self.not_allowed("POST, PUT")),
             CHALLENGE if reads => Ok(self.challenge(request)),
-            "/healthz" if reads => Ok(self.health().await),
-            "/metrics" if reads => Ok(self.metrics().await),
+            "/healthz" if reads => Ok(self.handle_health().await),
+            "/metrics" if reads => Ok(self.handle_metrics().await),
             "/description.xml" if reads => {
-                let document = (self.facts().description_xml)(request.local);
+                let document = (self.env().description_xml)(request.local);
                 Ok(Answer::new(200, XML, document))
             }
             CHALLENGE | "/healthz" | "/metrics" | "/description.xml" => {
                 Ok(self.not_allowed("GET, HEAD"))
             }
-            _ if is_page(path) => Ok(self.page(request, path, fields, caller).await),
+            _ if is_page(path) => Ok(self.handle_page(request, path, fields, caller).await),
             _ => {
-                if let Some(answer) = self.upnp(request, fields, path, caller).await {
+                if let Some(answer) = self.handle_upnp(request, fields, path, caller).await {
                     return answer;
                 }
                 Ok(self.refuse_with(
@@ -151,57 +158,60 @@ impl<B: Backend> Service<B> {
         }
     }
 
-    /// Answers at `/rpc`.
-    async fn rpc_own(
+    /// Handles a request at `/rpc`.
+    async fn handle_extended_rpc(
         &self,
         request: &Request,
         fields: &Fields,
         method: &str,
         query: Option<&str>,
-        visitor: &Visitor,
+        principal: &Principal,
     ) -> Result<Answer, Refusal> {
         Notation::of_answer(fields)?;
         match method {
-            "GET" | "HEAD" => Ok(self.get(query.unwrap_or_default(), visitor).await),
+            "GET" | "HEAD" => Ok(self
+                .handle_rpc_get(query.unwrap_or_default(), principal)
+                .await),
             "POST" | "PUT" => {
-                let body = match admit_document(fields)?.read(&request.body) {
+                let body = match check_document(fields)?.to_json(&request.body) {
                     Ok(body) => body,
                     Err(failure) => return Ok(self.fail(failure)),
                 };
                 if let Cow::Owned(converted) = &body {
-                    self.keep(converted.len());
+                    self.retain_bytes(converted.len());
                 }
-                let private = is_private(request);
-                let answered = self.rpc(&body, visitor, private, Manner::Own);
-                Ok(answer(answered.await))
+                let private = is_confidential(request);
+                let response = self.handle_rpc(&body, principal, private, Dialect::Extended);
+                Ok(http_answer(response.await))
             }
             _ => Ok(self.not_allowed("GET, HEAD, POST, PUT")),
         }
     }
 
-    /// Answers at `/jsonrpc`.
-    async fn rpc_plain(
+    /// Handles a request at `/jsonrpc`.
+    async fn handle_strict_rpc(
         &self,
         request: &Request,
         fields: &Fields,
-        visitor: &Visitor,
+        principal: &Principal,
     ) -> Result<Answer, Refusal> {
         if request.method != "POST" {
             return Ok(self.not_allowed("POST"));
         }
-        // Some libraries name no type. A page of another site that does so names itself.
+        // Some libraries send no content type. A cross-site page that does so sends an Origin.
         if fields.content_type.is_some() || fields.origin.is_some() {
-            admit_json(fields)?;
+            check_json(fields)?;
         }
-        let private = is_private(request);
-        let answered = self.rpc(&request.body, visitor, private, Manner::Plain);
-        Ok(answer(answered.await))
+        let private = is_confidential(request);
+        let response = self.handle_rpc(&request.body, principal, private, Dialect::Strict);
+        Ok(http_answer(response.await))
     }
 
-    /// Redirects requests at port 80 to the board's own port: people type a name alone.
-    fn lead_to_page(&self, request: &Request, fields: &Fields) -> Option<Answer> {
-        let port = self.facts().endpoint.port();
-        let is_own = request.local.port() != PORT_OF_PAGES || port == PORT_OF_PAGES;
+    /// Redirects requests at port 80 to the board's own port, since users type a name without a
+    /// port.
+    fn redirect_port_80(&self, request: &Request, fields: &Fields) -> Option<Answer> {
+        let port = self.env().endpoint.port();
+        let is_own = request.local.port() != HTTP_PORT_DEFAULT || port == HTTP_PORT_DEFAULT;
         if is_own || request.transport == Transport::Udp {
             return None;
         }
@@ -215,8 +225,9 @@ impl<B: Backend> Service<B> {
         Some(Answer::silent(307).with("Location", location))
     }
 
-    /// Answers control points: icons, service descriptions, SOAP and GENA. None at another path.
-    async fn upnp(
+    /// Handles UPnP paths: icons, service descriptions, SOAP and GENA. Returns `None` for any other
+    /// path.
+    async fn handle_upnp(
         &self,
         request: &Request,
         fields: &Fields,
@@ -235,7 +246,7 @@ impl<B: Backend> Service<B> {
         let (topic, service) = device::Service::at(name)?;
         Some(match part {
             "description.xml" if reads => {
-                let document = service.scpd(self.facts().config_id).emit();
+                let document = service.scpd(self.env().config_id).emit();
                 Ok(Answer::new(200, XML, document))
             }
             "description.xml" => Ok(self.not_allowed("GET, HEAD")),
@@ -243,21 +254,23 @@ impl<B: Backend> Service<B> {
                 400,
                 "actions and events are asked for over TCP; a datagram's source can be forged",
             ),
-            "control" if method == "POST" => match admit_xml(fields) {
-                Ok(()) => self.control(service, request, fields, caller).await,
+            "control" if method == "POST" => match check_xml(fields) {
+                Ok(()) => self.handle_control(service, request, fields, caller).await,
                 Err(refusal) => Err(refusal),
             },
             "control" => Ok(self.not_allowed("POST")),
             "event" => match method {
-                "SUBSCRIBE" | "UNSUBSCRIBE" => Ok(self.subscribe(topic, request, fields).await),
+                "SUBSCRIBE" | "UNSUBSCRIBE" => {
+                    Ok(self.handle_subscribe(topic, request, fields).await)
+                }
                 _ => Ok(self.not_allowed("SUBSCRIBE, UNSUBSCRIBE")),
             },
             _ => return None,
         })
     }
 
-    /// The GET form, for methods that only read.
-    async fn get(&self, query: &str, visitor: &Visitor) -> Answer {
+    /// Handles the GET form of JSON-RPC, which is limited to read-only methods.
+    async fn handle_rpc_get(&self, query: &str, principal: &Principal) -> Answer {
         let query = match Query::parse(query) {
             Ok(query) => query,
             Err(error) => return self.fail(Failure::new(error.code(), error.to_string())),
@@ -268,13 +281,16 @@ impl<B: Backend> Service<B> {
         {
             return self.not_allowed("POST, PUT");
         }
-        let visitor = Visitor {
+        let principal = Principal {
             seal: None,
             waits: true,
-            ..*visitor
+            ..*principal
         };
-        let asked = query.request.as_bytes();
-        answer(self.rpc(asked, &visitor, false, Manner::Own).await)
+        let body = query.request.as_bytes();
+        http_answer(
+            self.handle_rpc(body, &principal, false, Dialect::Extended)
+                .await,
+        )
     }
 
     pub(crate) fn not_allowed(&self, allow: &'static str) -> Answer {
@@ -283,16 +299,20 @@ impl<B: Backend> Service<B> {
     }
 
     fn fail(&self, failure: Failure) -> Answer {
-        answer(Answered::whole(&failure, self.clock().now(), Manner::Own))
+        http_answer(RpcResponse::from_failure(
+            &failure,
+            self.clock().now(),
+            Dialect::Extended,
+        ))
     }
 }
 
-pub(crate) fn answer(answered: Answered) -> Answer {
-    let Some(text) = answered.text else {
-        return Answer::silent(answered.status);
+pub(crate) fn http_answer(response: RpcResponse) -> Answer {
+    let Some(text) = response.text else {
+        return Answer::silent(response.status);
     };
-    let answer = Answer::json(answered.status, text);
-    match answered.location {
+    let answer = Answer::json(response.status, text);
+    match response.location {
         Some(location) => answer.with("Location", location),
         None => answer,
     }

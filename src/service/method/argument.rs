@@ -1,8 +1,8 @@
-//! The arguments of one request, matched against what its method takes.
+//! The arguments of one request, matched against its method's parameters.
 //!
-//! Unknown, missing, repeated and misplaced arguments are refused by name; the values themselves
-//! are read by the accessors. A null stands for an argument left out, but for `value` of a put,
-//! which is read with [`Args::raw`].
+//! Unknown, missing, repeated and misplaced arguments are refused by name; the accessors parse the
+//! values. Null means an omitted argument, except for the `value` of a put, which is read with
+//! [`Args::raw`].
 
 use std::borrow::Cow;
 use std::fmt::Display;
@@ -24,9 +24,9 @@ use roundel_wire::jsonrpc::{Code, Json, Params, Request, nearest};
 
 use super::{Method, Param, Takes};
 
-/// Parameters this version does not carry out, wherever they are given.
+/// Parameters that are refused as unsupported, rather than unknown, by a method that lacks them.
 const NOT_SUPPORTED: [&str; 1] = ["expect"];
-/// A revision is a whole number that every JSON reader has exactly.
+/// The largest revision: the largest integer that every JSON parser represents exactly.
 const REVISION_MAX: u64 = (1 << 53) - 1;
 
 /// The arguments of a request.
@@ -37,7 +37,7 @@ pub struct Args<'a> {
 }
 
 impl<'a> Args<'a> {
-    /// Matches the request's params with what the method takes.
+    /// Matches the request's params against the method's parameters.
     ///
     /// # Errors
     /// -32602 that names the argument.
@@ -74,7 +74,8 @@ impl<'a> Args<'a> {
             Params::Named(members) => {
                 for (name, value) in members {
                     let index = params.iter().position(|param| param.name == name);
-                    values[index.ok_or_else(|| unknown(method, params, name))?] = Some(*value);
+                    values[index.ok_or_else(|| unknown_parameter(method, params, name))?] =
+                        Some(*value);
                 }
             }
         }
@@ -93,7 +94,7 @@ impl<'a> Args<'a> {
         })
     }
 
-    /// Matches an object with what a method takes, as if it were its parameters.
+    /// Matches the members of an object against a method's parameters.
     ///
     /// # Errors
     /// -32602 that names the argument.
@@ -108,12 +109,12 @@ impl<'a> Args<'a> {
         Args::bind(method, &request)
     }
 
-    /// The params as they were sent.
+    /// Returns the params as they were sent.
     pub fn text(&self) -> Option<Json<'a>> {
         self.text
     }
 
-    /// An argument as it was sent, null included.
+    /// Returns an argument as it was sent, including null.
     ///
     /// # Panics
     /// When the method does not declare a parameter of that name.
@@ -126,7 +127,7 @@ impl<'a> Args<'a> {
         self.values[index]
     }
 
-    /// An argument that is a string.
+    /// Returns a string argument.
     ///
     /// # Errors
     /// -32602 when it is something else.
@@ -141,7 +142,7 @@ impl<'a> Args<'a> {
         }
     }
 
-    /// Whether the method takes `triggers` and that is false.
+    /// Returns whether the method has a parameter `triggers` and the argument is false.
     ///
     /// # Errors
     /// -32602 when it is not a boolean.
@@ -158,10 +159,10 @@ impl<'a> Args<'a> {
         }
     }
 
-    /// An argument that is a key.
+    /// Returns a key argument.
     ///
     /// # Errors
-    /// -32602 when it is no string or empty, -32005 when it is too long.
+    /// -32602 if it is not a string or is empty, -32005 if it is too long.
     pub fn key(&self, name: &str) -> Result<Option<Key>, Failure> {
         let Some(text) = self.text_of(name)? else {
             return Ok(None);
@@ -179,15 +180,15 @@ impl<'a> Args<'a> {
         })
     }
 
-    /// A key that cannot be left out.
+    /// Returns a required key argument.
     ///
     /// # Errors
     /// As [`Args::key`]; -32602 when it is null.
     pub fn key_required(&self, name: &str) -> Result<Key, Failure> {
-        self.key(name)?.ok_or_else(|| null(name))
+        self.key(name)?.ok_or_else(|| null_argument(name))
     }
 
-    /// An argument that is an id.
+    /// Returns an id argument.
     ///
     /// # Errors
     /// -32602 when it is something else.
@@ -202,30 +203,30 @@ impl<'a> Args<'a> {
         })
     }
 
-    /// An id that cannot be left out.
+    /// Returns a required id argument.
     ///
     /// # Errors
     /// As [`Args::id`]; -32602 when it is null.
     pub fn id_required(&self, name: &str) -> Result<Id, Failure> {
-        self.id(name)?.ok_or_else(|| null(name))
+        self.id(name)?.ok_or_else(|| null_argument(name))
     }
 
-    /// A one-time code that cannot be left out.
+    /// Returns a required one-time join code.
     ///
     /// # Errors
     /// -32602 when it is something else.
     pub fn join_code(&self, name: &str) -> Result<JoinCode, Failure> {
-        let text = self.text_of(name)?.ok_or_else(|| null(name))?;
+        let text = self.text_of(name)?.ok_or_else(|| null_argument(name))?;
         let code = text.parse::<JoinCode>();
         code.map_err(|error| Failure::params(format!("parameter '{name}': {error}")))
     }
 
-    /// A numeric address that cannot be left out.
+    /// Returns a required numeric address.
     ///
     /// # Errors
     /// -32602 when it is something else.
     pub fn address(&self, name: &str) -> Result<SocketAddr, Failure> {
-        let text = self.text_of(name)?.ok_or_else(|| null(name))?;
+        let text = self.text_of(name)?.ok_or_else(|| null_argument(name))?;
         Address::parse(&text)
             .map(|address| address.endpoint)
             .ok_or_else(|| {
@@ -235,7 +236,7 @@ impl<'a> Args<'a> {
             })
     }
 
-    /// A whole number of `min` to `max`.
+    /// Returns an integer argument in `min..=max`.
     ///
     /// # Errors
     /// -32602 when it is something else.
@@ -260,7 +261,7 @@ impl<'a> Args<'a> {
             })
     }
 
-    /// Bytes in base64.
+    /// Returns the bytes of a base64 argument.
     ///
     /// # Errors
     /// -32602 when it is something else.
@@ -276,11 +277,11 @@ impl<'a> Args<'a> {
         })
     }
 
-    /// How many copies must agree.
+    /// Returns the consistency level: how many replicas must respond.
     ///
     /// # Errors
-    /// -32602 when it is none of the three. Strong keys take "strong" as well: they know no less,
-    /// but for a read of "one".
+    /// -32602 if it is not "one", "quorum" or "all". Strong keys also accept "strong", which is the
+    /// level of all their operations except a read with "one".
     pub fn consistency(&self, key: &Key) -> Result<Consistency, Failure> {
         match self.text_of("consistency")?.as_deref() {
             None | Some("quorum") => Ok(Consistency::Quorum),
@@ -297,10 +298,10 @@ impl<'a> Args<'a> {
         }
     }
 
-    /// A prefix of keys; empty when left out.
+    /// Returns the key prefix; empty if it is omitted.
     ///
     /// # Errors
-    /// -32602 when it is no string, -32005 when no key can be that long.
+    /// -32602 if it is not a string, -32005 if it is longer than any key.
     pub fn prefix(&self) -> Result<String, Failure> {
         let prefix = self.text_of("prefix")?.unwrap_or_default();
         if prefix.len() > limit::KEY_BYTES_MAX {
@@ -313,17 +314,17 @@ impl<'a> Args<'a> {
     }
 }
 
-/// An argument that is a revision or a lease.
+/// Returns a revision or lease argument.
 pub(super) fn revision(args: &Args<'_>, name: &str) -> Result<Option<Revision>, Failure> {
     let number = args.number(name, 0, REVISION_MAX)?;
     Ok(number.map(Revision))
 }
 
-fn null(name: &str) -> Failure {
+fn null_argument(name: &str) -> Failure {
     Failure::params(format!("parameter '{name}' is null; give it a value"))
 }
 
-fn unknown(method: &Method, params: &[Param], name: &str) -> Failure {
+fn unknown_parameter(method: &Method, params: &[Param], name: &str) -> Failure {
     let shown: String = name.chars().take(64).collect();
     if NOT_SUPPORTED.contains(&name) {
         return Failure::params(format!(

@@ -1,11 +1,11 @@
-//! The methods of the bucket: put, get, remove, list_items and scan_items.
+//! The key-value methods: `put`, `get`, `remove`, `list_items` and `scan_items`.
 //!
-//! What an operation means and how many copies must agree is `proto/replication`'s.
+//! `proto/replication` defines the semantics of the operations and their quorums.
 
 use bytes::Bytes;
 use serde::Serialize;
 
-use crate::{Facts, Failure};
+use crate::{Environment, Failure};
 use roundel_base::call::{Call, PageRequest, Reply};
 use roundel_base::id::Id;
 use roundel_base::item::{Key, Value};
@@ -14,7 +14,7 @@ use roundel_base::version::Version;
 use roundel_wire::jsonrpc::Code;
 
 use super::argument::Args;
-use super::shape::{Content, Covered, ItemRow, items, json, misplaced};
+use super::shape::{Content, CoverageRow, ItemRow, items, json, unexpected_reply};
 use super::{Method, Outcome, Param, Run, Scope, Takes, strong};
 
 const KEY: Param = Param::required("key", "text of 1 to 1,024 bytes");
@@ -25,7 +25,7 @@ const PAGE: &[Param] = &[
     Param::optional("after", "a key"),
 ];
 
-/// See the module.
+/// The key-value methods.
 pub(super) const METHODS: &[Method] = &[
     Method {
         name: "put",
@@ -57,7 +57,7 @@ pub(super) const METHODS: &[Method] = &[
                     consistency,
                 }))
             },
-            result: |_, args, reply| written(args, reply, false),
+            result: |_, args, reply| write_result(args, reply, false),
         },
     },
     Method {
@@ -74,7 +74,7 @@ pub(super) const METHODS: &[Method] = &[
                 let consistency = args.consistency(&key)?;
                 Ok(Call::Get { key, consistency })
             },
-            result: got,
+            result: get_result,
         },
     },
     Method {
@@ -92,7 +92,7 @@ pub(super) const METHODS: &[Method] = &[
                 let strong = strong::remove(args, &key)?;
                 Ok(strong.unwrap_or(Call::Remove { key, consistency }))
             },
-            result: |_, args, reply| written(args, reply, true),
+            result: |_, args, reply| write_result(args, reply, true),
         },
     },
     Method {
@@ -105,7 +105,7 @@ pub(super) const METHODS: &[Method] = &[
         doc: "Lists a page of the items this board holds, in key order.",
         run: Run::Board {
             call: |args| page_request(args).map(Call::ListItems),
-            result: |_, _, reply| page(&reply, false),
+            result: |_, _, reply| page_result(&reply, false),
         },
     },
     Method {
@@ -118,12 +118,12 @@ pub(super) const METHODS: &[Method] = &[
         doc: "Lists a page of the items of the whole ring, in key order.",
         run: Run::Board {
             call: |args| page_request(args).map(Call::ScanItems),
-            result: |_, _, reply| page(&reply, true),
+            result: |_, _, reply| page_result(&reply, true),
         },
     },
 ];
 
-/// Exactly one of `value` and `value_base64`.
+/// Returns the value of a put, from exactly one of `value` and `value_base64`.
 fn value(args: &Args<'_>) -> Result<Value, Failure> {
     let value = match (args.raw("value"), args.base64("value_base64")?) {
         (Some(json), None) => Value::Json(Bytes::copy_from_slice(json.text().as_bytes())),
@@ -163,17 +163,17 @@ fn page_request(args: &Args<'_>) -> Result<PageRequest, Failure> {
 }
 
 #[derive(Serialize)]
-struct Written {
+struct WriteResult {
     key: Key,
     node: Id,
     #[serde(skip_serializing_if = "Option::is_none")]
     removed: Option<bool>,
     version: Version,
     #[serde(flatten)]
-    covered: Covered,
+    covered: CoverageRow,
 }
 
-fn written(args: &Args<'_>, reply: Reply, remove: bool) -> Outcome {
+fn write_result(args: &Args<'_>, reply: Reply, remove: bool) -> Outcome {
     let Reply::Written {
         node,
         version,
@@ -181,9 +181,9 @@ fn written(args: &Args<'_>, reply: Reply, remove: bool) -> Outcome {
         coverage,
     } = reply
     else {
-        return Err(misplaced());
+        return Err(unexpected_reply());
     };
-    json(&Written {
+    json(&WriteResult {
         key: args.key_required("key")?,
         node,
         removed: remove.then_some(existed),
@@ -193,25 +193,25 @@ fn written(args: &Args<'_>, reply: Reply, remove: bool) -> Outcome {
 }
 
 #[derive(Serialize)]
-struct Got<'a> {
+struct GetResult<'a> {
     key: Key,
     #[serde(flatten)]
     content: Content<'a>,
     version: Version,
     #[serde(flatten)]
-    covered: Covered,
+    covered: CoverageRow,
 }
 
-fn got(_: &Facts, args: &Args<'_>, reply: Reply) -> Outcome {
+fn get_result(_: &Environment, args: &Args<'_>, reply: Reply) -> Outcome {
     let Reply::Value {
         value,
         version,
         coverage,
     } = reply
     else {
-        return Err(misplaced());
+        return Err(unexpected_reply());
     };
-    json(&Got {
+    json(&GetResult {
         key: args.key_required("key")?,
         content: Content::of(&value)?,
         version,
@@ -227,7 +227,7 @@ struct Page<'a> {
     degraded: Option<bool>,
 }
 
-fn page(reply: &Reply, scan: bool) -> Outcome {
+fn page_result(reply: &Reply, scan: bool) -> Outcome {
     let Reply::Page {
         items: rows,
         next,
@@ -235,7 +235,7 @@ fn page(reply: &Reply, scan: bool) -> Outcome {
         leased,
     } = reply
     else {
-        return Err(misplaced());
+        return Err(unexpected_reply());
     };
     json(&Page {
         items: items(rows, leased)?,

@@ -1,12 +1,12 @@
-//! The methods that have to do with the cluster's key: names and figures of it, whom it is given
-//! to, and its replacement. A key itself never leaves by any of them; a one-time code does, where
-//! nobody reads along ([`SECRET`]).
+//! The methods for the cluster key: its id and state, the admission of boards, and rotation. None
+//! of them returns the key itself. A one-time code is exchanged only over a confidential connection
+//! ([`SECRET`]).
 
 use std::borrow::Cow;
 
 use serde::Serialize;
 
-use crate::{Facts, Failure};
+use crate::{Environment, Failure};
 use roundel_base::call::{Call, Reply};
 use roundel_base::endpoint::{Name, SocketAddr};
 use roundel_base::id::Id;
@@ -14,7 +14,7 @@ use roundel_base::keys::{CodeView, Digits, KeyName, KeyView};
 use roundel_security::hex;
 
 use super::argument::Args;
-use super::shape::{FingerprintRow, json, misplaced};
+use super::shape::{FingerprintRow, json, unexpected_reply};
 use super::{Method, Outcome, Param, Run, Scope, Takes};
 
 const RESULT: &str = "{access, kid, epoch, previous?, next?, window_s, members, \
@@ -22,10 +22,10 @@ const RESULT: &str = "{access, kid, epoch, previous?, next?, window_s, members, 
                       code?: {left_s, attempts}, revoked: […], waiting: […], \
                       defined_before?: […], tls_pin, private}";
 
-/// Methods that take or tell a secret.
+/// Methods that take or return a secret.
 pub(super) const SECRET: [&str; 2] = ["make_join_code", "enter_join_code"];
 
-/// See the module.
+/// The methods for the cluster key.
 pub(super) const METHODS: &[Method] = &[
     Method {
         name: "get_key_state",
@@ -37,7 +37,7 @@ pub(super) const METHODS: &[Method] = &[
         doc: "Shows which key this board signs with, by name, and which boards ask to come in.",
         run: Run::Board {
             call: |_| Ok(Call::KeyState),
-            result: shown,
+            result: key_state_result,
         },
     },
     Method {
@@ -54,7 +54,7 @@ pub(super) const METHODS: &[Method] = &[
                     id: args.id_required("node")?,
                 })
             },
-            result: shown,
+            result: key_state_result,
         },
     },
     Method {
@@ -72,7 +72,7 @@ pub(super) const METHODS: &[Method] = &[
                     id: args.id_required("node")?,
                 })
             },
-            result: shown,
+            result: key_state_result,
         },
     },
     Method {
@@ -86,7 +86,7 @@ pub(super) const METHODS: &[Method] = &[
               what it holds comes along, the ring that accepts keeps its owner, key and removals.",
         run: Run::Board {
             call: |_| Ok(Call::AskIn),
-            result: shown,
+            result: key_state_result,
         },
     },
     Method {
@@ -100,7 +100,7 @@ pub(super) const METHODS: &[Method] = &[
               replaces the one before. Over TLS or on the board itself.",
         run: Run::Board {
             call: |_| Ok(Call::MakeCode),
-            result: made,
+            result: join_code_result,
         },
     },
     Method {
@@ -119,7 +119,7 @@ pub(super) const METHODS: &[Method] = &[
                     code: args.join_code("code")?,
                 })
             },
-            result: shown,
+            result: key_state_result,
         },
     },
     Method {
@@ -148,7 +148,7 @@ pub(super) const METHODS: &[Method] = &[
                     seen: seen.map(read).transpose()?,
                 })
             },
-            result: shown,
+            result: key_state_result,
         },
     },
     Method {
@@ -162,7 +162,7 @@ pub(super) const METHODS: &[Method] = &[
               boards are given it when they return.",
         run: Run::Board {
             call: |_| Ok(Call::Rotate { without: None }),
-            result: rotated,
+            result: rotation_result,
         },
     },
     Method {
@@ -180,7 +180,7 @@ pub(super) const METHODS: &[Method] = &[
                 Some("false") => Ok(Call::SetPrivate(false)),
                 _ => Err(Failure::params("parameter 'on' must be true or false")),
             },
-            result: shown,
+            result: key_state_result,
         },
     },
     Method {
@@ -198,7 +198,7 @@ pub(super) const METHODS: &[Method] = &[
                     without: Some(args.id_required("node")?),
                 })
             },
-            result: rotated,
+            result: rotation_result,
         },
     },
 ];
@@ -215,9 +215,9 @@ struct CodeRow {
     attempts: u8,
 }
 
-/// The only answer that tells a secret.
+/// The result of `make_join_code`, the only one here that contains a secret.
 #[derive(Serialize)]
-struct MadeRow {
+struct JoinCodeRow {
     code: String,
     #[serde(flatten)]
     view: CodeRow,
@@ -250,7 +250,8 @@ struct StateRow<'a> {
     code: Option<CodeRow>,
     revoked: &'a [Id],
     waiting: &'a [Id],
-    /// What is defined in the program since an earlier key. It outlives that, and whoever had it.
+    /// Definitions made under an earlier cluster key. They outlive that key and its holders'
+    /// access.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     defined_before: Vec<String>,
     /// SHA-256 of the public key of the board's certificate: its id.
@@ -258,7 +259,7 @@ struct StateRow<'a> {
     private: bool,
 }
 
-fn row(key: &KeyName) -> KeyRow<'_> {
+fn key_row(key: &KeyName) -> KeyRow<'_> {
     KeyRow {
         kid: &key.kid,
         epoch: key.epoch,
@@ -272,36 +273,36 @@ fn code_row(view: &CodeView) -> CodeRow {
     }
 }
 
-fn made(_: &Facts, _: &Args<'_>, reply: Reply) -> Outcome {
+fn join_code_result(_: &Environment, _: &Args<'_>, reply: Reply) -> Outcome {
     let Reply::Code { code, view } = reply else {
-        return Err(misplaced());
+        return Err(unexpected_reply());
     };
-    json(&MadeRow {
+    json(&JoinCodeRow {
         code: code.text(),
         view: code_row(&view),
     })
 }
 
-fn shown(facts: &Facts, _: &Args<'_>, reply: Reply) -> Outcome {
-    state(facts, reply, false)
+fn key_state_result(env: &Environment, _: &Args<'_>, reply: Reply) -> Outcome {
+    encode_state(env, reply, false)
 }
 
-/// As [`shown`], with what a thief of an earlier key may have left behind.
-fn rotated(facts: &Facts, _: &Args<'_>, reply: Reply) -> Outcome {
-    state(facts, reply, true)
+/// As [`key_state_result`], plus the definitions that a thief of an earlier key may have left.
+fn rotation_result(env: &Environment, _: &Args<'_>, reply: Reply) -> Outcome {
+    encode_state(env, reply, true)
 }
 
-/// Names of what was defined under another key than this one.
-fn defined_before(facts: &Facts, newest: &KeyName) -> Vec<String> {
-    let program = facts.program.borrow();
+/// Returns the names of the definitions that were made under a cluster key other than `newest`.
+fn defined_before(env: &Environment, newest: &KeyName) -> Vec<String> {
+    let program = env.program.borrow();
     let all = program.definitions();
     let older = all.filter(|(_, it, _)| hex::encode(&it.author.key) != newest.kid);
     older.map(|(slot, ..)| slot.name.clone()).collect()
 }
 
-fn state(facts: &Facts, reply: Reply, is_rotation: bool) -> Outcome {
+fn encode_state(env: &Environment, reply: Reply, is_rotation: bool) -> Outcome {
     let Reply::Keys(view) = reply else {
-        return Err(misplaced());
+        return Err(unexpected_reply());
     };
     let KeyView {
         access,
@@ -317,9 +318,9 @@ fn state(facts: &Facts, reply: Reply, is_rotation: bool) -> Outcome {
         revoked,
         waiting,
     } = &*view;
-    let place = |at: &SocketAddr| (at.ip().to_string(), at.port());
+    let split = |at: &SocketAddr| (at.ip().to_string(), at.port());
     let asking = asking.iter().map(|asking| {
-        let (addr, port) = place(&asking.endpoint);
+        let (addr, port) = split(&asking.endpoint);
         AskingRow {
             id: asking.id,
             name: &asking.name,
@@ -332,8 +333,8 @@ fn state(facts: &Facts, reply: Reply, is_rotation: bool) -> Outcome {
         access: access.as_str(),
         kid: &current.kid,
         epoch: current.epoch,
-        previous: previous.as_ref().map(row),
-        next: next.as_ref().map(row),
+        previous: previous.as_ref().map(key_row),
+        next: next.as_ref().map(key_row),
         window_s: window.as_secs(),
         members: *members,
         fingerprint: FingerprintRow::new(fingerprint),
@@ -342,10 +343,10 @@ fn state(facts: &Facts, reply: Reply, is_rotation: bool) -> Outcome {
         revoked,
         waiting,
         defined_before: match is_rotation {
-            true => defined_before(facts, next.as_ref().unwrap_or(current)),
+            true => defined_before(env, next.as_ref().unwrap_or(current)),
             false => Vec::new(),
         },
-        tls_pin: &facts.id,
+        tls_pin: &env.id,
         private: *is_private,
     })
 }

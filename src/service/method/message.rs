@@ -2,15 +2,15 @@
 
 use serde::Serialize;
 
-use crate::relay::{Ask, EntryKind, EntryRow, PASS};
-use crate::{Facts, Failure};
+use crate::relay::{EntryKind, EntryRow, LogRequest, PASS};
+use crate::{Environment, Failure};
 use roundel_base::limit;
 use roundel_proto::relay::Message;
 
 use super::shape::json;
 use super::{Later, Method, Param, Run, Scope, Takes};
 
-/// See the module.
+/// The methods of the message log.
 pub(super) const METHODS: &[Method] = &[
     Method {
         name: "log_message",
@@ -20,10 +20,10 @@ pub(super) const METHODS: &[Method] = &[
         takes: Takes::Params(&[Param::required("text", "at most 500 bytes")]),
         result: "{logged}",
         doc: "Writes a message into the log of every board.",
-        run: Run::Later(|facts, args| {
+        run: Run::Later(|env, args| {
             let text = args.text_of("text")?.unwrap_or_default();
             match text.len() {
-                1..=TEXT_BYTES_MAX => Ok(told(facts, Ask::Log(text.into_owned()))),
+                1..=TEXT_BYTES_MAX => Ok(submit(env, LogRequest::Log(text.into_owned()))),
                 got => Err(Failure::params(format!(
                     "parameter 'text' has 1 to {TEXT_BYTES_MAX} bytes; got {got}"
                 ))),
@@ -42,7 +42,7 @@ pub(super) const METHODS: &[Method] = &[
         ]),
         result: "{messages: [{number, time, board, kind, text}]}",
         doc: "Shows what this board has logged since its start, the latest last.",
-        run: Run::Later(|facts, args| {
+        run: Run::Later(|env, args| {
             #[derive(Serialize)]
             struct Messages<'a> {
                 messages: Vec<EntryRow<'a>>,
@@ -51,9 +51,9 @@ pub(super) const METHODS: &[Method] = &[
             let max = args
                 .number("limit", 1, limit::LOG_MESSAGES_MAX)?
                 .unwrap_or(100);
-            let read = facts.log.ask(match args.text_of("kind")? {
-                Some(word) => Ask::ReadKind(kind(&word)?, after, max),
-                None => Ask::Read(after, max),
+            let read = env.log.request(match args.text_of("kind")? {
+                Some(word) => LogRequest::ReadKind(parse_kind(&word)?, after, max),
+                None => LogRequest::Read(after, max),
             });
             Ok(Box::pin(async move {
                 let entries = read.await?;
@@ -75,10 +75,10 @@ pub(super) const METHODS: &[Method] = &[
         ]),
         result: "{logged}",
         doc: "Passes a message of the log on; boards ask this of each other.",
-        run: Run::Later(|facts, args| {
+        run: Run::Later(|env, args| {
             let message = Message {
                 origin: args.id_required("origin")?,
-                // Larger than a word of the smaller boards.
+                // The number may exceed `usize` on 32-bit boards.
                 number: args
                     .raw("number")
                     .and_then(|it| it.as_u64())
@@ -92,15 +92,15 @@ pub(super) const METHODS: &[Method] = &[
                     limit::LOG_LINE_BYTES_MAX
                 )));
             }
-            Ok(told(facts, Ask::Pass(message)))
+            Ok(submit(env, LogRequest::Pass(message)))
         }),
     },
 ];
 
-/// Bytes of a message: with its digit and its end it is a line.
+/// The maximum size of a message, so that it fits a log line with its leading digit and terminator.
 const TEXT_BYTES_MAX: usize = 500;
 
-fn kind(word: &str) -> Result<EntryKind, Failure> {
+fn parse_kind(word: &str) -> Result<EntryKind, Failure> {
     match word {
         "message" => Ok(EntryKind::Message),
         "audit" => Ok(EntryKind::Audit),
@@ -111,14 +111,14 @@ fn kind(word: &str) -> Result<EntryKind, Failure> {
     }
 }
 
-fn told(facts: &Facts, ask: Ask) -> Later {
+fn submit(env: &Environment, request: LogRequest) -> Later {
     #[derive(Serialize)]
     struct Logged {
         logged: bool,
     }
-    let told = facts.log.ask(ask);
+    let reply = env.log.request(request);
     Box::pin(async move {
-        told.await?;
+        reply.await?;
         json(&Logged { logged: true })
     })
 }

@@ -1,8 +1,8 @@
-//! The method table: the one place that says which methods there are, what they take and answer.
+//! The method table: the only definition of the methods, their parameters and their results.
 //!
-//! JSON-RPC, the GET form, ring messages at `/chord` and the reference page all come from it. A
-//! method is two pure functions around one [`Call`] (or one function, when the answer is known
-//! here); nothing in this module waits.
+//! JSON-RPC, the GET form, ring messages at `/chord` and the reference page all derive from it. A
+//! method is two pure functions around one [`Call`], or one function if the service can answer by
+//! itself. Nothing in this module blocks.
 //!
 //! Source: the thirteen messages of the Chord seed and Round's native methods.
 
@@ -26,33 +26,33 @@ use std::pin::Pin;
 use serde_json::value::RawValue;
 
 pub use argument::Args;
-pub use program::Verb;
+pub use program::ProgramMethod;
 pub use roundel_base::access::Scope;
 pub(crate) use shape::standing;
-pub(crate) use state::{View, events, shown};
+pub(crate) use state::{View, events, render_view};
 pub(crate) use watch::watches_one_key;
 
 use roundel_base::call::{Call, Reply};
 use roundel_wire::jsonrpc::nearest;
 
-use super::{Facts, Failure};
+use super::{Environment, Failure};
 
-/// One JSON value, or why there is none.
+/// The result of a method: one JSON value, or a failure.
 pub type Outcome = Result<Box<RawValue>, Failure>;
 
-/// A parameter.
+/// A parameter of a method.
 #[derive(Clone, Copy, Debug)]
 pub struct Param {
-    /// Its name in requests.
+    /// The parameter's name in requests.
     pub name: &'static str,
-    /// Its type, in words.
+    /// A description of its type, for users.
     pub kind: &'static str,
-    /// It cannot be left out.
+    /// Whether the parameter is required.
     pub required: bool,
 }
 
 impl Param {
-    /// A parameter that must be given.
+    /// Defines a required parameter.
     pub const fn required(name: &'static str, kind: &'static str) -> Self {
         Param {
             name,
@@ -61,7 +61,7 @@ impl Param {
         }
     }
 
-    /// A parameter that may be left out (or null).
+    /// Defines a parameter that may be omitted or null.
     pub const fn optional(name: &'static str, kind: &'static str) -> Self {
         Param {
             name,
@@ -71,81 +71,83 @@ impl Param {
     }
 }
 
-/// What a method takes.
+/// The parameters that a method accepts.
 #[derive(Clone, Copy, Debug)]
 pub enum Takes {
-    /// These, by name or in this order.
+    /// The listed parameters, by name or by position.
     Params(&'static [Param]),
-    /// Anything.
+    /// Any parameters.
     Anything,
 }
 
-/// How a method is carried out.
+/// The implementation of a method.
 #[derive(Clone, Copy)]
 pub enum Run {
-    /// The board is asked.
+    /// The method is a call on the board.
     Board {
-        /// What to ask it.
+        /// Builds the call from the arguments.
         call: fn(&Args<'_>) -> Result<Call, Failure>,
-        /// What to make of the answer.
-        result: fn(&Facts, &Args<'_>, Reply) -> Outcome,
+        /// Builds the result from the board's reply.
+        result: fn(&Environment, &Args<'_>, Reply) -> Outcome,
     },
-    /// The answer is known here.
-    Here(fn(&Facts, &Args<'_>) -> Outcome),
-    /// Files are written here; the answer comes when that is done.
-    Later(fn(&Facts, &Args<'_>) -> Result<Later, Failure>),
-    /// It has to do with scripts.
-    Program(Verb),
+    /// The service computes the result itself.
+    Here(fn(&Environment, &Args<'_>) -> Outcome),
+    /// The method runs asynchronously outside the board, for example to write files.
+    Later(fn(&Environment, &Args<'_>) -> Result<Later, Failure>),
+    /// The method concerns scripts; `service/program` implements it.
+    Program(ProgramMethod),
 }
 
-/// An answer that is not there yet.
+/// The pending result of a method.
 pub type Later = Pin<Box<dyn Future<Output = Outcome> + Send>>;
 
-/// A method.
+/// A JSON-RPC method.
 #[derive(Clone, Copy)]
 pub struct Method {
-    /// Its name.
+    /// The method's name.
     pub name: &'static str,
-    /// Other names for it; a leading `_` is accepted on any name.
+    /// Alternative names. A leading `_` is accepted on any name.
     pub aliases: &'static [&'static str],
-    /// It changes nothing: GET may ask it.
+    /// Whether the method is read-only, and may therefore be called by GET.
     pub reads: bool,
-    /// What a caller must be allowed to do.
+    /// The scope that a caller needs.
     pub scope: Scope,
-    /// What it takes.
+    /// The accepted parameters.
     pub takes: Takes,
-    /// The shape of its result, in words.
+    /// A description of the result's shape, for users.
     pub result: &'static str,
-    /// What it does, one sentence.
+    /// A one-sentence description.
     pub doc: &'static str,
-    /// How it is carried out.
+    /// The implementation.
     pub run: Run,
 }
 
 impl Method {
-    /// It takes or tells a secret, so that it is carried out over TLS or on the board itself only,
-    /// and never for another board.
+    /// Returns whether the method takes or returns a secret. Such a method runs only over TLS or on
+    /// the board itself, and is never forwarded.
     pub fn is_secret(&self) -> bool {
-        key::SECRET.contains(&self.name) || matches!(self.run, Run::Program(Verb::ExportProgram))
+        key::SECRET.contains(&self.name)
+            || matches!(self.run, Run::Program(ProgramMethod::ExportProgram))
     }
 
-    /// It changes something by itself. What a job changes, it asks of other methods.
+    /// Returns whether the method itself changes anything. A job does not: it calls other methods.
     pub(crate) fn changes(&self) -> bool {
-        let looks = matches!(
+        let is_read_only = matches!(
             self.run,
             Run::Program(
-                Verb::PostJob
-                    | Verb::GetProgram
-                    | Verb::ExportProgram
-                    | Verb::Log
-                    | Verb::GetDelays
+                ProgramMethod::PostJob
+                    | ProgramMethod::GetProgram
+                    | ProgramMethod::ExportProgram
+                    | ProgramMethod::Log
+                    | ProgramMethod::GetDelays
             )
         );
-        self.scope > Scope::Read && !looks
+        self.scope > Scope::Read && !is_read_only
     }
 }
 
-/// Methods by name. They stay in the program's file: copies would be memory of every idle board.
+/// The methods by name. The table refers to static data in the executable, since copies would take
+/// memory on every idle board.
 #[derive(Clone)]
 pub struct Table {
     names: BTreeMap<&'static str, &'static Method>,
@@ -153,7 +155,7 @@ pub struct Table {
 }
 
 impl Table {
-    /// The product's methods.
+    /// Returns the table of roundel's built-in methods.
     pub fn standard() -> Self {
         let each = [
             ring::METHODS,
@@ -169,7 +171,7 @@ impl Table {
         Table::of(each.into_iter().flatten())
     }
 
-    /// A table of just these methods.
+    /// Returns a table of exactly these methods.
     ///
     /// # Panics
     /// When two of them share a name.
@@ -188,7 +190,7 @@ impl Table {
         table
     }
 
-    /// The method of that name or alias.
+    /// Returns the method with this name or alias.
     pub fn find(&self, name: &str) -> Option<&'static Method> {
         let found = self.names.get(name);
         found
@@ -196,17 +198,17 @@ impl Table {
             .copied()
     }
 
-    /// The known name a misspelt one most resembles.
+    /// Returns the method name that is closest to a misspelt one.
     pub fn nearest(&self, name: &str) -> Option<&str> {
         nearest(name, self.methods.iter().map(|method| method.name))
     }
 
-    /// Every method, in the order of the reference page.
+    /// Returns every method, in the order of the reference page.
     pub fn methods(&self) -> &[&'static Method] {
         &self.methods
     }
 
-    /// The reference page's table, in Markdown.
+    /// Returns the reference page's table, in Markdown.
     pub fn markdown(&self) -> String {
         let mut page = String::from(
             "| Method | Scope | Parameters | Result | What it does |\n|---|---|---|---|---|\n",
@@ -235,6 +237,10 @@ impl Table {
         page.replace("\"|\"", "\"\\|\"")
     }
 }
+
+// Released names, kept for programs that use them.
+#[doc(hidden)]
+pub use self::ProgramMethod as Verb;
 
 #[cfg(test)]
 mod tests {
@@ -269,7 +275,7 @@ mod tests {
     }
 
     #[test]
-    fn methods_that_change_something_are_not_open_to_get() {
+    fn only_read_scope_methods_allow_get() {
         for method in Table::standard().methods() {
             assert_eq!(method.reads, method.scope == Scope::Read, "{}", method.name);
         }

@@ -1,22 +1,22 @@
-//! The methods for ZRE peers: who is there, whispers and shouts.
+//! The methods for ZRE peers: listing them, whispers and shouts.
 
 use bytes::Bytes;
 use serde::Serialize;
 
-use crate::zre::{Ask, Peer, Told};
-use crate::{Facts, Failure};
+use crate::zre::{Peer, ZreReply, ZreRequest};
+use crate::{Environment, Failure};
 use roundel_wire::jsonrpc::Code;
 
 use super::argument::Args;
 use super::shape::json;
 use super::{Later, Method, Param, Run, Scope, Takes};
 
-/// Bytes of a whisper or a shout.
+/// The maximum size of a whisper or a shout.
 const CONTENT_BYTES_MAX: usize = 512 * 1_024;
 const TEXT: Param = Param::optional("text", "what is said");
 const BASE64: Param = Param::optional("base64", "the same as bytes, in place of text");
 
-/// See the module.
+/// The methods for ZRE peers.
 pub(super) const METHODS: &[Method] = &[
     Method {
         name: "get_peers",
@@ -26,7 +26,7 @@ pub(super) const METHODS: &[Method] = &[
         takes: Takes::Params(&[]),
         result: "{peers: [{id, name, address, groups, headers}]}",
         doc: "Lists the ZRE peers that this board hears of.",
-        run: Run::Later(|facts, _| Ok(ask(facts, Ask::Peers))),
+        run: Run::Later(|env, _| Ok(request(env, ZreRequest::Peers))),
     },
     Method {
         name: "whisper",
@@ -40,9 +40,9 @@ pub(super) const METHODS: &[Method] = &[
         ]),
         result: "{heard}",
         doc: "Says something to one ZRE peer.",
-        run: Run::Later(|facts, args| {
+        run: Run::Later(|env, args| {
             let peer = args.text_of("peer")?.unwrap_or_default().into_owned();
-            Ok(ask(facts, Ask::Whisper(peer, content(args)?)))
+            Ok(request(env, ZreRequest::Whisper(peer, content(args)?)))
         }),
     },
     Method {
@@ -57,9 +57,9 @@ pub(super) const METHODS: &[Method] = &[
         ]),
         result: "{heard}",
         doc: "Says something to the ZRE peers of a group.",
-        run: Run::Later(|facts, args| {
+        run: Run::Later(|env, args| {
             let group = args.text_of("group")?.unwrap_or_default().into_owned();
-            Ok(ask(facts, Ask::Shout(group, content(args)?)))
+            Ok(request(env, ZreRequest::Shout(group, content(args)?)))
         }),
     },
 ];
@@ -79,18 +79,18 @@ fn content(args: &Args<'_>) -> Result<Bytes, Failure> {
     }
 }
 
-fn ask(facts: &Facts, ask: Ask) -> Later {
+fn request(env: &Environment, request: ZreRequest) -> Later {
     #[derive(Serialize)]
     #[serde(untagged)]
     enum Row {
         Peers { peers: Vec<Peer> },
         Heard { heard: usize },
     }
-    let told = (facts.peers)(ask);
+    let reply = (env.peers)(request);
     Box::pin(async move {
-        json(&match told.await? {
-            Told::Peers(peers) => Row::Peers { peers },
-            Told::Heard(heard) => Row::Heard { heard },
+        json(&match reply.await? {
+            ZreReply::Peers(peers) => Row::Peers { peers },
+            ZreReply::Heard(heard) => Row::Heard { heard },
         })
     })
 }

@@ -1,40 +1,40 @@
-//! The methods by which owners program their ring, and what runs code once. `service/program`
-//! carries them out.
+//! The methods with which owners program their ring or run code once. `service/program` implements
+//! them.
 //!
-//! Names and meaning are Round's, but for triggers, devices, the whole program and the record.
+//! Names and semantics follow Round, except for triggers, devices, whole programs and the run log.
 
 use roundel_base::program::Kind;
 
 use super::{Method, Param, Run, Scope, Takes};
 
-/// What such a method does.
+/// A method that `service/program` implements.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Verb {
-    /// Defines something.
+pub enum ProgramMethod {
+    /// Adds or replaces a definition.
     Set(Kind),
     /// Removes a definition.
     Remove(Kind),
-    /// Defines much at once.
+    /// Sets many definitions atomically.
     SetProgram,
-    /// Shows everything that is defined.
+    /// Lists all definitions.
     GetProgram,
     /// Runs code once.
     PostJob,
-    /// Shows what has run.
+    /// Returns the log of recent runs.
     Log,
-    /// Keeps a text in this board's memory.
+    /// Stores a value in this board's in-memory registry.
     SetRegistry,
-    /// Reads it.
+    /// Reads a registry value.
     GetRegistry,
-    /// Removes it.
+    /// Removes a registry value.
     RemoveRegistry,
-    /// Returns everything that is defined, with the secrets of devices.
+    /// Returns all definitions, with the secrets of devices.
     ExportProgram,
     /// Starts or restarts a named delay.
     SetDelay,
-    /// Cancels one.
+    /// Cancels a delay.
     RemoveDelay,
-    /// Lists those that are pending.
+    /// Lists the pending delays.
     GetDelays,
 }
 
@@ -56,7 +56,7 @@ const KEY: Param = Param::required("key", "text");
 const fn method(
     name: &'static str,
     scope: Scope,
-    verb: Verb,
+    op: ProgramMethod,
     params: &'static [Param],
     result: &'static str,
     doc: &'static str,
@@ -69,7 +69,7 @@ const fn method(
         takes: Takes::Params(params),
         result,
         doc,
-        run: Run::Program(verb),
+        run: Run::Program(op),
     }
 }
 
@@ -79,21 +79,28 @@ const fn set(
     params: &'static [Param],
     doc: &'static str,
 ) -> Method {
-    method(name, Scope::Admin, Verb::Set(kind), params, "{name}", doc)
+    method(
+        name,
+        Scope::Admin,
+        ProgramMethod::Set(kind),
+        params,
+        "{name}",
+        doc,
+    )
 }
 
 const fn remove(kind: Kind, name: &'static str, doc: &'static str) -> Method {
     method(
         name,
         Scope::Admin,
-        Verb::Remove(kind),
+        ProgramMethod::Remove(kind),
         &[NAME],
         "{name}",
         doc,
     )
 }
 
-/// See the module.
+/// The methods for scripts, rules, devices, delays and the registry.
 pub(super) const METHODS: &[Method] = &[
     set(
         Kind::Method,
@@ -181,7 +188,7 @@ pub(super) const METHODS: &[Method] = &[
     method(
         "remove_route",
         Scope::Admin,
-        Verb::Remove(Kind::Route),
+        ProgramMethod::Remove(Kind::Route),
         &[
             Param::optional("name", "its name"),
             Param::optional("src", "without a name: its source"),
@@ -227,7 +234,7 @@ pub(super) const METHODS: &[Method] = &[
     method(
         "set_program",
         Scope::Admin,
-        Verb::SetProgram,
+        ProgramMethod::SetProgram,
         &[
             Param::optional("methods", "a list, each entry as set_method takes it"),
             Param::optional("timers", "the same"),
@@ -245,7 +252,7 @@ pub(super) const METHODS: &[Method] = &[
     method(
         "get_program",
         Scope::Admin,
-        Verb::GetProgram,
+        ProgramMethod::GetProgram,
         &[],
         "{methods: […], timers: […], triggers: […], routes: […], aliases: […], devices: […], \
          unreadable, older: […], zone?}",
@@ -254,7 +261,7 @@ pub(super) const METHODS: &[Method] = &[
     method(
         "export_program",
         Scope::Admin,
-        Verb::ExportProgram,
+        ProgramMethod::ExportProgram,
         &[],
         "{program, unreadable}",
         "Returns all definitions as set_program takes them, with the secrets of devices. Only \
@@ -263,7 +270,7 @@ pub(super) const METHODS: &[Method] = &[
     method(
         "post_job",
         Scope::Write,
-        Verb::PostJob,
+        ProgramMethod::PostJob,
         &[
             Param::required("code", "JavaScript"),
             LANG,
@@ -279,7 +286,7 @@ pub(super) const METHODS: &[Method] = &[
     method(
         "get_script_log",
         Scope::Write,
-        Verb::Log,
+        ProgramMethod::Log,
         &[
             Param::optional("name", "only of this definition; \"job\" for posted code"),
             Param::optional("after", "the number of a run"),
@@ -295,7 +302,7 @@ pub(super) const METHODS: &[Method] = &[
     method(
         "set_delay",
         Scope::Write,
-        Verb::SetDelay,
+        ProgramMethod::SetDelay,
         &[
             NAME,
             Param::required("duration", "milliseconds, from 100 to a year"),
@@ -308,7 +315,7 @@ pub(super) const METHODS: &[Method] = &[
     method(
         "remove_delay",
         Scope::Write,
-        Verb::RemoveDelay,
+        ProgramMethod::RemoveDelay,
         &[NAME],
         "{name, removed}",
         "Cancels a delay, if it is pending.",
@@ -316,7 +323,7 @@ pub(super) const METHODS: &[Method] = &[
     method(
         "get_delays",
         Scope::Write,
-        Verb::GetDelays,
+        ProgramMethod::GetDelays,
         &[],
         "{delays: [{name, duration, left_ms, method, params}]}",
         "Lists the pending delays.",
@@ -324,7 +331,7 @@ pub(super) const METHODS: &[Method] = &[
     method(
         "set_registry",
         Scope::Write,
-        Verb::SetRegistry,
+        ProgramMethod::SetRegistry,
         &[KEY, VALUE, Param::optional("val", "as value")],
         "null",
         "Keeps a value in the memory of this board, until it stops.",
@@ -332,7 +339,7 @@ pub(super) const METHODS: &[Method] = &[
     method(
         "get_registry",
         Scope::Read,
-        Verb::GetRegistry,
+        ProgramMethod::GetRegistry,
         &[KEY],
         "{key, value, val, ts, lts}",
         "Reads a value from the memory of this board.",
@@ -340,7 +347,7 @@ pub(super) const METHODS: &[Method] = &[
     method(
         "remove_registry",
         Scope::Write,
-        Verb::RemoveRegistry,
+        ProgramMethod::RemoveRegistry,
         &[KEY],
         "null",
         "Removes a value from the memory of this board.",

@@ -1,7 +1,7 @@
-//! The methods of the ring: ring messages, and remove_node (Round's name for striking
-//! an absent board from the roster).
+//! The ring methods: the ring messages, and `remove_node` (Round's name for removing an offline
+//! board from the roster).
 //!
-//! What they do to the ring is `proto/ring`'s and `proto/roster`'s.
+//! `proto/ring` and `proto/roster` define their effect on the ring.
 
 use serde::Serialize;
 
@@ -11,7 +11,7 @@ use roundel_base::id::Id;
 use roundel_base::item::Key;
 
 use super::argument::Args;
-use super::shape::{FingerRow, Node, json, misplaced, nodes};
+use super::shape::{FingerRow, Node, json, nodes, unexpected_reply};
 use super::{Method, Outcome, Param, Run, Scope, Takes};
 
 const TARGET: &[Param] = &[
@@ -20,7 +20,7 @@ const TARGET: &[Param] = &[
 ];
 const LOOKUP: &str = "{id, name, address, alive, hops, path, point?, copies?}";
 
-/// See the module.
+/// The ring methods.
 pub(super) const METHODS: &[Method] = &[
     Method {
         name: "join_ring",
@@ -36,7 +36,7 @@ pub(super) const METHODS: &[Method] = &[
                     sponsor: args.address("sponsoring_node")?,
                 })
             },
-            result: |_, _, reply| joined(&reply),
+            result: |_, _, reply| join_result(&reply),
         },
     },
     Method {
@@ -48,8 +48,8 @@ pub(super) const METHODS: &[Method] = &[
         result: "{transferred, to}",
         doc: "Leaves the ring, by default after handing everything over.",
         run: Run::Board {
-            call: leave,
-            result: |_, _, reply| left(&reply),
+            call: leave_call,
+            result: |_, _, reply| leave_result(&reply),
         },
     },
     Method {
@@ -62,7 +62,7 @@ pub(super) const METHODS: &[Method] = &[
         doc: "Runs one round of stabilisation now.",
         run: Run::Board {
             call: |_| Ok(Call::Stabilize),
-            result: |_, _, reply| stabilized(&reply),
+            result: |_, _, reply| stabilize_result(&reply),
         },
     },
     Method {
@@ -77,7 +77,7 @@ pub(super) const METHODS: &[Method] = &[
             call: |_| Ok(Call::InitFingers),
             result: |_, _, reply| match reply {
                 Reply::FingersInitialized { count } => json(&Count { count }),
-                _ => Err(misplaced()),
+                _ => Err(unexpected_reply()),
             },
         },
     },
@@ -96,7 +96,7 @@ pub(super) const METHODS: &[Method] = &[
                     index: finger.index,
                     finger: FingerRow::from(&finger),
                 }),
-                _ => Err(misplaced()),
+                _ => Err(unexpected_reply()),
             },
         },
     },
@@ -122,7 +122,7 @@ pub(super) const METHODS: &[Method] = &[
                     accepted: *accepted,
                     predecessor: predecessor.into(),
                 }),
-                _ => Err(misplaced()),
+                _ => Err(unexpected_reply()),
             },
         },
     },
@@ -136,7 +136,7 @@ pub(super) const METHODS: &[Method] = &[
         doc: "Shows predecessor, successors and finger table.",
         run: Run::Board {
             call: |_| Ok(Call::Fingers),
-            result: |_, _, reply| fingers(&reply),
+            result: |_, _, reply| fingers_result(&reply),
         },
     },
     Method {
@@ -150,7 +150,7 @@ pub(super) const METHODS: &[Method] = &[
             own successor.",
         run: Run::Board {
             call: |args| target(args).map(Call::FindSuccessor),
-            result: |_, args, reply| lookup(args, &reply),
+            result: |_, args, reply| lookup_result(args, &reply),
         },
     },
     Method {
@@ -164,7 +164,7 @@ pub(super) const METHODS: &[Method] = &[
             predecessor.",
         run: Run::Board {
             call: |args| target(args).map(Call::FindPredecessor),
-            result: |_, args, reply| lookup(args, &reply),
+            result: |_, args, reply| lookup_result(args, &reply),
         },
     },
     Method {
@@ -182,10 +182,10 @@ pub(super) const METHODS: &[Method] = &[
                 })
             },
             result: |_, args, reply| match reply {
-                Reply::Done => json(&Forgotten {
+                Reply::Done => json(&Removed {
                     forgotten: args.id_required("node")?,
                 }),
-                _ => Err(misplaced()),
+                _ => Err(unexpected_reply()),
             },
         },
     },
@@ -209,11 +209,11 @@ struct Notified<'a> {
 }
 
 #[derive(Serialize)]
-struct Forgotten {
+struct Removed {
     forgotten: Id,
 }
 
-fn leave(args: &Args<'_>) -> Result<Call, Failure> {
+fn leave_call(args: &Args<'_>) -> Result<Call, Failure> {
     match args.text_of("mode")?.as_deref() {
         None | Some("orderly") => Ok(Call::Leave(LeaveMode::Orderly)),
         Some("immediate") => Ok(Call::Leave(LeaveMode::Immediate)),
@@ -234,7 +234,7 @@ fn target(args: &Args<'_>) -> Result<Option<Target>, Failure> {
     }
 }
 
-fn lookup(args: &Args<'_>, reply: &Reply) -> Outcome {
+fn lookup_result(args: &Args<'_>, reply: &Reply) -> Outcome {
     #[derive(Serialize)]
     struct Lookup<'a> {
         #[serde(flatten)]
@@ -253,7 +253,7 @@ fn lookup(args: &Args<'_>, reply: &Reply) -> Outcome {
         copies,
     } = reply
     else {
-        return Err(misplaced());
+        return Err(unexpected_reply());
     };
     let key = args.key("key")?;
     json(&Lookup {
@@ -265,7 +265,7 @@ fn lookup(args: &Args<'_>, reply: &Reply) -> Outcome {
     })
 }
 
-fn joined(reply: &Reply) -> Outcome {
+fn join_result(reply: &Reply) -> Outcome {
     #[derive(Serialize)]
     struct Joined<'a> {
         id: Id,
@@ -282,11 +282,11 @@ fn joined(reply: &Reply) -> Outcome {
             predecessor: predecessor.into(),
             successors: nodes(successors),
         }),
-        _ => Err(misplaced()),
+        _ => Err(unexpected_reply()),
     }
 }
 
-fn left(reply: &Reply) -> Outcome {
+fn leave_result(reply: &Reply) -> Outcome {
     #[derive(Serialize)]
     struct Left<'a> {
         transferred: u64,
@@ -297,11 +297,11 @@ fn left(reply: &Reply) -> Outcome {
             transferred: *transferred,
             to,
         }),
-        _ => Err(misplaced()),
+        _ => Err(unexpected_reply()),
     }
 }
 
-fn stabilized(reply: &Reply) -> Outcome {
+fn stabilize_result(reply: &Reply) -> Outcome {
     #[derive(Serialize)]
     struct Stabilized<'a> {
         successor: Option<Node<'a>>,
@@ -317,11 +317,11 @@ fn stabilized(reply: &Reply) -> Outcome {
             successors: nodes(successors),
             changed: *changed,
         }),
-        _ => Err(misplaced()),
+        _ => Err(unexpected_reply()),
     }
 }
 
-fn fingers(reply: &Reply) -> Outcome {
+fn fingers_result(reply: &Reply) -> Outcome {
     #[derive(Serialize)]
     struct Fingers<'a> {
         predecessor: Node<'a>,
@@ -338,6 +338,6 @@ fn fingers(reply: &Reply) -> Outcome {
             successors: nodes(successors),
             fingers: fingers.iter().map(FingerRow::from).collect(),
         }),
-        _ => Err(misplaced()),
+        _ => Err(unexpected_reply()),
     }
 }

@@ -1,6 +1,6 @@
-//! The JSON shapes of results: how boards, fingers, items and coverage are written.
+//! The JSON form of results: boards, fingers, items and coverage.
 //!
-//! Field names are the wire's; a change here is a change of the protocol.
+//! Field names are part of the protocol, and must not change.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use serde::Serialize;
 use serde_json::value::{RawValue, to_raw_value};
 
 use crate::update::Image;
-use crate::{Facts, Failure, words};
+use crate::{Environment, Failure, words};
 use roundel_base::access::Access;
 use roundel_base::call::{Coverage, Finger, MemberView, NodeRef, Overview};
 use roundel_base::endpoint::{Name, SocketAddr};
@@ -19,14 +19,14 @@ use roundel_base::keys::Fingerprint;
 use roundel_base::member::Standing;
 use roundel_base::mount::Mount;
 use roundel_base::problem::Problem;
-use roundel_base::strong::request::Tenure;
+use roundel_base::strong::request::LeaseInfo;
 use roundel_base::version::Version;
 use roundel_telemetry::operation::{self, Operation, Operations};
 use roundel_wire::jsonrpc::Code;
 
 use super::Outcome;
 
-/// Writes a result.
+/// Serialises a result.
 pub(super) fn json(result: &impl Serialize) -> Outcome {
     to_raw_value(result).map_err(|error| {
         Failure::new(
@@ -36,15 +36,15 @@ pub(super) fn json(result: &impl Serialize) -> Outcome {
     })
 }
 
-/// A reply that does not belong to the call: a mistake of ours.
-pub(super) fn misplaced() -> Failure {
+/// Returns the internal error for a reply that does not match its call.
+pub(super) fn unexpected_reply() -> Failure {
     Failure::new(
         Code::InternalError,
         "the board answered something else than was asked; please report this with its log",
     )
 }
 
-/// A board as lookups and fingers show it.
+/// A board, as it appears in lookups and fingers.
 #[derive(Serialize)]
 pub(super) struct Node<'a> {
     id: Id,
@@ -64,7 +64,7 @@ impl<'a> From<&'a NodeRef> for Node<'a> {
     }
 }
 
-/// Several boards.
+/// Converts a list of boards.
 pub(super) fn nodes(nodes: &[NodeRef]) -> Vec<Node<'_>> {
     nodes.iter().map(Node::from).collect()
 }
@@ -89,17 +89,17 @@ impl From<&Finger> for FingerRow {
     }
 }
 
-/// Members every result of put, get and remove ends with.
+/// The members with which every result of put, get and remove ends.
 #[derive(Serialize)]
-pub(super) struct Covered {
+pub(super) struct CoverageRow {
     acks: usize,
     hinted: usize,
     degraded: bool,
 }
 
-impl From<Coverage> for Covered {
+impl From<Coverage> for CoverageRow {
     fn from(coverage: Coverage) -> Self {
-        Covered {
+        CoverageRow {
             acks: coverage.acks,
             hinted: coverage.hinted,
             degraded: coverage.degraded,
@@ -113,13 +113,13 @@ impl From<Coverage> for Covered {
 pub(super) enum Content<'a> {
     /// JSON, verbatim.
     Value(&'a RawValue),
-    /// Bytes.
+    /// Bytes, in base64.
     ValueBase64(String),
 }
 
 impl<'a> Content<'a> {
     /// # Errors
-    /// -32603 when what another board stored as JSON is none.
+    /// -32603 if a value that another board stored as JSON is not valid JSON.
     pub(super) fn of(value: &'a Value) -> Result<Self, Failure> {
         match value {
             Value::Binary(bytes) => {
@@ -151,22 +151,22 @@ pub(super) struct ItemRow<'a> {
     locked: bool,
 }
 
-/// The items of a page, tombstones left out.
+/// Converts the items of a page, omitting tombstones.
 pub(super) fn items<'a>(
     items: &'a [Item],
-    leased: &BTreeMap<Key, Tenure>,
+    leased: &BTreeMap<Key, LeaseInfo>,
 ) -> Result<Vec<ItemRow<'a>>, Failure> {
     items
         .iter()
         .filter_map(|item| Some((item, item.record.value.as_ref()?)))
         .map(|(item, value)| {
-            let tenure = leased.get(&item.key);
+            let lease = leased.get(&item.key);
             Ok(ItemRow {
                 key: &item.key,
                 content: Content::of(value)?,
                 version: item.record.version,
-                ttl_s: tenure.map(|it| it.ttl_s),
-                locked: tenure.is_some_and(|it| it.is_locked),
+                ttl_s: lease.map(|it| it.ttl_s),
+                locked: lease.is_some_and(|it| it.is_locked),
             })
         })
         .collect()
@@ -182,38 +182,38 @@ pub(super) struct NodeStateRow<'a> {
     pub(super) addr: Option<String>,
     pub(super) port: Option<u16>,
     pub(super) state: &'static str,
-    /// Of the board that is asked alone.
+    /// Present only for the board that handles the request.
     #[serde(flatten)]
     pub(super) own: Option<OwnRow<'a>>,
 }
 
-/// What a board says of its own ring.
+/// The part of the node state that a board reports only about itself.
 #[derive(Serialize)]
 pub(super) struct OwnRow<'a> {
-    /// How far it keeps strangers out.
+    /// The ring's access level.
     pub(super) access: &'static str,
-    /// Boards that belong, this one counted.
+    /// The number of members, including this board.
     pub(super) members: usize,
     #[serde(flatten)]
     pub(super) fingerprint: FingerprintRow,
-    /// Where its store lies.
+    /// The mount that holds the store.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) medium: Option<&'a Mount>,
-    /// Whether its clock tells the time.
+    /// Whether the wall clock is set.
     pub(super) clock_set: bool,
-    /// What was wrong at its start.
+    /// Problems found at startup.
     pub(super) problems: &'a [Problem],
-    /// Of a board that was started from one.
+    /// The image, if the board was booted from one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) image: Option<Image>,
 }
 
-/// What the boards of a ring that paired show alike.
+/// The fingerprint that all boards of a paired ring display.
 #[derive(Serialize)]
 pub(super) struct FingerprintRow {
-    /// `123 456`; null: there is none.
+    /// Six digits like `123 456`, or null if there is no fingerprint.
     fingerprint: Option<String>,
-    /// Why there is none though it is needed.
+    /// The reason why there is no fingerprint although one is needed.
     #[serde(skip_serializing_if = "Option::is_none")]
     fingerprint_note: Option<String>,
 }
@@ -242,7 +242,7 @@ impl<'a> NodeStateRow<'a> {
     }
 }
 
-/// A board in the cluster's state: Round's members and ours.
+/// A board in the cluster state: Round's members and roundel's additions.
 #[derive(Serialize)]
 struct MemberRow<'a> {
     #[serde(flatten)]
@@ -254,22 +254,22 @@ struct MemberRow<'a> {
     boot: u64,
     location: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    giving_up: Option<GivingUpRow>,
-    /// Where another board ran with a clone of its card.
+    giving_up: Option<RemovalRow>,
+    /// The address at which another board ran with a clone of this member's SD card.
     #[serde(skip_serializing_if = "Option::is_none")]
     clone: Option<String>,
 }
 
-/// How an absent board stands to being given up.
+/// The progress of the vote to remove an offline board.
 #[derive(Serialize)]
-struct GivingUpRow {
+struct RemovalRow {
     after_ms: u64,
     votes: usize,
     present: usize,
     needed: usize,
 }
 
-/// The word of a board's place in the roster.
+/// Returns the JSON name of a roster state.
 pub(crate) fn standing(standing: Standing) -> &'static str {
     match standing {
         Standing::Joining => "joining",
@@ -293,13 +293,13 @@ pub(super) struct ClusterRow<'a> {
     access: &'static str,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     private: bool,
-    /// Who decides on strong keys, once somebody has asked for one.
+    /// The voters of the strong keys, once a strong key has been used.
     #[serde(skip_serializing_if = "Option::is_none")]
     strong: Option<VotersRow<'a>>,
     nodes: Vec<MemberRow<'a>>,
 }
 
-/// Who decides on strong keys.
+/// The voters of the strong keys.
 #[derive(Serialize)]
 struct VotersRow<'a> {
     deciding: bool,
@@ -309,7 +309,7 @@ struct VotersRow<'a> {
 }
 
 impl<'a> ClusterRow<'a> {
-    /// The cluster as its board sees it, in that access state.
+    /// Builds the cluster state from a board's overview and access level.
     pub(super) fn new(overview: &'a Overview, access: Access) -> Self {
         let cluster = overview.cluster.as_ref();
         ClusterRow {
@@ -341,7 +341,7 @@ impl<'a> ClusterRow<'a> {
                     location: member
                         .endpoint
                         .map(|endpoint| format!("http://{endpoint}/description.xml")),
-                    giving_up: member.giving_up.map(|it| GivingUpRow {
+                    giving_up: member.giving_up.map(|it| RemovalRow {
                         after_ms: u64::try_from(it.after.as_millis()).unwrap_or(u64::MAX),
                         votes: it.votes,
                         present: it.present,
@@ -353,7 +353,7 @@ impl<'a> ClusterRow<'a> {
     }
 }
 
-/// A board's figures.
+/// A board's statistics.
 #[derive(Serialize)]
 pub(super) struct StatsRow<'a> {
     hash: Id,
@@ -365,7 +365,7 @@ pub(super) struct StatsRow<'a> {
     tree_digest: String,
     handover_pending: u64,
     under_replicated: u64,
-    /// Boards that take their share at the moment.
+    /// Boards that are currently receiving their share of the data.
     #[serde(skip_serializing_if = "<[String]>::is_empty")]
     filling: &'a [String],
     safe_to_unplug: bool,
@@ -377,20 +377,21 @@ pub(super) struct StatsRow<'a> {
     counters: BTreeMap<&'static str, u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     memory_bytes: Option<u64>,
-    /// Since the start of the process.
+    /// Bytes written to storage since the process started.
     #[serde(skip_serializing_if = "Option::is_none")]
     written_bytes: Option<u64>,
     operations: OperationsRow,
 }
 
-/// The operations clients asked of this board since its start, and how long they took.
+/// The client operations that this board has handled since it started, and their latencies.
 #[derive(Serialize)]
 struct OperationsRow {
     put: u64,
     get: u64,
     remove: u64,
     failed: u64,
-    /// Classes that are not empty: upper bound in microseconds (null: none), operations.
+    /// Non-empty histogram buckets: the upper bound in microseconds (null: unbounded), and the
+    /// count.
     latency_us: Vec<(Option<u64>, u64)>,
 }
 
@@ -407,10 +408,11 @@ impl From<Operations> for OperationsRow {
 }
 
 impl<'a> StatsRow<'a> {
-    pub(super) fn new(overview: &'a Overview, facts: &Facts) -> Self {
-        let of_start = facts.problems.iter().map(ToString::to_string);
-        let of_scripts = facts.engine.trouble();
-        let of_scripts = of_scripts.map(|why| format!("No script can run on this board: {why}."));
+    pub(super) fn new(overview: &'a Overview, env: &Environment) -> Self {
+        let startup_problems = env.problems.iter().map(ToString::to_string);
+        let engine_problem = env.engine.trouble();
+        let engine_problem =
+            engine_problem.map(|why| format!("No script can run on this board: {why}."));
         let health = &overview.health;
         StatsRow {
             hash: overview.id,
@@ -426,14 +428,14 @@ impl<'a> StatsRow<'a> {
             safe_to_unplug: health.risk.is_none(),
             unplug_reason: words::unplug_reason(health.risk.as_ref()),
             unplug_caveat: words::unplug_caveat(&overview.id, &overview.strong),
-            problems: of_start
-                .chain(of_scripts)
-                .chain(health.troubles.iter().map(words::trouble))
+            problems: startup_problems
+                .chain(engine_problem)
+                .chain(health.troubles.iter().map(words::describe_problem))
                 .collect(),
             store: &health.store,
             counters: overview.counters.iter().copied().collect(),
-            memory_bytes: (facts.memory_bytes)(),
-            written_bytes: (facts.written_bytes)(),
+            memory_bytes: (env.memory_bytes)(),
+            written_bytes: (env.written_bytes)(),
             operations: operation::read().into(),
         }
     }

@@ -1,27 +1,29 @@
-//! The methods that show state: echo, node, cluster and network state, configuration and figures.
+//! The status methods: echo, node, cluster and network state, configuration and statistics.
 //!
-//! Names and shapes are Round's, with members of ours added.
+//! Names and results follow Round, with additional members.
 
 use serde::Serialize;
 use serde_json::value::RawValue;
 
-use crate::Facts;
+use crate::Environment;
 use crate::journal::Entry;
 use roundel_base::call::{Call, Overview, Reply};
 use roundel_base::endpoint::{Name, SocketAddr};
 use roundel_base::id::Id;
 
 use super::argument::Args;
-use super::shape::{ClusterRow, FingerprintRow, NodeStateRow, OwnRow, StatsRow, json, misplaced};
+use super::shape::{
+    ClusterRow, FingerprintRow, NodeStateRow, OwnRow, StatsRow, json, unexpected_reply,
+};
 use super::{Method, Outcome, Param, Run, Scope, Takes};
 
-/// A method that reads the overview and takes nothing.
+/// Defines a method without parameters that renders the overview.
 const fn view(
     name: &'static str,
     aliases: &'static [&'static str],
     result: &'static str,
     doc: &'static str,
-    show: fn(&Facts, &Args<'_>, Reply) -> Outcome,
+    show: fn(&Environment, &Args<'_>, Reply) -> Outcome,
 ) -> Method {
     Method {
         name,
@@ -38,7 +40,7 @@ const fn view(
     }
 }
 
-/// See the module.
+/// The status methods.
 pub(super) const METHODS: &[Method] = &[
     Method {
         name: "echo",
@@ -60,28 +62,28 @@ pub(super) const METHODS: &[Method] = &[
         "{name, version, cluster, hash, addr, port, state, access, members, fingerprint, \
          medium?, clock_set, problems, image?}",
         "Shows this board.",
-        |facts, _, reply| with_overview(reply, |overview| shown(View::Node, facts, overview)),
+        |env, _, reply| with_overview(reply, |overview| render_view(View::Node, env, overview)),
     ),
     view(
         "get_cluster_state",
         &["get-cluster-state"],
         "{cluster: {name, id, settled, copies, points, mode, access, private?, nodes: […]}}",
         "Shows the boards of this board's cluster.",
-        |facts, _, reply| with_overview(reply, |overview| shown(View::Cluster, facts, overview)),
+        |env, _, reply| with_overview(reply, |overview| render_view(View::Cluster, env, overview)),
     ),
     view(
         "get_network_state",
         &["get-network-state"],
         "{clusters: [{name, nodes: […]}]}",
         "Shows every cluster this board hears of on the LAN.",
-        |facts, _, reply| with_overview(reply, |overview| network(overview, &(facts.discovered)())),
+        |env, _, reply| with_overview(reply, |overview| network(overview, &(env.discovered)())),
     ),
     view(
         "get_node_stats",
         &["get-node-stats"],
         "{hash, name, uptime_ms, state, items, …, safe_to_unplug, problems, store, counters}",
         "Shows this board's figures and what is wrong with it.",
-        |facts, _, reply| with_overview(reply, |overview| shown(View::Stats, facts, overview)),
+        |env, _, reply| with_overview(reply, |overview| render_view(View::Stats, env, overview)),
     ),
     Method {
         name: "get_node_events",
@@ -91,9 +93,9 @@ pub(super) const METHODS: &[Method] = &[
         takes: Takes::Params(&[Param::optional("after", "the number of an event")]),
         result: "{events: [{number, uptime_ms, time_ms, event, node, text}]}",
         doc: "Shows what happened to the ring lately, as this board saw it since its start.",
-        run: Run::Here(|facts, args| {
+        run: Run::Here(|env, args| {
             let after = args.number("after", 0, u64::MAX)?;
-            events(&facts.journal.after(after.unwrap_or_default()))
+            events(&env.journal.after(after.unwrap_or_default()))
         }),
     },
     Method {
@@ -104,7 +106,7 @@ pub(super) const METHODS: &[Method] = &[
         takes: Takes::Params(&[]),
         result: "the configuration",
         doc: "Shows the configuration this board runs with.",
-        run: Run::Here(|facts, _| Ok(facts.config.clone())),
+        run: Run::Here(|env, _| Ok(env.config.clone())),
     },
 ];
 
@@ -131,33 +133,33 @@ impl View {
 }
 
 /// Writes a view as JSON.
-pub(crate) fn shown(view: View, facts: &Facts, overview: &Overview) -> Outcome {
+pub(crate) fn render_view(view: View, env: &Environment, overview: &Overview) -> Outcome {
     #[derive(Serialize)]
     struct State<'a> {
         cluster: ClusterRow<'a>,
     }
-    let access = facts.entrance.keys.borrow().access;
+    let access = env.entrance.keys.borrow().access;
     match view {
         View::Node => json(&NodeStateRow {
             own: Some(OwnRow {
                 access: access.as_str(),
                 members: overview.members.len().max(1),
                 fingerprint: FingerprintRow::new(&overview.fingerprint),
-                medium: facts.medium.as_ref(),
-                problems: &facts.problems,
-                clock_set: (facts.entrance.is_clock_set)(),
-                image: facts.installer.image(),
+                medium: env.medium.as_ref(),
+                problems: &env.problems,
+                clock_set: (env.entrance.is_clock_set)(),
+                image: env.installer.image(),
             }),
             ..node_state(overview)
         }),
         View::Cluster => json(&State {
             cluster: ClusterRow::new(overview, access),
         }),
-        View::Stats => json(&StatsRow::new(overview, facts)),
+        View::Stats => json(&StatsRow::new(overview, env)),
     }
 }
 
-/// What `get_node_events` answers.
+/// Renders the result of `get_node_events`.
 pub(crate) fn events(entries: &[Entry]) -> Outcome {
     #[derive(Serialize)]
     struct Events<'a> {
@@ -169,7 +171,7 @@ pub(crate) fn events(entries: &[Entry]) -> Outcome {
 fn with_overview(reply: Reply, show: impl FnOnce(&Overview) -> Outcome) -> Outcome {
     match reply {
         Reply::Overview(overview) => show(&overview),
-        _ => Err(misplaced()),
+        _ => Err(unexpected_reply()),
     }
 }
 
@@ -190,7 +192,7 @@ fn node_state(overview: &Overview) -> NodeStateRow<'_> {
     }
 }
 
-/// This board's own cluster first, then the others in the order of their names.
+/// Renders the result of `get_network_state`: this board's cluster first, then the others by name.
 fn network(overview: &Overview, discovered: &[(Name, Id, SocketAddr)]) -> Outcome {
     #[derive(Serialize)]
     struct Network<'a> {
@@ -213,9 +215,9 @@ fn network(overview: &Overview, discovered: &[(Name, Id, SocketAddr)]) -> Outcom
         name: overview.cluster_name.as_str(),
         nodes,
     }];
-    let mut heard: Vec<_> = discovered.iter().collect();
-    heard.sort();
-    for (cluster, id, endpoint) in heard {
+    let mut boards: Vec<_> = discovered.iter().collect();
+    boards.sort();
+    for (cluster, id, endpoint) in boards {
         let at = clusters
             .iter()
             .position(|known| known.name == cluster.as_str())

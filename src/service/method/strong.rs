@@ -1,5 +1,5 @@
-//! The methods of strong keys: transactions, watches, locks. Put, get and remove are those of the
-//! bucket, with conditions.
+//! The methods for strong keys: transactions, watches and locks. Put, get and remove are the
+//! ordinary key-value methods, with conditions.
 
 use base64::Engine;
 use bytes::Bytes;
@@ -7,23 +7,23 @@ use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::value::RawValue;
 
 use crate::words;
-use crate::{Facts, Failure};
+use crate::{Environment, Failure};
 use roundel_base::call::{Call, Reply, StrongCall, StrongReply};
 use roundel_base::id::Id;
 use roundel_base::item::{Key, Value};
 use roundel_base::strong::bounds;
 use roundel_base::strong::request::{
-    Answer, Condition, Outcome as StepOutcome, Revision, Step, Tie, Transaction,
+    Answer, Condition, LeaseBinding, Outcome as StepOutcome, Revision, Step, Transaction,
 };
 use roundel_base::strong::{LOCKS, PREFIX, is_strong};
 use roundel_base::version::Version;
 use roundel_wire::jsonrpc::Code;
 
 use super::argument::{Args, revision, seconds};
-use super::shape::{Content, json, misplaced};
+use super::shape::{Content, json, unexpected_reply};
 use super::{Method, Outcome, Param, Run, Scope, Takes, watch};
 
-/// What a put takes beside a value; remove has the first and the last.
+/// The first of a put's parameters for strong keys. Remove takes only `expect` and `held`.
 pub(super) const EXPECT: Param = Param::optional(
     "expect",
     "of a strong key: the version that stands there, null for none",
@@ -36,7 +36,7 @@ pub(super) const HELD: Param =
     Param::optional("held", "of a strong key: only while this lease runs");
 const LEASE_REQUIRED: Param = Param::required("lease", "a lease, as take_lock named it");
 
-/// See the module.
+/// The methods for strong keys.
 pub(super) const METHODS: &[Method] = &[
     Method {
         name: "transact",
@@ -55,7 +55,7 @@ pub(super) const METHODS: &[Method] = &[
         doc: "Runs steps on strong keys together, or none of them.",
         run: Run::Board {
             call: |args| transaction(args).map(|it| Call::Strong(StrongCall::Transact(it))),
-            result: transacted,
+            result: transaction_result,
         },
     },
     Method {
@@ -74,7 +74,7 @@ pub(super) const METHODS: &[Method] = &[
         doc: "Waits until something changes below a prefix of strong keys, or one of them does.",
         run: Run::Board {
             call: watch::call,
-            result: watch::seen,
+            result: watch::result,
         },
     },
     Method {
@@ -91,8 +91,8 @@ pub(super) const METHODS: &[Method] = &[
         result: "{lease, ttl_s}",
         doc: "Takes a lock, which is the key strong/lock/NAME, until its lease ends.",
         run: Run::Board {
-            call: lock,
-            result: leased,
+            call: lock_call,
+            result: lease_result,
         },
     },
     Method {
@@ -105,7 +105,7 @@ pub(super) const METHODS: &[Method] = &[
         doc: "Has a lease run for its full time again.",
         run: Run::Board {
             call: |args| Ok(Call::Strong(StrongCall::Renew(lease_required(args)?))),
-            result: leased,
+            result: lease_result,
         },
     },
     Method {
@@ -123,7 +123,7 @@ pub(super) const METHODS: &[Method] = &[
                     answer: Answer::Ended(count),
                     ..
                 }) => json(&Ended { removed: count > 0 }),
-                _ => Err(misplaced()),
+                _ => Err(unexpected_reply()),
             },
         },
     },
@@ -138,7 +138,7 @@ pub(super) const METHODS: &[Method] = &[
         doc: "Shows which boards decide on strong keys, and how much there is.",
         run: Run::Board {
             call: |_| Ok(Call::Strong(StrongCall::State)),
-            result: state,
+            result: state_result,
         },
     },
 ];
@@ -148,7 +148,7 @@ fn lease_required(args: &Args<'_>) -> Result<Revision, Failure> {
     lease.ok_or_else(|| Failure::params("parameter 'lease' is null; give the number of a lease"))
 }
 
-/// The version that has to stand under a key, if one was named; null stands for none.
+/// Returns the version that the key must have, if one was given. Null means that it must not exist.
 fn expected(args: &Args<'_>) -> Result<Option<Option<Revision>>, Failure> {
     let Some(value) = args.raw("expect") else {
         return Ok(None);
@@ -167,7 +167,7 @@ fn expected(args: &Args<'_>) -> Result<Option<Option<Revision>>, Failure> {
     Ok(Some(Some(version.into())))
 }
 
-/// What has to be true for a put or a remove.
+/// Returns the conditions of a put or a remove.
 fn conditions(args: &Args<'_>, key: &Key) -> Result<Vec<Condition>, Failure> {
     let version = expected(args)?.map(|version| Condition::Version(key.clone(), version));
     let held = revision(args, "held")?.map(Condition::Held);
@@ -183,7 +183,7 @@ fn check_strong(key: &Key, name: &str) -> Result<(), Failure> {
     }
 }
 
-fn given(args: &Args<'_>, names: &[&'static str]) -> Option<&'static str> {
+fn first_given(args: &Args<'_>, names: &[&'static str]) -> Option<&'static str> {
     let is_given = |name: &&&str| match **name {
         "expect" => args.raw("expect").is_some(),
         name => args.raw(name).is_some_and(|value| !value.is_null()),
@@ -191,17 +191,19 @@ fn given(args: &Args<'_>, names: &[&'static str]) -> Option<&'static str> {
     names.iter().find(is_given).copied()
 }
 
-/// The call of a put that only strong keys know; none: an ordinary one will do.
+/// Returns the call for a put with strong-key parameters, or `None` for an ordinary put.
 pub(super) fn put(args: &Args<'_>, key: &Key, value: &Value) -> Result<Option<Call>, Failure> {
-    let Some(name) = given(args, &["expect", "ttl_s", "lease", "held"]) else {
+    let Some(name) = first_given(args, &["expect", "ttl_s", "lease", "held"]) else {
         return Ok(None);
     };
     check_strong(key, name)?;
-    let expiring = seconds(args, "ttl_s").map(Tie::with_ttl).transpose()?;
-    let tie = match (expiring, revision(args, "lease")?) {
-        (None, None) => Tie::Free,
-        (Some(tie), None) => tie,
-        (None, Some(lease)) => Tie::Lease(lease),
+    let expiring = seconds(args, "ttl_s")
+        .map(LeaseBinding::with_ttl)
+        .transpose()?;
+    let binding = match (expiring, revision(args, "lease")?) {
+        (None, None) => LeaseBinding::Free,
+        (Some(binding), None) => binding,
+        (None, Some(lease)) => LeaseBinding::Lease(lease),
         (Some(_), Some(_)) => {
             return Err(Failure::params(
                 "put takes 'ttl_s' or 'lease', not both; leave one out",
@@ -210,13 +212,13 @@ pub(super) fn put(args: &Args<'_>, key: &Key, value: &Value) -> Result<Option<Ca
     };
     Ok(Some(Call::Strong(StrongCall::Write {
         conditions: conditions(args, key)?,
-        step: Step::Put(key.clone(), value.clone(), tie),
+        step: Step::Put(key.clone(), value.clone(), binding),
     })))
 }
 
-/// The same of a remove.
+/// Returns the call for a remove with strong-key parameters, or `None` for an ordinary remove.
 pub(super) fn remove(args: &Args<'_>, key: &Key) -> Result<Option<Call>, Failure> {
-    let Some(name) = given(args, &["expect", "held"]) else {
+    let Some(name) = first_given(args, &["expect", "held"]) else {
         return Ok(None);
     };
     check_strong(key, name)?;
@@ -260,7 +262,7 @@ struct KeyText {
     key: Key,
 }
 
-/// Reads a member whose null is a value.
+/// Deserialises a member for which null is a value, not an omission.
 fn present<'a, D: Deserializer<'a>>(from: D) -> Result<Option<&'a RawValue>, D::Error> {
     Deserialize::deserialize(from).map(Some)
 }
@@ -301,18 +303,18 @@ fn read_step(step: StepText<'_>, name: &str) -> Result<Step, Failure> {
                     ));
                 }
             };
-            let expiring = put.ttl_s.map(|ttl_s| Tie::with_ttl(ttl_s.into()));
-            let tie = match (expiring, put.lease) {
-                (Some(Ok(tie)), None) => tie,
-                (None, Some(lease)) => Tie::Lease(Revision(lease)),
-                (None, None) => Tie::Free,
+            let expiring = put.ttl_s.map(|ttl_s| LeaseBinding::with_ttl(ttl_s.into()));
+            let binding = match (expiring, put.lease) {
+                (Some(Ok(binding)), None) => binding,
+                (None, Some(lease)) => LeaseBinding::Lease(Revision(lease)),
+                (None, None) => LeaseBinding::Free,
                 _ => {
                     return Err(Failure::params(
                         "a put has 'ttl_s' (1 second to 30 days) or 'lease', and not both",
                     ));
                 }
             };
-            Step::Put(put.key, value, tie)
+            Step::Put(put.key, value, binding)
         }
     };
     let (Step::Put(key, ..) | Step::Get(key) | Step::Remove(key)) = &step;
@@ -357,7 +359,7 @@ enum StepRow<'a> {
     },
 }
 
-fn transacted(_: &Facts, _: &Args<'_>, reply: Reply) -> Outcome {
+fn transaction_result(_: &Environment, _: &Args<'_>, reply: Reply) -> Outcome {
     let Reply::Strong(StrongReply::Done {
         answer:
             Answer::Done {
@@ -368,7 +370,7 @@ fn transacted(_: &Facts, _: &Args<'_>, reply: Reply) -> Outcome {
         ..
     }) = reply
     else {
-        return Err(misplaced());
+        return Err(unexpected_reply());
     };
     let mut rows = Vec::with_capacity(results.len());
     for result in &results {
@@ -395,7 +397,7 @@ fn step_row(result: &StepOutcome, revision: Revision) -> Result<Option<StepRow<'
     })
 }
 
-fn lock(args: &Args<'_>) -> Result<Call, Failure> {
+fn lock_call(args: &Args<'_>) -> Result<Call, Failure> {
     let name = args.text_of("name")?.unwrap_or_default();
     if name.is_empty() {
         return Err(Failure::params(
@@ -431,13 +433,13 @@ struct Ended {
     removed: bool,
 }
 
-fn leased(_: &Facts, _: &Args<'_>, reply: Reply) -> Outcome {
+fn lease_result(_: &Environment, _: &Args<'_>, reply: Reply) -> Outcome {
     match reply {
         Reply::Strong(StrongReply::Lease { lease, ttl_s }) => json(&Leased {
             lease: lease.0,
             ttl_s,
         }),
-        _ => Err(misplaced()),
+        _ => Err(unexpected_reply()),
     }
 }
 
@@ -454,13 +456,13 @@ struct StateRow<'a> {
     items: u64,
     bytes: u64,
     leases: u64,
-    /// Why nothing is decided, and what to do.
+    /// The reason why nothing can be committed, and the remedy.
     reason: Option<String>,
 }
 
-fn state(_: &Facts, _: &Args<'_>, reply: Reply) -> Outcome {
+fn state_result(_: &Environment, _: &Args<'_>, reply: Reply) -> Outcome {
     let Reply::Strong(StrongReply::State(view)) = reply else {
-        return Err(misplaced());
+        return Err(unexpected_reply());
     };
     let voters = &view.voters;
     json(&StateRow {
@@ -482,6 +484,9 @@ fn state(_: &Facts, _: &Args<'_>, reply: Reply) -> Outcome {
         items: view.items,
         bytes: view.bytes,
         leases: view.leases,
-        reason: voters.trouble(Id::short).as_ref().map(words::trouble),
+        reason: voters
+            .trouble(Id::short)
+            .as_ref()
+            .map(words::describe_problem),
     })
 }

@@ -1,9 +1,9 @@
-//! The methods that update the image of a board: its head, its bytes in parts, and the end.
+//! The methods that update a board's image: begin with the header, write the parts, finish.
 
 use bytes::Bytes;
 
-use crate::update::Ask;
-use crate::{Facts, Failure};
+use crate::update::UpdateRequest;
+use crate::{Environment, Failure};
 use roundel_base::limit;
 
 use super::argument::Args;
@@ -12,7 +12,7 @@ use super::{Later, Method, Param, Run, Scope, Takes};
 
 const RESULT: &str = "{written, length}";
 
-/// See the module.
+/// The methods for image updates.
 pub(super) const METHODS: &[Method] = &[
     Method {
         name: "begin_update",
@@ -26,7 +26,7 @@ pub(super) const METHODS: &[Method] = &[
         result: RESULT,
         doc: "Begins an update of the board's image, if its signature holds and it fits; one that \
               was begun before and left is given up.",
-        run: Run::Later(|facts, args| {
+        run: Run::Later(|env, args| {
             let head = bytes(args, "head_base64")?;
             let downgrade = args.raw("downgrade").filter(|value| !value.is_null());
             let downgrade = downgrade.map_or(Ok(false), |value| match value.text() {
@@ -34,13 +34,13 @@ pub(super) const METHODS: &[Method] = &[
                 "false" => Ok(false),
                 _ => Err(Failure::params("parameter 'downgrade' is true or false")),
             })?;
-            if downgrade && facts.entrance.keys.borrow().is_private {
+            if downgrade && env.entrance.keys.borrow().is_private {
                 return Err(Failure::params(
                     "a private ring refuses downgrades, because older software would show its \
                      values to anybody; run `roundel key private off` first",
                 ));
             }
-            Ok(ask(facts, Ask::Begin { head, downgrade }))
+            Ok(request(env, UpdateRequest::Begin { head, downgrade }))
         }),
     },
     Method {
@@ -54,11 +54,11 @@ pub(super) const METHODS: &[Method] = &[
         ]),
         result: RESULT,
         doc: "Keeps the next bytes of the update that was begun, beside what runs.",
-        run: Run::Later(|facts, args| {
+        run: Run::Later(|env, args| {
             let max = roundel_wire::update::ROOT_BYTES_MAX;
             let offset = args.number("offset", 0, max)?.unwrap_or_default();
             let bytes = bytes(args, "bytes_base64")?;
-            Ok(ask(facts, Ask::Write { offset, bytes }))
+            Ok(request(env, UpdateRequest::Write { offset, bytes }))
         }),
     },
     Method {
@@ -70,11 +70,11 @@ pub(super) const METHODS: &[Method] = &[
         result: RESULT,
         doc: "Checks the whole update and has it tried: the board restarts from its other slot, \
               and falls back by itself unless it is in its ring again.",
-        run: Run::Later(|facts, _| Ok(ask(facts, Ask::Finish))),
+        run: Run::Later(|env, _| Ok(request(env, UpdateRequest::Finish))),
     },
 ];
 
-/// Bytes that cannot be left out, of a part's size at most.
+/// Returns a required base64 argument that is no larger than one part.
 fn bytes(args: &Args<'_>, name: &str) -> Result<Bytes, Failure> {
     let bytes = args.base64(name)?.unwrap_or_default();
     match bytes.len() {
@@ -86,7 +86,7 @@ fn bytes(args: &Args<'_>, name: &str) -> Result<Bytes, Failure> {
     }
 }
 
-fn ask(facts: &Facts, ask: Ask) -> Later {
-    let installer = facts.installer.clone();
-    Box::pin(async move { json(&installer.ask(ask).await?) })
+fn request(env: &Environment, request: UpdateRequest) -> Later {
+    let installer = env.installer.clone();
+    Box::pin(async move { json(&installer.ask(request).await?) })
 }

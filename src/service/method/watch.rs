@@ -2,7 +2,7 @@
 
 use serde::Serialize;
 
-use crate::{Facts, Failure};
+use crate::{Environment, Failure};
 use roundel_base::call::{Call, Reply, StrongCall, StrongReply};
 use roundel_base::item::Key;
 use roundel_base::strong::{PREFIX, bounds};
@@ -10,7 +10,7 @@ use roundel_base::version::Version;
 
 use super::Outcome;
 use super::argument::{Args, revision, seconds};
-use super::shape::{Content, json, misplaced};
+use super::shape::{Content, json, unexpected_reply};
 
 pub(super) fn call(args: &Args<'_>) -> Result<Call, Failure> {
     let prefix = args.prefix()?;
@@ -34,12 +34,12 @@ pub(super) fn call(args: &Args<'_>) -> Result<Call, Failure> {
     }))
 }
 
-/// Whether a call, made from these arguments, watches one key instead of a prefix.
+/// Returns whether a call, made from these arguments, watches one key instead of a prefix.
 pub(crate) fn watches_one_key(call: &Call, args: &Args<'_>) -> bool {
     matches!(call, Call::Strong(StrongCall::Watch { .. })) && is_exact(args).unwrap_or(false)
 }
 
-/// Whether the arguments of `watch_items` name one key instead of a prefix.
+/// Returns whether the arguments of `watch_items` name one key instead of a prefix.
 fn is_exact(args: &Args<'_>) -> Result<bool, Failure> {
     let Some(value) = args.raw("exact").filter(|value| !value.is_null()) else {
         return Ok(false);
@@ -49,15 +49,15 @@ fn is_exact(args: &Args<'_>) -> Result<bool, Failure> {
 }
 
 #[derive(Serialize)]
-struct SeenRows<'a> {
-    items: Vec<SeenRow<'a>>,
+struct WatchResult<'a> {
+    items: Vec<ChangeRow<'a>>,
     since: u64,
     whole: bool,
     next: Option<&'a Key>,
 }
 
 #[derive(Serialize)]
-struct SeenRow<'a> {
+struct ChangeRow<'a> {
     key: &'a Key,
     #[serde(flatten)]
     content: Option<Content<'a>>,
@@ -66,31 +66,31 @@ struct SeenRow<'a> {
     version: Version,
 }
 
-pub(super) fn seen(_: &Facts, args: &Args<'_>, reply: Reply) -> Outcome {
-    let Reply::Strong(StrongReply::Seen(seen)) = reply else {
-        return Err(misplaced());
+pub(super) fn result(_: &Environment, args: &Args<'_>, reply: Reply) -> Outcome {
+    let Reply::Strong(StrongReply::Seen(page)) = reply else {
+        return Err(unexpected_reply());
     };
-    // A key sorts before all that begin with it, so it is on the first page.
+    // A key sorts before all keys that it is a prefix of, so it is on the first page.
     let only = is_exact(args)?.then_some(args.prefix()?);
     let is_wanted = |key: &Key| only.as_ref().is_none_or(|only| key.as_str() == only);
-    let items = seen.items.iter().filter(|(key, ..)| is_wanted(key));
+    let items = page.items.iter().filter(|(key, ..)| is_wanted(key));
     let items = items.map(|(key, value, revision)| {
-        Ok(SeenRow {
+        Ok(ChangeRow {
             key,
             content: value.as_ref().map(Content::of).transpose()?,
             removed: value.is_none().then_some(true),
             version: (*revision).into(),
         })
     });
-    // What changes while the pages are read is told after them.
+    // Changes made while the pages are read are reported after the last page.
     let since = match args.key("after")? {
-        Some(_) => revision(args, "since")?.unwrap_or(seen.since),
-        None => seen.since,
+        Some(_) => revision(args, "since")?.unwrap_or(page.since),
+        None => page.since,
     };
-    json(&SeenRows {
+    json(&WatchResult {
         items: items.collect::<Result<_, Failure>>()?,
         since: since.0,
-        whole: seen.whole,
-        next: seen.next.as_ref().filter(|_| only.is_none()),
+        whole: page.whole,
+        next: page.next.as_ref().filter(|_| only.is_none()),
     })
 }

@@ -1,8 +1,8 @@
-//! Parameters of a call by another name: those of the request, and the defaults of the alias.
+//! Merges the parameters of a request with the defaults of an alias.
 //!
-//! Of two objects the request's members stand, and the defaults add what is missing. Of two arrays
-//! the request's elements come first. Otherwise the request's parameters stand alone, unless they
-//! are empty: many clients send `{}` where there are none.
+//! If both are objects, the request's members win and the defaults add the missing ones. If both
+//! are arrays, the request's elements come first. Otherwise only the request's parameters are used,
+//! unless they are empty: many clients send `{}` for no parameters.
 //!
 //! Source: `set_alias` of Round's RPC methods.
 
@@ -10,7 +10,7 @@ use serde_json::value::RawValue;
 
 use roundel_wire::jsonrpc::Json;
 
-/// The parameters that the method is called with, as JSON.
+/// Returns the parameters with which the method is called, as JSON.
 pub(super) fn merge(given: Option<Json<'_>>, defaults: Option<&RawValue>) -> Option<String> {
     let Some(defaults) = defaults.map(Json::from_raw) else {
         return given.map(|given| given.text().to_owned());
@@ -44,8 +44,8 @@ pub(super) fn merge(given: Option<Json<'_>>, defaults: Option<&RawValue>) -> Opt
         return Some(format!("[{first}{comma}{rest}]"));
     }
     let is_empty = matches!(given.text(), "{}" | "[]");
-    let stands = if is_empty { defaults } else { given };
-    Some(stands.text().to_owned())
+    let chosen = if is_empty { defaults } else { given };
+    Some(chosen.text().to_owned())
 }
 
 #[cfg(test)]
@@ -53,7 +53,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn defaults_add_what_a_request_leaves_out() {
+    fn defaults_fill_in_missing_parameters() {
         for (given, defaults, merged) in [
             (r#"{"a":1}"#, r#"{"a":2,"b":3}"#, r#"{"a":1,"b":3}"#),
             ("[1]", "[2, 3]", "[1,2, 3]"),

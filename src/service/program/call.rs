@@ -1,4 +1,4 @@
-//! Calls of a name, on this board: what it stands for runs, and then its routes.
+//! Calls a resolved name on this board: runs its target, and then its routes.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -6,27 +6,26 @@ use std::sync::atomic::Ordering;
 use serde_json::value::RawValue;
 
 use roundel_base::call::Call;
-use roundel_script::Later;
+use roundel_script::BoxFuture;
 use roundel_wire::jsonrpc::{Json, Request};
 
 use super::alias::merge;
 use super::route::params_of;
 use super::{Callee, Target};
-use crate::asker::Asker;
+use crate::context::CallContext;
 use crate::method::{Args, Outcome, Run, watches_one_key};
 use crate::{Backend, Service};
 
 impl<B: Backend> Service<B> {
-    /// Carries out what a name stands for, and follows its routes. Whether the caller may was
-    /// decided before.
+    /// Runs the callee and then its routes. The caller must be authorised already.
     pub(crate) async fn call_name(
         &self,
         callee: &Callee,
         request: &Request<'_>,
-        asker: &Asker,
+        context: &CallContext,
     ) -> Outcome {
         let Some(alias) = &callee.alias else {
-            return self.call_target(callee, request, asker).await;
+            return self.call_target(callee, request, context).await;
         };
         let text = merge(request.params_text, alias.defaults.as_deref());
         let params = text
@@ -39,11 +38,10 @@ impl<B: Backend> Service<B> {
             id: request.id,
             ..Request::default()
         };
-        self.call_target(callee, &request, asker).await
+        self.call_target(callee, &request, context).await
     }
 
-    /// The call that a request stands for, if its method is one that can wait, and whether it
-    /// watches one key.
+    /// If the request's method can block, returns its call and whether it watches a single key.
     pub(crate) fn waiting_call(&self, request: &Request<'_>) -> Option<(Call, bool)> {
         let callee = self.resolve(&request.method)?;
         let Target::BuiltIn(method) = callee.target else {
@@ -67,34 +65,43 @@ impl<B: Backend> Service<B> {
         Some((call, is_exact))
     }
 
-    async fn call_target(&self, callee: &Callee, request: &Request<'_>, asker: &Asker) -> Outcome {
+    async fn call_target(
+        &self,
+        callee: &Callee,
+        request: &Request<'_>,
+        context: &CallContext,
+    ) -> Outcome {
         let result = match &callee.target {
-            Target::Script(script) => self.call_script(script, request.params_text, asker).await?,
-            Target::BuiltIn(method) => match &asker.dry {
-                Some(dry) => self.run_dry(dry, method, request, asker).await?,
-                None => self.run_method(method, request, asker).await?,
+            Target::Script(script) => {
+                self.call_script(script, request.params_text, context)
+                    .await?
+            }
+            Target::BuiltIn(method) => match &context.dry {
+                Some(dry) => self.run_dry(dry, method, request, context).await?,
+                None => self.run_method(method, request, context).await?,
             },
         };
-        if let Some(attempt) = &asker.attempt {
+        if let Some(attempt) = &context.attempt {
             attempt.has_run.store(true, Ordering::Relaxed);
         }
-        self.routed(callee, request, result, asker).await
+        self.run_callee_routes(callee, request, result, context)
+            .await
     }
 
-    /// Boxed, as a route may lead back here.
-    fn routed<'a>(
+    /// Runs the callee's routes. Boxed, since a route may recurse into this function.
+    fn run_callee_routes<'a>(
         &'a self,
         callee: &'a Callee,
         request: &'a Request<'_>,
         result: Box<RawValue>,
-        asker: &'a Asker,
-    ) -> Later<'a, Outcome> {
+        context: &'a CallContext,
+    ) -> BoxFuture<'a, Outcome> {
         let name: Arc<str> = match &callee.target {
             Target::Script(script) => script.name.clone(),
             Target::BuiltIn(method) => method.name.into(),
         };
         Box::pin(async move {
-            self.follow_routes(&name, request.params_text, result, asker)
+            self.follow_routes(&name, request.params_text, result, context)
                 .await
         })
     }

@@ -1,4 +1,4 @@
-//! Tells triggers of the keys that a call has changed.
+//! Notifies triggers of the keys that a call has changed.
 
 use roundel_base::call::{Call, Reply, StrongCall, StrongReply};
 use roundel_base::item::{Key, Value};
@@ -8,33 +8,37 @@ use roundel_base::version::Version;
 use crate::{Backend, Service};
 
 /// A key that a call has changed.
-struct Changed<'a> {
+struct KeyChange<'a> {
     key: &'a Key,
     version: Version,
-    /// None: the key was removed.
+    /// `None` if the key was removed.
     value: Option<&'a Value>,
 }
 
 impl<B: Backend> Service<B> {
-    /// Triggers wait for keys.
+    /// Returns whether any trigger watches keys.
     pub(crate) fn has_triggers(&self) -> bool {
-        self.book().is_some_and(|book| !book.prefixes.is_empty())
+        self.catalog()
+            .is_some_and(|catalog| !catalog.prefixes.is_empty())
     }
 
-    /// Tells triggers of the keys that a call has changed, before it is answered.
-    pub(crate) async fn tell_triggers(&self, call: &Call, reply: &Reply, hops: u8) {
-        let Some(book) = self.book().filter(|book| !book.prefixes.is_empty()) else {
+    /// Notifies triggers of the keys that a call has changed, before the response is sent.
+    pub(crate) async fn notify_triggers(&self, call: &Call, reply: &Reply, hops: u8) {
+        let Some(catalog) = self
+            .catalog()
+            .filter(|catalog| !catalog.prefixes.is_empty())
+        else {
             return;
         };
-        for change in changed(call, reply) {
-            let Changed {
+        for change in changed_keys(call, reply) {
+            let KeyChange {
                 key,
                 version,
                 value,
             } = change;
             let call = match value {
-                _ if !book.wants(key.as_str()) => continue,
-                Some(value) if book.wants_values(key.as_str()) => Call::Wrote {
+                _ if !catalog.is_watched(key.as_str()) => continue,
+                Some(value) if catalog.needs_every_value(key.as_str()) => Call::Wrote {
                     key: key.clone(),
                     version,
                     value: detached(value),
@@ -47,13 +51,13 @@ impl<B: Backend> Service<B> {
                     hops,
                 },
             };
-            // The write stands, whoever hears of it.
+            // The write has succeeded even if the notification fails.
             let _ = self.board.call(call).await;
         }
     }
 }
 
-/// A copy of a value that does not keep the buffer of its request alive while it is queued.
+/// Copies a value, so that it does not keep its request's buffer alive while it is queued.
 fn detached(value: &Value) -> Value {
     let bytes = value.bytes().to_vec().into();
     match value {
@@ -62,21 +66,21 @@ fn detached(value: &Value) -> Value {
     }
 }
 
-fn of_step(step: &Step, version: Version, existed: bool) -> Option<Changed<'_>> {
+fn step_change(step: &Step, version: Version, existed: bool) -> Option<KeyChange<'_>> {
     let (key, value) = match step {
         Step::Put(key, value, _) => (key, Some(value)),
         Step::Remove(key) if existed => (key, None),
         Step::Remove(_) | Step::Get(_) => return None,
     };
-    Some(Changed {
+    Some(KeyChange {
         key,
         version,
         value,
     })
 }
 
-/// The keys that a call has changed.
-fn changed<'a>(call: &'a Call, reply: &Reply) -> Vec<Changed<'a>> {
+/// Returns the keys that a call has changed.
+fn changed_keys<'a>(call: &'a Call, reply: &Reply) -> Vec<KeyChange<'a>> {
     match (call, reply) {
         (
             call,
@@ -85,7 +89,7 @@ fn changed<'a>(call: &'a Call, reply: &Reply) -> Vec<Changed<'a>> {
             },
         ) => {
             let one = |key, value| {
-                Some(Changed {
+                Some(KeyChange {
                     key,
                     version,
                     value,
@@ -94,7 +98,7 @@ fn changed<'a>(call: &'a Call, reply: &Reply) -> Vec<Changed<'a>> {
             Vec::from_iter(match call {
                 Call::Put { key, value, .. } => one(key, Some(value)),
                 Call::Remove { key, .. } if existed => one(key, None),
-                Call::Strong(StrongCall::Write { step, .. }) => of_step(step, version, existed),
+                Call::Strong(StrongCall::Write { step, .. }) => step_change(step, version, existed),
                 _ => None,
             })
         }
@@ -114,10 +118,10 @@ fn changed<'a>(call: &'a Call, reply: &Reply) -> Vec<Changed<'a>> {
                 None => &transaction.then,
                 Some(_) => &transaction.otherwise,
             };
-            let mut all: Vec<Changed<'a>> = Vec::new();
+            let mut all: Vec<KeyChange<'a>> = Vec::new();
             for (step, result) in steps.iter().zip(results) {
                 let existed = *result == Outcome::Removed(true);
-                if let Some(change) = of_step(step, Version::from(*revision), existed) {
+                if let Some(change) = step_change(step, Version::from(*revision), existed) {
                     // Steps on one key share a version, and only the last one is ever visible.
                     all.retain(|earlier| earlier.key != change.key);
                     all.push(change);

@@ -1,55 +1,62 @@
-//! `split: "lock"`: a board claims an occasion in a strong key before it begins it.
+//! `split: "lock"`: a board claims a firing in a strong key before it runs it.
 //!
-//! The key of a timer or trigger holds the mark of the occasion that was claimed last. Marks of a
-//! timer rise with its definition and its firings.
+//! The key of a timer or trigger holds the mark of the last claimed firing. A timer's marks
+//! increase with its definition's version and its firing number.
 
 use serde_json::json;
 
 use roundel_base::call::{Call, Reply, StrongCall, StrongReply};
 use roundel_base::item::{Key, Value};
-use roundel_base::program::occasion::{Cause, Occasion};
+use roundel_base::program::firing::{Cause, Firing};
 use roundel_base::strong::PREFIX;
-use roundel_base::strong::request::{Answer, Condition, Outcome, Revision, Step, Tie, Transaction};
+use roundel_base::strong::request::{
+    Answer, Condition, LeaseBinding, Outcome, Revision, Step, Transaction,
+};
 use roundel_base::sync::lock;
 use roundel_wire::jsonrpc::Code;
 
 use crate::{Backend, Failure, Service};
 
-/// The keys lie below this, by the timer's or trigger's name.
-const FOLDER: &str = "script/";
-/// Boards that see an event within the same span of so many milliseconds see the same event.
+/// The prefix of the claim keys, which is followed by the rule's name.
+const CLAIM_PREFIX: &str = "script/";
+/// Events that boards observe within the same window of this many milliseconds count as one.
 const EVENT_MS: u64 = 10_000;
-/// Attempts to claim a key's change. One fails only when that of another board succeeds.
+/// The maximum attempts to claim a key's change. One fails only when another board's succeeds.
 const ATTEMPTS_MAX: usize = 64;
 
-/// An occasion that this board may begin.
+/// The right of this board to run a firing.
 pub(super) struct Claim(Key, Revision);
 
 impl<B: Backend> Service<B> {
-    /// Claims an occasion against all boards, on both sides of a split. None: another has it.
-    pub(super) async fn claim(&self, occasion: &Occasion) -> Result<Option<Claim>, Failure> {
-        let key = Key::new(&format!("{PREFIX}{FOLDER}{}", occasion.name))
+    /// Claims a firing against all boards, on both sides of a partition. Returns `None` if another
+    /// board has claimed it.
+    pub(super) async fn claim(&self, firing: &Firing) -> Result<Option<Claim>, Failure> {
+        let key = Key::new(&format!("{PREFIX}{CLAIM_PREFIX}{}", firing.name))
             .map_err(|error| Failure::params(error.to_string()))?;
-        let mark = json!(mark(occasion, self.now().wall.0)).to_string();
-        // Other boards claim other keys of the same trigger, in the same strong key.
+        let mark = json!(mark(firing, self.now().wall.0)).to_string();
+        // Other boards claim other keys of the same trigger through the same strong key.
         for _ in 0..ATTEMPTS_MAX {
-            let stands = match self.step(None, Step::Get(key.clone())).await? {
+            let current = match self.run_step(None, Step::Get(key.clone())).await? {
                 Some((Outcome::Found(found), _)) => found,
                 _ => None,
             };
-            if let Some((last, revision)) = &stands {
-                let seen = lock(&self.desk().claims).insert(occasion.name.clone(), *revision);
-                let is_stale = seen == Some(*revision);
-                if !is_free(occasion, mark.as_bytes(), last.bytes(), is_stale) {
+            if let Some((last, revision)) = &current {
+                let previous = lock(&self.scripts().claims).insert(firing.name.clone(), *revision);
+                let is_stale = previous == Some(*revision);
+                if !is_claimable(firing, mark.as_bytes(), last.bytes(), is_stale) {
                     return Ok(None);
                 }
             }
-            let unchanged = Condition::Version(key.clone(), stands.map(|(_, revision)| revision));
-            let put = Step::Put(key.clone(), Value::Json(mark.clone().into()), Tie::Free);
-            if let Some((_, revision)) = self.step(Some(unchanged), put).await? {
+            let unchanged = Condition::Version(key.clone(), current.map(|(_, revision)| revision));
+            let put = Step::Put(
+                key.clone(),
+                Value::Json(mark.clone().into()),
+                LeaseBinding::Free,
+            );
+            if let Some((_, revision)) = self.run_step(Some(unchanged), put).await? {
                 return Ok(Some(Claim(key, revision)));
             }
-            if occasion.cause.key().is_none() {
+            if firing.cause.key().is_none() {
                 return Ok(None);
             }
         }
@@ -57,15 +64,15 @@ impl<B: Backend> Service<B> {
         Err(Failure::new(Code::Unavailable, reason))
     }
 
-    /// Leaves an occasion that this board cannot begin to the next one.
-    pub(super) async fn withdraw(&self, Claim(key, revision): Claim) {
+    /// Releases the claim on a firing that this board cannot start, so that the next board can.
+    pub(super) async fn release_claim(&self, Claim(key, revision): Claim) {
         let unchanged = Condition::Version(key.clone(), Some(revision));
-        // Where this fails, the next board records why it does not begin.
-        let _ = self.step(Some(unchanged), Step::Remove(key)).await;
+        // If this fails, the next board logs why it does not run.
+        let _ = self.run_step(Some(unchanged), Step::Remove(key)).await;
     }
 
-    /// Runs a step on a strong key. None: the condition is not met.
-    async fn step(
+    /// Runs one step on a strong key. Returns `None` if the condition is not met.
+    async fn run_step(
         &self,
         condition: Option<Condition>,
         step: Step,
@@ -90,9 +97,9 @@ impl<B: Backend> Service<B> {
     }
 }
 
-fn mark(occasion: &Occasion, wall_ms: u64) -> String {
-    let defined = occasion.version;
-    match &occasion.cause {
+fn mark(firing: &Firing, wall_ms: u64) -> String {
+    let defined = firing.version;
+    match &firing.cause {
         Cause::Timer { number } => format!("{defined} {number:020}"),
         Cause::Written { key, version }
         | Cause::Removed { key, version }
@@ -107,12 +114,12 @@ fn mark(occasion: &Occasion, wall_ms: u64) -> String {
     }
 }
 
-/// Whether an occasion may be claimed after the mark `last`. `is_stale`: that stood there at this
-/// board's attempt before, too.
-fn is_free(occasion: &Occasion, mark: &[u8], last: &[u8], is_stale: bool) -> bool {
-    match occasion.cause {
-        _ if mark == last => occasion.again,
-        // After a power cut of all boards firings are counted anew, by a clock that may say 1970.
+/// Returns whether a firing may be claimed after the mark `last`. `is_stale` means that this board
+/// already found `last` at its previous attempt.
+fn is_claimable(firing: &Firing, mark: &[u8], last: &[u8], is_stale: bool) -> bool {
+    match firing.cause {
+        _ if mark == last => firing.again,
+        // After a power cut of all boards, firing numbers restart from a clock that may say 1970.
         Cause::Timer { .. } => mark > last || is_stale,
         _ => true,
     }
@@ -124,8 +131,8 @@ mod tests {
     use roundel_base::id::Id;
     use roundel_base::version::{Stamp, Version};
 
-    fn firing(defined: u64, number: u64) -> Occasion {
-        Occasion {
+    fn firing(defined: u64, number: u64) -> Firing {
+        Firing {
             number: 1,
             name: "tick".into(),
             version: Version {
@@ -140,10 +147,10 @@ mod tests {
     }
 
     #[test]
-    fn a_firing_is_claimed_once_and_no_old_mark_silences_a_timer() {
+    fn firing_is_claimed_once_and_a_stale_mark_does_not_block_a_timer() {
         let last = mark(&firing(15, 500), 0);
-        let free = |it: Occasion, is_stale| {
-            is_free(&it, mark(&it, 0).as_bytes(), last.as_bytes(), is_stale)
+        let free = |it: Firing, is_stale| {
+            is_claimable(&it, mark(&it, 0).as_bytes(), last.as_bytes(), is_stale)
         };
         assert!(free(firing(15, 501), false));
         assert!(!free(firing(15, 500), true), "it was begun");
@@ -152,7 +159,7 @@ mod tests {
         assert!(free(firing(15, 2), true), "nobody else fires it");
         assert!(
             free(
-                Occasion {
+                Firing {
                     again: true,
                     ..firing(15, 500)
                 },

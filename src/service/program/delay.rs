@@ -1,4 +1,5 @@
-//! The methods for named delays. `proto/duty/delay` replicates them, and says when one is due.
+//! The methods for named delays. The scheduler in `proto` replicates them and decides when one is
+//! due.
 
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
@@ -10,62 +11,71 @@ use roundel_base::program::delay::{
 };
 use roundel_wire::jsonrpc::Code;
 
-use super::book::Job;
+use super::catalog::Rule;
 use super::{Callee, define};
-use crate::asker::Asker;
-use crate::method::{Args, Run, Verb};
+use crate::context::CallContext;
+use crate::method::{Args, ProgramMethod, Run};
 use crate::{Backend, Failure, Service};
 
 impl Callee {
-    fn verb(&self) -> Option<Verb> {
+    fn program_method(&self) -> Option<ProgramMethod> {
         match self.built_in()?.run {
-            Run::Program(verb) => Some(verb),
+            Run::Program(program_method) => Some(program_method),
             _ => None,
         }
     }
 
-    /// Whether it is a method for delays. These limit their own writes to disk, so a script may
-    /// call them as often as it likes.
+    /// Returns whether this is a method for delays. These limit their own disk writes, so a script
+    /// may call them at any rate.
     pub(super) fn is_for_delays(&self) -> bool {
         matches!(
-            self.verb(),
-            Some(Verb::SetDelay | Verb::RemoveDelay | Verb::GetDelays)
+            self.program_method(),
+            Some(ProgramMethod::SetDelay | ProgramMethod::RemoveDelay | ProgramMethod::GetDelays)
         )
     }
 }
 
-/// The call of a delay that is due, in the form that timers and triggers have.
-pub(super) fn job_of(name: &str, delay: &Delay) -> Job {
+/// Converts a due delay into a rule, so that it runs like a timer or trigger.
+pub(super) fn rule_of(name: &str, delay: &Delay) -> Rule {
     let params = delay.params.clone();
-    Job {
+    Rule {
         name: name.into(),
         method: Some(delay.method.clone()),
         params: params.and_then(|text| RawValue::from_string(text).ok()),
-        ..Job::default()
+        ..Rule::default()
     }
 }
 
 impl<B: Backend> Service<B> {
-    /// Refuses to relay jobs and delays for an unauthenticated client. The board that receives them
-    /// learns only the client's scope, which is `write` on a trusted LAN.
-    pub(crate) fn may_relay(&self, method: &str, asker: &Asker) -> Result<(), Failure> {
-        let needs_proof = |it: Callee| it.is_for_delays() || it.verb() == Some(Verb::PostJob);
-        match asker.caller {
-            Caller::Stranger { .. } if self.resolve(method).is_some_and(needs_proof) => {
-                self.may_bring_code(asker)
+    /// Refuses to forward jobs and delays for an unauthenticated client. The receiving board learns
+    /// only the client's scope, which is `write` on a trusted LAN.
+    pub(crate) fn check_forwardable(
+        &self,
+        method: &str,
+        context: &CallContext,
+    ) -> Result<(), Failure> {
+        let needs_auth =
+            |it: Callee| it.is_for_delays() || it.program_method() == Some(ProgramMethod::PostJob);
+        match context.caller {
+            Caller::Stranger { .. } if self.resolve(method).is_some_and(needs_auth) => {
+                self.authorize_code(context)
             }
             _ => Ok(()),
         }
     }
 
-    pub(super) async fn set_delay(&self, args: &Args<'_>, asker: &Asker) -> Result<Value, Failure> {
-        self.may_bring_code(asker)?;
-        // Like a definition, a delay would outlast the confirmation of the ring.
-        self.author(asker)?;
+    pub(super) async fn set_delay(
+        &self,
+        args: &Args<'_>,
+        context: &CallContext,
+    ) -> Result<Value, Failure> {
+        self.authorize_code(context)?;
+        // Like a definition, a delay would survive the confirmation of the ring.
+        self.author(context)?;
         let name = define::name(args)?.to_string();
         let delay = Some(Box::new(self.read_delay(args)?));
         let answer = json!({ "name": name });
-        if asker.dry.is_none() {
+        if context.dry.is_none() {
             self.board.call(Call::SetDelay { name, delay }).await?;
         }
         Ok(answer)
@@ -74,13 +84,13 @@ impl<B: Backend> Service<B> {
     pub(super) async fn remove_delay(
         &self,
         args: &Args<'_>,
-        asker: &Asker,
+        context: &CallContext,
     ) -> Result<Value, Failure> {
-        self.may_bring_code(asker)?;
+        self.authorize_code(context)?;
         let name = define::name(args)?.to_string();
         let removed = self.delays().await?.iter().any(|it| it.name == name);
         let answer = json!({"name": name, "removed": removed});
-        if asker.dry.is_none() {
+        if context.dry.is_none() {
             self.board
                 .call(Call::SetDelay { name, delay: None })
                 .await?;
@@ -88,8 +98,8 @@ impl<B: Backend> Service<B> {
         Ok(answer)
     }
 
-    pub(super) async fn get_delays(&self, asker: &Asker) -> Result<Value, Failure> {
-        self.may_bring_code(asker)?;
+    pub(super) async fn get_delays(&self, context: &CallContext) -> Result<Value, Failure> {
+        self.authorize_code(context)?;
         let row = |view: DelayView| {
             let Delay {
                 duration_ms,
@@ -140,7 +150,7 @@ impl<B: Backend> Service<B> {
         })
     }
 
-    /// A call that cannot work is refused now, while somebody is looking.
+    /// Refuses a call that cannot work now, while a client is there to see the error.
     fn check_delayed_method(&self, method: &str) -> Result<(), Failure> {
         let Some(callee) = self.resolve(method) else {
             let shown: String = method.chars().take(64).collect();
@@ -149,8 +159,9 @@ impl<B: Backend> Service<B> {
                  `roundel script list` shows what there is"
             )));
         };
-        // Code that could restart itself would outlast the token of whoever has brought it.
-        if callee.scope() > Scope::Write || callee.verb() == Some(Verb::PostJob) {
+        // Code that could restart itself would outlive the token of the client that submitted it.
+        if callee.scope() > Scope::Write || callee.program_method() == Some(ProgramMethod::PostJob)
+        {
             return Err(Failure::params(format!(
                 "a delay cannot call '{method}', which brings code or needs an administrator; \
                  define a method with set_method, and name that"

@@ -1,4 +1,4 @@
-//! Expressions in JavaScript: `cond` of a request or a route, and the parameters of a route.
+//! JavaScript expressions: the `cond` of a request or a route, and the parameters of a route.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,28 +11,28 @@ use roundel_base::id::Id;
 use roundel_script::Realm;
 use roundel_wire::jsonrpc::{Code, Json};
 
-use super::book::Route;
+use super::catalog::Route;
 use super::run::{JOB, Work};
-use crate::asker::Asker;
+use crate::context::CallContext;
 use crate::method::Outcome;
 use crate::{Backend, Failure, Service};
 
-/// An expression has so long.
+/// The time limit of an expression.
 const TIME_MAX: Duration = Duration::from_millis(50);
 
-/// What a route makes of a result: whether it goes on, and with which parameters.
-pub(super) struct Shaped {
-    pub(super) goes: bool,
+/// The result of evaluating a route: whether it continues, and with which parameters.
+pub(super) struct RouteEvaluation {
+    pub(super) passes: bool,
     pub(super) params: Option<Box<RawValue>>,
 }
 
-/// An expression as a function's result: what follows a comment at its end still counts.
-fn returned(expression: &str) -> String {
+/// Parenthesises an expression. The newline keeps a trailing comment from hiding the code after it.
+fn parenthesize(expression: &str) -> String {
     format!("({expression}\n)")
 }
 
 impl<B: Backend> Service<B> {
-    /// Evaluates the condition of a request, once, on the board that was asked.
+    /// Evaluates the condition of a request, once, on the board that received it.
     ///
     /// # Errors
     /// -32010 unless it is true.
@@ -41,9 +41,9 @@ impl<B: Backend> Service<B> {
         condition: &str,
         params: Option<Json<'_>>,
         before: Option<&RawValue>,
-        asker: &Asker,
+        context: &CallContext,
     ) -> Result<(), Failure> {
-        self.may_bring_code(asker)?;
+        self.authorize_code(context)?;
         let input = format!(
             r#"{{"params":{},"prev_result":{}}}"#,
             params.unwrap_or(Json::NULL).text(),
@@ -51,9 +51,9 @@ impl<B: Backend> Service<B> {
         );
         let code = format!(
             "function cond({{params, prev_result}}) {{ return !!{}; }}",
-            returned(condition)
+            parenthesize(condition)
         );
-        let outcome = self.evaluate(JOB, &code, "cond", input, asker).await;
+        let outcome = self.evaluate(JOB, &code, "cond", input, context).await;
         let unmet = |reason: String| Err(Failure::new(Code::Unmet, reason));
         match outcome {
             Ok(result) if result.get() == "true" => Ok(()),
@@ -66,17 +66,17 @@ impl<B: Backend> Service<B> {
         }
     }
 
-    /// What a route makes of its source's result.
-    pub(super) async fn shape(
+    /// Evaluates a route's condition and parameters against its source's result.
+    pub(super) async fn evaluate_route(
         &self,
         route: &Route,
         result: &RawValue,
         params: &str,
-        asker: &Asker,
-    ) -> Result<Shaped, Failure> {
+        context: &CallContext,
+    ) -> Result<RouteEvaluation, Failure> {
         if route.cond.is_none() && route.params.is_none() {
-            return Ok(Shaped {
-                goes: true,
+            return Ok(RouteEvaluation {
+                passes: true,
                 params: None,
             });
         }
@@ -85,35 +85,36 @@ impl<B: Backend> Service<B> {
         let shaped = route.params.as_ref().unwrap_or(&empty);
         let members = shaped.iter().map(|(name, expression)| {
             let name = serde_json::to_string(name).expect("text is JSON's");
-            format!("{name}: {}", returned(expression))
+            format!("{name}: {}", parenthesize(expression))
         });
         let code = format!(
             "function shape({{result, params}}) {{ return !!{} && {{{}}}; }}",
-            returned(cond),
+            parenthesize(cond),
             members.collect::<Vec<_>>().join(",")
         );
         let input = format!(r#"{{"result":{},"params":{params}}}"#, result.get());
         let shaped = self
-            .evaluate(&route.name, &code, "shape", input, asker)
+            .evaluate(&route.name, &code, "shape", input, context)
             .await?;
-        Ok(Shaped {
-            goes: shaped.get() != "false",
+        Ok(RouteEvaluation {
+            passes: shaped.get() != "false",
             params: route.params.as_ref().map(|_| shaped),
         })
     }
 
-    /// Runs it under that name, with its processor time: jobs must not starve an owner's routes.
+    /// Runs `function` and charges its processor time to `name`, so that jobs cannot starve an
+    /// owner's routes.
     async fn evaluate(
         &self,
         name: &str,
         code: &str,
         function: &str,
         input: String,
-        asker: &Asker,
+        context: &CallContext,
     ) -> Outcome {
         let work = Work {
             name: name.into(),
-            // The same expression comes again and again.
+            // The same expression recurs, so its compiled code is cached.
             realm: Some(Realm(Id::of(code.as_bytes()).to_string())),
             code: code.into(),
             function: Some(Arc::from(function)),
@@ -122,6 +123,6 @@ impl<B: Backend> Service<B> {
             parallel: true,
             rights: Scope::Read,
         };
-        self.run_work(work, asker.clone()).await
+        self.run_work(work, context.clone()).await
     }
 }

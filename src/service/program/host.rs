@@ -1,4 +1,4 @@
-//! What a script asks of its board: calls, with the rights of its run, and devices.
+//! The host of a script run: serves its calls to the board, with the run's rights, and to devices.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -8,13 +8,13 @@ use roundel_base::access::{Caller, Scope};
 use roundel_base::limit;
 use roundel_base::sync::lock;
 use roundel_script::queue::Source;
-use roundel_script::{Answered, Asked, Later, RunId};
+use roundel_script::{BoxFuture, HostCall, HostReply, RunId};
 use roundel_wire::jsonrpc::{Code, Message};
 
 use super::device;
 use super::running::Running;
 use super::turn::Turn;
-use crate::asker::Asker;
+use crate::context::CallContext;
 use crate::method::Outcome;
 use crate::{Backend, Failure, Service};
 
@@ -22,14 +22,18 @@ use crate::{Backend, Failure, Service};
 pub(super) struct Host<B> {
     pub(super) service: Service<B>,
     pub(super) running: Arc<Running>,
-    /// The engine keeps the host until the run has ended, even if its caller has hung up.
+    /// The engine holds the host until the run has ended, even if its caller has disconnected.
     pub(super) _turn: Option<Turn>,
 }
 
 impl<B: Backend> roundel_script::Host for Host<B> {
-    fn ask(&self, run: RunId, asked: Asked) -> Later<'_, Answered> {
+    fn ask(&self, run: RunId, call: HostCall) -> BoxFuture<'_, HostReply> {
         Box::pin(async move {
-            match self.service.serve(run, &asked, &self.running).await {
+            match self
+                .service
+                .serve_script_call(run, &call, &self.running)
+                .await
+            {
                 Ok(result) => Ok(result.get().to_owned()),
                 Err(failure) => {
                     let mut text = String::new();
@@ -41,36 +45,36 @@ impl<B: Backend> roundel_script::Host for Host<B> {
     }
 
     fn print(&self, line: String) {
-        let log = &self.service.desk().log;
+        let log = &self.service.scripts().log;
         log.print(self.running.number, line);
     }
 
-    fn pause_limit(&self, asked: &Asked) -> Option<Duration> {
-        device::is_order(asked).then(|| device::run_time_max(&self.running.asker))
+    fn pause_limit(&self, call: &HostCall) -> Option<Duration> {
+        device::is_device_call(call).then(|| device::run_time_max(&self.running.context))
     }
 
     fn source(&self) -> Source {
-        self.running.asker.source
+        self.running.context.source
     }
 }
 
-/// A request in the words of JSON-RPC. What the worker made up it may not say so: it is read like
-/// that of any client.
-fn request(asked: &Asked) -> String {
+/// Encodes a script's call as JSON-RPC. The worker is not trusted, so the text is parsed like any
+/// client's request.
+fn encode_request(call: &HostCall) -> String {
     let quoted = |text: &str| serde_json::to_string(text).expect("text is JSON's");
     let mut text = format!(
         r#"{{"jsonrpc":"2.0","id":0,"forward":true,"method":{}"#,
-        quoted(&asked.method)
+        quoted(&call.method)
     );
-    if let Some(params) = &asked.params {
+    if let Some(params) = &call.params {
         text.push_str(r#","params":"#);
         text.push_str(params);
     }
-    if let Some(dest) = &asked.dest {
+    if let Some(dest) = &call.dest {
         text.push_str(r#","dest":"#);
         text.push_str(&quoted(dest));
     }
-    if let Some(quorum) = asked.quorum {
+    if let Some(quorum) = call.quorum {
         text.push_str(&format!(r#","quorum":{quorum}"#));
     }
     text.push('}');
@@ -83,19 +87,23 @@ impl<B: Backend> Service<B> {
     ///
     /// # Errors
     /// -32003 if there were too many.
-    pub(super) fn count_direct_write(&self, method: &str, asker: &Asker) -> Result<(), Failure> {
+    pub(super) fn count_direct_write(
+        &self,
+        method: &str,
+        context: &CallContext,
+    ) -> Result<(), Failure> {
         let is_write = || {
             self.resolve(method)
                 .is_some_and(|it| it.is_built_in_write())
         };
-        match &asker.duty {
-            Some(duty) if asker.dry.is_none() && is_write() => self.count_write(duty),
+        match &context.rule {
+            Some(rule) if context.dry.is_none() && is_write() => self.count_write(rule),
             _ => Ok(()),
         }
     }
 
     fn count_write(&self, name: &str) -> Result<(), Failure> {
-        match lock(&self.desk().budgets).write(self.now().time, name) {
+        match lock(&self.scripts().budgets).try_charge_write(self.now().time, name) {
             true => Ok(()),
             false => Err(Failure::new(
                 Code::Unavailable,
@@ -105,17 +113,17 @@ impl<B: Backend> Service<B> {
         }
     }
 
-    async fn serve(&self, run: RunId, asked: &Asked, running: &Running) -> Outcome {
+    async fn serve_script_call(&self, run: RunId, call: &HostCall, running: &Running) -> Outcome {
         if running.calls.fetch_add(1, Ordering::Relaxed) >= limit::SCRIPT_CALLS_MAX {
             return Err(Failure::new(
                 Code::Unavailable,
                 "a run asks its board 1,000 times at most; do less in one run",
             ));
         }
-        if let Some(device) = self.device(asked, running) {
+        if let Some(device) = self.call_device(call, running) {
             return device.await;
         }
-        let text = request(asked);
+        let text = encode_request(call);
         let request = match Message::parse(text.as_bytes()) {
             Ok(Message::Single(Ok(request))) => request,
             Ok(Message::Single(Err(invalid))) => {
@@ -127,26 +135,26 @@ impl<B: Backend> Service<B> {
         let writes = self.resolve(&request.method);
         let writes =
             writes.is_some_and(|callee| callee.scope() > Scope::Read && !callee.is_for_delays());
-        let is_dry = running.asker.dry.is_some();
-        if writes && running.asker.duty.is_some() && !is_dry {
+        let is_dry = running.context.dry.is_some();
+        if writes && running.context.rule.is_some() && !is_dry {
             self.count_write(&running.name)?;
         }
-        let mut waiting = running.asker.waiting.clone();
+        let mut waiting = running.context.waiting.clone();
         waiting.push(running.name.clone());
-        let asker = Asker {
+        let context = CallContext {
             caller: Caller::Script(running.rights),
-            from: running.asker.from,
+            from: running.context.from,
             hops: running.hops,
             within: Some(run),
             waiting,
-            dry: running.asker.dry.clone(),
+            dry: running.context.dry.clone(),
             event: None,
-            is_awaited: running.asker.is_awaited,
-            duty: running.asker.duty.clone(),
-            source: running.asker.source,
+            is_awaited: running.context.is_awaited,
+            rule: running.context.rule.clone(),
+            source: running.context.source,
             attempt: None,
         };
-        let outcome = self.ask_boards(&request, &asker).await;
+        let outcome = self.run_on_boards(&request, &context).await;
         if writes && !is_dry && outcome.is_ok() {
             running.wrote.fetch_add(1, Ordering::Relaxed);
         }

@@ -1,6 +1,7 @@
-//! The record of runs: why each began, what came of it, and what it printed.
+//! The run log: why each run started, how it ended, and what it printed.
 //!
-//! Kept in memory alone, bounded, and gone with the process: a run writes no flash for it.
+//! The log is bounded and held only in memory, so it causes no disk writes and is lost when the
+//! process exits.
 
 use std::collections::VecDeque;
 use std::sync::{Mutex, MutexGuard};
@@ -15,46 +16,47 @@ use roundel_script::line_bytes;
 
 use crate::cause::RunCause;
 
-/// Characters of a reason that the record keeps.
+/// The number of characters of a reason that the log retains.
 const REASON_CHARS: usize = 400;
-/// Last runs that are kept: a timer has one of its method, and one of its own when it is skipped.
+/// The limit on retained last runs. A timer can have two: its method's, and its own if it is
+/// skipped.
 const EARLIER_MAX: usize = 2 * limit::DEFINITIONS_MAX;
 
-/// A run.
+/// A run log entry.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Run {
-    /// Counts from 1 since the start.
+    /// The sequence number, counted from 1 since the board started.
     pub number: u64,
-    /// The definition; `job` for code that was posted.
+    /// The definition's name; `job` for posted code.
     pub name: String,
-    /// Why it began: `call`, `route`, `timer`, `written`, `removed`, `sweep` or an event.
+    /// The cause: `call`, `route`, `timer`, `written`, `removed`, `sweep` or an event.
     pub(crate) cause: RunCause,
-    /// The timer, trigger or route that has called it.
+    /// The timer, trigger or route that started the run.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub via: Option<String>,
-    /// Milliseconds since 1970; none when the clock is not set.
+    /// Milliseconds since 1970; `None` if the clock is not set.
     pub time_ms: Option<u64>,
-    /// How long it took; none while it runs.
+    /// The duration in milliseconds; `None` while the run is in progress.
     pub ms: Option<u64>,
-    /// Processor time.
+    /// Processor time in milliseconds.
     pub cpu_ms: u64,
-    /// `runs`, `done`, `failed`, `skipped` (it was not begun), `interrupted` or `split`.
-    pub outcome: RunOutcome,
-    /// Why it failed or was skipped.
+    /// `runs`, `done`, `failed`, `skipped` (never started), `postponed`, `interrupted` or `split`.
+    pub outcome: RunStatus,
+    /// The reason why the run failed or was skipped.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
-    /// Changes that it has made.
+    /// The number of writes that the run made.
     pub wrote: u32,
     #[serde(skip)]
     began: Time,
 }
 
 impl Run {
-    fn is_of(&self, name: &str) -> bool {
+    fn belongs_to(&self, name: &str) -> bool {
         self.name == name || self.via.as_deref() == Some(name)
     }
 
-    fn is_like(&self, other: &Run) -> bool {
+    fn has_same_origin(&self, other: &Run) -> bool {
         self.name == other.name && self.via == other.via
     }
 }
@@ -62,7 +64,7 @@ impl Run {
 /// The state of a run in the record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
-pub enum RunOutcome {
+pub enum RunStatus {
     /// The run has not ended yet.
     #[serde(rename = "runs")]
     Running,
@@ -83,74 +85,75 @@ pub enum RunOutcome {
 /// A line that a run has printed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Line {
-    /// The run.
+    /// The number of the run.
     pub run: u64,
-    /// What it says.
+    /// The printed text.
     pub text: String,
 }
 
-/// The last runs, and their lines.
+/// The most recent runs, and their output.
 #[derive(Debug, Default)]
-pub(super) struct Log(Mutex<Kept>);
+pub(super) struct Log(Mutex<LogState>);
 
 #[derive(Debug, Default)]
-struct Kept {
+struct LogState {
     runs: VecDeque<Run>,
-    /// Of those before `runs`, the last of each definition, oldest first: a busy method must not
-    /// hide how the morning's timer went.
+    /// The last run of each definition among those evicted from `runs`, oldest first. A busy method
+    /// must not hide the outcome of a daily timer.
     earlier: VecDeque<Run>,
     lines: VecDeque<Line>,
     bytes: usize,
-    noted: u64,
+    last_number: u64,
 }
 
-/// How a run ended.
+/// The outcome of a run.
 #[derive(Clone, Debug, Default)]
-pub(super) struct End {
-    /// Why it failed; none: it did not.
+pub(super) struct RunEnd {
+    /// The reason for the failure; `None` on success.
     pub(super) failed: Option<String>,
     pub(super) cpu: Duration,
     pub(super) wrote: u32,
 }
 
 impl Log {
-    fn kept(&self) -> MutexGuard<'_, Kept> {
+    fn state(&self) -> MutexGuard<'_, LogState> {
         lock(&self.0)
     }
 
-    /// A run begins. Returns its number.
+    /// Logs the start of a run, and returns its number.
     pub(super) fn begin(&self, now: Now, name: &str, cause: RunCause, via: Option<String>) -> u64 {
-        self.kept()
-            .add(now, name, (cause, via), RunOutcome::Running, None)
+        self.state()
+            .add(now, name, (cause, via), RunStatus::Running, None)
     }
 
-    /// A run that was due was not begun.
+    /// Logs that a due run was skipped.
     pub(super) fn skip(&self, now: Now, name: &str, cause: RunCause, reason: &str) {
-        self.note(now, name, (cause, None), RunOutcome::Skipped, reason);
+        self.record(now, name, (cause, None), RunStatus::Skipped, reason);
     }
 
-    /// Something else became of a run that was due, by that cause and via that definition.
-    pub(super) fn note(
+    /// Logs another outcome of a due run. `why` holds its cause, and the definition that started
+    /// it.
+    pub(super) fn record(
         &self,
         now: Now,
         name: &str,
         why: (RunCause, Option<String>),
-        outcome: RunOutcome,
+        outcome: RunStatus,
         reason: &str,
     ) {
         let reason = Some(reason.chars().take(REASON_CHARS).collect());
-        self.kept().add(now, name, why, outcome, reason);
+        self.state().add(now, name, why, outcome, reason);
     }
 
-    /// A run has ended.
-    pub(super) fn end(&self, now: Now, number: u64, end: End) {
-        let mut kept = self.kept();
-        // They are numbered without a gap.
-        let first = kept.runs.front().map_or(0, |run| run.number);
-        let place = number.checked_sub(first).map(|place| place as usize);
-        let run = match place {
-            Some(place) => kept.runs.get_mut(place),
-            None => kept.earlier.iter_mut().find(|run| run.number == number),
+    /// Logs the end of a run.
+    pub(super) fn end(&self, now: Now, number: u64, end: RunEnd) {
+        let mut state = self.state();
+        // The numbers in `runs` are consecutive.
+        let first = state.runs.front().map_or(0, |run| run.number);
+        let index = number.checked_sub(first).map(|index| index as usize);
+        let run = match index {
+            Some(index) => state.runs.get_mut(index),
+            None => state.earlier.iter_mut().find(|run| run.number == number),
         };
         let Some(run) = run else {
             return;
@@ -159,47 +162,49 @@ impl Log {
         run.cpu_ms = end.cpu.as_millis() as u64;
         run.wrote = end.wrote;
         run.outcome = match end.failed {
-            Some(_) => RunOutcome::Failed,
-            None => RunOutcome::Done,
+            Some(_) => RunStatus::Failed,
+            None => RunStatus::Done,
         };
         let reason = end.failed.as_ref();
         run.reason = reason.map(|reason| reason.chars().take(REASON_CHARS).collect());
     }
 
-    /// A run has printed something. The engine holds a run to its own limit.
+    /// Logs a line that a run printed. The engine enforces the per-run limit.
     pub(super) fn print(&self, run: u64, text: String) {
-        let mut kept = self.kept();
-        kept.bytes += line_bytes(&text);
-        kept.lines.push_back(Line { run, text });
-        while kept.bytes > limit::SCRIPT_LOG_BYTES_MAX {
-            let Some(line) = kept.lines.pop_front() else {
+        let mut state = self.state();
+        state.bytes += line_bytes(&text);
+        state.lines.push_back(Line { run, text });
+        while state.bytes > limit::SCRIPT_LOG_BYTES_MAX {
+            let Some(line) = state.lines.pop_front() else {
                 return;
             };
-            kept.bytes -= line_bytes(&line.text);
+            state.bytes -= line_bytes(&line.text);
         }
     }
 
-    /// Runs of a definition, or all, after a number, with their lines; and the last number.
+    /// Returns the runs after number `after`, of one definition or of all, with their lines and the
+    /// latest run number.
     pub(super) fn after(&self, name: Option<&str>, after: u64) -> (Vec<Run>, Vec<Line>, u64) {
-        let kept = self.kept();
-        let is_asked = |run: &&Run| run.number > after && name.is_none_or(|name| run.is_of(name));
-        let runs: Vec<_> = kept.all().filter(is_asked).cloned().collect();
+        let state = self.state();
+        let is_selected =
+            |run: &&Run| run.number > after && name.is_none_or(|name| run.belongs_to(name));
+        let runs: Vec<_> = state.all().filter(is_selected).cloned().collect();
         let is_theirs = |line: &&Line| {
             let found = runs.binary_search_by_key(&line.run, |run| run.number);
             found.is_ok()
         };
-        let lines = kept.lines.iter().filter(is_theirs).cloned().collect();
-        (runs, lines, kept.noted)
+        let lines = state.lines.iter().filter(is_theirs).cloned().collect();
+        (runs, lines, state.last_number)
     }
 
-    /// The last run of a definition.
+    /// Returns the last run of a definition.
     pub(super) fn last(&self, name: &str) -> Option<Run> {
-        let kept = self.kept();
-        kept.all().rev().find(|run| run.is_of(name)).cloned()
+        let state = self.state();
+        state.all().rev().find(|run| run.belongs_to(name)).cloned()
     }
 }
 
-/// Leaves the last run of each definition, for each way in which it is called.
+/// Reduces `runs` to the last run of each definition, for each way in which it is called.
 pub(super) fn lasts(runs: Vec<Run>) -> Vec<Run> {
     let mut lasts = VecDeque::new();
     runs.into_iter().for_each(|run| keep_last(&mut lasts, run));
@@ -207,14 +212,14 @@ pub(super) fn lasts(runs: Vec<Run>) -> Vec<Run> {
 }
 
 fn keep_last(lasts: &mut VecDeque<Run>, run: Run) {
-    let before = lasts.iter().rposition(|it| it.is_like(&run));
-    if let Some(place) = before.or((lasts.len() >= EARLIER_MAX).then_some(0)) {
-        lasts.remove(place);
+    let before = lasts.iter().rposition(|it| it.has_same_origin(&run));
+    if let Some(index) = before.or((lasts.len() >= EARLIER_MAX).then_some(0)) {
+        lasts.remove(index);
     }
     lasts.push_back(run);
 }
 
-impl Kept {
+impl LogState {
     fn all(&self) -> impl DoubleEndedIterator<Item = &Run> {
         self.earlier.iter().chain(&self.runs)
     }
@@ -224,17 +229,17 @@ impl Kept {
         now: Now,
         name: &str,
         (cause, via): (RunCause, Option<String>),
-        outcome: RunOutcome,
+        outcome: RunStatus,
         reason: Option<String>,
     ) -> u64 {
-        self.noted += 1;
+        self.last_number += 1;
         if self.runs.len() >= limit::SCRIPT_RUNS_KEPT_MAX
             && let Some(oldest) = self.runs.pop_front()
         {
             keep_last(&mut self.earlier, oldest);
         }
         self.runs.push_back(Run {
-            number: self.noted,
+            number: self.last_number,
             name: name.to_owned(),
             cause,
             via,
@@ -246,7 +251,7 @@ impl Kept {
             wrote: 0,
             began: now.time,
         });
-        self.noted
+        self.last_number
     }
 }
 
@@ -255,29 +260,29 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_run_is_told_with_its_lines_and_its_end() {
+    fn run_is_returned_with_its_lines_and_outcome() {
         let log = Log::default();
         let first = log.begin(Now::default(), "wake", RunCause::Timer, None);
         log.print(first, "good morning".into());
         let other = log.begin(Now::default(), "other", RunCause::Call, None);
         let failed = Some("no lamp".to_owned());
-        let end = End {
+        let end = RunEnd {
             failed,
-            ..End::default()
+            ..RunEnd::default()
         };
         log.end(Now::default(), first, end);
         let (runs, lines, next) = log.after(Some("wake"), 0);
         assert_eq!((runs.len(), lines.len(), next), (1, 1, other));
         assert_eq!(
             (runs[0].outcome, runs[0].reason.as_deref()),
-            (RunOutcome::Failed, Some("no lamp"))
+            (RunStatus::Failed, Some("no lamp"))
         );
         assert!(log.after(None, other).0.is_empty());
     }
 
     #[test]
     fn outcomes_keep_their_json_names() {
-        use RunOutcome::{Done, Failed, Interrupted, Postponed, Running, Skipped, Split};
+        use RunStatus::{Done, Failed, Interrupted, Postponed, Running, Skipped, Split};
         let all = [
             Running,
             Done,
@@ -292,24 +297,24 @@ mod tests {
     }
 
     #[test]
-    fn what_is_kept_is_bounded_however_short_the_lines_are() {
+    fn log_is_bounded_even_with_short_lines() {
         for length in [0, 1, 1_024] {
             let log = Log::default();
             for _ in 0..2 * limit::SCRIPT_RUNS_KEPT_MAX {
                 let run = log.begin(Now::default(), "chatty", RunCause::Call, None);
                 (0..64).for_each(|_| log.print(run, "x".repeat(length)));
             }
-            let kept = log.kept();
-            assert_eq!(kept.all().count(), limit::SCRIPT_RUNS_KEPT_MAX + 1);
+            let state = log.state();
+            assert_eq!(state.all().count(), limit::SCRIPT_RUNS_KEPT_MAX + 1);
             assert_eq!(
-                kept.lines.len(),
+                state.lines.len(),
                 limit::SCRIPT_LOG_BYTES_MAX / length.max(32)
             );
         }
     }
 
     #[test]
-    fn the_last_run_of_a_timer_outlasts_any_number_of_others() {
+    fn last_run_of_a_timer_survives_eviction() {
         let log = Log::default();
         let woken = log.begin(
             Now::default(),
@@ -320,8 +325,8 @@ mod tests {
         for _ in 0..1_000 {
             log.begin(Now::default(), "wake", RunCause::Call, None);
         }
-        log.end(Now::default(), woken, End::default());
-        assert_eq!(log.last("morning").unwrap().outcome, RunOutcome::Done);
+        log.end(Now::default(), woken, RunEnd::default());
+        assert_eq!(log.last("morning").unwrap().outcome, RunStatus::Done);
         assert_eq!(log.after(Some("morning"), 0).0.len(), 1);
         let lasts = lasts(log.after(None, 0).0);
         assert_eq!(

@@ -1,77 +1,78 @@
-//! What owners define in JavaScript: names become code, which runs with its caller's rights.
+//! The owner's JavaScript program: resolves names to code, which runs with its caller's rights.
 //!
 //! ```text
-//! request ─▶ rpc ─▶ resolve ─▶ built-in method, script or alias ─▶ its routes ─▶ answer
-//!                                  script ─▶ run ─▶ Engine ◀─asks─▶ host ─▶ rpc, as a script
-//! board ─▶ occasion ─▶ due ─▶ rpc, as a script
+//! request ─▶ rpc ─▶ resolve ─▶ built-in method, script or alias ─▶ its routes ─▶ response
+//!                                  script ─▶ run ─▶ Engine ◀─calls─▶ host ─▶ rpc, as a script
+//! board ─▶ firing ─▶ due ─▶ rpc, as a script
 //! ```
 //!
-//! The program itself is the ring's: `proto/program` keeps and spreads it. `define` reads what is
-//! to be added to it, `book` what is there, and `fit` joins both. What a run may do is decided when
-//! it begins (`run`). `device` is the way to devices in the home. `expression` evaluates `cond` and
-//! the parameters of routes. `lack` finds names that stand for nothing. `rehearse` carries out a
-//! built-in method for a dry run.
+//! The program belongs to the ring: `proto/program` stores and replicates it. `define` parses new
+//! definitions, `catalog` parses the stored ones, and `reconcile` combines the two. A run's rights
+//! are fixed when it starts (`run`). `device` gives scripts access to home devices. `expression`
+//! evaluates `cond` and the parameters of routes. `unresolved` finds references to undefined names.
+//! `dry_run` simulates a built-in method.
 
 mod alias;
-mod book;
 mod budget;
 mod call;
+mod catalog;
 mod change;
 mod claim;
 mod define;
 mod delay;
 pub mod device;
+mod dry_run;
 mod due;
 mod expression;
-mod fit;
 mod host;
-mod lack;
 mod log;
-mod rehearse;
+mod method;
+mod reconcile;
 mod route;
 mod run;
 mod running;
 mod schedule;
 mod show;
 mod turn;
-mod verb;
+mod unresolved;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
 use roundel_base::access::Scope;
-use roundel_base::program::{Kind, Program, Shelf};
+use roundel_base::program::{Kind, Namespace, Program};
 use roundel_base::strong::request::Revision;
 use roundel_base::sync::lock;
 use roundel_wire::jsonrpc::nearest;
 
-pub use book::Device;
+pub use catalog::Device;
 pub(crate) use route::params_of;
 
-use self::book::{Alias, Book, Script};
 use self::budget::Budgets;
+use self::catalog::{Alias, Catalog, Script};
 use self::define::{ADDED, is_replaceable};
 use super::method::Method;
 use super::registry::Registry;
 use super::{Backend, Failure, Service};
 
-/// What a service keeps of scripts.
+/// The service's state for running scripts.
 #[derive(Default)]
-pub(super) struct Desk {
-    /// The program that was read last, and what it says.
-    read: Mutex<(Arc<Program>, Arc<Book>)>,
+pub(super) struct ScriptState {
+    /// The most recently parsed program, and its catalog.
+    parsed: Mutex<(Arc<Program>, Arc<Catalog>)>,
     budgets: Mutex<Budgets>,
     log: log::Log,
     registry: Mutex<Registry>,
     turns: turn::Turns,
-    /// The claim that stood when this board last tried a timer or trigger of that name.
+    /// For each timer or trigger, the revision of the claim that this board found at its last
+    /// attempt.
     claims: Mutex<BTreeMap<String, Revision>>,
 }
 
-/// What a name stands for.
+/// The result of resolving a method name.
 #[derive(Clone)]
 pub(super) struct Callee {
-    /// The name is another one of this.
+    /// The alias through which the target was reached, if any.
     alias: Option<Arc<Alias>>,
     target: Target,
 }
@@ -92,7 +93,7 @@ impl From<&'static Method> for Callee {
 }
 
 impl Callee {
-    /// What a caller must be allowed to do.
+    /// Returns the scope that a caller needs.
     pub(super) fn scope(&self) -> Scope {
         match &self.target {
             Target::BuiltIn(method) => method.scope,
@@ -100,17 +101,18 @@ impl Callee {
         }
     }
 
-    /// It is a built-in method whose changes count as writes.
+    /// Returns whether this is a built-in method whose changes count as writes.
     fn is_built_in_write(&self) -> bool {
         matches!(&self.target, Target::BuiltIn(method) if method.changes()) && !self.is_for_delays()
     }
 
-    /// GET may ask it. A script may write, and any page can have a browser ask by GET.
+    /// Returns whether GET may call it. Scripts are excluded: they may write, and any web page can
+    /// make a browser send a GET.
     pub(super) fn reads(&self) -> bool {
         matches!(&self.target, Target::BuiltIn(method) if method.reads)
     }
 
-    /// The built-in method; none for a script.
+    /// Returns the built-in method, or `None` for a script.
     pub(super) fn built_in(&self) -> Option<&'static Method> {
         match &self.target {
             Target::BuiltIn(method) => Some(method),
@@ -118,7 +120,7 @@ impl Callee {
         }
     }
 
-    /// The method, if it takes or tells a secret.
+    /// Returns the method's name if it takes or returns a secret.
     pub(super) fn secret(&self) -> Option<&'static str> {
         match &self.target {
             Target::BuiltIn(method) if method.is_secret() => Some(method.name),
@@ -126,7 +128,7 @@ impl Callee {
         }
     }
 
-    /// Its name in figures.
+    /// Returns the label used in metrics.
     pub(super) fn label(&self) -> &'static str {
         match &self.target {
             Target::BuiltIn(method) => method.name,
@@ -136,50 +138,53 @@ impl Callee {
 }
 
 impl<B: Backend> Service<B> {
-    fn desk(&self) -> &Desk {
-        &self.shared.desk
+    fn scripts(&self) -> &ScriptState {
+        &self.shared.scripts
     }
 
-    /// Whether anything was ever defined.
+    /// Returns whether anything was ever defined.
     pub(super) fn has_program(&self) -> bool {
-        !self.facts().program.borrow().entries.is_empty()
+        !self.env().program.borrow().entries.is_empty()
     }
 
-    /// The number of members that are not known to list protocol 5.
+    /// Returns the number of members that are not known to list protocol 5.
     pub(super) async fn outdated_members(&self) -> Result<usize, Failure> {
         Ok(self.overview().await?.outdated.len())
     }
 
-    /// The program as it is now; none: nothing is defined.
-    fn book(&self) -> Option<Arc<Book>> {
-        let program = self.facts().program.borrow();
+    /// Returns the catalog of the current program, or `None` if nothing is defined.
+    fn catalog(&self) -> Option<Arc<Catalog>> {
+        let program = self.env().program.borrow();
         if program.entries.is_empty() {
             return None;
         }
-        let mut read = lock(&self.desk().read);
-        if !Arc::ptr_eq(&read.0, &program) {
-            *read = (program.clone(), Arc::new(Book::read(&program)));
+        let mut parsed = lock(&self.scripts().parsed);
+        if !Arc::ptr_eq(&parsed.0, &program) {
+            *parsed = (program.clone(), Arc::new(Catalog::read(&program)));
         }
-        Some(read.1.clone())
+        Some(parsed.1.clone())
     }
 
-    /// What a name stands for: a built-in method that nothing may replace, a script, another
-    /// built-in method, an alias. With a dash below before it, it is a built-in method's.
+    /// Resolves a name, in this order: a built-in method that cannot be replaced, a script, any
+    /// other built-in method, an alias. An alias precedes the built-in methods in [`ADDED`]. A
+    /// leading underscore selects the built-in method.
     pub(super) fn resolve(&self, name: &str) -> Option<Callee> {
         let built_in = self.table().find(name);
         let is_free = match &built_in {
             Some(method) => is_replaceable(method.name) && !name.starts_with('_'),
             None => true,
         };
-        let book = if is_free { self.book() } else { None };
-        let script = |name: &str| book.as_ref()?.scripts.get(name).cloned();
+        let catalog = if is_free { self.catalog() } else { None };
+        let script = |name: &str| catalog.as_ref()?.scripts.get(name).cloned();
         if let Some(script) = script(name) {
             return Some(Callee {
                 alias: None,
                 target: Target::Script(script),
             });
         }
-        let alias = book.as_ref().and_then(|book| book.aliases.get(name));
+        let alias = catalog
+            .as_ref()
+            .and_then(|catalog| catalog.aliases.get(name));
         let yields_to_alias = |method: &Method| alias.is_some() && ADDED.contains(&method.name);
         if let Some(method) = built_in.filter(|method| !yields_to_alias(method)) {
             return Some(Callee {
@@ -198,17 +203,18 @@ impl<B: Backend> Service<B> {
         })
     }
 
-    /// It is defined, and kept from running.
+    /// Returns whether a method or alias of this name is defined. Callers use it for a name that
+    /// does not resolve, which then means that the definition is paused.
     pub(super) fn is_paused(&self, name: &str) -> bool {
-        let program = self.facts().program.borrow().clone();
-        let found = program.get(Shelf::Named, name);
+        let program = self.env().program.borrow().clone();
+        let found = program.get(Namespace::Named, name);
         found.is_some_and(|(it, _)| matches!(it.kind, Kind::Method | Kind::Alias))
     }
 
-    /// The method, script or alias that a misspelt name may mean.
+    /// Returns the method, script or alias whose name is closest to a misspelt one.
     pub(super) fn nearest(&self, name: &str) -> Option<String> {
-        let book = self.book().unwrap_or_default();
-        let defined = book.scripts.keys().chain(book.aliases.keys());
+        let catalog = self.catalog().unwrap_or_default();
+        let defined = catalog.scripts.keys().chain(catalog.aliases.keys());
         let built_in = self.table().nearest(name);
         let found = built_in.or_else(|| nearest(name, defined.map(AsRef::as_ref)));
         found.map(str::to_owned)

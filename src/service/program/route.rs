@@ -1,8 +1,8 @@
-//! Routes: what runs after a method, a timer, a trigger or an event, with its result.
+//! Routes: calls that follow a method, a timer, a trigger or an event, and receive its result.
 //!
-//! All routes of a source get that source's result, in the order in which they were set. The answer
-//! is that of the last pipe. A pipe that fails fails the call; an event route that fails is
-//! recorded.
+//! All routes of a source get that source's result, in the order in which they were set. The
+//! response is the result of the last pipe. A pipe that fails fails the call; an event route that
+//! fails is only logged.
 
 use std::borrow::Cow;
 
@@ -10,14 +10,14 @@ use serde_json::value::RawValue;
 
 use roundel_wire::jsonrpc::{Json, Params, Request};
 
-use super::book::Route;
-use super::define::Way;
-use crate::asker::Asker;
+use super::catalog::Route;
+use super::define::RouteTarget;
 use crate::cause::{RunCause, RunEvent};
+use crate::context::CallContext;
 use crate::method::Outcome;
 use crate::{Backend, Service};
 
-/// The parameters of a request, from their text.
+/// Parses the parameters of a request from their text.
 pub(crate) fn params_of(text: Json<'_>) -> Params<'_> {
     match text.members() {
         Some(members) => Params::Named(members),
@@ -35,22 +35,25 @@ impl<B: Backend> Service<B> {
         source: &str,
         params: Option<Json<'_>>,
         result: Box<RawValue>,
-        asker: &Asker,
+        context: &CallContext,
     ) -> Outcome {
-        let book = self.book();
-        let Some(routes) = book.as_ref().and_then(|book| book.routes.get(source)) else {
+        let catalog = self.catalog();
+        let Some(routes) = catalog
+            .as_ref()
+            .and_then(|catalog| catalog.routes.get(source))
+        else {
             return Ok(result);
         };
         let mut answer = None;
         for route in routes {
-            let outcome = self.follow(route, params, &result, asker).await;
+            let outcome = self.follow_route(route, params, &result, context).await;
             match outcome {
                 Ok(None) => {}
                 Ok(Some(_)) if route.is_event() => {}
                 Ok(Some(result)) => answer = Some(result),
                 Err(failure) if route.is_event() => {
                     let reason = failure.reason();
-                    let log = &self.desk().log;
+                    let log = &self.scripts().log;
                     log.skip(self.now(), &route.name, RunCause::Route, &reason);
                 }
                 Err(failure) => return Err(failure),
@@ -59,28 +62,30 @@ impl<B: Backend> Service<B> {
         Ok(answer.unwrap_or(result))
     }
 
-    /// None: its condition is not met.
-    async fn follow(
+    /// Runs one route. Returns `None` if its condition is not met.
+    async fn follow_route(
         &self,
         route: &Route,
         params: Option<Json<'_>>,
         result: &RawValue,
-        asker: &Asker,
+        context: &CallContext,
     ) -> Result<Option<Box<RawValue>>, crate::Failure> {
-        let way = Way::parse(&route.dest, &self.facts().cluster_name)?;
+        let target = RouteTarget::parse(&route.dest, &self.env().cluster_name)?;
         let given = params.unwrap_or(Json::NULL);
-        let shaped = self.shape(route, result, given.text(), asker).await?;
-        if !shaped.goes {
+        let evaluation = self
+            .evaluate_route(route, result, given.text(), context)
+            .await?;
+        if !evaluation.passes {
             return Ok(None);
         }
-        self.count_direct_write(&way.method, asker)?;
-        let text = Json::from_raw(shaped.params.as_deref().unwrap_or(result));
+        self.count_direct_write(&target.method, context)?;
+        let text = Json::from_raw(evaluation.params.as_deref().unwrap_or(result));
         let request = Request {
-            method: Cow::Borrowed(&way.method),
+            method: Cow::Borrowed(&target.method),
             params: params_of(text),
             params_text: Some(text),
             id: Some(Json::NULL),
-            dest: way.dest,
+            dest: target.dest,
             forward: true,
             ..Request::default()
         };
@@ -89,11 +94,11 @@ impl<B: Backend> Service<B> {
             via: Some(route.name.to_string()),
             json: serde_json::json!({"cause": RunCause::Route, "name": &*route.name}).to_string(),
         };
-        let asker = Asker {
-            hops: asker.next_hop()?,
-            event: Some(asker.event.clone().unwrap_or_else(|| event().into())),
-            ..asker.clone()
+        let context = CallContext {
+            hops: context.next_hop()?,
+            event: Some(context.event.clone().unwrap_or_else(|| event().into())),
+            ..context.clone()
         };
-        self.dispatch_boxed(request, asker).await.map(Some)
+        self.dispatch_boxed(request, context).await.map(Some)
     }
 }

@@ -1,4 +1,4 @@
-//! Runs of scripts: whose turn it is, what a run may do and use, and what its end means.
+//! Script runs: admission, rights and resource limits, and the handling of their outcome.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -12,17 +12,17 @@ use roundel_base::access::{Caller, Scope};
 use roundel_base::limit;
 use roundel_base::sync::lock;
 use roundel_base::time::Time;
-use roundel_script::{Fault, Job, Later, Ran, Realm};
+use roundel_script::{BoxFuture, Fault, Job, JobResult, Realm};
 use roundel_wire::jsonrpc::{Code, Json};
 
-use super::book::Script;
+use super::catalog::Script;
 use super::define::function;
 use super::host::Host;
-use super::log::{End, RunOutcome};
+use super::log::{RunEnd, RunStatus};
 use super::running::Running;
-use super::turn::{Need, Turn};
-use crate::asker::Asker;
+use super::turn::{Demand, Turn};
 use crate::cause::RunCause;
+use crate::context::CallContext;
 use crate::method::Outcome;
 use crate::race;
 use crate::{Backend, Failure, Service};
@@ -30,21 +30,21 @@ use crate::{Backend, Failure, Service};
 /// The name that all posted code shares.
 pub(super) const JOB: &str = "job";
 
-/// A strategy that has not answered by then is not waited for.
-const ADVICE_TIME: Duration = Duration::from_millis(100);
+/// The timeout for a strategy script.
+const STRATEGY_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// A call waits for its turn this much longer than a run may take, so that the next in line
 /// outlasts the run in progress.
 const TURN_MARGIN: Duration = Duration::from_millis(500);
 
-/// Code that is to run.
+/// Code to run, with its input and limits.
 pub(super) struct Work {
-    /// The definition, or [`JOB`].
+    /// The definition's name, or [`JOB`].
     pub(super) name: Arc<str>,
     pub(super) realm: Option<Realm>,
     pub(super) code: Arc<str>,
     pub(super) function: Option<Arc<str>>,
-    /// JSON.
+    /// The parameters as JSON.
     pub(super) params: String,
     pub(super) time_max: Duration,
     pub(super) parallel: bool,
@@ -53,7 +53,7 @@ pub(super) struct Work {
 
 /// The data of a script's failure.
 #[derive(Serialize)]
-struct Trouble<'a> {
+struct ScriptError<'a> {
     reason: &'a str,
     #[serde(skip_serializing_if = "Option::is_none")]
     line: Option<u32>,
@@ -61,12 +61,12 @@ struct Trouble<'a> {
     run: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     wrote: Option<u32>,
-    /// What the script was refused, if that ended it.
+    /// The error of the refused call that ended the script, if any.
     #[serde(skip_serializing_if = "Option::is_none")]
     error: Option<&'a RawValue>,
 }
 
-/// A fault of a run as it is answered: with the run's number, and what it had changed by then.
+/// Converts a run's fault into a failure, with the run's number and the writes that it had made.
 pub(super) fn failure(fault: &Fault, run: Option<(u64, u32)>) -> Failure {
     let code = match fault {
         Fault::Engine(_) => Code::ScriptEngine,
@@ -85,7 +85,7 @@ pub(super) fn failure(fault: &Fault, run: Option<(u64, u32)>) -> Failure {
     };
     Failure::with(
         code,
-        &Trouble {
+        &ScriptError {
             reason: &reason,
             line,
             run: run.map(|(number, _)| number),
@@ -95,26 +95,26 @@ pub(super) fn failure(fault: &Fault, run: Option<(u64, u32)>) -> Failure {
     )
 }
 
-/// A run that began then, with its own time. If it is not waited for to its end, it is recorded
-/// and paid for anyway.
-struct Unfinished<'a, B: Backend>(&'a Service<B>, &'a Running, Time, Duration);
+/// A drop guard for a run, with its start time and time limit. If the run's future is dropped
+/// early, the run is still logged and charged.
+struct RunGuard<'a, B: Backend>(&'a Service<B>, &'a Running, Time, Duration);
 
-impl<B: Backend> Drop for Unfinished<'_, B> {
+impl<B: Backend> Drop for RunGuard<'_, B> {
     fn drop(&mut self) {
-        let Unfinished(service, running, began, time_max) = *self;
+        let RunGuard(service, running, began, time_max) = *self;
         let time = service.now().time.since(began);
-        let ran = Ran {
+        let ran = JobResult {
             result: Err(Fault::Late(time)),
             cpu: time.min(time_max).min(limit::SCRIPT_CPU_PER_MINUTE),
         };
-        let _unheard = service.ran(running, ran);
+        let _ignored = service.finish_run(running, ran);
     }
 }
 
 impl<B: Backend> Service<B> {
-    /// What a run of a caller may do: as much as the caller, and never what an administrator may.
+    /// Returns the scope of a caller's run: the caller's own, but never admin.
     pub(super) fn rights(&self, caller: Caller) -> Scope {
-        self.granted(caller).min(Scope::Write)
+        self.granted_scope(caller).min(Scope::Write)
     }
 
     /// Calls a method that is a script.
@@ -122,8 +122,8 @@ impl<B: Backend> Service<B> {
         &self,
         script: &Script,
         params: Option<Json<'_>>,
-        asker: &Asker,
-    ) -> Later<'static, Outcome> {
+        context: &CallContext,
+    ) -> BoxFuture<'static, Outcome> {
         let work = Work {
             name: script.name.clone(),
             realm: script.realm.clone(),
@@ -132,35 +132,39 @@ impl<B: Backend> Service<B> {
             params: params.unwrap_or(Json::NULL).text().to_owned(),
             time_max: Duration::from_millis(script.timeout),
             parallel: script.parallel,
-            rights: script.grant.unwrap_or_else(|| self.rights(asker.caller)),
+            rights: script.grant.unwrap_or_else(|| self.rights(context.caller)),
         };
-        self.run_work(work, asker.clone())
+        self.run_work(work, context.clone())
     }
 
-    /// Asks a method of the program that decides something for this board. None: there is none, or
-    /// it failed, or has not answered in time.
+    /// Calls a script that makes a decision for this board. Returns `None` if the script does not
+    /// exist, fails or times out.
     pub async fn advise(&self, method: &str, params: &Value) -> Option<Value> {
-        let mut script = Script::clone(self.book()?.scripts.get(method)?);
-        script.timeout = script.timeout.min(ADVICE_TIME.as_millis() as u64);
+        let mut script = Script::clone(self.catalog()?.scripts.get(method)?);
+        script.timeout = script.timeout.min(STRATEGY_TIMEOUT.as_millis() as u64);
         let text = params.to_string();
         let params = Json::parse(&text).ok()?;
-        let asker = Asker {
+        let context = CallContext {
             is_awaited: true,
-            ..Asker::from(Caller::Script(Scope::Read))
+            ..CallContext::from(Caller::Script(Scope::Read))
         };
-        let run = self.call_script(&script, Some(params), &asker);
-        let answer = race(run, self.sleep(ADVICE_TIME)).await?.ok()?;
+        let run = self.call_script(&script, Some(params), &context);
+        let answer = race(run, self.sleep(STRATEGY_TIMEOUT)).await?.ok()?;
         serde_json::from_str(answer.get()).ok()
     }
 
-    /// Runs code, and keeps a record of it.
-    pub(super) fn run_work(&self, work: Work, asker: Asker) -> Later<'static, Outcome> {
+    /// Runs code and logs the run.
+    pub(super) fn run_work(&self, work: Work, context: CallContext) -> BoxFuture<'static, Outcome> {
         let service = self.clone();
-        Box::pin(async move { service.without_permit(service.work(work, asker)).await })
+        Box::pin(async move {
+            service
+                .without_permit(service.run_in_engine(work, context))
+                .await
+        })
     }
 
     fn check_processor_time(&self, work: &Work, account: &str) -> Result<(), Failure> {
-        if lock(&self.desk().budgets).may_run(self.now().time, account) {
+        if lock(&self.scripts().budgets).may_run(self.now().time, account) {
             return Ok(());
         }
         Err(Failure::new(
@@ -173,76 +177,76 @@ impl<B: Backend> Service<B> {
         ))
     }
 
-    /// Waits until a run may begin. Others wait for as long as the turn is kept.
-    async fn admit(
+    /// Waits until a run may start. Other runs wait for as long as the turn is held.
+    async fn admit_run(
         &self,
         work: &Work,
-        asker: &Asker,
+        context: &CallContext,
         account: &str,
         time_max: Duration,
     ) -> Result<Option<Turn>, Failure> {
         self.check_processor_time(work, account)?;
-        // A run that has led to this one waits for it: it is the same turn, in the same process.
-        let is_serial = !work.parallel && !asker.waiting.contains(&work.name);
-        let need = Need {
+        // A run that led to this one is waiting for it, so both share one turn and one process.
+        let is_serial = !work.parallel && !context.waiting.contains(&work.name);
+        let need = Demand {
             definition: is_serial.then(|| work.name.clone()),
-            is_unauthenticated: !asker.source.is_authenticated && asker.within.is_none(),
+            is_unauthenticated: !context.source.is_authenticated && context.within.is_none(),
         };
         if !is_serial && !need.is_unauthenticated {
             return Ok(None);
         }
         let bytes = work.code.len() + work.params.len();
-        let turn = self.desk().turns.take(need, asker.source, bytes);
-        // The run in progress may be waiting for a device, which its own time leaves out.
-        let time_max = match self.book().is_some_and(|it| !it.devices.is_empty()) {
+        let turn = self.scripts().turns.take(need, context.source, bytes);
+        // The run in progress may be waiting for a device, which its time limit excludes.
+        let time_max = match self.catalog().is_some_and(|it| !it.devices.is_empty()) {
             true => time_max.max(limit::SCRIPT_TIME_WAITED_MAX),
             false => time_max,
         };
         let turn = race(turn, self.sleep(time_max + TURN_MARGIN)).await;
         let turn = turn.flatten().ok_or_else(|| failure(&Fault::Busy, None))?;
         self.check_processor_time(work, account)?;
-        // The runs before it may have used what was left when it became due.
-        if asker.is_repeated() && !self.has_script_budget(&work.name) {
+        // Earlier runs may have used the budget that was left when this one became due.
+        if context.will_retry() && !self.has_script_budget(&work.name) {
             return Err(failure(&Fault::Busy, None));
         }
         Ok(Some(turn))
     }
 
-    async fn work(&self, work: Work, asker: Asker) -> Outcome {
-        let hops = asker.next_hop()?;
+    async fn run_in_engine(&self, work: Work, context: CallContext) -> Outcome {
+        let hops = context.next_hop()?;
         // Unauthenticated clients cannot use up what the owner's calls and timers need.
-        let account = match asker.source.is_authenticated {
+        let account = match context.source.is_authenticated {
             true => work.name.clone(),
             false => format!("{} unauthenticated", work.name).into(),
         };
-        let time_max = match asker.is_awaited {
+        let time_max = match context.is_awaited {
             true => work.time_max.min(limit::SCRIPT_TIME_WAITED_MAX),
             false => work.time_max,
         };
-        let (cause, via) = match &asker.event {
+        let (cause, via) = match &context.event {
             Some(event) => (event.cause.clone(), event.via.clone()),
             None => (RunCause::Call, None),
         };
-        let admitted = self.admit(&work, &asker, &account, time_max).await;
+        let admitted = self.admit_run(&work, &context, &account, time_max).await;
         let turn = admitted.inspect_err(|failure| {
-            // Whoever calls is told; of what runs by itself the record tells.
-            if asker.duty.is_some() && !asker.is_repeated() {
-                let log = &self.desk().log;
+            // A client gets the failure in its response; for a rule it goes into the run log.
+            if context.rule.is_some() && !context.will_retry() {
+                let log = &self.scripts().log;
                 let why = (cause.clone(), via.clone());
-                log.note(
+                log.record(
                     self.now(),
                     &work.name,
                     why,
-                    RunOutcome::Skipped,
+                    RunStatus::Skipped,
                     &failure.reason(),
                 );
             }
         })?;
         let began = self.now();
-        let number = self.desk().log.begin(began, &work.name, cause, via);
-        let event = match &asker.event {
+        let number = self.scripts().log.begin(began, &work.name, cause, via);
+        let event = match &context.event {
             Some(event) => event.json.clone(),
-            None => called(&work.name),
+            None => call_event(&work.name),
         };
         let running = Arc::new(Running {
             number,
@@ -252,7 +256,7 @@ impl<B: Backend> Service<B> {
             hops,
             calls: AtomicU32::new(0),
             wrote: AtomicU32::new(0),
-            asker,
+            context,
         });
         let job = Job {
             realm: work.realm,
@@ -262,48 +266,48 @@ impl<B: Backend> Service<B> {
             event,
             me: self.shared.me.clone(),
             time_max,
-            within: running.asker.within,
+            within: running.context.within,
         };
         let host = Arc::new(Host {
             service: self.clone(),
             running: running.clone(),
             _turn: turn,
         });
-        let book = self.book();
-        let zone = book.as_ref().and_then(|book| book.zone.as_ref());
-        self.facts().engine.set_zone(zone);
-        let unfinished = Unfinished(self, &running, began.time, time_max);
-        let ran = self.facts().engine.run(job, host).await;
-        std::mem::forget(unfinished);
-        self.ran(&running, ran)
+        let catalog = self.catalog();
+        let zone = catalog.as_ref().and_then(|catalog| catalog.zone.as_ref());
+        self.env().engine.set_zone(zone);
+        let guard = RunGuard(self, &running, began.time, time_max);
+        let ran = self.env().engine.run(job, host).await;
+        std::mem::forget(guard);
+        self.finish_run(&running, ran)
     }
 
-    fn ran(&self, running: &Running, ran: Ran) -> Outcome {
+    fn finish_run(&self, running: &Running, ran: JobResult) -> Outcome {
         let wrote = running.wrote.load(Ordering::Relaxed);
         let now = self.now();
-        lock(&self.desk().budgets).ran(now.time, &running.account, ran.cpu);
+        lock(&self.scripts().budgets).charge_cpu(now.time, &running.account, ran.cpu);
         let result = ran.result.and_then(|text| {
             let reason = "the engine answered no JSON; please report this".to_owned();
             RawValue::from_string(text).map_err(|_| Fault::Engine(reason))
         });
         let result = result.map_err(|fault| failure(&fault, Some((running.number, wrote))));
         let failed = result.as_ref().err().map(Failure::reason);
-        let end = End {
+        let end = RunEnd {
             failed,
             cpu: ran.cpu,
             wrote,
         };
-        self.desk().log.end(now, running.number, end);
+        self.scripts().log.end(now, running.number, end);
         result
     }
 
     pub(super) fn now(&self) -> roundel_base::time::Now {
-        (self.facts().entrance.now)()
+        (self.env().entrance.now)()
     }
 }
 
-/// The event of a run that somebody called.
-fn called(name: &str) -> String {
+/// Returns the event object of a run that a client called.
+fn call_event(name: &str) -> String {
     #[derive(Serialize)]
     struct Called<'a> {
         cause: RunCause,

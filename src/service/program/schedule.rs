@@ -1,17 +1,17 @@
-//! Reads the schedule of a timer, and the time zone of the ring.
+//! Parses the schedule of a timer, and the time zone of the ring.
 
 use roundel_base::program::{Kind, Program, Weekdays, When};
-use roundel_proto::duty::zone;
 use roundel_proto::program::is_plain_rule;
+use roundel_proto::schedule::zone;
 use roundel_wire::jsonrpc::nearest;
 
-use super::book::{Job, RingZone, read, ring_zone};
+use super::catalog::{RingZone, Rule, read, ring_zone};
 use crate::Failure;
 use crate::method::Args;
 
 /// The shortest and the longest `duration`, in milliseconds.
 const DURATION_MS: (u64, u64) = (100, 366 * 86_400_000);
-/// Bytes of a zone. The longest rule of a real zone has 44.
+/// The maximum length of a zone in bytes. The longest rule of a real zone has 44.
 const ZONE_BYTES_MAX: usize = 256;
 const WEEKDAYS: [&str; 7] = [
     "monday",
@@ -23,16 +23,17 @@ const WEEKDAYS: [&str; 7] = [
     "sunday",
 ];
 
-/// Reads when a timer fires, and copies those parameters into `job`, which has `again` already.
-pub(super) fn timer(args: &Args<'_>, job: &mut Job) -> Result<When, Failure> {
-    job.at = args.text_of("at")?.map(Into::into);
-    job.zone = args.text_of("zone")?.map(Into::into);
+/// Parses when a timer fires, and copies those parameters into `rule`, whose `again` is already
+/// set.
+pub(super) fn timer(args: &Args<'_>, rule: &mut Rule) -> Result<When, Failure> {
+    rule.at = args.text_of("at")?.map(Into::into);
+    rule.zone = args.text_of("zone")?.map(Into::into);
     let weekdays = weekdays(args)?;
-    job.weekdays = weekdays.map(names_of);
-    let again = job.again;
+    rule.weekdays = weekdays.map(names_of);
+    let again = rule.again;
     let duration = args.raw("duration").filter(|value| !value.is_null());
-    match (duration, &job.at) {
-        (Some(value), None) if job.zone.is_none() && weekdays.is_none() => {
+    match (duration, &rule.at) {
+        (Some(value), None) if rule.zone.is_none() && weekdays.is_none() => {
             let ms = value.as_u64();
             let ms = ms.filter(|ms| (DURATION_MS.0..=DURATION_MS.1).contains(ms));
             let ms = ms.ok_or_else(|| {
@@ -41,13 +42,13 @@ pub(super) fn timer(args: &Args<'_>, job: &mut Job) -> Result<When, Failure> {
                      a second write 1000",
                 )
             })?;
-            job.duration = Some(ms);
+            rule.duration = Some(ms);
             Ok(When::After { ms, again })
         }
         (None, Some(at)) => {
             let minute = minute(at)
                 .ok_or_else(|| Failure::params("parameter 'at' is a time of day like \"07:30\""))?;
-            let zone = job.zone.clone().unwrap_or_else(|| "UTC0".into());
+            let zone = rule.zone.clone().unwrap_or_else(|| "UTC0".into());
             check_zone(&zone)?;
             Ok(match weekdays.is_none() && is_plain_rule(&zone) {
                 true => When::At {
@@ -70,11 +71,11 @@ pub(super) fn timer(args: &Args<'_>, job: &mut Job) -> Result<When, Failure> {
     }
 }
 
-/// Warns of a zone that probably is not what the author of a definition means.
+/// Warns about a zone that is probably not what the author of a definition means.
 pub(super) fn warning(kind: Kind, text: &str, program: &Program) -> Option<String> {
     let zone = match kind {
         Kind::Zone => Some(read::<RingZone>(text)?.zone),
-        Kind::Timer => read::<Job>(text).filter(|job| job.at.is_some())?.zone,
+        Kind::Timer => read::<Rule>(text).filter(|rule| rule.at.is_some())?.zone,
         _ => return None,
     };
     match zone {
@@ -105,7 +106,7 @@ fn inverted_sign(zone: &str) -> Option<String> {
     })
 }
 
-/// Refuses text that is no zone, and names the one that is probably meant.
+/// Refuses text that is not a zone, and suggests the one that is probably meant.
 pub(super) fn check_zone(text: &str) -> Result<(), Failure> {
     if is_plain_rule(text) || (text.len() <= ZONE_BYTES_MAX && zone::is_zone(text)) {
         return Ok(());
@@ -128,7 +129,7 @@ pub(super) fn check_zone(text: &str) -> Result<(), Failure> {
     )))
 }
 
-/// Minutes after midnight.
+/// Parses `HH:MM` into minutes after midnight.
 fn minute(text: &str) -> Option<u16> {
     let (hour, minute) = text.split_once(':')?;
     let part = |text: &str, below: u16| -> Option<u16> {
@@ -139,7 +140,7 @@ fn minute(text: &str) -> Option<u16> {
     Some(part(hour, 24)? * 60 + part(minute, 60).filter(|_| minute.len() == 2)?)
 }
 
-/// Reads `["sat", "sun"]` or `"mon-fri, sun"`.
+/// Parses `["sat", "sun"]` or `"mon-fri, sun"`.
 fn weekdays(args: &Args<'_>) -> Result<Option<Weekdays>, Failure> {
     let Some(value) = args.raw("weekdays").filter(|value| !value.is_null()) else {
         return Ok(None);
@@ -206,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn an_offset_from_utc_draws_a_warning() {
+    fn offset_from_utc_causes_a_warning() {
         assert!(inverted_sign("UTC+1").unwrap().contains("1 h behind"));
         assert!(inverted_sign("gmt-5:30").unwrap().contains("ahead of"));
         assert!(inverted_sign("Etc/GMT+2").is_some());
@@ -216,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unknown_zone_is_answered_with_the_likely_one() {
+    fn unknown_zone_suggests_the_likely_one() {
         for (given, meant) in [
             ("Europe/Berln", "Europe/Berlin"),
             ("new york", "America/New_York"),

@@ -1,27 +1,27 @@
-//! The program as it is shown to an administrator, and as it is saved in a backup.
+//! Renders the program for an administrator, and for a backup.
 
 use serde_json::value::RawValue;
 
 use roundel_base::call::{Call, Reply};
-use roundel_base::program::occasion::DutyView;
-use roundel_base::program::{By, Definition, Kind, Program, Shelf, Slot};
+use roundel_base::program::firing::ScheduleView;
+use roundel_base::program::{Authority, Definition, Kind, Namespace, Program, Slot};
 use roundel_base::version::Version;
 use roundel_wire::jsonrpc::Code;
 
-use super::book::ring_zone;
-use super::fit::{exported, route_of, shown};
-use super::verb::LISTS;
+use super::catalog::ring_zone;
+use super::method::LISTS;
+use super::reconcile::{displayed, exported, route_of};
 use crate::method::Outcome;
 use crate::{Backend, Failure, Service};
 
 impl<B: Backend> Service<B> {
-    /// All definitions with their authors and states. Secrets of devices are masked.
+    /// Returns all definitions with their authors and states. Secrets of devices are masked.
     pub(super) async fn get_program(&self) -> Outcome {
-        let program = self.facts().program.borrow().clone();
-        let has_duties = program.definitions().any(|(_, it, _)| it.duty.is_some());
-        let duties = match has_duties {
+        let program = self.env().program.borrow().clone();
+        let has_schedules = program.definitions().any(|(_, it, _)| it.duty.is_some());
+        let schedules = match has_schedules {
             true => match self.board.call(Call::Duties).await? {
-                Reply::Duties(duties) => duties,
+                Reply::Duties(schedules) => schedules,
                 _ => Vec::new(),
             },
             false => Vec::new(),
@@ -38,16 +38,16 @@ impl<B: Backend> Service<B> {
                 if index > 0 {
                     text.push(',');
                 }
-                let shown = shown(definition, masks_urls);
+                let shown = displayed(definition, masks_urls);
                 text.push_str(shown.strip_suffix('}').unwrap_or(&shown));
-                let duty = duties.iter().find(|duty| duty.name == slot.name);
+                let duty = schedules.iter().find(|duty| duty.name == slot.name);
                 let more = serde_json::json!({
                     "version": version.to_string(),
                     "board": definition.author.board.to_string(),
                     "by": by(definition.author.by),
                     "key": roundel_security::hex::encode(&definition.author.key),
-                    "duty": duty.filter(|_| slot.shelf == Shelf::Named).map(duty_row),
-                    "last": self.desk().log.last(&slot.name),
+                    "duty": duty.filter(|_| slot.shelf == Namespace::Named).map(schedule_row),
+                    "last": self.scripts().log.last(&slot.name),
                 });
                 text.push(',');
                 text.push_str(more.to_string().strip_prefix('{').unwrap_or("}"));
@@ -64,9 +64,9 @@ impl<B: Backend> Service<B> {
         raw(text)
     }
 
-    /// All definitions as `set_program` takes them, with the secrets of devices.
+    /// Returns all definitions in the form that `set_program` accepts, with the secrets of devices.
     pub(super) fn export_program(&self) -> Outcome {
-        let program = self.facts().program.borrow().clone();
+        let program = self.env().program.borrow().clone();
         let lists = LISTS.map(|(kind, list, _)| {
             let entries = listed(&program, kind).into_iter();
             let entries: Vec<_> = entries.map(|(_, it, _)| exported(it)).collect();
@@ -81,7 +81,7 @@ impl<B: Backend> Service<B> {
     }
 }
 
-/// The definitions of a kind: routes in the order in which they run, others by name.
+/// Returns the definitions of a kind: routes in the order in which they run, others by name.
 fn listed(program: &Program, kind: Kind) -> Vec<(&Slot, &Definition, Version)> {
     let own = program.definitions().filter(|(_, it, _)| it.kind == kind);
     let mut own: Vec<_> = own.collect();
@@ -89,7 +89,7 @@ fn listed(program: &Program, kind: Kind) -> Vec<(&Slot, &Definition, Version)> {
     own
 }
 
-/// The member `zone` with a leading comma, or nothing if the ring has no zone.
+/// Returns the member `zone` with a leading comma, or an empty string if the ring has no zone.
 fn zone_member(program: &Program) -> String {
     let member = |zone: String| format!(",\"zone\":{}", serde_json::Value::from(zone));
     ring_zone(program).map(member).unwrap_or_default()
@@ -100,17 +100,17 @@ fn raw(text: String) -> Outcome {
         .map_err(|error| Failure::new(Code::InternalError, error.to_string()))
 }
 
-fn by(by: By) -> &'static str {
+fn by(by: Authority) -> &'static str {
     match by {
-        By::Owner => "owner",
-        By::Token => "token",
-        By::Key => "key",
-        By::Loopback => "loopback",
-        By::Relayed => "relayed",
+        Authority::Owner => "owner",
+        Authority::Token => "token",
+        Authority::Key => "key",
+        Authority::Loopback => "loopback",
+        Authority::Relayed => "relayed",
     }
 }
 
-fn duty_row(duty: &DutyView) -> serde_json::Value {
+fn schedule_row(duty: &ScheduleView) -> serde_json::Value {
     serde_json::json!({
         "next_ms": duty.next_ms,
         "board": duty.board.map(|id| id.to_string()),

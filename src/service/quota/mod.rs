@@ -9,8 +9,8 @@
 //! | its body arrives, or it runs | bytes of bodies, or of datagrams | [`Overload::Bodies`] |
 //! | it runs | a work permit, light or heavy | [`Overload::Work`] |
 //! | it waits for a change or a lock | a wait and its bytes, but no permit | [`Overload::Waits`] |
-//! | its answer is posted later | bytes of posts | [`Overload::Posts`] |
-//! | its answer is being sent | bytes of answers | [`Overload::Answers`] |
+//! | its response is posted later | bytes of posts | [`Overload::Posts`] |
+//! | its response is being sent | bytes of responses | [`Overload::Answers`] |
 
 mod pool;
 mod queue;
@@ -37,15 +37,16 @@ use crate::Failure;
 const KIB: usize = 1_024;
 const MIB: usize = 1_024 * KIB;
 
-/// Calls that wait on one board. Waits of unauthenticated clients do not count against others.
+/// The limit on waiting calls per board. Waits of unauthenticated clients do not count against
+/// other clients.
 pub const WAITS_MAX: usize = 1_024;
-/// Of these, the calls of one source address.
+/// The limit on waiting calls per source address.
 pub const WAITS_PER_SOURCE_MAX: usize = 256;
-/// Bytes that waiting calls keep, in each share: 8 KiB for each of [`WAITS_MAX`].
+/// Bytes that waiting calls hold, in each share: 8 KiB for each of [`WAITS_MAX`].
 pub const WAITS_BYTES_MAX: usize = 8 * MIB;
-/// Of these, the bytes of one source: enough for a lock with a value of the largest size.
+/// Bytes that one source's waiting calls hold: enough for a lock with a value of the largest size.
 pub const WAITS_BYTES_PER_SOURCE_MAX: usize = 2 * MIB;
-/// Bytes of calls whose answers are posted, and of those answers, in each share.
+/// Bytes of calls whose responses are posted, and of those responses, in each share.
 pub const POSTS_BYTES_MAX: usize = 8 * MIB;
 /// Bytes charged for each such call besides its text: its task, and the connection of its post.
 const POST_OVERHEAD_BYTES: usize = 16 * KIB;
@@ -54,22 +55,22 @@ const DATAGRAM_OVERHEAD_BYTES: usize = 7 * KIB;
 /// A body up to this size is not charged, so that large bodies cannot lock out ordinary calls.
 /// The limits on connections bound the number of such bodies.
 const FREE_BODY_BYTES_MAX: usize = 4 * KIB;
-/// The same for an answer.
+/// A response up to this size is not charged.
 const FREE_ANSWER_BYTES_MAX: usize = 16 * KIB;
-/// Requests of authenticated clients that run at the same time; an answer takes 1 MiB at most.
+/// Concurrent requests of authenticated clients. A response takes 1 MiB at most.
 const AUTHENTICATED_REQUESTS_MAX: usize = 64;
-/// The same for heavy requests, whose answers take 4 MiB.
+/// Concurrent heavy requests of authenticated clients, whose responses take 4 MiB.
 const AUTHENTICATED_HEAVY_REQUESTS_MAX: usize = 4;
-/// Watches of one share that ask the leader directly, and other watches that fetch changes at the
-/// same time. The answers to all of them, 512 KiB each, must fit the queue of a link.
+/// The limit, in each share, on watches that wait at the leader, and separately on watches that are
+/// fetching changes. All their replies, 512 KiB each, must fit the queue of a link.
 const WATCH_CALLS_MAX: usize = 3;
 
 /// The sender of a request, as far as limits are concerned.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Source {
-    /// Its address, in canonical form.
+    /// The sender's address, in canonical form.
     pub address: IpAddr,
-    /// Which limits apply.
+    /// The class that selects the limits.
     pub class: Class,
 }
 
@@ -93,18 +94,18 @@ pub(crate) fn has_credentials(caller: Caller) -> bool {
     matches!(caller, Caller::Member | Caller::Token(_) | Caller::Owner)
 }
 
-/// Which limits apply to a source.
+/// The class of a source, which selects the limits that apply to it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Class {
-    /// It has shown no valid credentials.
+    /// The source presented no valid credentials.
     Unauthenticated,
-    /// It has shown the cluster key, a token or the owner's session.
+    /// The source presented the cluster key, a token or the owner's session.
     Authenticated,
     /// Loopback or a board of the ring: no limit per source, and no work permits.
     Exempt,
 }
 
-/// Why a request is refused for now. It is answered with 503 and -32003.
+/// The reason why a request is temporarily refused. The response is 503 with -32003.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Overload {
     /// No memory is left for the request.
@@ -131,7 +132,7 @@ pub enum Overload {
          and reply-to"
     )]
     Posts,
-    /// The bytes of answers are at their limit.
+    /// The bytes of responses are at their limit.
     #[error(
         "too many large answers wait to be read; read them, ask for less, or try again in a moment"
     )]
@@ -164,10 +165,10 @@ struct Share {
     watches: WatchSlots,
 }
 
-/// Limits the watches that have a call under way at the leader.
+/// Limits the watches that have a call in progress at the leader.
 #[derive(Debug)]
 pub(crate) struct WatchSlots {
-    /// For calls that wait there.
+    /// For calls that wait at the leader.
     pub(crate) waiting: Semaphore,
     /// For calls that fetch changes and return at once.
     pub(crate) fetching: Semaphore,
@@ -180,7 +181,7 @@ pub struct RequestMemory {
     bytes: usize,
 }
 
-/// The part of a limit that one source may use, unless it has a constant of its own.
+/// Returns the part of a limit that one source may use, unless it has a constant of its own.
 const fn per_source(total: usize) -> usize {
     total * 3 / 4
 }
@@ -209,10 +210,10 @@ impl Default for Quota {
     fn default() -> Self {
         Quota {
             unauthenticated: Share::new(
-                limit::STRANGERS_BODIES_BYTES_MAX,
-                limit::STRANGERS_ANSWERS_HELD_BYTES_MAX,
-                limit::STRANGERS_REQUESTS_MAX,
-                limit::STRANGERS_HEAVY_REQUESTS_MAX,
+                limit::UNAUTHENTICATED_BODIES_BYTES_MAX,
+                limit::UNAUTHENTICATED_REPLIES_BYTES_MAX,
+                limit::UNAUTHENTICATED_REQUESTS_MAX,
+                limit::UNAUTHENTICATED_HEAVY_REQUESTS_MAX,
             ),
             trusted: Share::new(
                 limit::BODIES_BYTES_MAX,
@@ -225,7 +226,7 @@ impl Default for Quota {
 }
 
 impl Quota {
-    /// An empty charge for a request that is about to arrive on a connection.
+    /// Returns an empty charge for a request that is about to arrive on a connection.
     pub fn body(&self, source: Source) -> RequestMemory {
         RequestMemory {
             charge: self.share(source).bodies.open(source.limited()),
@@ -243,7 +244,7 @@ impl Quota {
         Ok(RequestMemory { charge, bytes })
     }
 
-    /// Charges a large answer until all of it is sent or its connection has ended.
+    /// Charges a large response until all of it is sent or its connection has ended.
     ///
     /// # Errors
     /// When the memory for answers is used up.
@@ -256,7 +257,7 @@ impl Quota {
         Ok(charge.attach(body))
     }
 
-    /// Charges `bytes` bytes of a call whose answer is posted, or of such an answer.
+    /// Charges `bytes` bytes of a call whose response is posted, or of such a response.
     pub(crate) fn post(&self, source: Source, bytes: usize) -> Result<PostMemory, Overload> {
         let mut memory = PostMemory(self.share(source).posts.open(source.limited()));
         memory.resize(bytes)?;
@@ -267,7 +268,7 @@ impl Quota {
         &self.share(source).watches
     }
 
-    /// Takes one of the waits of a source.
+    /// Charges a source for one waiting call.
     fn wait(&self, source: Source) -> Result<Charge, Overload> {
         let waiting = || self.trusted.waits.used() + self.unauthenticated.waits.used();
         if source.class == Class::Unauthenticated && waiting() >= WAITS_MAX {
@@ -287,14 +288,14 @@ impl Quota {
 }
 
 impl Source {
-    /// The address to which limits per source apply.
+    /// Returns the address to which per-source limits apply, or `None` if the source is exempt.
     fn limited(self) -> Option<IpAddr> {
         (self.class != Class::Exempt).then_some(self.address)
     }
 }
 
 impl RequestMemory {
-    /// Records that the request has `bytes` bytes by now.
+    /// Records that `bytes` bytes of the request have arrived so far.
     ///
     /// # Errors
     /// [`Overload::Bodies`].
@@ -315,7 +316,7 @@ impl RequestMemory {
     }
 }
 
-/// The memory of a call whose answer is posted, and then of that answer.
+/// The memory of a call whose response is posted, and then of that response.
 #[derive(Debug)]
 pub(crate) struct PostMemory(Charge);
 
@@ -341,7 +342,7 @@ mod tests {
     }
 
     #[test]
-    fn large_answers_of_strangers_leave_members_their_room() {
+    fn large_unauthenticated_responses_do_not_starve_authenticated_clients() {
         let quota = Quota::default();
         let hold = |source| quota.hold_answer(source, vec![b' '; MIB].into());
         let fill = |source| -> Vec<_> { (0..99).map_while(|_| hold(source).ok()).collect() };
@@ -357,7 +358,7 @@ mod tests {
     }
 
     #[test]
-    fn small_bodies_are_taken_when_large_ones_hold_all_memory() {
+    fn small_bodies_are_accepted_when_large_ones_hold_all_memory() {
         let quota = Quota::default();
         let body = |last, bytes| {
             let mut memory = quota.body(source(last, Class::Unauthenticated));

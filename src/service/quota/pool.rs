@@ -1,4 +1,4 @@
-//! A limited amount of something, of which each source address may hold only a part.
+//! A limited resource, of which each source address may hold only a part.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -8,7 +8,7 @@ use bytes::Bytes;
 use roundel_base::endpoint::IpAddr;
 use roundel_base::sync::lock;
 
-/// The limits and the current use. The unit is the user's: bytes, or calls.
+/// The limits and the current use. The caller chooses the unit: bytes, or calls.
 #[derive(Debug)]
 pub(super) struct Pool {
     total_max: usize,
@@ -32,7 +32,7 @@ pub struct Exhausted;
 #[derive(Debug)]
 pub struct Charge {
     pool: Arc<Pool>,
-    /// None: only the total limit applies.
+    /// `None` if only the total limit applies.
     source: Option<IpAddr>,
     amount: usize,
 }
@@ -46,7 +46,7 @@ impl Pool {
         })
     }
 
-    /// An empty charge, to be resized.
+    /// Returns an empty charge, to be resized.
     pub(super) fn open(self: &Arc<Self>, source: Option<IpAddr>) -> Charge {
         Charge {
             pool: self.clone(),

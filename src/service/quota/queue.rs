@@ -11,7 +11,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use roundel_base::endpoint::IpAddr;
 use roundel_base::sync::lock;
 
-/// See the module.
+/// A semaphore with a total limit and a limit for each source address.
 #[derive(Debug)]
 pub struct FairQueue {
     common: Arc<Semaphore>,
@@ -35,7 +35,7 @@ pub struct Permit {
 }
 
 impl FairQueue {
-    /// A queue with `total_max` permits, of which one source can hold `per_source_max`.
+    /// Creates a queue with `total_max` permits, of which one source can hold `per_source_max`.
     pub fn new(total_max: usize, per_source_max: usize) -> Self {
         FairQueue {
             common: Arc::new(Semaphore::new(total_max)),
@@ -96,7 +96,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn sources_without_tasks_are_forgotten() {
+    async fn idle_sources_are_pruned() {
         let queue = FairQueue::new(1, 1);
         for number in 0..1_000 {
             queue.acquire(Ipv4Addr::from(number).into()).await;

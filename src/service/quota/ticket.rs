@@ -1,8 +1,8 @@
-//! The charges of one request, from its arrival to its answer.
+//! The charges of one request, from its arrival to its response.
 //!
-//! A request that runs holds a work permit, which stands for the memory that running takes. Before
-//! it gives the permit up, that memory is charged in bytes. From its first wait until its answer it
-//! counts as a waiting call, and no longer as a body.
+//! A running request holds a work permit, which accounts for the memory that running takes. Before
+//! it releases the permit, that memory is charged in bytes. From its first wait until its response
+//! it counts as a waiting call, and no longer as a body.
 
 use std::sync::{Arc, Mutex};
 
@@ -11,15 +11,15 @@ use roundel_base::sync::lock;
 
 /// The connection that a request came on.
 pub trait Connection: Send + Sync {
-    /// A call on this connection begins to wait.
+    /// Reports that a call on this connection begins to wait.
     fn begin_wait(&self);
-    /// A call on this connection was not allowed to wait.
+    /// Reports that a call on this connection was not allowed to wait.
     fn refuse_wait(&self);
     /// Returns whether the client has closed its side of the connection.
     fn is_closed(&self) -> bool;
 }
 
-/// See the module.
+/// Holds one request's work permit and its charges for memory and waiting.
 pub(crate) struct Ticket {
     quota: Arc<Quota>,
     source: Source,
@@ -29,25 +29,26 @@ pub(crate) struct Ticket {
 #[derive(Default)]
 struct State {
     connection: Option<Arc<dyn Connection>>,
-    /// None: the text of the request is charged elsewhere.
+    /// `None` if the text of the request is charged elsewhere.
     request: Option<RequestMemory>,
-    /// Bytes made from the request so far: its parsed form, copies, and answers of a batch.
+    /// Bytes derived from the request so far: its parsed form, copies, and the responses of a
+    /// batch.
     derived_bytes: usize,
-    /// The charge for those bytes while the request has no permit and is no waiting call.
+    /// The charge for those bytes while the request has no permit and is not a waiting call.
     derived: Option<Charge>,
-    /// The wait, and its bytes.
+    /// The charges for the wait and for its bytes.
     wait: Option<(Charge, Charge)>,
-    /// The kind of permit that the request needs in order to run; none: it needs none.
+    /// The kind of permit that the request needs in order to run; `None` if it needs none.
     weight: Option<Weight>,
     permit: Option<Permit>,
-    /// Pauses that have not ended. Parts of a request can pause inside or beside each other.
+    /// The number of active pauses. Parts of a request can pause nested or concurrently.
     pauses: u32,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Weight {
     Light,
-    /// The answer is made of several answers, or is converted to BSON.
+    /// The response combines several responses, or is converted to BSON.
     Heavy,
 }
 
@@ -77,7 +78,7 @@ impl Ticket {
         self.source
     }
 
-    /// The connection of the request, until its first wait.
+    /// Returns the connection of the request, until its first wait.
     pub(crate) fn connection(&self) -> Option<Arc<dyn Connection>> {
         lock(&self.state).connection.clone()
     }
@@ -94,7 +95,7 @@ impl Ticket {
         }
     }
 
-    /// Exchanges a light permit for the need of a heavy one.
+    /// Releases a light permit, and records that the request needs a heavy one.
     pub(crate) fn make_heavy(&self) -> Result<(), Overload> {
         let mut state = lock(&self.state);
         if state.weight == Some(Weight::Light) {
@@ -106,25 +107,25 @@ impl Ticket {
 
     /// Waits for the permit that the request needs, unless a part of it is still paused.
     pub(crate) async fn resume(&self) {
-        let lacking = |state: &State| {
+        let needed_permit = |state: &State| {
             let is_due = state.pauses == 0 && state.permit.is_none();
             state.weight.filter(|_| is_due)
         };
         let share = self.quota.share(self.source);
-        let queue = match lacking(&lock(&self.state)) {
+        let queue = match needed_permit(&lock(&self.state)) {
             None => return,
             Some(Weight::Light) => &share.light,
             Some(Weight::Heavy) => &share.heavy,
         };
         let permit = queue.acquire(self.source.address).await;
         let mut state = lock(&self.state);
-        if lacking(&state).is_some() {
+        if needed_permit(&state).is_some() {
             (state.permit, state.derived) = (Some(permit), None);
         }
     }
 
-    /// Records that the request keeps `bytes` more bytes until it is answered.
-    pub(crate) fn keep(&self, bytes: usize) {
+    /// Records that the request holds `bytes` more bytes until its response is ready.
+    pub(crate) fn retain_bytes(&self, bytes: usize) {
         lock(&self.state).derived_bytes += bytes;
     }
 
@@ -161,8 +162,8 @@ impl Ticket {
         Ok(())
     }
 
-    /// Gives up the permit for work that has limits of its own. None: the memory of the request
-    /// cannot be charged, so the request keeps its permit.
+    /// Releases the permit for work that has limits of its own. Returns `None`, and keeps the
+    /// permit, if the memory of the request cannot be charged.
     pub(crate) fn pause(&self) -> Option<Pause<'_>> {
         let mut state = lock(&self.state);
         self.release_permit(&mut state).ok()?;
@@ -170,7 +171,7 @@ impl Ticket {
         Some(Pause(self))
     }
 
-    /// Returns all charges, although clones of the ticket may still exist.
+    /// Releases all charges, although clones of the ticket may still exist.
     pub(crate) fn close(&self) {
         *lock(&self.state) = State::default();
     }

@@ -1,15 +1,15 @@
-//! Runs one JSON-RPC document: a request or a batch in, the text of the answer out.
+//! Runs one JSON-RPC document, a request or a batch, and produces the response text.
 //!
-//! `run_message` → `run_request`, for each request → `ask_boards`, which chooses them
-//! (`destination`) → `run_here` → what the name stands for (`program`) → `run_method`.
+//! `run_message` → `run_request`, for each request → `run_on_boards`, which selects the boards
+//! (`destination`) → `run_here` → name resolution (`program`) → `run_method`.
 //!
-//! The requests of a batch run one after the other, so that a get sees the put before it. Each one
-//! is judged by itself: a request that its caller may not make is refused, and the rest of the
-//! batch runs. `ts` moves the Lamport clock only when the request carries one.
+//! The requests of a batch run sequentially, so that a get sees the put before it. Each is
+//! authorised separately: one that the caller may not make is refused, and the rest of the batch
+//! runs. The Lamport clock advances only for a request that carries `ts`.
 //!
-//! At `/rpc` every answer has a `ts`, and each error an HTTP status of its own; programs rely on
-//! both. At `/jsonrpc` the specification holds to the letter ([`Manner`]): some libraries refuse an
-//! unknown member, or read no error whose status is not 200.
+//! At `/rpc` every response has a `ts`, and each error has its own HTTP status; clients rely on
+//! both. `/jsonrpc` follows the specification strictly ([`Dialect`]), because some libraries reject
+//! unknown members, or ignore errors whose status is not 200.
 //!
 //! Source: JSON-RPC 2.0 §4 to §6.
 
@@ -31,71 +31,71 @@ use roundel_wire::jsonrpc::{
     Code, Dest, Invalid, Json, Message, Params, Request, Response, Stamps,
 };
 
-use super::asker::Asker;
 use super::call::{CallOptions, check_secret};
-use super::method::{Args, Method, Outcome, Run, Verb, watches_one_key};
-use super::visitor::Visitor;
+use super::context::CallContext;
+use super::method::{Args, Method, Outcome, ProgramMethod, Run, watches_one_key};
+use super::principal::Principal;
 use super::{Backend, Failure, Service};
 
-/// How an answer is given.
+/// The JSON-RPC dialect of a response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Manner {
-    /// With a `ts`, and the status of its error.
-    Own,
-    /// No member that was not asked for, and 200 for every call that was answered.
-    Plain,
+pub(super) enum Dialect {
+    /// Every response has a `ts`, and an error sets the HTTP status.
+    Extended,
+    /// No member that was not requested, and status 200 for every call that gets a response.
+    Strict,
 }
 
-impl Manner {
-    /// The Lamport time to tell, where the request has one or has none.
-    fn ts(self, ts: u64, is_asked: bool) -> Option<u64> {
-        (self == Manner::Own || is_asked).then_some(ts)
+impl Dialect {
+    /// Returns the Lamport time to include in a response, given whether the request carried one.
+    fn ts(self, ts: u64, is_requested: bool) -> Option<u64> {
+        (self == Dialect::Extended || is_requested).then_some(ts)
     }
 
     fn status(self, failure: &Failure) -> u16 {
         match self {
-            Manner::Own => failure.status(),
-            Manner::Plain => 200,
+            Dialect::Extended => failure.status(),
+            Dialect::Strict => 200,
         }
     }
 }
 
-/// The answer to a document.
+/// The response to a document.
 #[derive(Clone, Debug)]
-pub(super) struct Answered {
+pub(super) struct RpcResponse {
     /// The HTTP status.
     pub(super) status: u16,
-    /// The text; none when nothing but notifications was asked.
+    /// The response text; `None` if the document held only notifications.
     pub(super) text: Option<String>,
-    /// Where to ask instead.
+    /// The redirect target, if the request belongs to another board.
     pub(super) location: Option<String>,
 }
 
-impl Answered {
-    /// One failure that answers the whole document, with a null id.
-    pub(super) fn whole(failure: &Failure, ts: u64, manner: Manner) -> Self {
-        Answered {
-            status: manner.status(failure),
-            text: Some(emit(Json::NULL, manner.ts(ts, false), None, Err(failure))),
+impl RpcResponse {
+    /// Creates a response with a null id that fails the whole document.
+    pub(super) fn from_failure(failure: &Failure, ts: u64, dialect: Dialect) -> Self {
+        RpcResponse {
+            status: dialect.status(failure),
+            text: Some(emit(Json::NULL, dialect.ts(ts, false), None, Err(failure))),
             location: None,
         }
     }
 }
 
-/// One request's answer.
-struct Done<'a> {
+/// The result of one request.
+struct Completed<'a> {
     id: Option<Json<'a>>,
     ts: u64,
-    /// The request has a `ts` as well.
-    asks_ts: bool,
+    /// Whether the request carried a `ts`.
+    has_ts: bool,
     vts: Option<Stamps>,
     outcome: Outcome,
 }
 
-impl Done<'_> {
-    /// The text; none for a notification.
-    fn text(&self, manner: Manner) -> Option<String> {
-        let ts = manner.ts(self.ts, self.asks_ts);
+impl Completed<'_> {
+    /// Returns the response text; `None` for a notification.
+    fn text(&self, dialect: Dialect) -> Option<String> {
+        let ts = dialect.ts(self.ts, self.has_ts);
         let vts = self.vts.clone().filter(|_| ts.is_some());
         Some(emit(self.id?, ts, vts, self.outcome.as_ref().map(|r| &**r)))
     }
@@ -121,19 +121,19 @@ fn emit(
 }
 
 impl<B: Backend> Service<B> {
-    /// Answers a document of a client. `private` says that nobody on the LAN can read it.
-    pub(super) async fn rpc(
+    /// Handles a client's document. `private` means that nobody on the LAN can read the connection.
+    pub(super) async fn handle_rpc(
         &self,
         body: &[u8],
-        visitor: &Visitor,
+        principal: &Principal,
         private: bool,
-        manner: Manner,
-    ) -> Answered {
+        dialect: Dialect,
+    ) -> RpcResponse {
         let message = match Message::parse(body) {
             Ok(message) => message,
             Err(fault) => {
                 let failure = Failure::new(fault.code(), fault.to_string());
-                return Answered::whole(&failure, self.clock().now(), manner);
+                return RpcResponse::from_failure(&failure, self.clock().now(), dialect);
             }
         };
         if !private && let Err(failure) = self.refuse_secrets(&message) {
@@ -141,37 +141,37 @@ impl<B: Backend> Service<B> {
                 Message::Single(Ok(request)) => request.id,
                 _ => None,
             };
-            let ts = manner.ts(self.clock().now(), false);
+            let ts = dialect.ts(self.clock().now(), false);
             let text = emit(id.unwrap_or(Json::NULL), ts, None, Err(&failure));
-            return Answered {
-                status: manner.status(&failure),
+            return RpcResponse {
+                status: dialect.status(&failure),
                 text: Some(text),
                 location: None,
             };
         }
-        self.keep(requests(&message).iter().flatten().map(parsed_bytes).sum());
-        let session = visitor.seal.as_ref().map(|seal| seal.session());
-        let Some(key) = session.zip(self.names_of_writes(&message)) else {
-            return self.run_message(message, &visitor.into(), manner).await;
+        self.retain_bytes(requests(&message).iter().flatten().map(parsed_bytes).sum());
+        let session = principal.seal.as_ref().map(|seal| seal.session());
+        let Some(key) = session.zip(self.write_ids(&message)) else {
+            return self.run_message(message, &principal.into(), dialect).await;
         };
         let pending = {
-            let now = (self.facts().entrance.now)().time;
+            let now = (self.env().entrance.now)().time;
             let mut retries = lock(&self.shared.retries);
             retries.answer(now, key.clone(), body_digest(body))
         };
-        let answered = pending
-            .get_or_init(|| async { self.run_message(message, &visitor.into(), manner).await })
+        let response = pending
+            .get_or_init(|| async { self.run_message(message, &principal.into(), dialect).await })
             .await
             .clone();
-        let bytes = answered.text.as_ref().map_or(0, String::len);
+        let bytes = response.text.as_ref().map_or(0, String::len);
         if bytes > limit::RETRY_BYTES_MAX {
-            lock(&self.shared.retries).forget(&key);
+            lock(&self.shared.retries).remove(&key);
         }
-        answered
+        response
     }
 
-    /// A document of one request that changes nothing, for this board itself: what somebody may ask
-    /// all boards at once.
+    /// Returns whether a document is a single read-only request for this board itself. Only such a
+    /// request may be multicast to all boards.
     pub fn is_question(&self, body: &[u8]) -> bool {
         let Ok(Message::Single(Ok(request))) = Message::parse(body) else {
             return false;
@@ -187,7 +187,7 @@ impl<B: Backend> Service<B> {
         requests.try_for_each(|request| self.refuse_secret(&request.method))
     }
 
-    /// A method that takes or tells a secret is not for where others can read along.
+    /// Refuses a method that takes or returns a secret. Called where others could read the request.
     ///
     /// # Errors
     /// -32002 with the next step.
@@ -198,40 +198,44 @@ impl<B: Backend> Service<B> {
         }
     }
 
-    /// The ids of a document's requests, if one of them changes something and each that does has
-    /// an id.
-    fn names_of_writes(&self, message: &Message<'_>) -> Option<String> {
-        let mut names = String::new();
+    /// Returns the ids of a document's modifying requests, if there are any and each has an id.
+    fn write_ids(&self, message: &Message<'_>) -> Option<String> {
+        let mut ids = String::new();
         for request in requests(message).iter().flatten() {
             let callee = self.resolve(&request.method);
             if callee.is_some_and(|callee| callee.scope() > Scope::Read) {
-                names.push_str(request.id?.text());
-                names.push(',');
+                ids.push_str(request.id?.text());
+                ids.push(',');
             }
         }
-        Some(names).filter(|names| !names.is_empty())
+        Some(ids).filter(|ids| !ids.is_empty())
     }
 
-    /// Runs the request or the batch of a document, and writes the answer.
-    async fn run_message(&self, message: Message<'_>, client: &Asker, manner: Manner) -> Answered {
+    /// Runs the request or batch of a document, and encodes the response.
+    async fn run_message(
+        &self,
+        message: Message<'_>,
+        client: &CallContext,
+        dialect: Dialect,
+    ) -> RpcResponse {
         match message {
             Message::Single(request) => {
                 let done = self.run_request(request, client, None).await;
                 let failure = done.outcome.as_ref().err();
-                let text = done.text(manner);
-                Answered {
+                let text = done.text(dialect);
+                RpcResponse {
                     status: match (&text, failure) {
                         (None, _) => 204,
                         (_, None) => 200,
-                        (_, Some(failure)) => manner.status(failure),
+                        (_, Some(failure)) => dialect.status(failure),
                     },
                     location: text.as_ref().and(failure).and_then(location),
                     text,
                 }
             }
             Message::Batch(requests) => {
-                let text = self.run_batch(requests, client, manner).await;
-                Answered {
+                let text = self.run_batch(requests, client, dialect).await;
+                RpcResponse {
                     status: if text.is_some() { 200 } else { 204 },
                     text,
                     location: None,
@@ -240,20 +244,21 @@ impl<B: Backend> Service<B> {
         }
     }
 
-    /// Answers a request that another board of the cluster passed on; none for a notification.
+    /// Handles a request that another board of the ring forwarded. Returns `None` for a
+    /// notification.
     ///
-    /// Called by the driver when a relayed call arrives on a link, never for a client's bytes.
+    /// The driver calls this when a forwarded call arrives on a link, never for a client's bytes.
     pub async fn handle_relayed(&self, request: Bytes) -> Option<Bytes> {
-        let service = self.charged_as_relayed(request.len());
+        let service = self.charged_as_forwarded(request.len());
         let done = match Message::parse(&request) {
-            Ok(Message::Single(request)) => service.0.run_relayed_request(request).await,
+            Ok(Message::Single(request)) => service.0.run_forwarded_request(request).await,
             Ok(Message::Batch(_)) => {
                 let reason = "a batch cannot be relayed; send its requests one by one";
                 return Some(self.refusal(Code::InvalidRequest, reason));
             }
             Err(fault) => return Some(self.refusal(fault.code(), &fault.to_string())),
         };
-        done.text(Manner::Own).map(Bytes::from)
+        done.text(Dialect::Extended).map(Bytes::from)
     }
 
     fn refusal(&self, code: Code, reason: &str) -> Bytes {
@@ -261,12 +266,12 @@ impl<B: Backend> Service<B> {
         emit(Json::NULL, Some(self.clock().now()), None, Err(&failure)).into()
     }
 
-    /// Runs requests in their order; none when all of them are notifications.
+    /// Runs a batch in order. Returns `None` if it holds only notifications.
     async fn run_batch(
         &self,
         requests: Vec<Result<Request<'_>, Invalid<'_>>>,
-        client: &Asker,
-        manner: Manner,
+        client: &CallContext,
+        dialect: Dialect,
     ) -> Option<String> {
         let mut out = String::from("[");
         let mut before = None::<Box<RawValue>>;
@@ -275,51 +280,51 @@ impl<B: Backend> Service<B> {
             let done = if out.len() > limit::ANSWERS_BYTES_MAX {
                 let reason =
                     "the batch's answer is full, this request was not run; send fewer at a time";
-                self.unanswered(request, Failure::new(Code::TooLarge, reason))
+                self.skip_request(request, Failure::new(Code::TooLarge, reason))
             } else if let Err(failure) = self.check_generation(generation) {
-                self.unanswered(request, failure)
+                self.skip_request(request, failure)
             } else {
                 self.run_request(request, client, before.as_deref()).await
             };
             before = done.outcome.as_ref().ok().cloned();
-            self.keep(before.as_ref().map_or(0, |result| result.get().len()));
-            if let Some(text) = done.text(manner) {
+            self.retain_bytes(before.as_ref().map_or(0, |result| result.get().len()));
+            if let Some(text) = done.text(dialect) {
                 if out.len() > 1 {
                     out.push(',');
                 }
                 out.push_str(&text);
-                self.keep(text.len());
+                self.retain_bytes(text.len());
             }
         }
         out.push(']');
         (out.len() > 2).then_some(out)
     }
 
-    /// Answers a request of a batch that is not run.
-    fn unanswered<'a>(
+    /// Returns the result for a request of a batch that is not run.
+    fn skip_request<'a>(
         &self,
         request: Result<Request<'a>, Invalid<'a>>,
         failure: Failure,
-    ) -> Done<'a> {
-        Done {
+    ) -> Completed<'a> {
+        Completed {
             id: match request {
                 Ok(request) => request.id,
                 Err(invalid) => invalid.id,
             },
             ts: self.clock().now(),
-            asks_ts: false,
+            has_ts: false,
             vts: None,
             outcome: Err(failure),
         }
     }
 
-    /// Runs one request of a client. `before` is the result of the one before it in its batch.
+    /// Runs one client request. `before` is the result of the previous request in its batch.
     async fn run_request<'a>(
         &self,
         request: Result<Request<'a>, Invalid<'a>>,
-        client: &Asker,
+        client: &CallContext,
         before: Option<&RawValue>,
-    ) -> Done<'a> {
+    ) -> Completed<'a> {
         let request = match request {
             Ok(request) => request,
             Err(invalid) => return self.answer_invalid(invalid),
@@ -329,67 +334,74 @@ impl<B: Backend> Service<B> {
                 "this board tells no vector time; leave vts out, or set clock = \"vector\"";
             return self.finish(&request, Err(Failure::params(reason)));
         }
-        self.receive(&request);
-        let asker = Asker {
+        self.merge_clocks(&request);
+        let context = CallContext {
             dry: request.dry.then(Arc::default),
             ..client.clone()
         };
-        self.note_request("message_received", client).await;
-        let mut outcome = self.ask_if(&request, before, &asker).await;
-        self.note_request("message_executed", client).await;
-        if let (Ok(result), Some(dry)) = (&outcome, &asker.dry) {
+        self.raise_request_event("message_received", client).await;
+        let mut outcome = self.run_conditional(&request, before, &context).await;
+        self.raise_request_event("message_executed", client).await;
+        if let (Ok(result), Some(dry)) = (&outcome, &context.dry) {
             outcome = dry.wrap(result);
         }
         self.finish(&request, outcome)
     }
 
     /// Runs a request if its condition is met.
-    async fn ask_if(
+    async fn run_conditional(
         &self,
         request: &Request<'_>,
         before: Option<&RawValue>,
-        asker: &Asker,
+        context: &CallContext,
     ) -> Outcome {
         if let Some(condition) = &request.cond {
             let params = request.params_text;
             let generation = self.generation();
-            let met = self.check_condition(condition, params, before, asker);
+            let met = self.check_condition(condition, params, before, context);
             met.await?;
             self.check_generation(generation)?;
         }
-        self.ask_boards(request, asker).await
+        self.run_on_boards(request, context).await
     }
 
-    /// Runs a request on as many boards as it asks for.
-    pub(super) async fn ask_boards(&self, request: &Request<'_>, asker: &Asker) -> Outcome {
+    /// Runs a request on the boards that its `dest` and `quorum` select.
+    pub(super) async fn run_on_boards(
+        &self,
+        request: &Request<'_>,
+        context: &CallContext,
+    ) -> Outcome {
         match request.dest == Dest::Here && !request.is_for_several() {
-            true => self.dispatch(request, asker).await,
-            false => Box::pin(self.ask_other_boards(request, asker)).await,
+            true => self.dispatch(request, context).await,
+            false => Box::pin(self.run_on_other_boards(request, context)).await,
         }
     }
 
-    /// Runs one request that another board passed on.
-    async fn run_relayed_request<'a>(&self, request: Result<Request<'a>, Invalid<'a>>) -> Done<'a> {
+    /// Runs one request that another board forwarded.
+    async fn run_forwarded_request<'a>(
+        &self,
+        request: Result<Request<'a>, Invalid<'a>>,
+    ) -> Completed<'a> {
         let request = match request {
             Ok(request) => request,
             Err(invalid) => return self.answer_invalid(invalid),
         };
-        self.receive(&request);
-        let outcome = self.dispatch_relayed(&request).await;
+        self.merge_clocks(&request);
+        let outcome = self.dispatch_forwarded(&request).await;
         self.finish(&request, outcome)
     }
 
-    fn answer_invalid<'a>(&self, invalid: Invalid<'a>) -> Done<'a> {
-        Done {
+    fn answer_invalid<'a>(&self, invalid: Invalid<'a>) -> Completed<'a> {
+        Completed {
             id: invalid.id,
             ts: self.clock().now(),
-            asks_ts: false,
+            has_ts: false,
             vts: None,
             outcome: Err(Failure::new(invalid.code, invalid.reason)),
         }
     }
 
-    fn receive(&self, request: &Request<'_>) {
+    fn merge_clocks(&self, request: &Request<'_>) {
         if let Some(ts) = request.ts {
             self.clock().receive(ts);
         }
@@ -398,71 +410,71 @@ impl<B: Backend> Service<B> {
         }
     }
 
-    fn finish<'a>(&self, request: &Request<'a>, outcome: Outcome) -> Done<'a> {
+    fn finish<'a>(&self, request: &Request<'a>, outcome: Outcome) -> Completed<'a> {
         let mut clock = self.clock();
-        Done {
+        Completed {
             id: request.id,
             ts: match request.ts {
                 Some(_) => clock.send(),
                 None => clock.now(),
             },
-            asks_ts: request.ts.is_some(),
-            vts: self.tick(),
+            has_ts: request.ts.is_some(),
+            vts: self.tick_vector(),
             outcome,
         }
     }
 
-    /// Decides whether a request may run, here or where it is passed on to. A method that is not
-    /// known here is for the board that knows it to judge.
+    /// Checks that a request may run, here or on the board to which it is forwarded. A method that
+    /// is unknown here is authorised by the board that knows it.
     ///
     /// # Errors
     /// -32002 with the next step.
-    pub(super) fn permit_request(
+    pub(super) fn authorize_request(
         &self,
         request: &Request<'_>,
         caller: Caller,
     ) -> Result<(), Failure> {
         match self.resolve(&request.method) {
-            Some(callee) => Ok(self.permit(caller, callee.scope())?),
+            Some(callee) => Ok(self.authorize(caller, callee.scope())?),
             None => Ok(()),
         }
     }
 
-    /// Runs a request on this board, if its caller may make it.
-    pub(super) async fn run_here(&self, request: &Request<'_>, asker: &Asker) -> Outcome {
+    /// Runs a request on this board, if its caller is authorised.
+    pub(super) async fn run_here(&self, request: &Request<'_>, context: &CallContext) -> Outcome {
         let Some(callee) = self.resolve(&request.method) else {
             return Err(self.unknown_method(&request.method));
         };
-        let run = || self.call_name(&callee, request, asker);
-        self.run_authorized(&callee, asker, run).await
+        let run = || self.call_name(&callee, request, context);
+        self.run_authorized(&callee, context, run).await
     }
 
-    /// Binds the parameters and carries the method out.
+    /// Binds the parameters and runs the method.
     pub(super) async fn run_method(
         &self,
         method: &Method,
         request: &Request<'_>,
-        asker: &Asker,
+        context: &CallContext,
     ) -> Outcome {
         let args = Args::bind(method, request)?;
-        let is_dry = is_dry(method, &args, asker);
-        let run = || self.run_bound(method, &args, asker);
-        self.run_audited(method, asker, is_dry, run).await
+        let is_dry = is_dry(method, &args, context);
+        let run = || self.run_bound(method, &args, context);
+        self.run_audited(method, context, is_dry, run).await
     }
 
-    async fn run_bound(&self, method: &Method, args: &Args<'_>, asker: &Asker) -> Outcome {
+    async fn run_bound(&self, method: &Method, args: &Args<'_>, context: &CallContext) -> Outcome {
         match method.run {
-            Run::Program(verb) => self.run_verb(verb, args, asker).await,
-            Run::Here(answer) => answer(self.facts(), args),
-            Run::Later(begin) => begin(self.facts(), args)?.await,
+            Run::Program(op) => self.run_program_method(op, args, context).await,
+            Run::Here(answer) => answer(self.env(), args),
+            Run::Later(begin) => begin(self.env(), args)?.await,
             Run::Board { call, result } => {
                 let call = call(args)?;
                 let options = CallOptions {
                     skips_triggers: args.skips_triggers()?,
                     watches_one_key: watches_one_key(&call, args),
                 };
-                let reply = self.call_board(method, call, options, asker).await?;
-                result(self.facts(), args, reply)
+                let reply = self.call_board(method, call, options, context).await?;
+                result(self.env(), args, reply)
             }
         }
     }
@@ -474,7 +486,7 @@ impl<B: Backend> Service<B> {
             return Failure::new(Code::MethodNotFound, reason);
         }
         let hint = match self.nearest(name) {
-            // Methods of Round that are left out on purpose.
+            // Round's methods that are deliberately not implemented.
             _ if name == "exec" => {
                 "a board runs no shell commands; post_job runs JavaScript".to_owned()
             }
@@ -491,10 +503,10 @@ impl<B: Backend> Service<B> {
     }
 }
 
-/// Any request can ask for a dry run, and `set_program` has a parameter of its own for it.
-fn is_dry(method: &Method, args: &Args<'_>, asker: &Asker) -> bool {
-    let has_parameter = matches!(method.run, Run::Program(Verb::SetProgram));
-    asker.dry.is_some()
+/// Any request can be a dry run, and `set_program` also has a parameter for it.
+fn is_dry(method: &Method, args: &Args<'_>, context: &CallContext) -> bool {
+    let has_parameter = matches!(method.run, Run::Program(ProgramMethod::SetProgram));
+    context.dry.is_some()
         || (has_parameter && args.raw("dry").and_then(|it| it.as_bool()) == Some(true))
 }
 
@@ -505,7 +517,7 @@ fn requests<'m, 'a>(message: &'m Message<'a>) -> &'m [Result<Request<'a>, Invali
     }
 }
 
-/// The `location` of a failure that says to ask elsewhere.
+/// Returns the `location` of a redirect failure.
 fn location(failure: &Failure) -> Option<String> {
     if failure.code != Code::MovedPermanently.number() {
         return None;
@@ -515,7 +527,8 @@ fn location(failure: &Failure) -> Option<String> {
     Some(location.as_string()?.into_owned())
 }
 
-/// The memory of a parsed request. A long list of short parameters takes many times its text.
+/// Returns the memory of a parsed request. A long list of short parameters takes many times the
+/// size of its text.
 fn parsed_bytes(request: &Request<'_>) -> usize {
     let params = match &request.params {
         Params::Named(members) => members.capacity() * size_of::<(Cow<'_, str>, Json<'_>)>(),

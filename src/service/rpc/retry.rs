@@ -1,76 +1,76 @@
-//! Keeps the answers to a session's last writes, so that a request that is sent again runs once.
+//! Caches the responses to a session's recent writes, so that a retried request runs only once.
 //!
-//! A client that got no answer cannot know whether its write was done. It sends the same request
-//! again, with the same id, under a new number of its session. The repeated request gets the answer
-//! of the first one, which may still be on its way. Another request under that id replaces the kept
-//! answer. Strangers have no session, so their answers are not kept.
+//! A client that received no response cannot know whether its write succeeded. It sends the same
+//! request again, with the same id and a new session sequence number. The retry gets the response
+//! to the first request, which may still be pending. A different request with that id replaces the
+//! cached response. Unauthenticated clients have no session, so their responses are not cached.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use tokio::sync::OnceCell;
 
-use super::Answered;
+use super::RpcResponse;
 use roundel_base::limit;
 use roundel_base::time::Time;
 use roundel_security::rnd1::{Party, body_digest};
 
 /// A session and the ids of a document's requests.
 type Key = (Party, String);
-/// A session and the digest of those ids: an id can be as long as its request.
-type Digested = (Party, [u8; 32]);
-/// The answer to a request, empty until it is there.
-pub(super) type PendingAnswer = Arc<OnceCell<Answered>>;
+/// A session and the digest of the ids, since an id can be as long as its request.
+type DigestedKey = (Party, [u8; 32]);
+/// The response to a request; empty while the request is running.
+pub(super) type PendingAnswer = Arc<OnceCell<RpcResponse>>;
 
-/// The answers that are kept.
+/// The cache of responses.
 #[derive(Debug, Default)]
-pub(crate) struct Retries {
-    kept: BTreeMap<Digested, Kept>,
-    /// In the order they were first asked for.
-    order: VecDeque<(Time, Digested)>,
+pub(crate) struct RetryCache {
+    cached: BTreeMap<DigestedKey, CachedAnswer>,
+    /// The cache keys in insertion order, with their insertion times.
+    order: VecDeque<(Time, DigestedKey)>,
 }
 
 #[derive(Debug)]
-struct Kept {
+struct CachedAnswer {
     body: [u8; 32],
     since: Time,
     answer: PendingAnswer,
 }
 
-impl Retries {
-    /// Returns the pending answer to a request: that of the first one when this is a repetition.
+impl RetryCache {
+    /// Returns the pending response to a request. For a retry it is that of the first request.
     pub(crate) fn answer(&mut self, now: Time, key: Key, body: [u8; 32]) -> PendingAnswer {
         let key = digested(&key);
         while let Some((since, oldest)) = self.order.front()
             && (now.since(*since) > limit::RETRY_TIME_MAX
                 || self.order.len() >= limit::RETRIES_KEPT_MAX)
         {
-            if self.kept.get(oldest).is_some_and(|it| it.since == *since) {
-                self.kept.remove(oldest);
+            if self.cached.get(oldest).is_some_and(|it| it.since == *since) {
+                self.cached.remove(oldest);
             }
             self.order.pop_front();
         }
-        if let Some(kept) = self.kept.get(&key).filter(|kept| kept.body == body) {
-            return kept.answer.clone();
+        if let Some(cached) = self.cached.get(&key).filter(|cached| cached.body == body) {
+            return cached.answer.clone();
         }
         let answer = PendingAnswer::default();
-        let kept = Kept {
+        let cached = CachedAnswer {
             body,
             since: now,
             answer: answer.clone(),
         };
         self.order.push_back((now, key));
-        self.kept.insert(key, kept);
+        self.cached.insert(key, cached);
         answer
     }
 
-    /// Forgets an answer that is too large to keep.
-    pub(crate) fn forget(&mut self, key: &Key) {
-        self.kept.remove(&digested(key));
+    /// Removes a response that is too large to cache.
+    pub(crate) fn remove(&mut self, key: &Key) {
+        self.cached.remove(&digested(key));
     }
 }
 
-fn digested((session, ids): &Key) -> Digested {
+fn digested((session, ids): &Key) -> DigestedKey {
     (*session, body_digest(ids.as_bytes()))
 }
 
@@ -88,8 +88,8 @@ mod tests {
     }
 
     #[test]
-    fn a_repetition_has_the_answer_of_the_first() {
-        let mut retries = Retries::default();
+    fn retry_gets_the_response_of_the_first_request() {
+        let mut retries = RetryCache::default();
         let key = |session| ([session; 32], "1".to_owned());
         let first = retries.answer(at(0), key(1), [1; 32]);
         assert!(same(&first, &retries.answer(at(5), key(1), [1; 32])));
@@ -108,14 +108,14 @@ mod tests {
     }
 
     #[test]
-    fn what_is_kept_is_bounded_in_number_and_time() {
-        let mut retries = Retries::default();
+    fn cache_is_bounded_in_size_and_age() {
+        let mut retries = RetryCache::default();
         for number in 0..2 * limit::RETRIES_KEPT_MAX {
             retries.answer(at(0), ([0; 32], number.to_string()), [0; 32]);
         }
-        assert_eq!(retries.kept.len(), limit::RETRIES_KEPT_MAX);
+        assert_eq!(retries.cached.len(), limit::RETRIES_KEPT_MAX);
         let late = at(1) + limit::RETRY_TIME_MAX;
         retries.answer(late, ([1; 32], String::new()), [0; 32]);
-        assert_eq!((retries.kept.len(), retries.order.len()), (1, 1));
+        assert_eq!((retries.cached.len(), retries.order.len()), (1, 1));
     }
 }

@@ -1,9 +1,9 @@
-//! SOAP control: an action is called, its JSON-RPC method carried out, the result written back.
+//! SOAP control: runs the JSON-RPC method behind a UPnP action and encodes its result.
 //!
-//! Arguments are checked against the service's variables before the method sees them; the method
-//! runs as a JSON-RPC request for this board does, with the same refusals: what may be changed by
-//! whom is decided there, for both. SOAP has no credentials, so an action that changes something is
-//! carried out only where the configuration says `soap_writes = true`.
+//! Arguments are validated against the service's state variables before the method sees them. The
+//! method then runs like a JSON-RPC request for this board, with the same access checks. SOAP has
+//! no credentials, so an action that changes something runs only if the configuration has
+//! `soap_writes = true`.
 //!
 //! Source: UDA 2.0 §3.2, table 3-3 (error codes).
 
@@ -19,22 +19,23 @@ use roundel_wire::xml::XmlError;
 use super::device::{self, Action, Kind, Out, Source, Variable};
 use crate::exchange::{Answer, Fields, Request};
 use crate::method::Outcome;
-use crate::visitor::{Refusal, refuse};
+use crate::principal::{Refusal, refuse};
 use crate::{Backend, Failure, Service};
 
-/// Content type of every document of UPnP.
+/// The content type of every UPnP document.
 pub(crate) const XML: &str = "text/xml; charset=\"utf-8\"";
 
-/// A UPnPError: its code, and a sentence that says what to do.
+/// A UPnPError: its code, and a sentence that tells the user what to do.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct UpnpError {
     code: u16,
     reason: String,
 }
 
-/// Codes of UDA 2.0 table 3-3; those from 700 on are this product's. Three of the table are never
-/// sent: 602, since no action is optional; 603 and 604, since what lacks room or needs a hand is
-/// some board of the ring and seldom the device that was asked (701 says which and what to do).
+/// Error codes of UDA 2.0 table 3-3; those from 700 on are roundel's own. Three standard codes are
+/// never sent. 602 is not, since no action is optional. 603 and 604 are not, since the board that
+/// is out of space or needs human intervention is seldom the one that got the request (701 names
+/// the board and the remedy).
 mod code {
     pub const INVALID_ACTION: u16 = 401;
     pub const INVALID_ARGS: u16 = 402;
@@ -76,11 +77,11 @@ impl From<Failure> for UpnpError {
 }
 
 impl<B: Backend> Service<B> {
-    /// Answers a control request at a service.
+    /// Handles a control request for a UPnP service.
     ///
     /// # Errors
-    /// What is no SOAP at all is refused as other requests are; faults are answers.
-    pub(crate) async fn control(
+    /// A [`Refusal`] if the request is not SOAP at all. SOAP faults are returned as responses.
+    pub(crate) async fn handle_control(
         &self,
         service: &'static device::Service,
         request: &Request,
@@ -96,29 +97,29 @@ impl<B: Backend> Service<B> {
                 );
             }
             Err(SoapError::Action) => {
-                return Ok(self.fault(&UpnpError {
+                return Ok(self.soap_fault(&UpnpError {
                     code: code::INVALID_ACTION,
                     reason: format!("{}; send both alike", SoapError::Action),
                 }));
             }
             Err(SoapError::MustUnderstand) => {
-                return Ok(self.soap(500, soap::must_understand_fault()));
+                return Ok(self.soap_answer(500, soap::must_understand_fault()));
             }
             Err(error) => return refuse(400, format!("{error}; send a SOAP envelope")),
         };
-        Ok(match self.act(service, &call, caller).await {
-            Ok(text) => self.soap(200, text),
-            Err(error) => self.fault(&error),
+        Ok(match self.run_action(service, &call, caller).await {
+            Ok(text) => self.soap_answer(200, text),
+            Err(error) => self.soap_fault(&error),
         })
     }
 
-    async fn act(
+    async fn run_action(
         &self,
         service: &'static device::Service,
         call: &Call,
         caller: Caller,
     ) -> Result<String, UpnpError> {
-        let action = match is_ours(service, &call.service) {
+        let action = match matches_service(service, &call.service) {
             true => service.action(&call.action),
             false => None,
         };
@@ -134,13 +135,13 @@ impl<B: Backend> Service<B> {
                 ),
             );
         };
-        let document = document(service, action, &call.arguments)?;
+        let document = to_rpc_request(service, action, &call.arguments)?;
         let outcome = match Message::parse(document.as_bytes()) {
             Ok(Message::Single(Ok(request))) => {
-                self.soap_may(&request)?;
+                self.check_soap_writes(&request)?;
                 self.run_here(&request, &caller.into()).await
             }
-            // Its nesting is the only thing that was not checked.
+            // Only the nesting depth has not been validated yet.
             _ => {
                 return refused(
                     code::VALUE_INVALID,
@@ -148,19 +149,19 @@ impl<B: Backend> Service<B> {
                 );
             }
         };
-        let arguments = results(service, action, outcome)?;
+        let arguments = out_arguments(service, action, outcome)?;
         call.answer(&arguments).or_else(|unwritable| {
             let reason = format!("{unwritable}; ask over JSON-RPC");
             refused(code::UNWRITABLE, reason)
         })
     }
 
-    /// Refuses what would change something, where SOAP is not to.
-    fn soap_may(&self, request: &RpcRequest<'_>) -> Result<(), UpnpError> {
+    /// Refuses a request that would change something, unless `soap_writes` is set.
+    fn check_soap_writes(&self, request: &RpcRequest<'_>) -> Result<(), UpnpError> {
         let changes = self
             .resolve(&request.method)
             .is_some_and(|callee| callee.scope() > Scope::Read);
-        match changes && !self.facts().entrance.soap_writes {
+        match changes && !self.env().entrance.soap_writes {
             true => refused(
                 code::NOT_AUTHORIZED,
                 "SOAP changes nothing on this board; set soap_writes = true, or use JSON-RPC",
@@ -169,27 +170,27 @@ impl<B: Backend> Service<B> {
         }
     }
 
-    fn soap(&self, status: u16, text: String) -> Answer {
+    fn soap_answer(&self, status: u16, text: String) -> Answer {
         Answer::new(status, XML, text)
             .with("Ext", "")
-            .with("Server", &self.facts().server)
+            .with("Server", &self.env().server)
     }
 
-    fn fault(&self, error: &UpnpError) -> Answer {
-        self.soap(500, soap::fault(error.code, &error.reason))
+    fn soap_fault(&self, error: &UpnpError) -> Answer {
+        self.soap_answer(500, soap::fault(error.code, &error.reason))
     }
 }
 
-/// The type is that of the service, in a version it knows.
-fn is_ours(service: &device::Service, asked: &URN) -> bool {
-    matches!(asked, URN::Service(domain, name, version)
+/// Returns whether a service type names `service`, in a version that it supports.
+fn matches_service(service: &device::Service, requested: &URN) -> bool {
+    matches!(requested, URN::Service(domain, name, version)
         if domain == service.domain
             && name == service.name
             && (1..=service.version).contains(version))
 }
 
-/// The JSON-RPC request that an action is.
-fn document(
+/// Translates an action into a JSON-RPC request.
+fn to_rpc_request(
     service: &device::Service,
     action: &Action,
     arguments: &[(String, String)],
@@ -229,13 +230,13 @@ fn document(
     ))
 }
 
-/// A value in JSON; none when it stands for one left out.
+/// Converts an argument to JSON. Returns `None` if its value means "omitted".
 fn json_of(name: &str, variable: &Variable, text: &str) -> Result<Option<String>, UpnpError> {
     let wrong = |kind| {
         let reason = format!("argument {name} is not {kind}; its type is in the description");
         refused(code::INVALID_ARGS, reason)
     };
-    // Control points that know no optional arguments send an empty one.
+    // Control points without optional arguments send an empty string.
     if variable.kind == Kind::Text && text.is_empty() {
         return Ok(None);
     }
@@ -293,8 +294,8 @@ fn quoted(text: &str) -> String {
     serde_json::to_string(text).expect("a string can be written as JSON")
 }
 
-/// All out arguments, in order.
-fn results(
+/// Returns all out arguments, in order.
+fn out_arguments(
     service: &device::Service,
     action: &Action,
     outcome: Outcome,
@@ -303,18 +304,21 @@ fn results(
     let result = Json::from_raw(&result);
     let value = |out: &Out| match out.source {
         Source::Fixed(text) => text.to_owned(),
-        Source::Has(path) => u8::from(at(result, path).is_some()).to_string(),
+        Source::Has(path) => u8::from(value_at(result, path).is_some()).to_string(),
         Source::Member(path) => {
             let kind = service.variable(out.variable).kind;
-            text_of(kind, at(result, path).filter(|value| !value.is_null()))
+            text_of(
+                kind,
+                value_at(result, path).filter(|value| !value.is_null()),
+            )
         }
     };
-    let gives = action.gives.iter();
-    Ok(gives.map(|out| (out.name, value(out))).collect())
+    let outputs = action.gives.iter();
+    Ok(outputs.map(|out| (out.name, value(out))).collect())
 }
 
-/// The value at a path.
-fn at<'a>(value: Json<'a>, path: &str) -> Option<Json<'a>> {
+/// Returns the value at a slash-separated path.
+fn value_at<'a>(value: Json<'a>, path: &str) -> Option<Json<'a>> {
     let mut names = path.split('/').filter(|name| !name.is_empty());
     names.try_fold(value, |value, name| member(value, name))
 }
@@ -343,7 +347,7 @@ fn text_of(kind: Kind, value: Option<Json<'_>>) -> String {
     text.unwrap_or_default()
 }
 
-/// The manual's table of this product's own codes, in Markdown.
+/// Returns the manual's table of UPnP error codes, in Markdown.
 pub fn error_table() -> String {
     let mut page = String::from("| UPnPError | When |\n|---|---|\n");
     for (codes, when) in [
@@ -390,7 +394,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lower_versions_of_a_service_are_answered_and_higher_ones_are_not() {
+    fn lower_service_versions_are_served_and_higher_ones_are_not() {
         let second = device::Service {
             owner: device::Owner::RingNode,
             domain: "roundel-org",
@@ -400,7 +404,7 @@ mod tests {
             variables: &[],
             actions: &[],
         };
-        for (asked, ours) in [
+        for (requested, ours) in [
             ("urn:roundel-org:service:Ring:1", true),
             ("urn:roundel-org:service:Ring:2", true),
             ("urn:roundel-org:service:Ring:3", false),
@@ -409,12 +413,16 @@ mod tests {
             ("urn:roundel-org:service:ring:1", false),
             ("urn:other-org:service:Ring:1", false),
         ] {
-            assert_eq!(is_ours(&second, &asked.parse().unwrap()), ours, "{asked}");
+            assert_eq!(
+                matches_service(&second, &requested.parse().unwrap()),
+                ours,
+                "{requested}"
+            );
         }
     }
 
     #[test]
-    fn failures_that_only_other_boards_answer_have_their_codes() {
+    fn failures_from_other_boards_map_to_upnp_codes() {
         let failure = |code| Failure {
             code,
             message: "told by another board".into(),

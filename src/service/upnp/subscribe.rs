@@ -1,16 +1,16 @@
-//! GENA: a subscriber's request read, asked of whoever keeps the subscriptions, and answered.
+//! GENA: parses a subscription request, passes it to the publisher and encodes the response.
 //!
-//! Keeps no subscription itself (`proto/gena`). Source: UDA 2.0 §4.1.
+//! The subscriptions themselves live in `proto/gena`. Source: UDA 2.0 §4.1.
 
-use roundel_proto::gena::{Ask, Refused, Topic};
+use roundel_proto::gena::{Refused, SubscribeRequest, Topic};
 use roundel_wire::gena::{self, GenaError};
 
 use crate::exchange::{Answer, Fields, Request};
 use crate::{Backend, Service};
 
 impl<B: Backend> Service<B> {
-    /// Answers SUBSCRIBE and UNSUBSCRIBE at a service's event URL.
-    pub(crate) async fn subscribe(
+    /// Handles SUBSCRIBE and UNSUBSCRIBE at a service's event URL.
+    pub(crate) async fn handle_subscribe(
         &self,
         topic: Topic,
         request: &Request,
@@ -21,7 +21,7 @@ impl<B: Backend> Service<B> {
                           /presentation/events over https:// instead";
             return self.refuse_with(403, reason);
         }
-        let given = gena::Fields {
+        let headers = gena::Fields {
             nt: fields.nt.as_deref(),
             callback: fields.callback.as_deref(),
             timeout: fields.timeout.as_deref(),
@@ -29,22 +29,22 @@ impl<B: Backend> Service<B> {
         };
         let cancels = request.method == "UNSUBSCRIBE";
         let read = match cancels {
-            true => gena::Request::unsubscribe(given),
-            false => gena::Request::subscribe(given),
+            true => gena::Request::unsubscribe(headers),
+            false => gena::Request::subscribe(headers),
         };
-        let asked = match read {
-            Ok(asked) => asked,
+        let parsed = match read {
+            Ok(parsed) => parsed,
             Err(error) => return self.refuse_with(status_of(error), &error.to_string()),
         };
-        let ask = Ask {
+        let subscription = SubscribeRequest {
             topic,
             from: request.from,
-            request: asked,
+            request: parsed,
         };
-        match (self.facts().publisher)(ask).await {
+        match (self.env().publisher)(subscription).await {
             Ok(_) if cancels => Answer::silent(200),
             Ok(granted) => Answer::silent(200)
-                .with("Server", &self.facts().server)
+                .with("Server", &self.env().server)
                 .with("Sid", granted.sid.to_string())
                 .with("Timeout", format!("Second-{}", granted.seconds)),
             Err(refused) => {
@@ -58,7 +58,7 @@ impl<B: Backend> Service<B> {
     }
 }
 
-/// UDA 2.0 table 4-4.
+/// Returns the HTTP status of an error, following UDA 2.0 table 4-4.
 fn status_of(error: GenaError) -> u16 {
     match error {
         GenaError::Incompatible => 400,

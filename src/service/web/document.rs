@@ -1,44 +1,44 @@
-//! The page's document: the template with the board's state written into it as text.
+//! The page's HTML document: the template with the board's state filled in as text.
 //!
-//! Whatever comes from the network is escaped here; the template holds the only markup.
+//! All text from the network is escaped here, so that it never becomes markup.
 
 use std::borrow::Cow;
 use std::fmt::Write;
 
-use crate::Facts;
+use crate::Environment;
 use crate::method::standing;
 use crate::words;
 use roundel_base::access::Access;
-use roundel_base::call::{MemberView, Overview, Trouble, VotersView};
+use roundel_base::call::{HealthProblem, MemberView, Overview, VotersView};
 use roundel_base::endpoint::Name;
 use roundel_base::id::Id;
 use roundel_base::member::RingMode;
 use roundel_base::problem::Problem;
 
-/// Marks `{{name}}` are replaced.
+/// The HTML template. Placeholders of the form `{{name}}` are replaced.
 pub(super) const TEMPLATE: &str = include_str!("assets/page.html");
 
-/// The document of a board; without an overview it says that the board is starting.
-pub(super) fn of(facts: &Facts, access: Access, overview: Option<&Overview>) -> String {
+/// Renders the document. Without an overview it reports that the board is starting.
+pub(super) fn of(env: &Environment, access: Access, overview: Option<&Overview>) -> String {
     render(|page, name| match name {
         "locked" => {}
-        // Where it says more later nothing moves.
+        // Rendered here, so that the layout does not shift when the script adds to the banner.
         "banner" => page.push_str(banner(access)),
-        "problems" => problems(page, &facts.problems),
-        name => fill(page, name, facts, overview),
+        "problems" => write_startup_problems(page, &env.problems),
+        name => fill(page, name, env, overview),
     })
 }
 
-/// The login page of a private ring. It shows only what the board's UPnP description does.
-pub(super) fn locked(facts: &Facts) -> String {
+/// Renders the login page of a private ring. It shows only what the board's UPnP description does.
+pub(super) fn locked(env: &Environment) -> String {
     render(|page, name| match name {
         "locked" => page.push_str(" data-locked"),
-        "name" | "version" | "cluster" => fill(page, name, facts, None),
+        "name" | "version" | "cluster" => fill(page, name, env, None),
         _ => {}
     })
 }
 
-/// Copies the template, and has `write` replace each mark.
+/// Copies the template, and calls `write` to replace each placeholder.
 fn render(write: impl Fn(&mut String, &str)) -> String {
     let mut page = String::with_capacity(TEMPLATE.len() + 8 * 1_024);
     let mut rest = TEMPLATE;
@@ -54,23 +54,23 @@ fn render(write: impl Fn(&mut String, &str)) -> String {
     page
 }
 
-fn fill(page: &mut String, name: &str, facts: &Facts, overview: Option<&Overview>) {
+fn fill(page: &mut String, name: &str, env: &Environment, overview: Option<&Overview>) {
     let text = |page: &mut String, text: &str| page.push_str(&escaped(text));
     match (name, overview) {
-        ("name", _) => text(page, facts.name.as_str()),
-        ("version", _) => text(page, &facts.version),
-        ("cluster", _) => text(page, facts.cluster_name.as_str()),
-        ("log", _) => page.push_str(if facts.log.is_on() { "on" } else { "off" }),
+        ("name", _) => text(page, env.name.as_str()),
+        ("version", _) => text(page, &env.version),
+        ("cluster", _) => text(page, env.cluster_name.as_str()),
+        ("log", _) => page.push_str(if env.log.is_on() { "on" } else { "off" }),
         ("ring", Some(overview)) => text(page, &ring(overview)),
         ("unplug", Some(overview)) => text(page, &unplug(overview)),
         ("store", Some(overview)) => text(page, &overview.health.store),
         ("unused", Some(overview)) if !overview.strong.voters.is_empty() => {}
         ("unused", _) => page.push_str(" hidden"),
         ("voters", Some(overview)) => text(page, &voters(&overview.strong, &overview.members)),
-        ("wrong", Some(overview)) => wrong(page, &overview.health.troubles),
+        ("wrong", Some(overview)) => write_current_problems(page, &overview.health.troubles),
         ("boards", Some(overview)) => {
             let members = overview.members.iter();
-            members.for_each(|member| row(page, overview, member));
+            members.for_each(|member| write_row(page, overview, member));
         }
         ("ring" | "unplug" | "store" | "wrong", None) => page.push_str("the board is starting"),
         ("boards" | "voters", None) => {}
@@ -78,7 +78,8 @@ fn fill(page: &mut String, name: &str, facts: &Facts, overview: Option<&Overview
     }
 }
 
-/// Whom the ring trusts, where that needs saying; `assets/key.js` says it in the same words.
+/// Returns the warning for a ring that trusts unauthenticated clients. `assets/key.js` has the same
+/// text.
 fn banner(access: Access) -> &'static str {
     match access {
         Access::Keyed => "",
@@ -93,8 +94,8 @@ fn banner(access: Access) -> &'static str {
     }
 }
 
-/// What was wrong at the board's start; `assets/health.js` writes it likewise.
-fn problems(page: &mut String, problems: &[Problem]) {
+/// Writes the problems found at startup. `assets/health.js` renders them the same way.
+fn write_startup_problems(page: &mut String, problems: &[Problem]) {
     for problem in problems {
         let text = problem.to_string();
         write!(
@@ -107,7 +108,7 @@ fn problems(page: &mut String, problems: &[Problem]) {
 }
 
 fn ring(overview: &Overview) -> String {
-    let absent = overview.members.iter().filter(|it| !it.alive).count();
+    let offline = overview.members.iter().filter(|it| !it.alive).count();
     let boards = match overview.members.len() {
         0 => return "none yet".to_owned(),
         1 => return "1 board; no neighbour found, `roundel doctor` says why".to_owned(),
@@ -117,13 +118,13 @@ fn ring(overview: &Overview) -> String {
         Some(RingMode::Partial) => " (this one and its neighbours)",
         _ => "",
     };
-    match absent {
+    match offline {
         0 => format!("{boards}{near}, all present"),
         n => format!("{boards}{near}, {n} absent"),
     }
 }
 
-/// Who decides on strong keys; `assets/health.js` says it in the same words.
+/// Describes the voters of the strong keys. `assets/health.js` has the same text.
 fn voters(strong: &VotersView, members: &[MemberView]) -> String {
     let name = |id: &Id| {
         let member = members.iter().find(|member| member.id == *id);
@@ -146,17 +147,23 @@ fn unplug(overview: &Overview) -> String {
     }
 }
 
-fn wrong(page: &mut String, troubles: &[Trouble]) {
+fn write_current_problems(page: &mut String, troubles: &[HealthProblem]) {
     if troubles.is_empty() {
         page.push_str("nothing");
     }
     for trouble in troubles {
-        write!(page, "<p>{}</p>", escaped(&words::trouble(trouble))).expect(WRITES);
+        write!(
+            page,
+            "<p>{}</p>",
+            escaped(&words::describe_problem(trouble))
+        )
+        .expect(WRITES);
     }
 }
 
-/// A line of the table; its cells are those of the head, in order, as far as this board knows.
-fn row(page: &mut String, overview: &Overview, member: &MemberView) {
+/// Writes a row of the table of boards. Its cells follow the order of the header, as far as this
+/// board knows their values.
+fn write_row(page: &mut String, overview: &Overview, member: &MemberView) {
     let name = member.name.as_ref().map(Name::as_str);
     let short = member.id.short();
     let this = if member.id == overview.id {
@@ -190,7 +197,7 @@ fn row(page: &mut String, overview: &Overview, member: &MemberView) {
 
 const WRITES: &str = "a String takes all that is written";
 
-/// The text with everything that could be markup spelt out.
+/// Escapes the characters that are special in HTML.
 fn escaped(text: &str) -> Cow<'_, str> {
     if !text.contains(['&', '<', '>', '"', '\'']) {
         return text.into();
@@ -214,7 +221,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_could_be_markup_is_spelt_out() {
+    fn markup_characters_are_escaped() {
         let hostile = "<img src=x onerror=\"a('b')\">&";
         let safe = "&lt;img src=x onerror=&quot;a(&#39;b&#39;)&quot;&gt;&amp;";
         assert_eq!(escaped(hostile), safe);
@@ -222,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn who_decides_on_strong_keys_is_named_and_who_has_left_by_its_id() {
+    fn voters_without_a_name_are_listed_by_id() {
         let board = |byte| Id::from_bytes([byte; Id::BYTES]);
         let (first, second) = (board(1).short(), board(2).short());
         let mut strong = VotersView {
@@ -239,20 +246,23 @@ mod tests {
     #[test]
     fn every_problem_is_a_paragraph_of_text() {
         let mut page = String::new();
-        let troubles = [Trouble::DisklessMember("<b>".into()), Trouble::NoRing];
-        wrong(&mut page, &troubles);
+        let troubles = [
+            HealthProblem::DisklessMember("<b>".into()),
+            HealthProblem::NoRing,
+        ];
+        write_current_problems(&mut page, &troubles);
         assert!(page.starts_with("<p>&lt;b&gt; runs without"), "{page}");
         assert!(
             page.contains("</p><p>This board is in no ring yet"),
             "{page}"
         );
         page.clear();
-        wrong(&mut page, &[]);
+        write_current_problems(&mut page, &[]);
         assert_eq!(page, "nothing");
         page.clear();
         let problem = Problem::of_file("<a>", Some(2), "b", "c");
-        problems(&mut page, &[problem]);
-        let row = "<div data-tone=\"bad\"><p>&lt;a&gt;, line 2: b; c</p></div>";
-        assert_eq!(page, row);
+        write_startup_problems(&mut page, &[problem]);
+        let write_row = "<div data-tone=\"bad\"><p>&lt;a&gt;, line 2: b; c</p></div>";
+        assert_eq!(page, write_row);
     }
 }

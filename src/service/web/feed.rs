@@ -1,15 +1,15 @@
-//! The feed: what a board's page is told as it happens, as server-sent events.
+//! The feed: live updates for a board's web page, as server-sent events.
 //!
-//! Start: the first page that listens has the runtime run [`Service::feed`]. Steady state: at each
-//! event of the board, and twice a second, the board is looked at once for all pages; what changed
-//! goes to each page's queue. Distress: a page whose queue is full is dropped; its browser comes
-//! back by itself and is told everything anew. End: when nobody listens the feed returns, and
-//! costs nothing until the next page; told to stop, it ends all streams.
+//! Start: the first subscriber makes the runtime run [`Service::feed`]. Steady state: the board is
+//! polled once for all subscribers, at each of its events and twice a second, and the changes go
+//! into each subscriber's queue. Overload: a subscriber whose queue is full is dropped; its browser
+//! reconnects and receives the full state again. End: without subscribers the feed returns, and
+//! costs nothing until the next one. Stopping the feed ends all streams.
 //!
-//! The messages, each with the JSON of the method it is named after: `node` (get_node_state),
-//! `cluster` (get_cluster_state), `stats` (get_node_stats), `events` (get_node_events). A stream
-//! begins with all four; then `cluster` comes when the ring has changed (and now and then for the
-//! times in it), `events` when something happened, `node` and `stats` each second.
+//! Each message carries the JSON result of a method: `node` (get_node_state), `cluster`
+//! (get_cluster_state), `stats` (get_node_stats), `events` (get_node_events). A stream begins with
+//! all four. Then `cluster` is sent when the ring has changed (and periodically, for the durations
+//! in it), `events` when there are new events, and `node` and `stats` each second.
 //!
 //! Source: HTML Living Standard §9.2 (server-sent events).
 
@@ -20,7 +20,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::sync::{Notify, mpsc};
 
-use crate::method::{Outcome, View, shown};
+use crate::method::{Outcome, View, render_view};
 use crate::race;
 use crate::{Backend, Service};
 use roundel_base::call::{Event, MemberView, Overview, VotersView};
@@ -30,28 +30,28 @@ use roundel_base::limit;
 use roundel_base::sync::lock;
 use roundel_base::time::Now;
 
-/// A browser whose stream broke comes back after this, milliseconds.
+/// The time after which a browser reconnects to a broken stream, in milliseconds.
 const RETRY_MS: u64 = 1_000;
-/// `stats` goes out at every so many looks.
-const LOOKS_PER_STATS: u64 = 2;
-/// `cluster` goes out at every so many looks, changed or not: it says since when, which moves on.
-const LOOKS_PER_CLUSTER: u64 = 20;
+/// The number of polls between two `stats` messages.
+const POLLS_PER_STATS: u64 = 2;
+/// The number of polls after which `cluster` is sent even if unchanged, to refresh its durations.
+const POLLS_PER_CLUSTER: u64 = 20;
 
-/// Who listens.
+/// The subscribers of the feed.
 #[derive(Debug, Default)]
 pub(crate) struct Feed {
     listeners: Mutex<Listeners>,
-    stirred: Notify,
+    wakeup: Notify,
 }
 
 #[derive(Debug, Default)]
 struct Listeners {
-    /// The oldest first.
+    /// The open streams, oldest first.
     streams: Vec<Stream>,
     running: bool,
     stopped: bool,
-    /// The last event that the page which started the feed was told of.
-    told_event: u64,
+    /// The number of the last event sent to the subscriber that started the feed.
+    sent_event: u64,
 }
 
 #[derive(Debug)]
@@ -60,18 +60,18 @@ struct Stream {
     messages: mpsc::Sender<Bytes>,
 }
 
-/// One page's stream.
+/// One subscriber's stream.
 #[derive(Debug)]
 pub struct Subscription {
-    /// Its messages; the stream ends with them.
+    /// The messages to send. The stream ends when the channel closes.
     pub messages: mpsc::Receiver<Bytes>,
-    /// [`Service::feed`] is to be run: it does not yet.
+    /// Whether the feed is not running yet, so that the caller must run [`Service::feed`].
     pub first: bool,
 }
 
 impl Listeners {
-    /// Ends the oldest stream of the source that has the most, when all are taken and the newcomer
-    /// would have fewer. False: there is no room.
+    /// If all streams are taken, closes the oldest stream of the source that has the most, provided
+    /// that the newcomer would still have fewer. Returns `false` if there is no room.
     fn make_room(&mut self, newcomer: IpAddr) -> bool {
         if self.streams.len() < limit::FEED_STREAMS_MAX {
             return true;
@@ -80,8 +80,8 @@ impl Listeners {
         let most = self.streams.iter().map(|it| of(it.source)).max();
         let most = most.unwrap_or_default();
         let oldest = self.streams.iter().position(|it| of(it.source) == most);
-        let gives_way = oldest.filter(|_| of(newcomer) + 1 < most);
-        gives_way.map(|index| self.streams.remove(index)).is_some()
+        let evicted = oldest.filter(|_| of(newcomer) + 1 < most);
+        evicted.map(|index| self.streams.remove(index)).is_some()
     }
 }
 
@@ -90,7 +90,7 @@ impl Feed {
         lock(&self.listeners)
     }
 
-    /// Opens a stream; `event` is the last one its opening tells of.
+    /// Opens a stream. `event` is the number of the last event in `opening`.
     fn subscribe(&self, source: IpAddr, opening: Bytes, event: u64) -> Option<Subscription> {
         let mut listeners = self.listeners();
         listeners
@@ -109,12 +109,13 @@ impl Feed {
         });
         let first = !std::mem::replace(&mut listeners.running, true);
         if first {
-            listeners.told_event = event;
+            listeners.sent_event = event;
         }
         Some(Subscription { messages, first })
     }
 
-    /// Sends to each page that keeps up; false when none is left, and the feed is over.
+    /// Sends a message to each subscriber that keeps up. Returns `false` if none is left, which
+    /// ends the feed.
     fn send(&self, message: &Bytes) -> bool {
         let mut listeners = self.listeners();
         listeners.streams.retain(|stream| match message.is_empty() {
@@ -130,76 +131,76 @@ impl Feed {
         listeners.stopped = true;
         listeners.streams.clear();
         drop(listeners);
-        self.stirred.notify_one();
+        self.wakeup.notify_one();
     }
 }
 
-/// What the pages were last told.
+/// The state that was last sent to the subscribers.
 #[derive(Debug, Default)]
-struct Told {
-    looks: u64,
+struct SentState {
+    polls: u64,
     ring: Option<Ring>,
     event: u64,
 }
 
-/// Its boards, whether none is joining or leaving, and who decides on strong keys.
+/// The ring's boards, whether none is joining or leaving, and the voters of the strong keys.
 type Ring = (Vec<MemberView>, bool, VotersView);
 
-/// The ring without what moves on by itself.
+/// Returns the state of the ring without the fields that change with time alone.
 fn ring_of(overview: &Overview) -> Ring {
-    let still = |member: &MemberView| MemberView {
+    let without_times = |member: &MemberView| MemberView {
         for_time: Duration::ZERO,
         giving_up: None,
         ..member.clone()
     };
     (
-        overview.members.iter().map(still).collect(),
+        overview.members.iter().map(without_times).collect(),
         overview.settled,
         overview.strong.clone(),
     )
 }
 
 impl<B: Backend> Service<B> {
-    /// Something happened to the board: it is noted, and pages are told.
-    /// Returns its name, as triggers know it, and the board that it is about.
-    pub fn happened(&self, now: Now, event: &Event) -> (&'static str, Option<Id>) {
-        let noted = self.facts().journal.note(now, event);
-        self.shared.feed.stirred.notify_one();
-        noted
+    /// Records an event of the board in the journal, and wakes the feed. Returns the event's name,
+    /// as used in triggers, and the board that it concerns.
+    pub fn record_event(&self, now: Now, event: &Event) -> (&'static str, Option<Id>) {
+        let recorded = self.env().journal.note(now, event);
+        self.shared.feed.wakeup.notify_one();
+        recorded
     }
 
-    /// A page's stream, with what it is told first in its queue; none when there are too many, or
-    /// the board is stopping.
+    /// Opens a stream, with the initial state in its queue. Returns `None` if there are too many
+    /// streams, or if the board is stopping.
     pub async fn listen(&self, source: IpAddr) -> Option<Subscription> {
         let mut text = format!("retry: {RETRY_MS}\n\n");
-        if let Some(overview) = self.overview_soon().await {
-            self.tell(
+        if let Some(overview) = self.try_overview().await {
+            self.write_views(
                 &mut text,
                 &[View::Node, View::Cluster, View::Stats],
                 &overview,
             );
         }
-        let event = self.tell_events(&mut text, 0).unwrap_or_default();
+        let event = self.write_events(&mut text, 0).unwrap_or_default();
         self.shared.feed.subscribe(source, text.into(), event)
     }
 
-    /// Feeds the pages until none listens.
+    /// Runs the feed until no subscriber is left.
     pub async fn feed(&self) {
         let feed = &self.shared.feed;
-        let mut told = Told {
-            event: feed.listeners().told_event,
-            ..Told::default()
+        let mut sent = SentState {
+            event: feed.listeners().sent_event,
+            ..SentState::default()
         };
         let mut was_private = self.is_private();
         loop {
-            let stirred = feed.stirred.notified();
-            if race(stirred, self.sleep(limit::FEED_INTERVAL))
+            let wakeup = feed.wakeup.notified();
+            if race(wakeup, self.sleep(limit::FEED_INTERVAL))
                 .await
                 .is_some()
             {
                 self.sleep(limit::FEED_GATHER).await;
             }
-            let message = self.look(&mut told).await;
+            let message = self.poll_changes(&mut sent).await;
             if !std::mem::replace(&mut was_private, self.is_private()) && was_private {
                 // Pages reconnect by themselves, and must then be logged in.
                 feed.listeners().streams.clear();
@@ -210,52 +211,60 @@ impl<B: Backend> Service<B> {
         }
     }
 
-    /// Ends every stream, and lets none begin.
+    /// Ends every stream, and refuses new ones.
     pub fn stop_feed(&self) {
         self.shared.feed.stop();
     }
 
-    /// What has changed since the pages were last told; may be empty.
-    async fn look(&self, told: &mut Told) -> Bytes {
+    /// Returns the messages for the changes since the last poll, which may be none.
+    async fn poll_changes(&self, sent: &mut SentState) -> Bytes {
         let mut text = String::new();
-        if let Some(overview) = self.overview_soon().await {
-            told.looks += 1;
+        if let Some(overview) = self.try_overview().await {
+            sent.polls += 1;
             let ring = Some(ring_of(&overview));
-            if ring != told.ring || told.looks.is_multiple_of(LOOKS_PER_CLUSTER) {
-                told.ring = ring;
-                self.tell(&mut text, &[View::Cluster], &overview);
+            if ring != sent.ring || sent.polls.is_multiple_of(POLLS_PER_CLUSTER) {
+                sent.ring = ring;
+                self.write_views(&mut text, &[View::Cluster], &overview);
             }
-            if told.looks.is_multiple_of(LOOKS_PER_STATS) {
-                self.tell(&mut text, &[View::Node, View::Stats], &overview);
+            if sent.polls.is_multiple_of(POLLS_PER_STATS) {
+                self.write_views(&mut text, &[View::Node, View::Stats], &overview);
             }
         }
-        if let Some(number) = self.tell_events(&mut text, told.event) {
-            told.event = number;
+        if let Some(number) = self.write_events(&mut text, sent.event) {
+            sent.event = number;
         }
         text.into()
     }
 
-    fn tell(&self, text: &mut String, views: &[View], overview: &Overview) {
+    fn write_views(&self, text: &mut String, views: &[View], overview: &Overview) {
         for &view in views {
-            write_message(text, view.as_str(), shown(view, self.facts(), overview));
+            write_message(text, view.as_str(), render_view(view, self.env(), overview));
         }
     }
 
-    /// The events after that number; returns the last one's.
-    fn tell_events(&self, text: &mut String, after: u64) -> Option<u64> {
-        let entries = self.facts().journal.after(after);
+    /// Writes the events after number `after`, and returns the number of the last one.
+    fn write_events(&self, text: &mut String, after: u64) -> Option<u64> {
+        let entries = self.env().journal.after(after);
         let last = entries.last()?.number;
         write_message(text, "events", crate::method::events(&entries));
         Some(last)
     }
 }
 
-/// A result that cannot be written is left out: the next look tries again.
+/// Appends a server-sent event. A failed result is skipped; the next poll tries again.
 fn write_message(text: &mut String, name: &str, data: Outcome) {
     if let Ok(data) = data {
-        // JSON as it is written here has no line breaks, so that one data line takes all of it.
+        // This JSON has no line breaks, so it fits one data line.
         write!(text, "event: {name}\ndata: {}\n\n", data.get())
             .expect("a String takes all that is written");
+    }
+}
+
+// Released names, kept for programs that use them.
+impl<B: Backend> Service<B> {
+    #[doc(hidden)]
+    pub fn happened(&self, now: Now, event: &Event) -> (&'static str, Option<Id>) {
+        self.record_event(now, event)
     }
 }
 
@@ -268,7 +277,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_has_the_most_streams_gives_way_first() {
+    fn source_with_the_most_streams_is_evicted_first() {
         let feed = Feed::default();
         let mut hoarder: Vec<_> = (0..limit::FEED_STREAMS_MAX)
             .map(|_| subscribe(&feed, 1).unwrap())
@@ -283,7 +292,7 @@ mod tests {
     }
 
     #[test]
-    fn a_page_that_does_not_read_is_dropped_and_the_others_go_on() {
+    fn slow_subscriber_is_dropped_and_the_others_continue() {
         let feed = Feed::default();
         let mut reading = subscribe(&feed, 1).unwrap();
         let slow = subscribe(&feed, 1).unwrap();
@@ -301,7 +310,7 @@ mod tests {
     }
 
     #[test]
-    fn streams_are_bounded_and_a_place_is_free_again_when_a_page_is_gone() {
+    fn streams_are_bounded_and_closing_one_frees_its_slot() {
         let feed = Feed::default();
         let mut streams: Vec<_> = (0..limit::FEED_STREAMS_MAX)
             .map(|_| subscribe(&feed, 1).unwrap())
@@ -312,7 +321,7 @@ mod tests {
     }
 
     #[test]
-    fn a_feed_without_pages_ends_and_begins_again_with_the_next() {
+    fn feed_ends_without_subscribers_and_restarts_with_the_next() {
         let feed = Feed::default();
         let page = subscribe(&feed, 1).unwrap();
         drop(page);

@@ -1,9 +1,9 @@
-//! The page at `/presentation`: its document, its assets and its feed.
+//! The web page at `/presentation`: its document, its assets and its event feed.
 //!
-//! The assets are hand-written files that are part of the program; they are served as they are,
-//! with an entity tag, and refer to nothing outside. The document carries the state as it is when
-//! it is asked for, so that it can be read without scripts. Everything else the page shows comes
-//! from the feed (`feed`) and from JSON-RPC.
+//! The assets are hand-written files embedded in the executable. They are served unchanged, with an
+//! entity tag, and refer to nothing external. The document contains the state at the time of the
+//! request, so that it is readable without JavaScript. Everything else on the page comes from the
+//! feed (`feed`) and from JSON-RPC.
 //!
 //! Source: UDA 2.0 §5 (presentation); Content Security Policy Level 3; RFC 9110 §8.8.3, §13.1.2.
 
@@ -17,22 +17,22 @@ use crate::{Backend, Service};
 use roundel_base::access::Caller;
 use roundel_base::id::Id;
 
-/// Where the document is; assets are below it.
+/// The path of the document. Assets are below it.
 pub use roundel_wire::description::PRESENTATION_PATH;
 
-/// Only what this board serves is loaded, no script or style stands in the document, nothing
-/// embeds the page and no form leads away.
+/// Allows only resources from this board, and forbids inline scripts and styles, framing and form
+/// submission.
 const CONTENT_SECURITY_POLICY: &str = "default-src 'self'; base-uri 'none'; form-action 'none'; \
     frame-ancestors 'none'; object-src 'none'";
 
-/// A file of the page.
+/// A static file of the web page.
 #[derive(Debug)]
 pub struct Asset {
-    /// Its name below [`PRESENTATION_PATH`].
+    /// The file name below [`PRESENTATION_PATH`].
     pub name: &'static str,
-    /// Its Content-Type.
+    /// The Content-Type.
     pub content_type: &'static str,
-    /// What it holds.
+    /// The file's contents.
     pub text: &'static str,
     etag: String,
 }
@@ -81,33 +81,33 @@ impl Asset {
     }
 
     fn answer(&self, fields: &Fields) -> Answer {
-        let known = fields.if_none_match.as_ref().is_some_and(|tags| {
+        let is_cached = fields.if_none_match.as_ref().is_some_and(|tags| {
             let mut tags = tags.split(',').map(str::trim);
             tags.any(|tag| tag == "*" || tag.strip_prefix("W/").unwrap_or(tag) == self.etag)
         });
-        let answer = match known {
+        let answer = match is_cached {
             true => Answer::new(304, "", ""),
             false => Answer::new(200, self.content_type, self.text),
         };
-        // Asked again each time: a board that was updated serves a page that fits together.
-        guarded(answer)
+        // Revalidated on each load, so that an updated board serves a consistent set of assets.
+        with_security_headers(answer)
             .with("ETag", &self.etag)
             .with("Cache-Control", "no-cache")
     }
 }
 
-/// The files of the page, besides its document.
+/// Returns the page's static files, without its document.
 pub fn assets() -> &'static [Asset] {
     &ASSETS
 }
 
-/// The document before a board's state is put into it.
+/// Returns the document's template, before a board's state is filled in.
 pub fn template() -> &'static str {
     document::TEMPLATE
 }
 
-/// The answer with what keeps a browser from doing more with it than it should.
-fn guarded(answer: Answer) -> Answer {
+/// Adds the security headers that restrict what a browser does with a response.
+fn with_security_headers(answer: Answer) -> Answer {
     answer
         .with("Content-Security-Policy", CONTENT_SECURITY_POLICY)
         .with("X-Content-Type-Options", "nosniff")
@@ -117,12 +117,13 @@ fn guarded(answer: Answer) -> Answer {
 }
 
 fn html(text: String) -> Answer {
-    guarded(Answer::new(200, "text/html; charset=utf-8", text)).with("Cache-Control", "no-store")
+    with_security_headers(Answer::new(200, "text/html; charset=utf-8", text))
+        .with("Cache-Control", "no-store")
 }
 
 impl<B: Backend> Service<B> {
-    /// The page, what is below its path, and where to find it.
-    pub(super) async fn page(
+    /// Serves the page and the paths below it, and redirects the root to it.
+    pub(super) async fn handle_page(
         &self,
         request: &Request,
         path: &str,
@@ -133,18 +134,18 @@ impl<B: Backend> Service<B> {
             .strip_prefix(PRESENTATION_PATH)
             .and_then(|rest| rest.strip_prefix('/'));
         if let Some(name) = name
-            && let Some(answer) = self.owner(request, name, fields, caller).await
+            && let Some(answer) = self.handle_owner(request, name, fields, caller).await
         {
-            return guarded(answer);
+            return with_security_headers(answer);
         }
         if !matches!(request.method.as_str(), "GET" | "HEAD") {
             return self.not_allowed("GET, HEAD");
         }
         match name {
             None if path == "/" => Answer::new(302, "", "").with("Location", PRESENTATION_PATH),
-            None if self.is_locked_for(request, caller) => html(document::locked(self.facts())),
+            None if self.is_locked_for(request, caller) => html(document::locked(self.env())),
             None => self.document().await,
-            Some("events") => self.events(request),
+            Some("events") => self.handle_feed(request),
             Some(name) => match ASSETS.iter().find(|asset| asset.name == name) {
                 Some(asset) => asset.answer(fields),
                 None => self.refuse_with(404, "the page has no such part; open /presentation"),
@@ -153,16 +154,16 @@ impl<B: Backend> Service<B> {
     }
 
     async fn document(&self) -> Answer {
-        let overview = self.overview_soon().await;
-        let text = document::of(self.facts(), self.keys().access, overview.as_deref());
+        let overview = self.try_overview().await;
+        let text = document::of(self.env(), self.keys().access, overview.as_deref());
         html(text)
     }
 
-    fn events(&self, request: &Request) -> Answer {
+    fn handle_feed(&self, request: &Request) -> Answer {
         if request.transport == Transport::Udp {
             return self.refuse_with(400, "the feed is a stream; ask for it over TCP");
         }
-        let mut answer = guarded(Answer::new(200, "text/event-stream", ""))
+        let mut answer = with_security_headers(Answer::new(200, "text/event-stream", ""))
             .with("Cache-Control", "no-store")
             .with("X-Accel-Buffering", "no");
         answer.feed = request.method == "GET";
@@ -174,7 +175,7 @@ impl<B: Backend> Service<B> {
 mod tests {
     use super::*;
 
-    /// Bytes of the whole page.
+    /// The size limit of the whole page, in bytes.
     const PAGE_BYTES_MAX: usize = 150 * 1_024;
 
     fn texts() -> impl Iterator<Item = (&'static str, &'static str)> {
@@ -190,13 +191,13 @@ mod tests {
     }
 
     #[test]
-    fn nothing_of_the_page_names_anything_outside_of_it() {
+    fn page_refers_to_nothing_external() {
         for (name, text) in texts() {
             for (at, _) in text.match_indices("//") {
                 let before = text[..at].trim_end_matches(|c: char| c != ':' && c != '"');
                 let rest: String = text[at..].chars().take(40).collect();
                 let scheme = text[..at].ends_with(':');
-                // The one URL that is a name, not a place.
+                // The SVG namespace is the only URL that is an identifier and is never fetched.
                 let namespace = rest.starts_with("//www.w3.org/2000/svg");
                 let own = rest.starts_with("//${");
                 assert!(!scheme || namespace || own, "{name}: {before} {rest}");
@@ -208,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn the_document_has_no_script_style_or_handler_of_its_own() {
+    fn document_has_no_inline_script_style_or_handler() {
         let text = template();
         for bad in ["<style", " style=", "javascript:", " onclick", " onload"] {
             assert!(!text.contains(bad), "{bad}");
@@ -217,7 +218,7 @@ mod tests {
             let tag = script.split_once('>').unwrap().0;
             assert!(tag.contains("src=\"/presentation/"), "{tag}");
         }
-        // Names from the network are text: nothing parses them as markup.
+        // Names from the network are text, and must never be parsed as markup.
         for (name, text) in texts() {
             for bad in [
                 "innerHTML",
@@ -231,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn every_part_that_the_page_names_is_served() {
+    fn every_referenced_asset_is_served() {
         for (name, text) in texts() {
             let quoted = text.split(['"', '\'']).filter_map(|part| {
                 part.strip_prefix("/presentation/")
@@ -245,7 +246,7 @@ mod tests {
     }
 
     #[test]
-    fn an_asset_that_is_known_is_not_sent_again() {
+    fn cached_asset_is_not_sent_again() {
         let asset = &assets()[0];
         let first = asset.answer(&Fields::default());
         assert_eq!((first.status, first.body.len()), (200, asset.text.len()));

@@ -1,5 +1,5 @@
-//! The challenges in `WWW-Authenticate` that can be answered. Source: RFC 9110 §11.6.1, RFC 7616
-//! §3.3, RFC 7617 §2.
+//! Parses the supported challenges in `WWW-Authenticate`. Source: RFC 9110 §11.6.1, RFC 7616 §3.3,
+//! RFC 7617 §2.
 
 use super::is_token_byte;
 
@@ -15,11 +15,11 @@ pub enum Challenge {
 /// The parameters of a Digest challenge. Its texts have no control characters.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Digest {
-    /// Names the set of accounts.
+    /// The protection space: the set of accounts that applies.
     pub realm: String,
     /// Chosen by the server.
     pub nonce: String,
-    /// Is sent back unchanged.
+    /// A value that the client sends back unchanged.
     pub opaque: Option<String>,
     /// The hash function.
     pub algorithm: Algorithm,
@@ -41,24 +41,24 @@ pub enum Algorithm {
 }
 
 /// A challenge of any scheme. The scheme and the names of its parameters are in lower case.
-struct Offer {
+struct RawChallenge {
     scheme: String,
     parameters: Vec<(String, String)>,
 }
 
 impl Challenge {
-    /// Returns the strongest challenge in the header's value that can be answered. Several headers
-    /// are joined by commas.
+    /// Returns the strongest supported challenge in the header's value. The caller joins several
+    /// headers with commas.
     pub fn strongest(header: &str) -> Option<Challenge> {
-        let offers = offers(header);
-        let digests = offers.iter().filter_map(Offer::digest);
+        let offers = split_challenges(header);
+        let digests = offers.iter().filter_map(RawChallenge::digest);
         let digest = digests.max_by_key(|it| it.algorithm).map(Challenge::Digest);
         let has_basic = offers.iter().any(|it| it.scheme == "basic");
         digest.or(has_basic.then_some(Challenge::Basic))
     }
 }
 
-impl Offer {
+impl RawChallenge {
     fn get(&self, name: &str) -> Option<&str> {
         let found = self.parameters.iter().find(|(known, _)| known == name);
         found.map(|(_, value)| value.as_str())
@@ -94,23 +94,24 @@ impl Offer {
     }
 }
 
-/// A word that no '=' follows begins a challenge; the pairs after it are its parameters.
-fn offers(mut rest: &str) -> Vec<Offer> {
+/// Splits a header into challenges. A token that is not followed by '=' begins one, and the pairs
+/// after it are its parameters.
+fn split_challenges(mut rest: &str) -> Vec<RawChallenge> {
     let is_token = |c: char| u8::try_from(c).is_ok_and(is_token_byte);
-    let mut offers: Vec<Offer> = Vec::new();
+    let mut offers: Vec<RawChallenge> = Vec::new();
     while let Some(start) = rest.find(is_token) {
         rest = &rest[start..];
         let (word, after) = rest.split_at(rest.find(|c| !is_token(c)).unwrap_or(rest.len()));
         let word = word.to_ascii_lowercase();
         rest = after;
         let Some(after) = after.trim_start().strip_prefix('=') else {
-            offers.push(Offer {
+            offers.push(RawChallenge {
                 scheme: word,
                 parameters: Vec::new(),
             });
             continue;
         };
-        let (value, after) = value(after.trim_start());
+        let (value, after) = parse_value(after.trim_start());
         rest = after;
         if let Some(offer) = offers.last_mut() {
             offer.parameters.push((word, value));
@@ -120,7 +121,7 @@ fn offers(mut rest: &str) -> Vec<Offer> {
 }
 
 /// Reads a quoted or a bare value, and returns it with the text after it.
-fn value(text: &str) -> (String, &str) {
+fn parse_value(text: &str) -> (String, &str) {
     let Some(quoted) = text.strip_prefix('"') else {
         let (value, rest) = text.split_at(text.find([',', ' ']).unwrap_or(text.len()));
         return (value.to_owned(), rest);
@@ -160,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn the_strongest_challenge_that_can_be_answered_is_chosen() {
+    fn the_strongest_supported_challenge_is_chosen() {
         let all = "Negotiate YII=, Basic realm=a, Digest nonce=1, \
             Digest nonce=2, algorithm=SHA-256-sess, qop=\"auth-int, auth\", \
             Digest nonce=3, algorithm=SHA-512-256";

@@ -9,9 +9,9 @@ use flate2::bufread::{DeflateDecoder, GzDecoder, ZlibDecoder};
 use super::BODY_BYTES_MAX;
 use super::codepage::{self, Table, WINDOWS_1252};
 
-/// Codings of one body. Servers apply one; a misconfigured proxy adds another.
+/// Most content codings on one body. Servers apply one; a misconfigured proxy adds another.
 const CODINGS_MAX: usize = 2;
-/// Concatenated gzip members. Each one costs a new decoder, however few bytes it has.
+/// Most concatenated gzip members. Each one costs a new decoder, however few bytes it has.
 const GZIP_MEMBERS_MAX: usize = 16;
 /// Values of `Content-Encoding` that devices send with a plain body.
 const PLAIN_CODINGS: [&str; 7] = ["", "identity", "none", "utf-8", "utf8", "binary", "8bit"];
@@ -21,10 +21,10 @@ const DECLARATION_BYTES_MAX: usize = 1_024;
 /// Why a body cannot be decompressed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ContentError {
-    /// A coding that is not known, or too many.
+    /// A coding is unknown, or there are too many.
     #[error("its Content-Encoding is neither gzip nor deflate; leave Accept-Encoding out")]
     Coding,
-    /// The compressed data is wrong or cut short.
+    /// The compressed data is corrupt or truncated.
     #[error("its compressed body is damaged")]
     Damaged,
     /// More than [`BODY_BYTES_MAX`].
@@ -61,7 +61,7 @@ pub fn decompress<'a>(body: &'a [u8], codings: &str) -> Result<Cow<'a, [u8]>, Co
 fn gunzip(mut rest: &[u8], plain: &mut Vec<u8>) -> Result<(), ContentError> {
     for _ in 0..GZIP_MEMBERS_MAX {
         inflate(GzDecoder::new(&mut rest), plain)?;
-        // What follows and is no member is padding.
+        // Trailing bytes that do not start another member are padding.
         if !rest.starts_with(&[0x1f, 0x8b]) {
             return Ok(());
         }
@@ -107,7 +107,7 @@ pub fn text(bytes: &[u8], content_type: &str) -> String {
     }
     let table = match label.or_else(|| declared_label(bytes)) {
         Some(label) => codepage::by_label(&label),
-        // One multi-byte character shows that it is UTF-8 with a flaw.
+        // One valid multi-byte character shows that the text is UTF-8 with errors.
         None if bytes.utf8_chunks().any(|it| !it.valid().is_ascii()) => None,
         None => Some(&WINDOWS_1252),
     };

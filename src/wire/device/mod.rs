@@ -1,4 +1,5 @@
-//! HTTP as a client of devices in the home: URLs, requests, challenges and the text of responses.
+//! Client-side HTTP for devices in the home: URLs, requests, authentication challenges and the
+//! decoding of responses.
 
 pub mod challenge;
 mod codepage;
@@ -6,7 +7,7 @@ pub mod content;
 pub mod request;
 pub mod url;
 
-/// Bytes of a body in each direction. A compressed body has this limit once more when decoded.
+/// Largest request or response body, in bytes. The limit applies again after decompression.
 pub const BODY_BYTES_MAX: usize = 64 * 1_024;
 
 /// Whether a byte may occur in a method, a header's name or a scheme (RFC 9110 §5.6.2).

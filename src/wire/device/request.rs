@@ -5,10 +5,10 @@
 use super::url::{escape, split_query};
 use super::{BODY_BYTES_MAX, is_token_byte};
 
-/// Bytes of the target and the headers together.
+/// Largest total size of the method, the target and the headers, in bytes.
 const HEAD_BYTES_MAX: usize = 64 * 1_024;
 
-/// A request that can be sent.
+/// A validated HTTP request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Request {
     method: String,
@@ -20,10 +20,10 @@ pub struct Request {
 /// Why a request cannot be written. Values are never quoted, since they may be secret.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RequestError {
-    /// The method is no token.
+    /// The method is not a token.
     #[error("'method' is one word, like GET or POST")]
     Method,
-    /// The path could lead out of the listed one.
+    /// The path has a dot segment, and could escape from the device's configured path.
     #[error("a path has no '..' or '.'")]
     Climbs,
     /// A whole URL in place of a path.
@@ -31,22 +31,23 @@ pub enum RequestError {
         "'path' is a path below the device's url, not a URL; list another host with set_device"
     )]
     WholeUrl,
-    /// The target has a byte that would end it.
+    /// The target lacks the leading slash, or has a byte that is not visible ASCII.
     #[error("its path has a space or a control character")]
     Target,
-    /// The name of a header is no token.
+    /// A header name is not a token.
     #[error("the name of a header is one word, like Content-Type")]
     HeaderName,
     /// The value of the header of this name has a control character.
     #[error("header '{0}' has a line end or another control character")]
     HeaderValue(String),
-    /// The part that is too long.
+    /// The named part, head or body, is too large.
     #[error("its {0} has more than 64 KiB")]
     TooLarge(&'static str),
 }
 
 impl Request {
-    /// Checks a request. The method is put into upper case, and `Content-Length` is always ours.
+    /// Validates a request. Converts the method to upper case, and drops `Content-Length` and
+    /// `Transfer-Encoding`, because the length is always computed here.
     ///
     /// # Errors
     /// [`RequestError`].
@@ -122,8 +123,8 @@ impl Request {
     }
 }
 
-/// Returns the target for `path` and `query`. It is always below the `listed` path and keeps the
-/// query of that, so that a host can be shared.
+/// Builds the request target for `path` and `query`. The target is always below `listed`, the path
+/// of the device's configured URL, and keeps its query, so that devices can share a host.
 ///
 /// # Errors
 /// [`RequestError::Climbs`], [`RequestError::WholeUrl`].
@@ -134,7 +135,7 @@ pub fn target(
 ) -> Result<String, RequestError> {
     let (path, own_query) = split_query(path);
     let (listed, listed_query) = split_query(listed);
-    if climbs(path) {
+    if has_dot_segment(path) {
         return Err(RequestError::Climbs);
     }
     let scheme = path.split_once("://").map(|it| it.0.to_ascii_lowercase());
@@ -161,8 +162,8 @@ pub fn target(
     Ok(target)
 }
 
-/// A server could take the path to lead upward, once it has decoded it.
-fn climbs(path: &str) -> bool {
+/// Whether the path has a dot segment once a server has decoded it.
+fn has_dot_segment(path: &str) -> bool {
     let path = path.to_ascii_lowercase().replace("%2e", ".");
     let path = path.replace("%2f", "/").replace("%5c", "/");
     path.split(['/', '\\', ';'])
@@ -179,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn a_request_stays_below_the_listed_url() {
+    fn a_request_stays_below_the_configured_url() {
         let lamp = "/relay/0";
         let on = pairs(&[("turn", "on")]);
         assert_eq!(target(lamp, "", &on).unwrap(), "/relay/0?turn=on");
@@ -195,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn a_listed_url_keeps_its_query_and_its_last_slash() {
+    fn a_configured_url_keeps_its_query_and_trailing_slash() {
         let phone = "/message?token=a%2Bb";
         assert_eq!(target(phone, "", &[]).unwrap(), phone);
         let more = target(phone, "new?x=1", &pairs(&[("y", "2")])).unwrap();
@@ -204,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_can_add_a_line_to_the_head() {
+    fn header_injection_is_refused() {
         let new = |method, target: &str, header| {
             Request::new(method, target.into(), pairs(&[header]), Vec::new()).unwrap_err()
         };

@@ -4,7 +4,7 @@ use std::net::{Ipv4Addr, Ipv6Addr};
 
 use crate::mdns::LABEL_BYTES_MAX;
 
-/// Where a device listens.
+/// The parsed URL of a device.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Url {
     /// The scheme is `https`.
@@ -13,20 +13,20 @@ pub struct Url {
     pub host: String,
     /// As given, or the scheme's default.
     pub port: u16,
-    /// Begins with a slash, and may end with a query. It has only visible ASCII.
+    /// The path with an optional query. Begins with a slash and has only visible ASCII.
     pub path: String,
 }
 
-/// Why a text is no URL of a device. The text is never quoted, since it may hold a secret.
+/// Why a text is not a valid device URL. The text is never quoted, since it may hold a secret.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum UrlError {
     /// Neither `http` nor `https`.
     #[error("it must begin with http:// or https://")]
     Scheme,
-    /// No name or address.
+    /// The host is not a valid name or address.
     #[error("its host is no name, IPv4 address or IPv6 address in brackets")]
     Host,
-    /// No port.
+    /// The port is not a number from 1 to 65535.
     #[error("its port is no number from 1 to 65535")]
     Port,
     /// White space or a control character.
@@ -49,7 +49,7 @@ impl Url {
             "https" => true,
             _ => return Err(UrlError::Scheme),
         };
-        let rest = sendable(rest)?;
+        let rest = checked_without_fragment(rest)?;
         let (authority, path) = rest.split_at(rest.find(['/', '?']).unwrap_or(rest.len()));
         let (host, port) = split_host(authority.rsplit('@').next().unwrap_or_default())?;
         let port = match port {
@@ -65,12 +65,12 @@ impl Url {
             secure,
             host,
             port,
-            path: format!("{slash}{}", escape_foreign(path)),
+            path: format!("{slash}{}", escape_non_ascii(path)),
         })
     }
 
-    /// Reads a URL that is being defined. It also refuses what is most likely a mistake: a
-    /// fragment, and a host of digits that is no IPv4 address.
+    /// Parses a URL for a new device definition. Also refuses likely mistakes: a fragment, and a
+    /// numeric host that is not an IPv4 address.
     ///
     /// # Errors
     /// [`UrlError`].
@@ -100,7 +100,7 @@ impl Url {
                 _ => {}
             }
         }
-        let reference = escape_foreign(sendable(reference)?);
+        let reference = escape_non_ascii(checked_without_fragment(reference)?);
         let (own, _) = split_query(&self.path);
         let path = match reference.chars().next() {
             None => return Ok(self.clone()),
@@ -139,8 +139,8 @@ fn default_port(secure: bool) -> u16 {
     if secure { 443 } else { 80 }
 }
 
-/// Returns the text without its fragment.
-fn sendable(text: &str) -> Result<&str, UrlError> {
+/// Strips the fragment. Refuses text with white space or control characters.
+fn checked_without_fragment(text: &str) -> Result<&str, UrlError> {
     match text.chars().any(|c| c.is_whitespace() || c.is_control()) {
         true => Err(UrlError::Character),
         false => Ok(text.split('#').next().unwrap_or_default()),
@@ -193,7 +193,7 @@ pub(super) fn escape(text: &str, plain: &str) -> String {
 }
 
 /// Percent-encodes what is not ASCII, and leaves the rest as its author wrote it.
-fn escape_foreign(text: &str) -> String {
+fn escape_non_ascii(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     for c in text.chars() {
         match c.is_ascii() {
@@ -206,18 +206,18 @@ fn escape_foreign(text: &str) -> String {
 
 fn without_dot_segments(target: &str) -> String {
     let (path, _) = split_query(target);
-    let mut kept = Vec::new();
+    let mut segments = Vec::new();
     for segment in path.split('/').skip(1) {
         match segment {
             "." => {}
-            ".." => drop(kept.pop()),
-            _ => kept.push(segment),
+            ".." => drop(segments.pop()),
+            _ => segments.push(segment),
         }
     }
     if path.ends_with("/.") || path.ends_with("/..") {
-        kept.push("");
+        segments.push("");
     }
-    format!("/{}{}", kept.join("/"), &target[path.len()..])
+    format!("/{}{}", segments.join("/"), &target[path.len()..])
 }
 
 #[cfg(test)]
@@ -245,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn a_bad_url_is_refused_with_its_fault() {
+    fn invalid_url_is_refused_with_the_right_error() {
         for (text, error) in [
             ("lamp", UrlError::Scheme),
             ("ftp://lamp/", UrlError::Scheme),

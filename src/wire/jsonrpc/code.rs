@@ -1,8 +1,9 @@
 //! The error codes of JSON-RPC 2.0 §5.1 and of Round, their fixed texts and their HTTP statuses.
 //!
-//! Only codes this product answers are here; a code from another board is kept as a number.
+//! Only the codes that roundel sends are listed. A code from another board is passed on as a
+//! number.
 
-/// What went wrong, as the wire numbers it.
+/// A JSON-RPC error code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Code {
     /// -32700: the bytes are not JSON.
@@ -13,25 +14,25 @@ pub enum Code {
     MethodNotFound,
     /// -32602: a parameter or member is missing, wrong, unknown or not supported.
     InvalidParams,
-    /// -32603: an invariant of ours is broken.
+    /// -32603: an internal invariant is violated.
     InternalError,
-    /// -32000: `dest` names no board that is known.
+    /// -32000: `dest` does not name a known board.
     BadDestination,
-    /// -32001: another board must be asked; the data says which.
+    /// -32001: the request must go to another board, which the error's data names.
     MovedPermanently,
-    /// -32002: the caller may not do it, or its credentials are not valid.
+    /// -32002: the caller lacks permission, or its credentials are not valid.
     Unauthorized,
     /// -32003: too few boards answer, or there is no ring.
     Unavailable,
-    /// -32004: the key, or the board, is not there.
+    /// -32004: the key or the board does not exist.
     NotFound,
-    /// -32005: a request, key, value or answer is too large.
+    /// -32005: a request, key, value or response is too large.
     TooLarge,
-    /// -32010: a condition is not met: on a strong key, or `cond`.
+    /// -32010: a condition on a strong key, or the member `cond`, is not met.
     Unmet,
     /// -32020: scripts cannot be run on this board.
     ScriptEngine,
-    /// -32021: a language that no engine knows.
+    /// -32021: no engine supports the script's language.
     ScriptLanguage,
     /// -32022: the code does not compile, or defines no such function.
     ScriptCode,
@@ -65,17 +66,17 @@ impl Code {
         self.row().0
     }
 
-    /// The fixed text; what exactly was wrong is in the error's data.
+    /// The fixed message. Details are in the error's data.
     pub const fn message(self) -> &'static str {
         self.row().1
     }
 
-    /// The HTTP status of a single request that ended so.
+    /// The HTTP status of a single request that fails with this code.
     pub const fn status(self) -> u16 {
         self.row().2
     }
 
-    /// The status for any number: another board may be newer than this one.
+    /// The HTTP status for a numeric code. Unknown codes, which a newer board may send, give 500.
     pub fn status_of(number: i64) -> u16 {
         Code::ALL
             .into_iter()

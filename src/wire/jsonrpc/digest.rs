@@ -1,20 +1,20 @@
-//! The member `digest` of a request's object, as its bytes stand in the document: the second
-//! carrier of a message's credentials.
+//! Finds the member `digest` in the raw bytes of a request. It is the second place in which a
+//! message can carry credentials.
 //!
-//! Only where it is and what it says; what it proves is `security/rnd1`. Source: Round's `digest`.
+//! `security/rnd1` verifies the value. Source: Round's `digest`.
 
 use std::ops::Range;
 
 use super::scan::Json;
 
-/// What every document with the member has in it.
+/// A document without these bytes has no such member, and need not be parsed.
 const NAME: &[u8] = b"\"digest\"";
 
-/// The text of the member and where it stands in `body`, without its quotes.
+/// Returns the byte range in `body` and the text of the member `digest`, without its quotes.
 ///
-/// None when the document is no object with that member, or cannot be read: reading it again says
-/// why. A value that is no string, or is written with escapes, is returned as it stands, and is
-/// then no credentials.
+/// Returns `None` if the document is not an object with that member, or is invalid; parsing the
+/// request reports that error later. A value that is not a string, or has escapes, is returned
+/// verbatim and is not a valid credential.
 pub fn digest_member(body: &[u8]) -> Option<(Range<usize>, &str)> {
     if !body.windows(NAME.len()).any(|part| part == NAME) {
         return None;
@@ -26,7 +26,7 @@ pub fn digest_member(body: &[u8]) -> Option<(Range<usize>, &str)> {
         .strip_prefix('"')
         .and_then(|it| it.strip_suffix('"'));
     let text = bare.unwrap_or(written);
-    // Both are parts of one text.
+    // `text` is a subslice of `body`.
     let start = text.as_ptr() as usize - body.as_ptr() as usize;
     Some((start..start + text.len(), text))
 }
@@ -36,14 +36,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_member_is_found_where_it_stands() {
+    fn member_is_found_with_its_range() {
         let body = br#" {"a":"\"digest\"", "digest" : "RND1 x", "id":1}"#;
         let (range, text) = digest_member(body).unwrap();
         assert_eq!((&body[range], text), (&b"RND1 x"[..], "RND1 x"));
     }
 
     #[test]
-    fn members_elsewhere_are_no_digest() {
+    fn only_a_top_level_member_is_a_digest() {
         for body in [
             &br#"{"params":{"digest":"x"}}"#[..],
             br#"[{"digest":"x"}]"#,
@@ -57,7 +57,7 @@ mod tests {
     }
 
     #[test]
-    fn other_values_are_returned_as_they_stand() {
+    fn other_values_are_returned_verbatim() {
         for (body, text) in [
             (&br#"{"digest":5}"#[..], "5"),
             (br#"{"digest":"\u0052ND1"}"#, "\\u0052ND1"),

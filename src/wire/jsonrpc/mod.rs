@@ -1,9 +1,8 @@
-//! JSON-RPC 2.0 messages with Round's members: bytes to valid requests and responses, and back.
+//! JSON-RPC 2.0 with Round's extra members: parses and encodes requests and responses.
 //!
-//! One pass over the bytes checks the grammar, the depth and that no object names a member twice,
-//! and cuts the envelope into borrowed pieces; ids, params and values stay the characters that
-//! were sent. BSON is read into such bytes first (`bson`). What a method means is
-//! `service/method`; nothing here runs anything.
+//! A single pass checks the grammar, the depth and the uniqueness of member names, and splits the
+//! envelope into borrowed slices. Ids, params and values keep the exact text that was sent. `bson`
+//! converts BSON to JSON first. `service/method` implements the methods.
 //!
 //! Source: JSON-RPC 2.0 specification (2013-01-04), RFC 8259, RFC 7493 §2.3 (no duplicate names).
 

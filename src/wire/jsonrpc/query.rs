@@ -1,10 +1,10 @@
 //! The GET form of a request: `?jsonrpc&method=…&params=…&id=…&ts=…&dest=…`.
 //!
-//! `params` is URL-encoded base64 of JSON, or with `encode=none` URL-encoded JSON. A query is
-//! turned into the text of the request it stands for, which is then read like any other; which
-//! methods may be asked this way is the method table's to say.
+//! `params` is URL-encoded base64 of JSON, or with `encode=none` URL-encoded JSON. The query is
+//! converted to the equivalent JSON request, which is then parsed like any other. The method table
+//! decides which methods allow GET.
 //!
-//! Source: Round's GET form; RFC 3986 §2.1; RFC 4648 §4 and §5 (both alphabets are taken).
+//! Source: Round's GET form; RFC 3986 §2.1; RFC 4648 §4 and §5 (both alphabets are accepted).
 
 use std::borrow::Cow;
 
@@ -13,7 +13,7 @@ use base64::engine::general_purpose::GeneralPurpose;
 use base64::engine::{DecodePaddingMode, GeneralPurposeConfig};
 
 use super::code::Code;
-use super::request::{foreign_member, push_string};
+use super::request::{push_string, unknown_member_message};
 use super::scan::Json;
 
 const CONFIG: GeneralPurposeConfig =
@@ -21,12 +21,12 @@ const CONFIG: GeneralPurposeConfig =
 const STANDARD: GeneralPurpose = GeneralPurpose::new(&base64::alphabet::STANDARD, CONFIG);
 const URL_SAFE: GeneralPurpose = GeneralPurpose::new(&base64::alphabet::URL_SAFE, CONFIG);
 
-/// Names a query may have.
+/// The parameter names that a query may have.
 const NAMES: [&str; 9] = [
     "jsonrpc", "method", "params", "id", "ts", "dest", "encode", "forward", "hops",
 ];
 
-/// Why a query stands for no request; the caller is to blame.
+/// Why a query is not a valid request.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum QueryError {
     /// `jsonrpc` or `method` is missing.
@@ -35,28 +35,28 @@ pub enum QueryError {
     /// A percent sign without two hex digits, or text that is not UTF-8.
     #[error("'{name}' is not URL-encoded UTF-8; encode it anew")]
     Encoding {
-        /// Whose value.
+        /// The parameter whose value is invalid.
         name: String,
     },
-    /// A name nobody knows, or that is not carried out.
+    /// A parameter is unknown or unsupported. Holds the error message.
     #[error("{0}")]
     Unknown(String),
     /// A name given twice.
     #[error("query member '{name}' occurs twice; send it once")]
     Duplicate {
-        /// The name.
+        /// The parameter's name.
         name: &'static str,
     },
     /// `params` is neither base64 of JSON nor, with `encode=none`, JSON.
     #[error("params is not base64 of JSON; for plain URL-encoded JSON add encode=none")]
     Params,
-    /// `encode` is something else.
+    /// `encode` is neither `none` nor `base64`.
     #[error("encode is 'none' or 'base64'")]
     Encode,
 }
 
 impl QueryError {
-    /// The code it is answered with.
+    /// The JSON-RPC error code to reply with.
     pub fn code(&self) -> Code {
         match self {
             QueryError::Incomplete | QueryError::Encoding { .. } | QueryError::Duplicate { .. } => {
@@ -67,7 +67,7 @@ impl QueryError {
     }
 }
 
-/// A query that stands for a request.
+/// A query, converted to a JSON-RPC request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Query {
     /// The request as JSON text; it always has an id (null when none was given).
@@ -75,7 +75,7 @@ pub struct Query {
 }
 
 impl Query {
-    /// Reads what follows the question mark.
+    /// Parses the part of a URL after the question mark.
     ///
     /// # Errors
     /// [`QueryError`].
@@ -84,7 +84,7 @@ impl Query {
         for pair in query.split('&').filter(|pair| !pair.is_empty()) {
             let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
             let Some(index) = NAMES.iter().position(|known| *known == name) else {
-                return Err(QueryError::Unknown(foreign_member(name, &NAMES)));
+                return Err(QueryError::Unknown(unknown_member_message(name, &NAMES)));
             };
             if values[index].is_some() {
                 return Err(QueryError::Duplicate { name: NAMES[index] });
@@ -123,7 +123,8 @@ impl Query {
     }
 }
 
-/// Appends a number, string, literal or, for anything else, the text as a JSON string.
+/// Appends `text` unchanged if it is a JSON number, string or literal, and otherwise as a JSON
+/// string.
 fn push_scalar(out: &mut String, text: &str) {
     match Json::parse(text) {
         Ok(json) if !text.starts_with(['{', '[']) => out.push_str(json.text()),
@@ -134,7 +135,7 @@ fn push_scalar(out: &mut String, text: &str) {
 fn decode_params(value: &str, encode: Option<&str>) -> Result<String, QueryError> {
     let text = match encode {
         Some("none") => decode("params", value, true)?,
-        // A plus sign is a digit of base64; an unescaped one is not a space.
+        // A plus sign is a base64 digit here, so it is not decoded to a space.
         None | Some("base64") => {
             let text = decode("params", value, false)?;
             let bytes = STANDARD
@@ -145,7 +146,7 @@ fn decode_params(value: &str, encode: Option<&str>) -> Result<String, QueryError
         }
         Some(_) => return Err(QueryError::Encode),
     };
-    // The text is put into a larger one: it must be one whole value.
+    // The text is spliced into the request, so it must be exactly one JSON value.
     Json::parse(text.trim()).map_err(|_| QueryError::Params)?;
     Ok(text)
 }
@@ -181,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn both_forms_of_params_stand_for_the_same_request() {
+    fn both_encodings_of_params_give_the_same_request() {
         let expected = r#"{"jsonrpc":"2.0","method":"get","params":{"key":"a?"},"id":1}"#;
         assert_eq!(
             request("jsonrpc&method=get&params=eyJrZXkiOiJhPyJ9&id=1"),
@@ -212,13 +213,13 @@ mod tests {
     }
 
     #[test]
-    fn params_cannot_break_out_of_their_place() {
+    fn params_cannot_inject_members() {
         let query = "jsonrpc&method=get&encode=none&params=%7B%7D,%22id%22:9";
         assert_eq!(Query::parse(query), Err(QueryError::Params));
     }
 
     #[test]
-    fn queries_that_stand_for_nothing_say_why() {
+    fn invalid_queries_are_refused_with_a_reason() {
         for query in [
             "",
             "method=get",

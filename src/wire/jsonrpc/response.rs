@@ -1,7 +1,8 @@
-//! Responses: written by the service, read by clients and when another board has answered.
+//! JSON-RPC responses. The service encodes them. Clients parse them, as does a board that forwarded
+//! a request.
 //!
-//! The result and the error's data stay the characters that were sent. Which code goes with what
-//! is `service`'s to decide.
+//! The result and the error's data keep the exact text that was sent. `service` chooses the error
+//! codes.
 //!
 //! Source: JSON-RPC 2.0 §5; `ts` is Round's Lamport time, `vts` its vector time.
 
@@ -18,41 +19,41 @@ pub struct ErrorObject<'a> {
     pub code: i64,
     /// A fixed short text.
     pub message: Cow<'a, str>,
-    /// What exactly was wrong: an object with at least `reason` when it comes from a board.
+    /// Details of the error. A board always sends an object with at least `reason`.
     pub data: Option<Json<'a>>,
 }
 
-/// The answer to one request.
+/// The response to one request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Response<'a> {
     /// The request's id as sent; null when it could not be read.
     pub id: Json<'a>,
     /// Lamport time of the board that answered.
     pub ts: Option<u64>,
-    /// What that board knew of others.
+    /// Vector time: the Lamport times of other boards, as the responding board knew them.
     pub vts: Option<Stamps>,
-    /// What came of it.
+    /// The result or the error.
     pub outcome: Result<Json<'a>, ErrorObject<'a>>,
 }
 
 /// Why bytes are not a response.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ResponseError {
-    /// Not a document.
+    /// The bytes are not valid JSON.
     #[error(transparent)]
     Document(#[from] Fault),
-    /// A document of another shape.
+    /// The JSON is not a JSON-RPC 2.0 response.
     #[error("the answer is not a JSON-RPC 2.0 response; is this the address of a roundel board?")]
     Shape,
 }
 
 impl<'a> Response<'a> {
-    /// Reads one response.
+    /// Parses one response.
     ///
     /// # Errors
     /// [`ResponseError`]; a batch of responses is not one response.
     pub fn parse(bytes: &'a [u8]) -> Result<Self, ResponseError> {
-        let mut scanner = Scanner::of_bytes(bytes)?.of_answer();
+        let mut scanner = Scanner::from_bytes(bytes)?.for_response();
         let document = scanner.value()?;
         scanner.end()?;
         Response::read(document).ok_or(ResponseError::Shape)
@@ -85,7 +86,7 @@ impl<'a> Response<'a> {
         })
     }
 
-    /// Writes the response. Reading it back gives the same response.
+    /// Encodes the response. Parsing the result gives the same response.
     pub fn emit(&self) -> String {
         let size = match &self.outcome {
             Ok(result) => result.text().len(),
@@ -161,7 +162,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_response_written_is_read_back(
+        fn response_round_trips(
             id in "(null|[1-9][0-9]{0,30}|\"[a-z]{0,9}\")", ts in prop::option::of(any::<u64>()),
             result in prop::sample::select(vec!["null", r#"{"a": 1.50}"#, "[ ]", r#""x""#]),
             error in prop::option::of((any::<i64>(), ".*", any::<bool>())),
@@ -194,8 +195,8 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_that_wraps_the_deepest_value_is_read() {
-        // A request has two levels around what it stores.
+    fn response_that_wraps_the_deepest_value_parses() {
+        // The deepest value that can be stored: a request wraps it in two more levels.
         let value = "[".repeat(62) + &"]".repeat(62);
         let item = format!(r#"{{"items":[{{"key":"k","value":{value}}}]}}"#);
         let of_all = format!(r#"[{{"dest":"","result":{item}}}]"#);

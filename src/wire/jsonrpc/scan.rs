@@ -1,9 +1,9 @@
-//! A JSON reader that checks a whole document and keeps it as text.
+//! A JSON scanner that validates a whole document and keeps it as text.
 //!
-//! It proves the grammar (RFC 8259), a depth of at most [`limit::JSON_DEPTH_MAX`] and that no
-//! object names a member twice (compared after unescaping); it builds no tree. A piece of a
-//! checked document is a [`Json`]. It does not check that `\u` surrogates come in pairs outside
-//! member names: a stored value is kept as it was sent.
+//! The scanner builds no tree. It checks the grammar (RFC 8259), a depth of at most
+//! [`limit::JSON_DEPTH_MAX`], and that no object has a duplicate member name (compared after
+//! unescaping). A value in a validated document is a [`Json`]. Outside member names, `\u`
+//! surrogates need not be paired, because a value is stored exactly as it was sent.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -12,7 +12,7 @@ use serde_json::value::RawValue;
 
 use roundel_base::{limit, text};
 
-/// Why bytes are not a document we take; whoever sent them is to blame.
+/// Why a JSON or BSON document is refused as a whole.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Fault {
     /// Not UTF-8 (RFC 8259 §8.1).
@@ -24,16 +24,16 @@ pub enum Fault {
     /// Not JSON.
     #[error("the text is not JSON from byte {at} on; check quotes, commas and brackets there")]
     Syntax {
-        /// Offset of the byte that cannot follow.
+        /// Offset of the unexpected byte.
         at: usize,
     },
     /// Nested too deeply.
     #[error("the document nests more than {max} levels; flatten it", max = limit::JSON_DEPTH_MAX)]
     Depth,
-    /// One object names a member twice.
+    /// An object has a duplicate member name.
     #[error("member '{name}' occurs twice in one object; send it once")]
     Duplicate {
-        /// The member, cut to 64 characters.
+        /// The member's name, truncated to 64 characters.
         name: String,
     },
     /// Too many requests in one batch.
@@ -42,32 +42,32 @@ pub enum Fault {
     /// Not BSON.
     #[error("the bytes are not a BSON document, or not all of them; encode it anew")]
     Bson,
-    /// A BSON element that JSON has nothing for.
+    /// A BSON element has no JSON equivalent.
     #[error("member '{name}' is a BSON {kind}, which has no JSON to stand for; {next}")]
     Kind {
-        /// The member, cut to 64 characters.
+        /// The member's name, truncated to 64 characters.
         name: String,
-        /// Its type.
+        /// The element's BSON type.
         kind: String,
-        /// What to send.
+        /// Advice on what to send instead.
         next: &'static str,
     },
-    /// JSON that has no BSON.
+    /// The JSON cannot be encoded as BSON.
     #[error("{what} cannot be written in BSON")]
     Unwritable {
-        /// What it is.
+        /// A description of the offending value.
         what: &'static str,
     },
-    /// Too many bytes.
+    /// The message is too large.
     #[error("the message has {got} bytes and at most {max} are taken; send less at a time",
         max = limit::MESSAGE_BYTES_MAX)]
     Size {
-        /// Its bytes.
+        /// The message's size in bytes.
         got: usize,
     },
 }
 
-/// The text of one valid JSON value, without space around it.
+/// The text of one valid JSON value, without surrounding white space.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct Json<'a>(&'a str);
 
@@ -78,7 +78,7 @@ impl<'a> Json<'a> {
     /// Checks that `text` is one JSON value and nothing else.
     ///
     /// # Errors
-    /// Any [`Fault`] but [`Fault::Batch`].
+    /// Any [`Fault`] except [`Fault::Batch`].
     pub fn parse(text: &'a str) -> Result<Self, Fault> {
         let mut scanner = Scanner::new(text);
         let value = scanner.value()?;
@@ -89,20 +89,20 @@ impl<'a> Json<'a> {
     /// Checks that `bytes` are one JSON value of at most [`limit::MESSAGE_BYTES_MAX`] bytes.
     ///
     /// # Errors
-    /// Any [`Fault`] but [`Fault::Batch`].
+    /// Any [`Fault`] except [`Fault::Batch`].
     pub fn parse_bytes(bytes: &'a [u8]) -> Result<Self, Fault> {
-        let mut scanner = Scanner::of_bytes(bytes)?;
+        let mut scanner = Scanner::from_bytes(bytes)?;
         let value = scanner.value()?;
         scanner.end()?;
         Ok(value)
     }
 
-    /// Takes what serde_json has checked or written.
+    /// Wraps a value that serde_json has validated or written.
     pub fn from_raw(raw: &'a RawValue) -> Self {
         Json(raw.get())
     }
 
-    /// The text.
+    /// The JSON text of the value.
     pub fn text(&self) -> &'a str {
         self.0
     }
@@ -110,33 +110,33 @@ impl<'a> Json<'a> {
     /// A copy that serde_json can embed.
     ///
     /// # Panics
-    /// Never for a value of this type: its text has been checked.
+    /// Never, since the text has been validated.
     pub fn to_raw(self) -> Box<RawValue> {
         RawValue::from_string(self.0.to_owned()).expect("the text of a Json is valid JSON")
     }
 
-    /// It is `null`.
+    /// Whether the value is `null`.
     pub fn is_null(&self) -> bool {
         self.0 == "null"
     }
 
-    /// It is a string.
+    /// Whether the value is a string.
     pub fn is_string(&self) -> bool {
         self.0.starts_with('"')
     }
 
-    /// It is a number.
+    /// Whether the value is a number.
     pub fn is_number(&self) -> bool {
         self.0.starts_with(|c: char| c == '-' || c.is_ascii_digit())
     }
 
-    /// The characters of a string; none when it is not one, or has an unpaired surrogate.
+    /// The unescaped string. `None` if the value is not a string or has an unpaired surrogate.
     pub fn as_string(&self) -> Option<Cow<'a, str>> {
         let inner = self.0.strip_prefix('"')?.strip_suffix('"')?;
         unescape(inner, self.0)
     }
 
-    /// A whole number without sign, fraction or exponent; none when it is anything else.
+    /// The value as an integer without sign, fraction or exponent. `None` for anything else.
     pub fn as_u64(&self) -> Option<u64> {
         self.0
             .bytes()
@@ -144,7 +144,7 @@ impl<'a> Json<'a> {
             .then(|| self.0.parse().ok())?
     }
 
-    /// `true` or `false`.
+    /// The value as a boolean, if it is `true` or `false`.
     pub fn as_bool(&self) -> Option<bool> {
         match self.0 {
             "true" => Some(true),
@@ -153,14 +153,14 @@ impl<'a> Json<'a> {
         }
     }
 
-    /// The members of an object, in order; none when it is not one.
+    /// The members of an object, in order. `None` if the value is not an object.
     pub fn members(&self) -> Option<Vec<(Cow<'a, str>, Json<'a>)>> {
         if !self.0.starts_with('{') {
             return None;
         }
         let mut members = Vec::new();
         Scanner::new(self.0)
-            .of_answer()
+            .for_response()
             .object(|scanner, name| {
                 members.push((name.clone(), scanner.value()?));
                 Ok(())
@@ -176,7 +176,7 @@ impl fmt::Debug for Json<'_> {
     }
 }
 
-/// `inner` without its escapes; `quoted` is the same with its quotes.
+/// Resolves the escapes in `inner`. `quoted` is the same text with its quotes.
 fn unescape<'a>(inner: &'a str, quoted: &'a str) -> Option<Cow<'a, str>> {
     if inner.bytes().any(|b| b == b'\\') {
         serde_json::from_str(quoted).ok().map(Cow::Owned)
@@ -185,7 +185,7 @@ fn unescape<'a>(inner: &'a str, quoted: &'a str) -> Option<Cow<'a, str>> {
     }
 }
 
-/// Bytes that do not stand in a string as they are: its end, an escape, control characters.
+/// The bytes that are special inside a string: the quote, the backslash and control characters.
 const SPECIAL: [bool; 256] = {
     let mut special = [false; 256];
     let mut byte = 0;
@@ -197,17 +197,17 @@ const SPECIAL: [bool; 256] = {
     special[b'\\' as usize] = true;
     special
 };
-/// Bytes of a long string that are looked at together.
+/// Bytes of a long string that are checked in one step.
 const CHUNK: usize = 16;
 
-/// How many of the bytes stand in a string as they are.
+/// Counts the leading bytes that are not special inside a string.
 fn plain_length(bytes: &[u8]) -> usize {
     let plain = |byte: &&u8| !SPECIAL[usize::from(**byte)];
     let start = bytes.iter().take(CHUNK).take_while(plain).count();
     if start < CHUNK {
         return start;
     }
-    // Comparisons without a branch between them become one of vectors.
+    // Without branches between them, these comparisons are vectorised.
     let special = |byte: &u8| (*byte < 0x20) | (*byte == b'"') | (*byte == b'\\');
     let plain_chunk = |chunk: &&[u8]| !chunk.iter().fold(false, |any, byte| any | special(byte));
     let plain_chunks = bytes[CHUNK..].chunks_exact(CHUNK).take_while(plain_chunk);
@@ -215,7 +215,7 @@ fn plain_length(bytes: &[u8]) -> usize {
     whole + bytes[whole..].iter().take_while(plain).count()
 }
 
-/// Reads a document from its first to its last character.
+/// A cursor that validates a document from its first to its last character.
 pub(super) struct Scanner<'a> {
     text: &'a str,
     at: usize,
@@ -226,7 +226,7 @@ pub(super) struct Scanner<'a> {
 }
 
 impl<'a> Scanner<'a> {
-    /// Starts before the first character.
+    /// Creates a scanner at the start of `text`.
     pub(super) fn new(text: &'a str) -> Self {
         Scanner {
             text,
@@ -237,23 +237,23 @@ impl<'a> Scanner<'a> {
         }
     }
 
-    /// The same for an answer: it has what was stored some levels further in.
-    pub(super) fn of_answer(self) -> Self {
+    /// Raises the depth limit for a response, which nests stored values a few levels deeper.
+    pub(super) fn for_response(self) -> Self {
         Scanner {
             depth_max: limit::ANSWER_DEPTH_MAX,
             ..self
         }
     }
 
-    /// Checks size and encoding, then starts.
-    pub(super) fn of_bytes(bytes: &'a [u8]) -> Result<Self, Fault> {
+    /// Creates a scanner after checking the size and the UTF-8 encoding.
+    pub(super) fn from_bytes(bytes: &'a [u8]) -> Result<Self, Fault> {
         if bytes.len() > limit::MESSAGE_BYTES_MAX {
             return Err(Fault::Size { got: bytes.len() });
         }
         let text = std::str::from_utf8(bytes).map_err(|error| Fault::Encoding {
             at: error.valid_up_to(),
         })?;
-        // A byte-order mark is passed over; places are counted with it.
+        // Skip a byte order mark. Offsets in errors still count it.
         let at = bytes.len() - text::without_mark(bytes).len();
         Ok(Scanner {
             at,
@@ -261,39 +261,39 @@ impl<'a> Scanner<'a> {
         })
     }
 
-    /// The next byte that is not space, without taking it; 0 at the end.
+    /// Skips white space and returns the next byte without consuming it, or 0 at the end.
     pub(super) fn peek(&mut self) -> u8 {
         self.skip_space();
         self.byte()
     }
 
-    /// Where the next value starts.
+    /// Skips white space and returns the offset of the next value.
     pub(super) fn mark(&mut self) -> usize {
         self.skip_space();
         self.at
     }
 
-    /// The value that was taken since `mark`.
+    /// The value that was consumed since `mark`.
     pub(super) fn since(&self, mark: usize) -> Json<'a> {
         Json(&self.text[mark..self.at])
     }
 
-    /// Takes one value.
+    /// Consumes one value.
     pub(super) fn value(&mut self) -> Result<Json<'a>, Fault> {
         let start = self.mark();
         match self.byte() {
             b'{' => self.object(|scanner, _| scanner.value().map(drop))?,
             b'[' => self.array(|scanner| scanner.value().map(drop))?,
             b'"' => _ = self.string()?,
-            b't' => self.word("true")?,
-            b'f' => self.word("false")?,
-            b'n' => self.word("null")?,
+            b't' => self.literal("true")?,
+            b'f' => self.literal("false")?,
+            b'n' => self.literal("null")?,
             _ => self.number()?,
         }
         Ok(self.since(start))
     }
 
-    /// Takes an object; `member` takes exactly one value each time.
+    /// Consumes an object. Each call of `member` must consume exactly one value.
     pub(super) fn object(
         &mut self,
         mut member: impl FnMut(&mut Self, &Cow<'a, str>) -> Result<(), Fault>,
@@ -311,7 +311,7 @@ impl<'a> Scanner<'a> {
                     (inner, true) => unescape(inner, &self.text[start..self.at])
                         .ok_or(Fault::Syntax { at: start })?,
                 };
-                self.take(b':')?;
+                self.expect_byte(b':')?;
                 member(self, &name)?;
                 self.names.push(name);
                 if self.separator(b'}')? {
@@ -323,7 +323,7 @@ impl<'a> Scanner<'a> {
         self.check_unique(first)
     }
 
-    /// Takes an array; `element` takes exactly one value each time.
+    /// Consumes an array. Each call of `element` must consume exactly one value.
     pub(super) fn array(
         &mut self,
         mut element: impl FnMut(&mut Self) -> Result<(), Fault>,
@@ -343,7 +343,7 @@ impl<'a> Scanner<'a> {
         Ok(())
     }
 
-    /// Nothing but space may follow.
+    /// Checks that only white space remains.
     pub(super) fn end(&mut self) -> Result<(), Fault> {
         self.skip_space();
         if self.at == self.text.len() {
@@ -367,7 +367,7 @@ impl<'a> Scanner<'a> {
         Err(Fault::Syntax { at: self.at })
     }
 
-    fn take(&mut self, byte: u8) -> Result<(), Fault> {
+    fn expect_byte(&mut self, byte: u8) -> Result<(), Fault> {
         if self.peek() != byte {
             return self.syntax();
         }
@@ -376,7 +376,7 @@ impl<'a> Scanner<'a> {
     }
 
     fn enter(&mut self, bracket: u8) -> Result<(), Fault> {
-        self.take(bracket)?;
+        self.expect_byte(bracket)?;
         self.depth += 1;
         if self.depth > self.depth_max {
             return Err(Fault::Depth);
@@ -384,7 +384,7 @@ impl<'a> Scanner<'a> {
         Ok(())
     }
 
-    /// Takes a comma (false) or the closing bracket (true).
+    /// Consumes a comma (returns false) or the closing bracket (returns true).
     fn separator(&mut self, close: u8) -> Result<bool, Fault> {
         let byte = self.peek();
         if byte != b',' && byte != close {
@@ -394,7 +394,7 @@ impl<'a> Scanner<'a> {
         Ok(byte == close)
     }
 
-    fn word(&mut self, word: &str) -> Result<(), Fault> {
+    fn literal(&mut self, word: &str) -> Result<(), Fault> {
         if !self.text.as_bytes()[self.at..].starts_with(word.as_bytes()) {
             return self.syntax();
         }
@@ -435,8 +435,7 @@ impl<'a> Scanner<'a> {
         Ok(())
     }
 
-    /// Takes a string and returns what is between its quotes, escapes as they are, and whether
-    /// there are any.
+    /// Consumes a string. Returns the raw text between its quotes, and whether that has escapes.
     fn string(&mut self) -> Result<(&'a str, bool), Fault> {
         if self.byte() != b'"' {
             return self.syntax();
@@ -457,7 +456,7 @@ impl<'a> Scanner<'a> {
         Ok((&self.text[start..at], escaped))
     }
 
-    /// Bytes of the escape at `at`.
+    /// The length in bytes of the escape at `at`.
     fn escape_length(&self, at: usize) -> Result<usize, Fault> {
         let bytes = self.text.as_bytes();
         let hex = |range| {
@@ -472,17 +471,17 @@ impl<'a> Scanner<'a> {
         }
     }
 
-    /// No name from `first` on occurs twice; forgets them.
+    /// Checks that the names from index `first` on are unique, then discards them.
     fn check_unique(&mut self, first: usize) -> Result<(), Fault> {
         let names = &mut self.names[first..];
-        // Few names are compared each with each: cheaper than sorting.
-        let twice = if names.len() <= 12 {
+        // For few names, pairwise comparison is cheaper than sorting.
+        let duplicate = if names.len() <= 12 {
             (1..names.len()).find(|&i| names[..i].contains(&names[i]))
         } else {
             names.sort_unstable();
             (1..names.len()).find(|&i| names[i - 1] == names[i])
         };
-        if let Some(index) = twice {
+        if let Some(index) = duplicate {
             let name = names[index].chars().take(64).collect();
             return Err(Fault::Duplicate { name });
         }
@@ -516,7 +515,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn whatever_serde_writes_is_read_and_kept_as_it_is(value in any_json()) {
+        fn serde_output_parses_verbatim(value in any_json()) {
             for text in [value.to_string(), format!(" {value:#}\n")] {
                 prop_assert_eq!(Json::parse(&text).unwrap().text(), text.trim());
             }
@@ -546,14 +545,14 @@ mod tests {
 
         #[test]
         fn arbitrary_bytes_never_panic(bytes in prop::collection::vec(any::<u8>(), 0..64)) {
-            if let Ok(mut scanner) = Scanner::of_bytes(&bytes) {
+            if let Ok(mut scanner) = Scanner::from_bytes(&bytes) {
                 let _ = scanner.value();
             }
         }
     }
 
     #[test]
-    fn a_member_named_twice_is_refused_at_any_depth_and_however_it_is_escaped() {
+    fn duplicate_member_is_refused_at_any_depth_and_however_escaped() {
         for text in [
             r#"{"a":1,"a":2}"#,
             r#"[{"x":{"a":1,"b":2,"\u0061":3}}]"#,

@@ -1,4 +1,5 @@
-//! Round's vector time: `{"id of a board": number}`, beside `ts`.
+//! Round's vector time: the member `vts`, of the form `{"board id": number}`, which accompanies
+//! `ts`.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -7,15 +8,15 @@ use roundel_base::id::Id;
 
 use super::scan::Json;
 
-/// Boards that a vector time names at most.
+/// Most boards in one vector time.
 pub const BOARDS_MAX: usize = 64;
-/// JSON numbers are exact only up to here.
+/// The largest integer up to which JSON numbers are exact.
 const NUMBER_MAX: u64 = 1 << 53;
 
-/// A number of each board.
+/// A vector time: one logical timestamp per board.
 pub type Stamps = BTreeMap<Id, u64>;
 
-/// Reads one; none: it is something else.
+/// Parses a vector time. Returns `None` if it is invalid.
 pub(super) fn read(json: Json<'_>) -> Option<Stamps> {
     let members = json.members()?;
     if members.len() > BOARDS_MAX {
@@ -28,11 +29,11 @@ pub(super) fn read(json: Json<'_>) -> Option<Stamps> {
     members.into_iter().map(stamp).collect()
 }
 
-/// Appends one as a member.
+/// Appends a comma and the member `vts`.
 pub(super) fn push(out: &mut String, stamps: &Stamps) {
     out.push_str(r#","vts":{"#);
-    for (place, (id, number)) in stamps.iter().enumerate() {
-        let comma = if place > 0 { "," } else { "" };
+    for (index, (id, number)) in stamps.iter().enumerate() {
+        let comma = if index > 0 { "," } else { "" };
         write!(out, r#"{comma}"{id}":{number}"#).expect("a String takes all that is written");
     }
     out.push('}');

@@ -2,12 +2,12 @@
 
 use serde::{Deserialize, Serialize};
 
-/// A digest of all that boards tell each other about the roster: who belongs to the ring, and at
-/// which address. Boards with different ones exchange their rosters.
+/// A digest of the whole gossiped roster: the members and their addresses. Boards with different
+/// digests exchange their rosters.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Knowledge(pub u64);
+pub struct RosterDigest(pub u64);
 
-/// A digest of the boards that decide where some keys are placed. Boards with equal ones agree on
-/// the copies of these keys.
+/// A digest of the boards that determine the placement of some keys. Boards with equal digests
+/// agree on the replicas of these keys.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Agreement(pub u64);
+pub struct PlacementDigest(pub u64);

@@ -1,8 +1,8 @@
-//! The hello of a board, and the steps by which a newcomer proves a one-time code.
+//! The hello that opens a link, and the steps by which a new board proves a one-time code.
 
 use serde::{Deserialize, Serialize};
 
-use super::Knowledge;
+use super::RosterDigest;
 use roundel_base::endpoint::Name;
 use roundel_base::member::{Cluster, Contact};
 use roundel_base::version::Stamp;
@@ -17,61 +17,63 @@ pub struct Hello {
     pub nonce: [u8; 32],
     /// DER SubjectPublicKeyInfo; its SHA-256 is the id.
     pub public_key: Vec<u8>,
-    /// The name of its cluster; a link between two names is closed.
+    /// The sender's cluster name. A link between different names is closed.
     pub cluster_name: Name,
-    /// The cluster it belongs to, if any.
+    /// The cluster that the sender belongs to, if any.
     pub cluster: Option<Cluster>,
-    /// Milliseconds that it has been in a ring since its start; 0: it was in none. Of two boards
-    /// with clones of one card, the higher number stays.
+    /// Milliseconds that the sender has been in a ring since its start; 0 if it was in none. Of two
+    /// boards with cloned SD cards, the one with the higher number stays.
     pub established_ms: u64,
-    /// The highest stamp that it has drawn or seen. The receiver stamps above it: after a power cut
-    /// it may have forgotten its own stamps, and its clock may not be set.
+    /// The highest timestamp that the sender has issued or seen. The receiver issues only higher
+    /// ones, because after a power cut it may have lost its own timestamps and its clock may not be
+    /// set.
     pub high_water: Stamp,
-    /// Its wall clock, for boards that have none: milliseconds since 1970.
+    /// The sender's wall clock in milliseconds since 1970, for boards that have none.
     pub wall_ms: u64,
-    /// What it knows of its roster; 0 without one.
-    pub knowledge: Knowledge,
-    /// Its log was damaged, so that its store is out of date. It is in no ring until that is
-    /// settled.
+    /// The digest of the sender's roster; 0 if it has none.
+    pub knowledge: RosterDigest,
+    /// The sender is quarantined: its log was damaged, so its store is stale. It is in no ring
+    /// until that is resolved.
     pub doubtful: bool,
-    /// Names of the cluster keys it accepts, the one it signs with first; at most three.
+    /// The ids of the cluster keys that the sender accepts, its signing key first; at most three.
     pub kids: Vec<[u8; 8]>,
-    /// Its X25519 share, new at each start. Others seal keys for it with this.
+    /// The sender's X25519 share, new at each start. Other boards use it to encrypt keys for the
+    /// sender.
     pub share: [u8; 32],
-    /// How it treats boards that hold none of its keys.
-    pub door: Door,
-    /// Its address, name, boot, renewal and life.
+    /// The sender's pairing state: how it treats boards that hold none of its keys.
+    pub door: PairingState,
+    /// The sender's address, name, boot count, renewal and incarnation id.
     pub contact: Contact,
 }
 
 /// How a board treats another that shares no key with it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Door {
-    /// Its owner has confirmed its key. It takes no other key, and gives its own only to boards
-    /// that a member let in.
+pub enum PairingState {
+    /// The owner has confirmed the key. The board accepts no other key, and gives its own only to
+    /// boards that a member admitted.
     Shut,
-    /// Its pairing window is over, and it belongs to a ring of several.
+    /// The pairing window has closed, and the board belongs to a ring of several.
     Closed,
-    /// It is alone and takes the key of a ring that lets it in.
+    /// The board is alone and accepts the key of a ring that admits it.
     Asks,
-    /// Its pairing window is open. Two such boards agree on one key.
+    /// The pairing window is open. Two such boards agree on one key.
     Window,
-    /// It is alone, and a person entered a one-time code there. It takes the key of the board that
-    /// made the code.
+    /// The board is alone, and a person entered a one-time code on it. It accepts the key of the
+    /// board that generated the code.
     Code,
 }
 
-/// A step of the proof of a one-time code, as `security/spake2` makes and reads it. The newcomer
-/// sends first, its share and then its tag.
+/// A step of the proof of a one-time code (`security/spake2`). The new board sends first: its share
+/// and then its tag.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum CodeStep {
     /// The sender's share.
     Share([u8; 32]),
     /// Proves that the sender has the code.
     Tag([u8; 32]),
-    /// The member does not let the newcomer in. This step carries no proof.
+    /// The member does not admit the new board. This step carries no proof.
     Refused {
-        /// Attempts that the code has left; 0: it is used up, or there is none.
+        /// The remaining attempts for the code; 0 if it is used up or there is none.
         left: u8,
     },
 }

@@ -1,8 +1,9 @@
-//! Notes for the common fingerprint of boards that paired by themselves (`proto/fingerprint`).
+//! Messages for computing the common fingerprint of automatically paired boards
+//! (`proto/fingerprint`).
 
 use serde::{Deserialize, Serialize};
 
-/// A board's random part of the fingerprint, secret until every commitment is there.
+/// A board's random contribution to the fingerprint, secret until all commitments have arrived.
 pub type Mark = [u8; 16];
 
 /// Payload of frame type 0x1d, a datagram between members.
@@ -10,16 +11,16 @@ pub type Mark = [u8; 16];
 pub struct Note {
     /// Digest of the ids of the members that the sender counts.
     pub set: [u8; 32],
-    /// The name of their key.
+    /// The id of their cluster key.
     pub kid: [u8; 8],
-    /// Counts the draws for this set and key, from 0.
+    /// The number of the attempt for this set and key, from 0.
     pub round: u32,
     /// The commitment to the sender's mark.
     pub commitment: [u8; 32],
     /// The mark, once it is revealed.
     pub mark: Option<Mark>,
-    /// The hash over all marks, once they are there.
+    /// The hash over all marks, once they have all arrived.
     pub outcome: Option<[u8; 32]>,
-    /// The receiver is to answer with its own.
+    /// Requests the receiver's own note in reply.
     pub want: bool,
 }

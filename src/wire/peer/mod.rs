@@ -3,34 +3,37 @@
 //! Payloads are postcard: a fixed binary layout with the fields in the order declared here, varint
 //! integers, length-prefixed sequences, and ids and keys as their raw bytes.
 //!
-//! Type 0x12 alone begins with a subtype. 0 is the digest of the sender's roster (u64 big-endian),
-//! its wall clock (the same), and a SWIM packet as `proto/detector` reads it. 2 is a vote that a
-//! board is suspect. Types 0x01, 0x05 and 0x06 are reserved for deltas between sites and storage.
+//! Only type 0x12 begins with a subtype. Subtype 0 has the digest of the sender's roster and its
+//! wall clock (each u64 big-endian), followed by a SWIM packet for `proto/detector`. Subtype 2 is a
+//! vote that a board is suspect. Types 0x01, 0x05 and 0x06 are reserved for deltas between sites
+//! and storage.
 //!
-//! The bodies lie with their subject: `hello`, `ring`, `replica`, [`mark`]. Only the form of a
-//! message is checked here; `proto/session` and the machines above it decide whether it is
-//! believed.
+//! The message bodies are grouped by subject: `hello`, `ring`, `replica`, [`mark`]. Only the format
+//! of a message is checked here; `proto/session` and the machines above it decide whether it is
+//! trusted.
 
 mod digest;
-pub mod duty;
 mod hello;
 pub mod mark;
 pub mod program;
 mod refusal;
 mod replica;
 mod ring;
+pub mod schedule;
 pub mod strong;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-pub use digest::{Agreement, Knowledge};
-pub use hello::{CodeStep, Door, Hello};
+pub use digest::{PlacementDigest, RosterDigest};
+pub use hello::{CodeStep, Hello, PairingState};
 pub use refusal::Refusal;
 pub use replica::{
     BlockCells, RangePage, ReadResult, ReplicaWrite, SyncRequest, SyncResponse, WriteResult,
 };
-pub use ring::{Goal, Operate, Operated, RingCall, RingReply, RosterState, Suspicion};
+pub use ring::{
+    OperationKind, OperationRequest, OperationResult, RingCall, RingReply, RosterState, Suspicion,
+};
 
 use super::frame::Frame;
 use roundel_base::item::Key;
@@ -68,23 +71,24 @@ const ERROR: u8 = 0x1f;
     reason = "a message is sent or handled at once, never kept"
 )]
 pub enum Message {
-    /// 0x02: two copies compare what both should hold.
+    /// 0x02: an anti-entropy request, with which two replicas compare the data that both should
+    /// hold.
     SyncRequest {
-        /// The asker's number.
+        /// The requester's operation number.
         operation: u64,
-        /// What is asked.
+        /// The request.
         body: SyncRequest,
     },
-    /// 0x03.
+    /// 0x03: the response to an anti-entropy request.
     SyncResponse {
-        /// The asker's number.
+        /// The requester's operation number.
         operation: u64,
-        /// The answer.
+        /// The response.
         body: SyncResponse,
     },
-    /// 0x04: about strong keys. A release that knows of none answers with an error.
+    /// 0x04: a message about strong keys. A release without them replies with an error.
     Strong(strong::Strong),
-    /// 0x07: about the program. A release that knows of none answers with an error.
+    /// 0x07: a message about the program. A release without programs replies with an error.
     Program(program::Program),
     /// 0x09, from protocol 5 on: the sender's value of the setting "private".
     Privacy {
@@ -95,30 +99,33 @@ pub enum Message {
     },
     /// 0x10, the first frame of each side of a link.
     Hello(Hello),
-    /// 0x11, the second: an ECDSA signature over both hellos, and a MAC under the cluster's key.
+    /// 0x11, the second frame: an ECDSA signature over both hellos, and a MAC under the cluster
+    /// key.
     HelloAck {
         /// ASN.1 DER.
         signature: Vec<u8>,
-        /// HMAC-SHA256 under the key that both hold; none: they hold none in common.
+        /// HMAC-SHA256 under the key that both sides hold; `None` if they have no key in common.
         mac: Option<[u8; 32]>,
     },
-    /// 0x1a: a key of the cluster, sealed for the receiver alone.
+    /// 0x1a: a cluster key, encrypted for the receiver alone.
     Rekey {
-        /// Counts what the sender sealed on this link, keys and credentials, from 0.
+        /// The sequence number, from 0, of the keys and credentials that the sender sealed on this
+        /// link.
         number: u64,
-        /// As `security/seal` makes it.
+        /// The ciphertext from `security/seal`.
         sealed: Vec<u8>,
     },
-    /// 0x1c: the owner's credential, sealed for the receiver alone.
+    /// 0x1c: the owner's credential, encrypted for the receiver alone.
     Owner {
-        /// Counts what the sender sealed on this link, keys and credentials, from 0.
+        /// The sequence number, from 0, of the keys and credentials that the sender sealed on this
+        /// link.
         number: u64,
-        /// As `security/seal` makes it.
+        /// The ciphertext from `security/seal`.
         sealed: Vec<u8>,
     },
     /// 0x1b: the sender holds this key, on stable storage.
     Rekeyed {
-        /// The name of the key.
+        /// The key id.
         kid: [u8; 8],
     },
     /// 0x1e: a step of proving a one-time code, on a link without a key in common.
@@ -127,71 +134,71 @@ pub enum Message {
     Mark(mark::Note),
     /// 0x12 subtype 2: the sender votes a board suspect.
     Suspect(Suspicion),
-    /// 0x12 subtype 0.
+    /// 0x12 subtype 0: a packet of the failure detector.
     Swim {
-        /// What the sender knows, so that a board hears of a change it missed.
-        knowledge: Knowledge,
+        /// The digest of the sender's roster, so that the receiver notices changes that it missed.
+        knowledge: RosterDigest,
         /// The sender's wall clock, for boards that have none: milliseconds since 1970.
         wall_ms: u64,
-        /// What the detectors tell each other.
+        /// The SWIM packet.
         packet: Bytes,
     },
-    /// 0x13.
+    /// 0x13: a call from one member to another.
     RingCall {
         /// Chosen by the caller, returned in the reply.
         call: u64,
-        /// What is asked.
+        /// The request.
         body: RingCall,
     },
-    /// 0x14.
+    /// 0x14: the reply to a ring call.
     RingReply {
-        /// The caller's number.
+        /// The number of the call.
         call: u64,
-        /// The answer.
+        /// The reply.
         body: RingReply,
     },
     /// 0x15: store this item if it is newer.
     ReplicaWrite(ReplicaWrite),
-    /// 0x16.
+    /// 0x16: the reply to a replica write.
     WriteAck {
-        /// The writer's number.
+        /// The writer's operation number.
         operation: u64,
-        /// What became of it.
+        /// The result of the write.
         result: WriteResult,
     },
-    /// 0x17: what is under this key? 0x08 for its version alone, from protocol version 3 on.
+    /// 0x17: reads a key's record. 0x08, from protocol version 3 on, reads only its version.
     Read {
-        /// The reader's number.
+        /// The reader's operation number.
         operation: u64,
-        /// The reader's; a copy with another one refuses.
-        agreement: Agreement,
-        /// The key.
+        /// The reader's placement digest. A replica with a different one refuses the read.
+        agreement: PlacementDigest,
+        /// The key to read.
         key: Key,
-        /// The reader wants the value. Without that a value is answered as one of no bytes.
+        /// Whether the reader wants the value. If not, the reply carries an empty value.
         whole: bool,
     },
-    /// 0x18.
+    /// 0x18: the reply to a read.
     ReadReply {
-        /// The reader's number.
+        /// The reader's operation number.
         operation: u64,
-        /// What was found.
+        /// The result of the read.
         result: ReadResult,
     },
-    /// 0x19.
+    /// 0x19: a step of a handoff or of tombstone collection.
     RangePage(RangePage),
-    /// 0x1f: the answer to a type that is not known.
+    /// 0x1f: the reply to an unknown frame type.
     Error {
         /// The type received.
         kind: u8,
-        /// For people.
+        /// A description for people.
         text: String,
     },
 }
 
-/// Why a frame is not a message; the peer is to blame.
+/// The reason why a received frame is not a valid message.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum MessageError {
-    /// A type we do not know; it is answered with an error frame.
+    /// The frame type is unknown. It is answered with an error frame.
     #[error("frame type {kind:#04x} is not known")]
     Kind {
         /// The type byte.
@@ -223,12 +230,12 @@ pub enum EncodeError {
 }
 
 impl Message {
-    /// The type of messages about strong keys.
+    /// The frame type of messages about strong keys.
     pub const STRONG: u8 = STRONG;
-    /// The type of messages about the program.
+    /// The frame type of messages about the program.
     pub const PROGRAM: u8 = PROGRAM;
 
-    /// Reads a frame's payload.
+    /// Parses a frame's payload.
     ///
     /// # Errors
     /// Any [`MessageError`].
@@ -274,7 +281,7 @@ impl Message {
                 kid: read(payload, kind)?,
             },
             MARK => Message::Mark(read(payload, kind)?),
-            SWIM => read_swim(&frame.payload, kind)?,
+            SWIM => decode_swim(&frame.payload, kind)?,
             RING_CALL => {
                 let (call, body) = read(payload, kind)?;
                 Message::RingCall { call, body }
@@ -309,12 +316,12 @@ impl Message {
             kind => return Err(MessageError::Kind { kind }),
         };
         match message.cluster() {
-            Some(cluster) if !is_possible(cluster) => Err(malformed),
+            Some(cluster) if !is_valid_cluster(cluster) => Err(malformed),
             _ => Ok(message),
         }
     }
 
-    /// The parameters it tells the receiver, who may adopt them.
+    /// Returns the cluster parameters in the message, which the receiver may adopt.
     fn cluster(&self) -> Option<&Cluster> {
         match self {
             Message::Hello(hello) => hello.cluster.as_ref(),
@@ -330,23 +337,24 @@ impl Message {
         }
     }
 
-    /// The frame's bytes, for a message whose fields are too small to overflow a frame.
+    /// Encodes a message whose fields are too small to overflow a frame.
     ///
     /// A message that cannot be encoded becomes a [`Message::Error`] that gives the reason. Use
     /// [`Message::try_encode`] for messages that carry keys, values or lists.
     pub fn encode(&self) -> Bytes {
         self.try_encode().unwrap_or_else(|error| {
-            // With the message's own type, the receiver would take the sender for an older release.
+            // With the message's own type, the receiver would mistake the sender for an older
+            // release.
             let (kind, text) = (ERROR, error.to_string());
             let report = Message::Error { kind, text };
             report.try_encode().unwrap_or_default()
         })
     }
 
-    /// The frame's bytes.
+    /// Encodes the message as a frame.
     ///
     /// # Errors
-    /// [`EncodeError`]; [`Message::refusal`] tells the side that is waiting.
+    /// [`EncodeError`]. [`Message::refusal`] builds the error reply for the side that is waiting.
     pub fn try_encode(&self) -> Result<Bytes, EncodeError> {
         let (kind, payload) = match self {
             Message::SyncRequest { operation, body } => (SYNC_REQUEST, write(&(operation, body))),
@@ -398,21 +406,21 @@ impl Message {
     }
 }
 
-/// A ring can be laid out with these parameters: no points are no ring, and as many as a u32 holds
-/// would take all of a board's memory.
-fn is_possible(cluster: &Cluster) -> bool {
+/// Whether a ring can be built with these parameters. A ring needs at least one point per board,
+/// and billions of points would exhaust a board's memory.
+fn is_valid_cluster(cluster: &Cluster) -> bool {
     (1..=limit::POINTS_PER_BOARD).contains(&cluster.points)
         && (1..=limit::COPIES_MAX).contains(&usize::from(cluster.copies))
         && (cluster.mode == RingMode::Full || cluster.points == RingMode::Partial.points())
 }
 
-fn read_swim(payload: &Bytes, kind: u8) -> Result<Message, MessageError> {
+fn decode_swim(payload: &Bytes, kind: u8) -> Result<Message, MessageError> {
     let malformed = MessageError::Payload { kind };
     match payload.first() {
         Some(2) => Ok(Message::Suspect(read(&payload[1..], kind)?)),
         Some(0) => match payload[1..].as_chunks() {
             ([knowledge, wall_ms, ..], _) => Ok(Message::Swim {
-                knowledge: Knowledge(u64::from_be_bytes(*knowledge)),
+                knowledge: RosterDigest(u64::from_be_bytes(*knowledge)),
                 wall_ms: u64::from_be_bytes(*wall_ms),
                 packet: payload.slice(17..),
             }),
@@ -429,13 +437,29 @@ fn read<'a, T: Deserialize<'a>>(payload: &'a [u8], kind: u8) -> Result<T, Messag
     }
 }
 
-/// Nearly all payloads fit: their buffer does not grow.
+/// The initial capacity of the encoding buffer, which nearly all payloads fit.
 const PAYLOAD_BYTES_USUAL: usize = 256;
 
 fn write<T: Serialize>(value: &T) -> Result<Vec<u8>, EncodeError> {
     let bytes = Vec::with_capacity(PAYLOAD_BYTES_USUAL);
     postcard::to_extend(value, bytes).map_err(|_| EncodeError::Layout)
 }
+
+// Released names, kept for programs that use them.
+#[doc(hidden)]
+pub use self::OperationKind as Goal;
+#[doc(hidden)]
+pub use self::OperationRequest as Operate;
+#[doc(hidden)]
+pub use self::OperationResult as Operated;
+#[doc(hidden)]
+pub use self::PairingState as Door;
+#[doc(hidden)]
+pub use self::PlacementDigest as Agreement;
+#[doc(hidden)]
+pub use self::RosterDigest as Knowledge;
+#[doc(hidden)]
+pub use self::schedule as duty;
 
 #[cfg(test)]
 mod tests;

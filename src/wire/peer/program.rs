@@ -1,63 +1,68 @@
-//! Messages about the program of a ring: its definitions, which travel as bytes that a board need
-//! not understand. `proto/program` says what stands where two boards differ.
+//! Messages that replicate the program of a ring. Definitions travel as bytes that a board need not
+//! understand. `proto/program` resolves differences between boards.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::duty::Duty;
+use super::schedule::ScheduleMessage;
 use roundel_base::member::ClusterId;
 use roundel_base::version::Version;
 
 /// A message about the program of a ring.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Program {
-    /// The sender's ring. Another one's messages are dropped.
+    /// The sender's ring. Messages from another ring are dropped.
     pub ring: ClusterId,
-    /// What it says.
+    /// The content of the message.
     pub body: Body,
 }
 
-/// What such a message says.
+/// The content of a [`Program`] message.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Body {
-    /// The digest of all that the sender holds. Whoever holds the same answers [`Body::Heard`],
-    /// and others [`Body::Held`].
+    /// The digest of the sender's entries. A receiver with the same digest replies with
+    /// [`Body::Heard`], and any other with [`Body::Held`].
     Compare([u8; 16]),
-    /// The sender knows of programs, and has nothing to add.
+    /// The sender supports programs and has nothing to add.
     Heard,
-    /// What the sender holds, without the definitions.
-    Held(Vec<(Place, Version)>),
-    /// Please send these.
-    Want(Vec<Place>),
-    /// Definitions.
+    /// The slots and versions of the sender's entries, without the definitions.
+    Held(Vec<(WireSlot, Version)>),
+    /// Requests the entries in these slots.
+    Want(Vec<WireSlot>),
+    /// Entries with their definitions.
     Entries {
-        /// Some of those that the sender holds.
+        /// Some of the sender's entries.
         entries: Vec<Entry>,
-        /// The sender has told them every board that is there.
+        /// The sender has sent these entries to every online board.
         told_all: bool,
-        /// More follow.
+        /// More entries follow.
         more: bool,
     },
-    /// Who runs what, and when.
-    Duty(Box<Duty>),
+    /// A message of the scheduler.
+    Duty(Box<ScheduleMessage>),
 }
 
-/// The place of a definition. A later release may have shelves that this one does not know.
+/// The slot of a definition in its encoded form. A later release may have namespaces that this one
+/// does not know.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Place {
-    /// The number of its shelf.
+pub struct WireSlot {
+    /// The number of the namespace.
     pub shelf: u8,
-    /// Its name there.
+    /// The name within the namespace.
     pub name: String,
 }
 
-/// A definition as it travels and lies on flash.
+/// A definition as it is sent and stored.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Entry {
-    /// Its place.
-    pub place: Place,
-    /// Of two in one place the newer stands.
+    /// The definition's slot.
+    pub place: WireSlot,
+    /// The version. The newer of two entries in a slot wins.
     pub version: Version,
-    /// The definition as its release wrote it; none: the name was removed.
+    /// The definition as encoded by the release that wrote it, or `None` if the name was removed.
     pub body: Option<Bytes>,
 }
+
+// Released names, kept for programs that use them.
+#[doc(hidden)]
+pub use self::WireSlot as Place;

@@ -1,7 +1,7 @@
 //! The error reply that replaces a message which cannot be encoded, so that no caller has to wait
 //! for its timeout. Only replies that every release understands are used.
 
-use super::strong::{Body, Strong, Told};
+use super::strong::{Body, ClientReply, Strong};
 use super::{EncodeError, Message, RangePage, ReadResult, RingReply, SyncResponse, WriteResult};
 use roundel_base::id::Id;
 
@@ -75,7 +75,7 @@ impl Message {
 
 impl Strong {
     fn refused(&self, (board, number): (Id, u64), reason: String) -> Message {
-        let told = Box::new(Told::Refused(reason));
+        let told = Box::new(ClientReply::Refused(reason));
         Message::Strong(Strong {
             ring: self.ring,
             epoch: self.epoch,

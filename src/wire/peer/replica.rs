@@ -1,47 +1,47 @@
-//! Messages between the copies of a key: writes, reads, comparisons, and hand-overs of a range.
+//! Messages between the replicas of a key: writes, reads, anti-entropy, and the handoff of a range.
 
 use serde::{Deserialize, Serialize};
 
-use super::Agreement;
+use super::PlacementDigest;
 use roundel_base::cell::Cell;
 use roundel_base::item::{Item, Key, Record};
 use roundel_base::tree::NodeDigest;
 use roundel_base::version::Version;
 
-/// Asks for an item to be stored if it is newer than the one there.
+/// A request to store an item if it is newer than the stored one.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReplicaWrite {
-    /// The writer's number.
+    /// The writer's operation number.
     pub operation: u64,
-    /// The writer's; a copy with another one refuses.
-    pub agreement: Agreement,
-    /// The receiver is no copy, and keeps the item as a hint for an absent one.
+    /// The writer's placement digest. A replica with a different one refuses the write.
+    pub agreement: PlacementDigest,
+    /// The receiver is not a replica, and stores the item as a hinted write for an offline one.
     pub hint: bool,
-    /// A second board has accepted a stamp as late as this one. So the receiver accepts it too,
-    /// whatever its clock says.
+    /// A second board has accepted a timestamp this late, so the receiver accepts it too, whatever
+    /// its own clock shows.
     pub taken: bool,
-    /// The other copies are enough to acknowledge the write. This one may delay its fsync, to share
-    /// it with other writes.
+    /// Defer the sync: the other replicas are enough to acknowledge the write, so this one may
+    /// delay its fsync to share it with other writes.
     pub patient: bool,
-    /// The item.
+    /// The item to store.
     pub item: Item,
 }
 
 /// The result of a [`ReplicaWrite`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum WriteResult {
-    /// The item is on stable storage, and the newest here.
+    /// The item is on stable storage and is the newest version here.
     Stored,
-    /// A newer item was here, and stays.
+    /// This newer version was already stored, and stays.
     Newer(Version),
     /// The roster differs; nothing was written.
     OtherView,
-    /// The stamp is too far ahead of this board's clock; nothing was written.
+    /// The timestamp is too far ahead of this board's clock; nothing was written.
     Future {
         /// This board's wall clock, ms since 1970.
         wall_ms: u64,
     },
-    /// Nothing was written, for people.
+    /// Nothing was written. The text explains why, for people.
     Refused(String),
     /// The item may or may not have been written.
     Unknown,
@@ -52,14 +52,14 @@ pub enum WriteResult {
 pub enum ReadResult {
     /// The record under the key: a value, a tombstone, or none.
     Found(Option<Record>),
-    /// The same, but this copy was away and may have missed writes. It does not count towards the
-    /// quorum.
+    /// Like `Found`, but this replica was offline and may have missed writes. It does not count
+    /// towards the quorum.
     Behind(Option<Record>),
     /// The roster differs.
     OtherView,
-    /// The store could not be read, for people.
+    /// The store could not be read. The text explains why, for people.
     Failed(String),
-    /// The record under the key failed its check, so it is not served. The reader writes it anew.
+    /// The record under the key failed its checksum, so it is not served. The reader rewrites it.
     Corrupt,
 }
 
@@ -67,29 +67,29 @@ pub enum ReadResult {
 /// the first eight bytes of its digest.
 pub type BlockCells = (u8, Vec<(u8, [u8; 8])>);
 
-/// A step in the comparison of two hash trees (`base/tree.rs`). It covers the cells that both
-/// boards should hold by the roster that they agree on.
+/// A step of anti-entropy, which compares two hash trees (`base/tree.rs`). It covers the cells that
+/// both boards should hold under the roster that they agree on.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum SyncRequest {
     /// Asks whether the roots are equal.
     Root {
-        /// The asker's; with another one the shared cells would differ.
-        agreement: Agreement,
-        /// The asker's root.
+        /// The requester's placement digest. With a different one, the shared cells would differ.
+        agreement: PlacementDigest,
+        /// The requester's root digest.
         root: NodeDigest,
     },
     /// Asks which cells of these blocks differ.
     Cells {
-        /// The asker's; with another one the shared cells would differ.
-        agreement: Agreement,
-        /// The receiver is to offer its items of cells that differ, as the asker does.
+        /// The requester's placement digest. With a different one, the shared cells would differ.
+        agreement: PlacementDigest,
+        /// The receiver must offer its items in the differing cells, as the requester does.
         repair: bool,
-        /// Some of the asker's blocks.
+        /// Some of the requester's blocks.
         blocks: Vec<BlockCells>,
     },
 }
 
-/// Answers to [`SyncRequest`].
+/// The response to a [`SyncRequest`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum SyncResponse {
     /// The roots are equal.
@@ -101,58 +101,60 @@ pub enum SyncResponse {
     Differ(Vec<Cell>),
     /// The roster differs, or boards are joining or leaving.
     OtherView,
-    /// The store could not be read, for people.
+    /// The store could not be read. The text explains why, for people.
     Failed(String),
 }
 
-/// A step in bringing a copy up to date.
+/// A step in bringing a replica up to date.
 ///
-/// The copy asks, and the holder lists the versions that the copy should have. The copy names those
-/// that it lacks, and the holder sends them as [`ReplicaWrite`]s. At the end the holder says so.
+/// The replica sends a request, and the source board lists the versions that the replica should
+/// have. The replica names those that it lacks, and the source sends them as [`ReplicaWrite`]s.
+/// Finally the source reports completion.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RangePage {
-    /// The sender wants every item that it should hold.
+    /// The sender requests every item that it should hold.
     Ask {
-        /// The asker's number, returned in [`RangePage::Done`].
+        /// The requester's operation number, returned in [`RangePage::Done`].
         operation: u64,
     },
     /// Versions that the receiver should hold.
     Versions {
-        /// The holder's number.
+        /// The source's operation number.
         operation: u64,
-        /// The holder's.
-        agreement: Agreement,
-        /// In key order.
+        /// The source's placement digest.
+        agreement: PlacementDigest,
+        /// Keys and versions, in key order.
         items: Vec<(Key, Version)>,
     },
     /// Positions in a [`RangePage::Versions`] whose items are missing or older here.
     Missing {
-        /// The holder's number.
+        /// The source's operation number.
         operation: u64,
-        /// Ascending. None when the roster differs, or when the store could not be read.
+        /// The positions in ascending order. `None` if the roster differs or the store could not be
+        /// read.
         positions: Option<Vec<u32>>,
     },
-    /// The asker has confirmed every item that it should hold.
+    /// The requester has confirmed every item that it should hold.
     Done {
-        /// The asker's number.
+        /// The requester's operation number.
         operation: u64,
     },
     /// Asks whether the receiver holds anything but these tombstones under their keys. The answer
     /// is [`RangePage::Missing`], with the positions where it does.
     Tombstones {
-        /// The asker's number.
+        /// The requester's operation number.
         operation: u64,
-        /// The asker's.
-        agreement: Agreement,
-        /// In key order.
+        /// The requester's placement digest.
+        agreement: PlacementDigest,
+        /// The tombstones, in key order.
         items: Vec<(Key, Version)>,
     },
-    /// The receiver may drop these tombstones. For long enough every board has held nothing else
-    /// under their keys.
+    /// The receiver may drop these tombstones. No board has held anything else under their keys for
+    /// long enough.
     Collect {
-        /// The asker's.
-        agreement: Agreement,
-        /// In key order.
+        /// The sender's placement digest.
+        agreement: PlacementDigest,
+        /// The tombstones, in key order.
         items: Vec<(Key, Version)>,
     },
 }

@@ -4,7 +4,7 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::Knowledge;
+use super::RosterDigest;
 use roundel_base::call::{Consistency, Coverage, WriteOutcome};
 use roundel_base::id::Id;
 use roundel_base::item::{Item, Key, Value};
@@ -15,21 +15,22 @@ use roundel_base::version::Version;
 /// A vote that a board is suspect.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Suspicion {
-    /// The suspected board, in this start and renewal.
+    /// The suspected incarnation of the board.
     pub board: Incarnation,
-    /// Suspicions that the board had refuted within that renewal. A higher count refutes this vote.
+    /// The number of suspicions that the board had refuted within that renewal. A higher count
+    /// refutes this vote.
     pub refuted: u16,
-    /// A second board that votes so. The time to refute is over, and the two votes hold the board
-    /// down.
+    /// A second board with the same vote. The time to refute has passed, and the two votes declare
+    /// the board down.
     pub second: Option<Id>,
 }
 
 /// A roster as one board knows it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RosterState {
-    /// The cluster.
+    /// The cluster's parameters.
     pub cluster: Cluster,
-    /// Boards that belong or belonged.
+    /// Current and former members.
     pub entries: Vec<Entry>,
     /// Their addresses.
     pub contacts: Vec<Contact>,
@@ -38,14 +39,14 @@ pub struct RosterState {
 /// A call from one member to another.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RingCall {
-    /// The sender wants to join; its hello told its id.
+    /// The sender wants to join. Its id is known from its hello.
     Join {
-        /// The generation of the last membership that it knows of. It joins with a higher one.
+        /// The generation of the sender's last known membership. It joins with a higher one.
         generation: u32,
-        /// The ring that it belongs to so far. A receiver that has joined that ring meanwhile has
-        /// nobody to admit.
+        /// The sender's current ring. A receiver that has meanwhile joined that ring has no board
+        /// to admit.
         cluster: Option<ClusterId>,
-        /// It has no medium for copies.
+        /// The sender has no storage for replicas.
         diskless: bool,
     },
     /// Pushes a roster. The receiver replies with its own when that still differs after the merge.
@@ -53,56 +54,57 @@ pub enum RingCall {
         /// The whole roster, or its changes.
         state: RosterState,
         /// Digest of the whole roster.
-        digest: Knowledge,
+        digest: RosterDigest,
     },
     /// The digest of the sender's roster. The receiver replies with its own roster when that
     /// differs.
-    Digest(Knowledge),
-    /// Items of the receiver's bucket, for a scan of the whole ring.
+    Digest(RosterDigest),
+    /// Requests the receiver's items, for a scan of the whole ring.
     List {
         /// Keys start with this.
         prefix: String,
         /// Keys come after this.
         after: Option<Key>,
-        /// At most so many.
+        /// The maximum number of items.
         limit: u32,
     },
-    /// A JSON-RPC request for the receiver's service.
+    /// A JSON-RPC request, forwarded to the receiver's service.
     Relay(Bytes),
-    /// The sender has missed this board for the grace time and votes to give it up.
+    /// A vote to remove a board that the sender has seen offline for the whole grace period.
     GiveUp {
-        /// The absent board.
+        /// The offline board.
         board: Id,
         /// The generation of the membership that is to end.
         generation: u32,
     },
-    /// Mode `partial`: a question of Zave's rules or of a lookup.
+    /// Mode `partial`: a request of Zave's Chord maintenance or of a lookup.
     Ask {
-        /// The cluster whose ring is asked. A board of another ring replies that it is no member.
+        /// The cluster that the request is for. A board of another ring replies that it is not a
+        /// member.
         cluster: ClusterId,
-        /// The question.
+        /// The Chord request.
         request: pointer::Request,
     },
-    /// Mode `partial`: an operation for the receiver, which owns the key or stands in for its
-    /// owner.
-    Operate(Operate),
-    /// Mode `partial`: asks for the boards that follow the receiver, and whether each is there. The
-    /// question goes once round the ring before an absent board is given up.
+    /// Mode `partial`: an operation for the receiver, which is the key's primary or substitutes for
+    /// it.
+    Operate(OperationRequest),
+    /// Mode `partial`: requests the boards that follow the receiver, and whether each is online.
+    /// The request goes once round the ring before an offline board is removed.
     Count {
         /// The cluster whose ring is counted.
         cluster: ClusterId,
     },
-    /// As list, without the items that the caller holds. From protocol version 3 on.
+    /// Like `List`, without the items that the caller already has. From protocol version 3 on.
     Differing {
         /// Keys start with this.
         prefix: String,
         /// Keys come after this.
         after: Option<Key>,
-        /// This is the last of them; none: to the end.
+        /// The last key of the range, or `None` for no upper bound.
         until: Option<Key>,
-        /// At most so many are looked at.
+        /// The maximum number of items to examine.
         limit: u32,
-        /// What the caller holds between the two: the first eight bytes of each item's digest
+        /// The caller's items in the range: the first eight bytes of each item's digest
         /// (`base/tree.rs`).
         held: Vec<[u8; 8]>,
     },
@@ -110,18 +112,18 @@ pub enum RingCall {
 
 /// An operation on one key, for the board that coordinates it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Operate {
-    /// The key.
+pub struct OperationRequest {
+    /// The key to operate on.
     pub key: Key,
     /// The operation.
-    pub goal: Goal,
-    /// How many copies must agree.
+    pub goal: OperationKind,
+    /// How many replicas must agree.
     pub consistency: Consistency,
 }
 
-/// An operation on a key.
+/// The kind of an operation on a key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Goal {
+pub enum OperationKind {
     /// Store this value.
     Put(Value),
     /// Read the value.
@@ -130,89 +132,91 @@ pub enum Goal {
     Remove,
 }
 
-/// The result of an [`Operate`].
+/// The result of an [`OperationRequest`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Operated {
+pub enum OperationResult {
     /// A put or remove was acknowledged.
     Written {
-        /// The board that owns the key.
+        /// The key's primary.
         node: Id,
         /// The version written.
         version: Version,
-        /// For a remove: a value was there.
+        /// For a remove: whether the key had a value.
         existed: bool,
-        /// How well it is covered.
+        /// The replicas and hints that confirmed the write.
         coverage: Coverage,
     },
     /// The stored value.
     Value {
         /// The value, as it was put.
         value: Value,
-        /// Its version.
+        /// The value's version.
         version: Version,
-        /// How well it is covered.
+        /// The replicas that replied.
         coverage: Coverage,
     },
     /// Nothing is stored.
     NotFound,
-    /// Too few copies answered.
+    /// Too few replicas replied.
     Unavailable {
-        /// For people.
+        /// A description for people.
         reason: String,
         /// For a write: its outcome.
         outcome: Option<WriteOutcome>,
-        /// Copies that answered.
+        /// The number of replicas that replied.
         acks: u32,
-        /// Answers that were needed.
+        /// The number of replies that were needed.
         needed: u32,
-        /// Absent boards that were asked for.
+        /// The offline boards that the operation needed.
         absent: Vec<Id>,
     },
-    /// The receiver holds no copy of this key, and did nothing.
+    /// The receiver is not a replica of this key, and did nothing.
     Elsewhere,
 }
 
 /// The reply to a [`RingCall`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RingReply {
-    /// To join: the board is admitted, and this is the roster. Also the reply to a roster.
+    /// The roster, in reply to `Join` (the board is admitted) or to `Roster`.
     Roster(RosterState),
-    /// To a roster: the receiver has the same one, on stable storage. To a vote: it counts.
+    /// In reply to `Roster`: the receiver has the same one on stable storage. In reply to a vote:
+    /// it was counted.
     Same,
-    /// To list.
+    /// The reply to `List`.
     Items {
         /// In key order, tombstones included.
         items: Vec<Item>,
-        /// There are more.
+        /// Whether more items follow.
         more: bool,
     },
-    /// To relay: the JSON-RPC answer; none for a notification.
+    /// The JSON-RPC response to a forwarded request; `None` for a notification.
     Relayed(Option<Bytes>),
     /// The call was refused; the reason is for people.
     Refused(String),
-    /// To ask.
+    /// The reply to a Chord request.
     Told {
-        /// The answer.
+        /// The Chord reply.
         reply: pointer::Reply,
-        /// Addresses of the boards that the answer names, as far as the sender knows them.
+        /// Addresses of the boards that the reply mentions, as far as the sender knows them.
         contacts: Vec<Contact>,
     },
-    /// To operate.
-    Operated(Operated),
-    /// To join, in mode `partial`: this board is nearer to the joiner's place in the ring.
+    /// The reply to `Operate`.
+    Operated(OperationResult),
+    /// In reply to `Join` in mode `partial`: this board is nearer to the joiner's position in the
+    /// ring.
     Nearer(Contact),
-    /// To count.
+    /// The reply to `Count`.
     Counted {
-        /// The boards that follow, in ring order, and whether each is there.
+        /// The boards that follow, in ring order, and whether each is online.
         boards: Vec<(Id, bool)>,
-        /// The last of them, if it is there. It knows the boards after it.
+        /// The last of them, if it is online. It knows the boards after it.
         next: Option<Contact>,
     },
-    /// To differing.
+    /// The reply to `Differing`.
     Differing {
         /// In key order, tombstones included.
         items: Vec<Item>,
-        /// There may be more after this key; none: that was all.
+        /// More items may follow this key. `None` on the last page.
         next: Option<Key>,
     },
 }

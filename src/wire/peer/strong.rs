@@ -1,5 +1,5 @@
-//! Messages about strong keys. `proto/consensus` tells the story of the voters, and
-//! `proto/board/strong` that of those who ask them.
+//! Messages about strong keys. `proto/consensus` describes the protocol between voters, and
+//! `proto/board/strong` the protocol between voters and their clients.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -8,173 +8,176 @@ use roundel_base::id::Id;
 use roundel_base::item::{Key, Value};
 use roundel_base::member::ClusterId;
 use roundel_base::strong::capacity::{Limit, Usage};
-use roundel_base::strong::request::{Answer, Request, Revision, Seen};
-use roundel_base::strong::{self as base, Ballot, End, Entry, LogId, Snapshot, Voter};
+use roundel_base::strong::request::{Answer, Request, Revision, WatchPage};
+use roundel_base::strong::{self as base, Ballot, Entry, LogId, LogPosition, Snapshot, Voter};
 
 /// A message about the strong keys of a ring.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Strong {
-    /// The sender's ring. Another one's messages are dropped.
+    /// The sender's ring. Messages from another ring are dropped.
     pub ring: ClusterId,
-    /// Rises with each group that begins in this ring; 0: the sender knows of none. Messages
-    /// between voters are for those of the same epoch.
+    /// Incremented with each consensus group that starts in this ring; 0 if the sender knows of
+    /// none. Messages between voters apply only within the same epoch.
     pub epoch: u16,
-    /// What it says.
+    /// The content of the message.
     pub body: Body,
 }
 
-/// What such a message says.
+/// The content of a [`Strong`] message.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Body {
-    /// From voter to voter.
+    /// A consensus message from voter to voter.
     Consensus(Box<Consensus>),
-    /// A part of one that is too long.
+    /// One part of a consensus message that is too long for a frame.
     Part(Part),
-    /// This part is there.
+    /// Acknowledges a part.
     Taken {
-        /// As the part said.
+        /// The number of the message that the part belongs to.
         number: u64,
-        /// As well.
+        /// Bytes received so far: the offset of the next part.
         from: u32,
     },
-    /// Who votes?
+    /// Requests the current voters.
     Who,
-    /// Those who vote, as far as the sender knows.
+    /// The voters, as far as the sender knows them.
     Voters(Voters),
-    /// May the sender begin a group, if none is there?
+    /// Requests permission to bootstrap a group, if none exists.
     Begin {
-        /// These boards have given up to begin one themselves.
+        /// Boards that have withdrawn their own attempt to bootstrap.
         with: Vec<Id>,
     },
-    /// The sender lets this board begin one, and no other. It has that on its card.
+    /// The sender permits this board, and no other, to bootstrap a group. It has persisted that
+    /// promise.
     Granted(Id),
-    /// Begin a group: the receiver has the lowest id among those who are there.
+    /// Asks the receiver to bootstrap a group, since it has the lowest id among the online boards.
     Found,
-    /// Too many logs are lost, and the receiver's is the best: ask for all, and go on with it.
+    /// Too many logs are lost and the receiver's is the best. The receiver must query all logs and
+    /// recover from its own.
     Recover,
-    /// The sender stops in a moment and will be back.
+    /// The sender is about to stop and will be back.
     Pauses,
-    /// Lead: the sender does not any longer.
+    /// The sender has stepped down and asks the receiver to take over as leader.
     Lead,
-    /// Whether the sender can vote. It cannot while its card has keys of a ring that has ended.
+    /// Whether the sender can vote. It cannot while it stores keys of a ring that ended in a merge.
     Votes(bool),
-    /// Something that a client wants.
-    Ask(Box<Ask>),
-    /// The leader has it.
+    /// A client's request.
+    Ask(Box<ClientRequest>),
+    /// The leader has received the request.
     Heard {
-        /// Whose it is.
+        /// The board that sent the request.
         board: Id,
-        /// Its number there.
+        /// The request's number on that board.
         number: u64,
     },
-    /// What became of it.
+    /// The reply to a client's request.
     Told {
-        /// Whose it was.
+        /// The board that sent the request.
         board: Id,
-        /// Its number there.
+        /// The request's number on that board.
         number: u64,
-        /// The answer.
-        told: Box<Told>,
+        /// The reply.
+        told: Box<ClientReply>,
     },
-    /// Which log has the receiver? The number tells the answer from earlier ones.
+    /// Requests a summary of the receiver's log. The number distinguishes the reply from earlier
+    /// ones.
     Inquire(u64),
-    /// The answer.
-    Account(Box<Account>),
+    /// The reply to a log query.
+    Account(Box<LogReport>),
     /// The leader tells a board without a vote how full the strong keys are. Protocol 5.
     Usage(Usage),
 }
 
-/// A board's answer to [`Body::Inquire`].
+/// A board's reply to a log query.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Account {
-    /// The number of the question.
+pub struct LogReport {
+    /// The number of the query.
     pub number: u64,
-    /// Its log, if it has one.
-    pub log: Option<Outline>,
-    /// Boards that the owner has given up for lost, by a call to the sender.
+    /// The board's log, if it has one.
+    pub log: Option<LogSummary>,
+    /// Boards that the owner has declared lost, in a call to the sender.
     pub lost: Vec<Id>,
 }
 
-/// All that an election depends on of a log.
+/// The properties of a log that an election depends on.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Outline {
-    /// The name by which it votes. None: its card was damaged.
+pub struct LogSummary {
+    /// The id under which the log votes, or `None` if the storage was damaged.
     pub name: Option<LogId>,
-    /// Its end.
-    pub end: End,
-    /// The latest voters that it names.
+    /// The position of the last entry.
+    pub end: LogPosition,
+    /// The latest voter configuration in the log.
     pub voters: base::Voters,
 }
 
 /// A part of a long message.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Part {
-    /// The sender's number of the message.
+    /// The sender's number for the message.
     pub number: u64,
-    /// Bytes before this part.
+    /// The byte offset of this part.
     pub from: u32,
-    /// Bytes of the whole.
+    /// The length of the whole message in bytes.
     pub length: u32,
-    /// These.
+    /// The bytes of this part.
     pub bytes: Bytes,
 }
 
-/// Who votes.
+/// The voters and the leader, as one board knows them.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Voters {
-    /// Their boards; none: the sender has heard of no group.
+    /// The boards that vote. Empty if the sender knows of no group.
     pub boards: Vec<Id>,
-    /// The place in the log that says so.
+    /// The log index of this configuration.
     pub since: u64,
-    /// The board that leads them.
+    /// The current leader.
     pub leader: Option<Id>,
 }
 
-/// What a client of a board wants.
+/// A request that a board sends to a voter on behalf of a client.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Ask {
-    /// The board.
+pub struct ClientRequest {
+    /// The board that sends the request.
     pub board: Id,
-    /// How often it has started.
+    /// The boot count of that board.
     pub start: u64,
-    /// Its number there.
+    /// The request's number on that board.
     pub number: u64,
-    /// The board has the answers to all up to this one.
+    /// The board has received the replies to all requests up to this number.
     pub heard: u64,
-    /// Times that it was passed on.
+    /// The number of times that the request was forwarded.
     pub hops: u8,
-    /// What is wanted.
-    pub wish: Wish,
+    /// The requested operation.
+    pub wish: ClientOp,
 }
 
-/// See [`Ask`].
+/// The operation of a [`ClientRequest`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Wish {
-    /// An entry of the log.
+pub enum ClientOp {
+    /// Proposes a log entry.
     Act(Request),
-    /// The value under a key.
+    /// Reads a key.
     Read {
-        /// The key.
+        /// The key to read.
         key: Key,
-        /// Any voter may answer from its memory.
+        /// A stale read is acceptable, so any voter may reply from its local state.
         may_be_old: bool,
     },
-    /// What changes below a prefix.
+    /// Watches the keys below a prefix.
     Watch {
-        /// The prefix.
+        /// The key prefix to watch.
         prefix: String,
-        /// Since then; none: what is there.
+        /// Return the changes after this revision, or the current keys if `None`.
         since: Option<Revision>,
-        /// Of what is there, only keys after this one.
+        /// When listing the current keys, start after this one.
         after: Option<Key>,
-        /// If nothing has changed, something may within this time.
+        /// Milliseconds to wait for a change if there is none yet.
         wait_ms: u32,
     },
-    /// A lease is to go on.
+    /// Renews a lease.
     Renew(Revision),
-    /// How much there is.
+    /// Requests the usage statistics.
     Figures,
-    /// A position in the queue of a lock. Answered by [`Told::Turn`]. Protocol 5.
+    /// Requests a position in the queue of a lock. Answered by [`ClientReply::Turn`]. Protocol 5.
     Queue {
         /// The key of the lock.
         key: Key,
@@ -185,31 +188,31 @@ pub enum Wish {
     },
 }
 
-/// What became of a wish.
+/// The reply to a [`ClientRequest`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Told {
-    /// An entry was decided.
+pub enum ClientReply {
+    /// The log entry was committed.
     Done {
-        /// What it came to.
+        /// The result of applying the entry.
         answer: Answer,
-        /// Cards that have it.
+        /// The number of boards that have persisted the entry.
         copies: u8,
     },
-    /// The value, if there is one.
+    /// The result of a read.
     Value {
-        /// With its version.
+        /// The value and its revision, if the key exists.
         found: Option<(Value, Revision)>,
-        /// Voters that stand behind the answer.
+        /// The number of voters that confirm the result.
         copies: u8,
     },
-    /// The key is an ordinary one: there was no room for it.
+    /// The key is still an ordinary item, because there was no room for it.
     Ordinary,
-    /// What was seen.
-    Seen(Seen),
-    /// The lease goes on for so many seconds; none: it is over.
+    /// The result of a watch.
+    Seen(WatchPage),
+    /// The lease was renewed for this many seconds; `None` if it has ended.
     Lease(Option<u32>),
-    /// How much there is.
-    Figures(Figures),
+    /// The usage statistics.
+    Figures(Stats),
     /// Nothing was done, for this reason.
     Refused(String),
     /// Nothing was written, because of this limit. Protocol 5.
@@ -218,109 +221,125 @@ pub enum Told {
     Turn,
 }
 
-/// How much there is.
+/// Usage statistics of the strong keys.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Figures {
-    /// The last change.
+pub struct Stats {
+    /// The revision of the last change.
     pub revision: Revision,
-    /// Keys.
+    /// The number of keys.
     pub items: u64,
-    /// Bytes of their names and values.
+    /// The bytes of all keys and values.
     pub bytes: u64,
-    /// Leases.
+    /// The number of leases.
     pub leases: u64,
 }
 
 /// A message between voters.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Consensus {
-    /// May I lead by this ballot?
+    /// A candidate requests a vote.
     RequestVote {
-        /// Higher than any that the sender knows.
+        /// The candidate's ballot, higher than any that it knows.
         ballot: Ballot,
-        /// The sender.
+        /// The candidate.
         voter: Voter,
-        /// Where its log ends.
-        end: End,
-        /// The last place that it knows to be decided.
+        /// The last position of the candidate's log.
+        end: LogPosition,
+        /// The candidate's commit index.
         decided: u64,
     },
-    /// The receiver may.
+    /// Grants a vote.
     Vote {
-        /// As asked.
+        /// The ballot of the request.
         ballot: Ballot,
         /// The sender.
         voter: Voter,
-        /// Where the log ends that it speaks for.
-        end: End,
-        /// `tail` begins after this place.
+        /// The last log position that the sender vouches for.
+        end: LogPosition,
+        /// `tail` starts after this index.
         from: u64,
-        /// What the receiver lacks, if the sender is ahead and still has it.
+        /// The entries that the candidate lacks, if the sender is ahead and still has them.
         tail: Vec<Entry>,
     },
-    /// Entries of the leader.
+    /// Replicates the leader's entries, like Raft's AppendEntries.
     Append {
-        /// The leader's.
+        /// The leader's ballot.
         ballot: Ballot,
         /// The leader.
         voter: Voter,
-        /// Where its log ends on flash.
-        kept: End,
-        /// The entry before these.
-        before: End,
-        /// In order; none: the leader asks whether it still leads, or tells what is decided.
+        /// The last position of the leader's log on disk.
+        kept: LogPosition,
+        /// The position of the entry before `entries`.
+        before: LogPosition,
+        /// The entries in order. If empty, the message confirms leadership or announces the commit
+        /// index.
         entries: Vec<Entry>,
-        /// The last place that is decided.
+        /// The leader's commit index.
         decided: u64,
-        /// Returned in the answer.
+        /// The round of leadership confirmation, returned in the reply.
         round: u64,
     },
-    /// The answer to entries, and to a snapshot.
+    /// The reply to `Append` and `Install`.
     Appended {
-        /// The leader's.
+        /// The leader's ballot.
         ballot: Ballot,
         /// The sender.
         voter: Voter,
-        /// Its log is that of the leader up to this place. None: it has another entry before those
-        /// that were sent.
+        /// The sender's log matches the leader's up to this index. `None` if the entry before those
+        /// that were sent does not match.
         matched: Option<u64>,
-        /// Where to try next, if nothing matched.
+        /// The index to try next, if nothing matched.
         hint: u64,
-        /// Of the question.
+        /// The round of the request.
         round: u64,
     },
-    /// The state in place of entries that the leader does not keep any more.
+    /// Sends a snapshot in place of entries that the leader has compacted.
     Install {
-        /// The leader's.
+        /// The leader's ballot.
         ballot: Ballot,
         /// The leader.
         voter: Voter,
-        /// What it stands for.
+        /// The snapshot's position and voters.
         snapshot: Snapshot,
-        /// All keys.
+        /// The encoded state with all keys.
         state: Bytes,
-        /// Returned in the answer.
+        /// The round of leadership confirmation, returned in the reply.
         round: u64,
     },
-    /// The sender has started: what does the receiver remember of it?
+    /// The sender has started and asks what the receiver remembers of its votes and
+    /// acknowledgements.
     CheckIn {
         /// The sender.
         voter: Voter,
     },
-    /// What it remembers.
+    /// The reply to `CheckIn`.
     Known {
-        /// As asked.
+        /// The voter that checked in.
         voter: Voter,
-        /// The highest ballot that it has promised.
+        /// The highest ballot that this voter has promised.
         promised: Ballot,
-        /// The latest end of its log that it has acknowledged to whoever leads by that.
-        acked: End,
-        /// Where the log of whoever answers ends.
-        end: End,
+        /// The latest log position that this voter has acknowledged to the leader of that ballot.
+        acked: LogPosition,
+        /// The last position of the replying board's own log.
+        end: LogPosition,
     },
-    /// A higher ballot was promised.
+    /// Rejects a message, because a higher ballot was promised.
     Refused {
-        /// That one.
+        /// The higher ballot.
         promised: Ballot,
     },
 }
+
+// Released names, kept for programs that use them.
+#[doc(hidden)]
+pub use self::ClientOp as Wish;
+#[doc(hidden)]
+pub use self::ClientReply as Told;
+#[doc(hidden)]
+pub use self::ClientRequest as Ask;
+#[doc(hidden)]
+pub use self::LogReport as Account;
+#[doc(hidden)]
+pub use self::LogSummary as Outline;
+#[doc(hidden)]
+pub use self::Stats as Figures;

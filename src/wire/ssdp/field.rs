@@ -1,7 +1,7 @@
-//! The values of SSDP header fields, each parsed into a type that cannot be wrong.
+//! The values of SSDP header fields, each parsed into a type that cannot be invalid.
 //!
-//! Does not know which message carries which field: that is the parent module. Source: UDA 2.0
-//! §1.1.4, §1.2.2, §1.3.2; the ST grammar is read by the `ssdp-client` crate.
+//! The parent module defines which message has which field. Source: UDA 2.0 §1.1.4, §1.2.2, §1.3.2.
+//! The `ssdp-client` crate parses the ST grammar.
 
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};
@@ -11,7 +11,7 @@ use ssdp_client::{SearchTarget, URN};
 
 use roundel_base::limit;
 
-/// What NT and ST name: `ssdp:all`, `upnp:rootdevice`, `uuid:…`, a device or service type.
+/// The value of NT or ST: `ssdp:all`, `upnp:rootdevice`, `uuid:…`, or a device or service type.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Target(SearchTarget);
 
@@ -48,7 +48,7 @@ impl fmt::Display for Target {
     }
 }
 
-/// The text is not what the field allows; the sender is to blame.
+/// The text is not a valid value for the field.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("not a value of this field")]
 pub struct FieldError;
@@ -56,8 +56,8 @@ pub struct FieldError;
 impl FromStr for Target {
     type Err = FieldError;
 
-    /// Reads by the crate's grammar and refuses what the crate reads as something else than was
-    /// written (`uuidx` as `uuid:uuidx`, version `+1` as 1).
+    /// Parses with the crate's grammar, but refuses text that the crate would silently change
+    /// (`uuidx` to `uuid:uuidx`, version `+1` to 1).
     fn from_str(text: &str) -> Result<Self, FieldError> {
         let graphic = text.bytes().all(|byte| byte.is_ascii_graphic());
         if !graphic || text.len() > limit::SSDP_FIELD_BYTES_MAX {
@@ -130,9 +130,10 @@ impl FromStr for Usn {
     }
 }
 
-/// An `http` URL whose host is an IP literal: where a description is fetched from.
+/// The URL of a description: an `http` URL whose host is an IP literal.
 ///
-/// A host name, another scheme or an IPv6 zone is refused: nothing of ours is fetched from there.
+/// Host names, other schemes and IPv6 zones are refused, since roundel never fetches from such
+/// URLs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Location {
     address: SocketAddr,
@@ -152,7 +153,7 @@ impl Location {
         }
     }
 
-    /// Host and port; 80 when the URL named none.
+    /// The host and port. The port is 80 if the URL has none.
     pub fn address(&self) -> SocketAddr {
         self.address
     }
@@ -221,7 +222,7 @@ pub fn parse_host(text: &str, port_default: u16) -> Result<SocketAddr, FieldErro
 pub struct Text(String);
 
 impl Text {
-    /// The text.
+    /// The header's value.
     pub fn as_str(&self) -> &str {
         &self.0
     }
@@ -237,14 +238,14 @@ impl FromStr for Text {
     type Err = FieldError;
 
     fn from_str(text: &str) -> Result<Self, FieldError> {
-        let sound = (1..=limit::SSDP_FIELD_BYTES_MAX).contains(&text.len())
+        let is_valid = (1..=limit::SSDP_FIELD_BYTES_MAX).contains(&text.len())
             && !text.chars().any(char::is_control)
             && text.trim_matches(' ').len() == text.len();
-        sound.then(|| Text(text.to_owned())).ok_or(FieldError)
+        is_valid.then(|| Text(text.to_owned())).ok_or(FieldError)
     }
 }
 
-/// BOOTID.UPNP.ORG: 31 bits, rises at each start and each change of address.
+/// BOOTID.UPNP.ORG: a 31-bit number that increases at each start and each change of address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct BootId(u32);
 
@@ -257,7 +258,7 @@ impl BootId {
         BootId(value & BootId::MAX)
     }
 
-    /// The number.
+    /// The numeric value.
     pub const fn get(self) -> u32 {
         self.0
     }
@@ -276,7 +277,7 @@ impl ConfigId {
         ConfigId(value & ConfigId::MAX)
     }
 
-    /// The number.
+    /// The numeric value.
     pub const fn get(self) -> u32 {
         self.0
     }
@@ -315,7 +316,7 @@ mod tests {
     }
 
     #[test]
-    fn target_is_read_as_written() {
+    fn target_round_trips() {
         for text in [
             "ssdp:all",
             "upnp:rootdevice",
@@ -372,7 +373,7 @@ mod tests {
     }
 
     #[test]
-    fn text_without_control_characters_only() {
+    fn text_refuses_control_characters_and_outer_spaces() {
         assert!("Linux/6 UPnP/2.0 r\u{f6}undel/1".parse::<Text>().is_ok());
         for text in ["", " a", "a ", "a\r\nb", "a\tb", "a\u{7f}"] {
             assert_eq!(text.parse::<Text>(), Err(FieldError), "{text:?}");

@@ -1,8 +1,9 @@
-//! Reads the head of an SSDP datagram into the fields this product knows, and writes one.
+//! Parses the HTTP head of an SSDP datagram into the fields that roundel uses, and encodes one.
 //!
-//! Unknown fields are skipped, and so is what is no UTF-8. A field that is acted on and given twice
-//! is refused, since two readers could take different ones; of one that is only shown the first
-//! counts. Meaning is the parent module's. Source: RFC 9112 §2 to §5, UDA 2.0 §1.
+//! Unknown fields and values that are not UTF-8 are skipped. A duplicate of a field that affects
+//! behaviour is refused, since two parsers could pick different values. For a display-only field,
+//! the first value is used. The parent module interprets the fields. Source: RFC 9112 §2 to §5, UDA
+//! 2.0 §1.
 
 use std::fmt::Display;
 use std::str::FromStr;
@@ -21,7 +22,7 @@ pub enum Start {
     Ok,
 }
 
-/// A header field this product reads.
+/// A header field that roundel uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Field {
     /// HOST.
@@ -90,8 +91,8 @@ const NAMES: [&str; 20] = [
     "HINT.ROUNDEL.ORG",
 ];
 
-/// Fields that nothing depends on.
-const SHOWN: [Field; 4] = [
+/// Fields that do not affect behaviour, and may therefore occur twice.
+const INFORMATIONAL: [Field; 4] = [
     Field::Host,
     Field::Server,
     Field::UserAgent,
@@ -113,10 +114,10 @@ pub struct Head<'a> {
 }
 
 impl<'a> Head<'a> {
-    /// Reads a head; what follows the empty line is not looked at.
+    /// Parses a head. Bytes after the empty line are ignored.
     ///
     /// # Errors
-    /// Says what is wrong with the datagram; the sender is to blame.
+    /// [`ParseError`] if the datagram is too long, is not an SSDP head, or has a duplicate field.
     pub fn parse(bytes: &'a [u8]) -> Result<Self, ParseError> {
         if bytes.len() > limit::HEAD_BYTES_MAX {
             return Err(ParseError::TooLong { got: bytes.len() });
@@ -133,48 +134,48 @@ impl<'a> Head<'a> {
             };
             match values[index] {
                 None => values[index] = Some(text),
-                Some(_) if SHOWN.iter().any(|field| *field as usize == index) => {}
+                Some(_) if INFORMATIONAL.iter().any(|field| *field as usize == index) => {}
                 Some(_) => return Err(ParseError::Twice(NAMES[index])),
             }
         }
         Ok(Head { start, values })
     }
 
-    /// The field's text, when given.
+    /// The text of an optional field.
     pub fn get(&self, field: Field) -> Option<&'a str> {
         self.values[field as usize]
     }
 
-    /// The field's text.
+    /// The text of a required field.
     ///
     /// # Errors
-    /// When it was not given.
+    /// [`ParseError::Missing`] if the field is absent.
     pub fn need(&self, field: Field) -> Result<&'a str, ParseError> {
         self.get(field).ok_or(ParseError::Missing(field.name()))
     }
 
-    /// The field's value, when given.
+    /// The parsed value of an optional field.
     ///
     /// # Errors
-    /// When the text is not one of the field.
+    /// [`ParseError::Invalid`] if the text does not parse.
     pub fn parsed<T: FromStr>(&self, field: Field) -> Result<Option<T>, ParseError> {
         self.get(field)
             .map(|text| text.parse().map_err(|_| ParseError::Invalid(field.name())))
             .transpose()
     }
 
-    /// The field's value.
+    /// The parsed value of a required field.
     ///
     /// # Errors
-    /// When it was not given, or the text is not one of the field.
+    /// If the field is absent, or its text does not parse.
     pub fn need_parsed<T: FromStr>(&self, field: Field) -> Result<T, ParseError> {
         self.parsed(field)?.ok_or(ParseError::Missing(field.name()))
     }
 
-    /// A decimal number of digits only, at most `max`, when given.
+    /// The value of an optional field that is a decimal number of at most `max`.
     ///
     /// # Errors
-    /// When the text is anything else.
+    /// [`ParseError::Invalid`] if the text is not only digits, or the number is too large.
     pub fn number(&self, field: Field, max: u64) -> Result<Option<u64>, ParseError> {
         self.get(field)
             .map(|text| {
@@ -186,7 +187,7 @@ impl<'a> Head<'a> {
     }
 }
 
-/// Reads digits and nothing else.
+/// Parses a number that consists of digits only, without a sign.
 pub fn decimal(text: &str) -> Option<u64> {
     let digits = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
     digits.then(|| text.parse().ok()).flatten()
@@ -225,7 +226,7 @@ fn parse_start<'a>(
 pub struct Writer(String);
 
 impl Writer {
-    /// Opens with the first line.
+    /// Starts a head with its first line.
     pub fn new(start: Start) -> Self {
         let line = match start {
             Start::Search => "M-SEARCH * HTTP/1.1\r\n",
@@ -249,13 +250,13 @@ impl Writer {
         }
     }
 
-    /// Adds a line by its name.
+    /// Adds a field that [`Field`] does not list.
     pub fn line(&mut self, name: &str, value: impl Display) {
         use std::fmt::Write;
         write!(self.0, "{name}: {value}\r\n").expect("a String takes all");
     }
 
-    /// Closes the head.
+    /// Appends the empty line and returns the bytes.
     pub fn finish(mut self) -> Vec<u8> {
         self.0.push_str("\r\n");
         self.0.into_bytes()

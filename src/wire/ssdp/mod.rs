@@ -1,8 +1,8 @@
-//! SSDP messages: a datagram is parsed once into a [`Message`] and written only from one.
+//! SSDP messages. A datagram is parsed once into a [`Message`], and encoded only from one.
 //!
-//! Deliberately knows nothing of when a message is sent, to whom or whether it is believed: that
-//! is `proto/ssdp`. Header names are written in title case, acronyms and UDA's dotted names in
-//! capitals, and read in any case. Source: UDA 2.0 §1.2 (advertisement), §1.3 (search).
+//! `proto/ssdp` decides when and where to send a message, and whether to trust one. Header names
+//! are written in title case, with acronyms and UDA's dotted names in capitals, and are parsed
+//! case-insensitively. Source: UDA 2.0 §1.2 (advertisement), §1.3 (search).
 
 use std::net::SocketAddr;
 use std::num::NonZeroU32;
@@ -17,7 +17,7 @@ pub mod head;
 pub use field::{BootId, ConfigId, Location, Target, Text, Usn};
 use head::{Field, Head, Start, Writer};
 
-/// Any SSDP message this product acts on.
+/// An SSDP message that roundel handles.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Message {
     /// M-SEARCH.
@@ -28,40 +28,40 @@ pub enum Message {
     ByeBye(ByeBye),
     /// NOTIFY with `ssdp:update`.
     Update(Update),
-    /// The answer to an M-SEARCH.
+    /// The response to an M-SEARCH.
     Answer(Answer),
 }
 
-/// Why a datagram is not an SSDP message; the sender is to blame.
+/// Why a datagram is not a valid SSDP message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ParseError {
-    /// Longer than any head.
+    /// The datagram exceeds the size limit for an HTTP head.
     #[error("a head of {got} bytes is too long")]
     TooLong {
-        /// Its bytes.
+        /// The datagram's size in bytes.
         got: usize,
     },
     /// Not HTTP at all, or more than 64 fields.
     #[error("not an HTTP head")]
     NotHttp,
-    /// The empty line is missing.
+    /// The terminating empty line is missing.
     #[error("the head has no end")]
     Incomplete,
-    /// HTTP, but no message of SSDP.
+    /// Valid HTTP, but the start line is not one of SSDP's.
     #[error("neither M-SEARCH *, NOTIFY * nor 200")]
     Start,
-    /// A field the message must have.
+    /// The named field is required and missing.
     #[error("{0} is missing")]
     Missing(&'static str),
-    /// A field's text is not of its grammar.
+    /// The named field has an invalid value.
     #[error("{0} is malformed")]
     Invalid(&'static str),
-    /// A field was given twice.
+    /// The named field occurs twice.
     #[error("{0} is given twice")]
     Twice(&'static str),
 }
 
-/// The vendor fields of this product.
+/// roundel's vendor-specific header fields.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Vendor {
     /// CLUSTER.ROUNDEL.ORG.
@@ -74,7 +74,7 @@ pub struct Vendor {
     pub hint: Option<HintMac>,
 }
 
-/// The counters of UDA 2.0; an older device gives none.
+/// The counters of UDA 2.0. Older devices send neither.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counters {
     /// BOOTID.UPNP.ORG.
@@ -86,11 +86,12 @@ pub struct Counters {
 /// M-SEARCH (UDA 2.0 §1.3.2).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Search {
-    /// The group, or the device asked; some control points give none, or a name.
+    /// The multicast group, or the device for a unicast search. `None` if a control point omits
+    /// HOST or sends a name.
     pub host: Option<SocketAddr>,
-    /// Seconds over which to spread answers; none when absent or not a positive number.
+    /// Seconds over which to spread responses. `None` if MX is missing or not a positive number.
     pub mx: Option<NonZeroU32>,
-    /// What is looked for.
+    /// The search target.
     pub st: Target,
     /// The control point's friendly name.
     pub friendly_name: Option<Text>,
@@ -101,99 +102,102 @@ pub struct Search {
 /// NOTIFY `ssdp:alive` (UDA 2.0 §1.2.2).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Alive {
-    /// The group.
+    /// The multicast group.
     pub host: SocketAddr,
-    /// Seconds for which it holds.
+    /// Seconds for which the advertisement is valid.
     pub max_age: u32,
-    /// Where the description is.
+    /// The URL of the device description.
     pub location: Location,
-    /// What is announced.
+    /// The notification type: the advertised device or service.
     pub nt: Target,
     /// OS/version UPnP/version product/version.
     pub server: Option<Text>,
-    /// Under which name.
+    /// The unique service name of the advertisement.
     pub usn: Usn,
     /// UDA 2.0's counters.
     pub counters: Counters,
-    /// Where unicast searches go when not to 1900.
+    /// The port for unicast searches, if it is not 1900.
     pub search_port: Option<u16>,
-    /// This product's fields.
+    /// roundel's vendor-specific fields.
     pub vendor: Vendor,
 }
 
 /// NOTIFY `ssdp:byebye` (UDA 2.0 §1.2.3).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ByeBye {
-    /// The group.
+    /// The multicast group.
     pub host: SocketAddr,
-    /// What goes.
+    /// The notification type: the withdrawn device or service.
     pub nt: Target,
-    /// Under which name.
+    /// The unique service name of the advertisement.
     pub usn: Usn,
     /// UDA 2.0's counters.
     pub counters: Counters,
-    /// This product's fields.
+    /// roundel's vendor-specific fields.
     pub vendor: Vendor,
 }
 
 /// NOTIFY `ssdp:update` (UDA 2.0 §1.2.4): the BOOTID is about to change.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Update {
-    /// The group.
+    /// The multicast group.
     pub host: SocketAddr,
-    /// Where the description is.
+    /// The URL of the device description.
     pub location: Location,
-    /// What is updated.
+    /// The notification type: the updated device or service.
     pub nt: Target,
-    /// Under which name.
+    /// The unique service name of the advertisement.
     pub usn: Usn,
-    /// The old BOOTID.
+    /// UDA 2.0's counters, with the old BOOTID.
     pub counters: Counters,
     /// The BOOTID of every later message.
     pub next_boot_id: BootId,
-    /// Where unicast searches go when not to 1900.
+    /// The port for unicast searches, if it is not 1900.
     pub search_port: Option<u16>,
-    /// This product's fields.
+    /// roundel's vendor-specific fields.
     pub vendor: Vendor,
 }
 
-/// The answer to an M-SEARCH (UDA 2.0 §1.3.3). DATE is left out: a board has no clock to trust.
+/// The response to an M-SEARCH (UDA 2.0 §1.3.3). DATE is omitted, because a board has no reliable
+/// clock.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Answer {
-    /// Seconds for which it holds.
+    /// Seconds for which the response is valid.
     pub max_age: u32,
-    /// Where the description is.
+    /// The URL of the device description.
     pub location: Location,
     /// OS/version UPnP/version product/version.
     pub server: Option<Text>,
-    /// What was asked for.
+    /// The search target that matched.
     pub st: Target,
-    /// Under which name.
+    /// The unique service name of the match.
     pub usn: Usn,
     /// UDA 2.0's counters.
     pub counters: Counters,
-    /// Where unicast searches go when not to 1900.
+    /// The port for unicast searches, if it is not 1900.
     pub search_port: Option<u16>,
-    /// This product's fields.
+    /// roundel's vendor-specific fields.
     pub vendor: Vendor,
 }
 
-/// A device that answered a search, as far as it can be read: to be listed, not to be acted on.
+/// A leniently parsed search response of any device. Use it only to list devices, since it is not
+/// validated.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DeviceAnswer {
-    /// The device's part of USN, without `uuid:`; whatever is there if it is another.
+    /// The device part of the USN, without the prefix `uuid:` if it has one.
     pub udn: String,
-    /// LOCATION as it was sent; empty when there was none.
+    /// LOCATION as it was sent, or empty if it was missing.
     pub location: String,
     /// OS/version UPnP/version product/version.
     pub server: Option<Text>,
 }
 
 impl DeviceAnswer {
-    /// Reads an answer to a search.
+    /// Parses a search response.
     ///
     /// # Errors
-    /// Says why it is none; what its fields say does not matter.
+    /// [`ParseError`] if the datagram is not a search response with a USN. Field values are not
+    /// validated.
     pub fn parse(bytes: &[u8]) -> Result<Self, ParseError> {
         let head = Head::parse(bytes)?;
         if head.start != Start::Ok {
@@ -204,7 +208,7 @@ impl DeviceAnswer {
         Ok(DeviceAnswer {
             udn: device.strip_prefix("uuid:").unwrap_or(device).to_owned(),
             location: head.get(Field::Location).unwrap_or_default().to_owned(),
-            server: shown(&head, Field::Server),
+            server: display_text(&head, Field::Server),
         })
     }
 }
@@ -213,31 +217,31 @@ impl Message {
     /// Parses a datagram.
     ///
     /// # Errors
-    /// Says what is wrong; a datagram that is not SSDP's at all is common on port 1900.
+    /// [`ParseError`]. Datagrams that are not SSDP at all are common on port 1900.
     pub fn parse(bytes: &[u8]) -> Result<Message, ParseError> {
         match Head::parse(bytes) {
-            // Some control points leave out the last empty line, or the end of the line before it.
+            // Some control points omit the final empty line, or even the line ending before it.
             Err(ParseError::Incomplete) if bytes.starts_with(b"M-SEARCH ") => {
-                Message::read(&Head::parse(&[bytes, b"\r\n\r\n"].concat())?)
+                Message::from_head(&Head::parse(&[bytes, b"\r\n\r\n"].concat())?)
             }
-            head => Message::read(&head?),
+            head => Message::from_head(&head?),
         }
     }
 
-    fn read(head: &Head<'_>) -> Result<Message, ParseError> {
+    fn from_head(head: &Head<'_>) -> Result<Message, ParseError> {
         match head.start {
-            Start::Search => Search::read(head).map(Message::Search),
-            Start::Ok => Answer::read(head).map(Message::Answer),
+            Start::Search => Search::from_head(head).map(Message::Search),
+            Start::Ok => Answer::from_head(head).map(Message::Answer),
             Start::Notify => match head.need(Field::Nts)? {
-                "ssdp:alive" => Alive::read(head).map(Message::Alive),
-                "ssdp:byebye" => ByeBye::read(head).map(Message::ByeBye),
-                "ssdp:update" => Update::read(head).map(Message::Update),
+                "ssdp:alive" => Alive::from_head(head).map(Message::Alive),
+                "ssdp:byebye" => ByeBye::from_head(head).map(Message::ByeBye),
+                "ssdp:update" => Update::from_head(head).map(Message::Update),
                 _ => Err(ParseError::Invalid(Field::Nts.name())),
             },
         }
     }
 
-    /// The datagram.
+    /// Encodes the message as a datagram.
     pub fn emit(&self) -> Vec<u8> {
         match self {
             Message::Search(message) => message.emit(),
@@ -250,7 +254,7 @@ impl Message {
 }
 
 impl Search {
-    /// The datagram.
+    /// Encodes the message as a datagram.
     pub fn emit(&self) -> Vec<u8> {
         let mut writer = Writer::new(Start::Search);
         writer.put_some(Field::Host, self.host);
@@ -262,7 +266,7 @@ impl Search {
         writer.finish()
     }
 
-    fn read(head: &Head<'_>) -> Result<Self, ParseError> {
+    fn from_head(head: &Head<'_>) -> Result<Self, ParseError> {
         if head.need(Field::Man)? != "\"ssdp:discover\"" {
             return Err(ParseError::Invalid(Field::Man.name()));
         }
@@ -272,14 +276,14 @@ impl Search {
             host: head.get(Field::Host).and_then(|text| host(text).ok()),
             mx: mx.and_then(NonZeroU32::new),
             st: head.need_parsed(Field::St)?,
-            friendly_name: shown(head, Field::FriendlyName),
-            user_agent: shown(head, Field::UserAgent),
+            friendly_name: display_text(head, Field::FriendlyName),
+            user_agent: display_text(head, Field::UserAgent),
         })
     }
 }
 
 impl Alive {
-    /// The datagram.
+    /// Encodes the message as a datagram.
     pub fn emit(&self) -> Vec<u8> {
         let mut writer = Writer::new(Start::Notify);
         writer.put(Field::Host, self.host);
@@ -292,17 +296,17 @@ impl Alive {
         writer.put(Field::Nts, "ssdp:alive");
         writer.put_some(Field::Server, self.server.as_ref());
         writer.put(Field::Usn, &self.usn);
-        put_tail(&mut writer, self.counters, self.search_port, &self.vendor);
+        put_common_fields(&mut writer, self.counters, self.search_port, &self.vendor);
         writer.finish()
     }
 
-    fn read(head: &Head<'_>) -> Result<Self, ParseError> {
+    fn from_head(head: &Head<'_>) -> Result<Self, ParseError> {
         Ok(Alive {
             host: host(head.need(Field::Host)?)?,
             max_age: max_age(head)?,
             location: head.need_parsed(Field::Location)?,
             nt: head.need_parsed(Field::Nt)?,
-            server: shown(head, Field::Server),
+            server: display_text(head, Field::Server),
             usn: head.need_parsed(Field::Usn)?,
             counters: counters(head)?,
             search_port: search_port(head)?,
@@ -312,18 +316,18 @@ impl Alive {
 }
 
 impl ByeBye {
-    /// The datagram.
+    /// Encodes the message as a datagram.
     pub fn emit(&self) -> Vec<u8> {
         let mut writer = Writer::new(Start::Notify);
         writer.put(Field::Host, self.host);
         writer.put(Field::Nt, &self.nt);
         writer.put(Field::Nts, "ssdp:byebye");
         writer.put(Field::Usn, &self.usn);
-        put_tail(&mut writer, self.counters, None, &self.vendor);
+        put_common_fields(&mut writer, self.counters, None, &self.vendor);
         writer.finish()
     }
 
-    fn read(head: &Head<'_>) -> Result<Self, ParseError> {
+    fn from_head(head: &Head<'_>) -> Result<Self, ParseError> {
         Ok(ByeBye {
             host: host(head.need(Field::Host)?)?,
             nt: head.need_parsed(Field::Nt)?,
@@ -335,7 +339,7 @@ impl ByeBye {
 }
 
 impl Update {
-    /// The datagram.
+    /// Encodes the message as a datagram.
     pub fn emit(&self) -> Vec<u8> {
         let mut writer = Writer::new(Start::Notify);
         writer.put(Field::Host, self.host);
@@ -344,11 +348,11 @@ impl Update {
         writer.put(Field::Nts, "ssdp:update");
         writer.put(Field::Usn, &self.usn);
         writer.put(Field::NextBootId, self.next_boot_id.get());
-        put_tail(&mut writer, self.counters, self.search_port, &self.vendor);
+        put_common_fields(&mut writer, self.counters, self.search_port, &self.vendor);
         writer.finish()
     }
 
-    fn read(head: &Head<'_>) -> Result<Self, ParseError> {
+    fn from_head(head: &Head<'_>) -> Result<Self, ParseError> {
         Ok(Update {
             host: host(head.need(Field::Host)?)?,
             location: head.need_parsed(Field::Location)?,
@@ -364,7 +368,7 @@ impl Update {
 }
 
 impl Answer {
-    /// The datagram.
+    /// Encodes the message as a datagram.
     pub fn emit(&self) -> Vec<u8> {
         let mut writer = Writer::new(Start::Ok);
         writer.put(
@@ -376,15 +380,15 @@ impl Answer {
         writer.put_some(Field::Server, self.server.as_ref());
         writer.put(Field::St, &self.st);
         writer.put(Field::Usn, &self.usn);
-        put_tail(&mut writer, self.counters, self.search_port, &self.vendor);
+        put_common_fields(&mut writer, self.counters, self.search_port, &self.vendor);
         writer.finish()
     }
 
-    fn read(head: &Head<'_>) -> Result<Self, ParseError> {
+    fn from_head(head: &Head<'_>) -> Result<Self, ParseError> {
         Ok(Answer {
             max_age: max_age(head)?,
             location: head.need_parsed(Field::Location)?,
-            server: shown(head, Field::Server),
+            server: display_text(head, Field::Server),
             st: head.need_parsed(Field::St)?,
             usn: head.need_parsed(Field::Usn)?,
             counters: counters(head)?,
@@ -394,7 +398,12 @@ impl Answer {
     }
 }
 
-fn put_tail(writer: &mut Writer, counters: Counters, search_port: Option<u16>, vendor: &Vendor) {
+fn put_common_fields(
+    writer: &mut Writer,
+    counters: Counters,
+    search_port: Option<u16>,
+    vendor: &Vendor,
+) {
     writer.put_some(Field::BootId, counters.boot_id.map(BootId::get));
     writer.put_some(Field::ConfigId, counters.config_id.map(ConfigId::get));
     writer.put_some(Field::SearchPort, search_port);
@@ -408,8 +417,9 @@ fn host(text: &str) -> Result<SocketAddr, ParseError> {
     field::parse_host(text, 1900).map_err(|_| ParseError::Invalid(Field::Host.name()))
 }
 
-/// SERVER, USER-AGENT and CPFN are only shown: a strange one costs the message nothing.
-fn shown(head: &Head<'_>, field: Field) -> Option<Text> {
+/// Reads SERVER, USER-AGENT or CPFN. These are only displayed, so an invalid value is dropped and
+/// does not fail the message.
+fn display_text(head: &Head<'_>, field: Field) -> Option<Text> {
     head.get(field).and_then(|text| text.parse().ok())
 }
 

@@ -1,4 +1,4 @@
-//! Properties and tables of the SSDP messages.
+//! Property and table tests of the SSDP messages.
 
 use proptest::prelude::*;
 
@@ -65,7 +65,7 @@ fn vendors() -> BoxedStrategy<Vendor> {
             boot,
             hint: hint.map(HintMac),
         })
-        // The messages' strategies are large values; a test's stack is not.
+        // Boxed, because the message strategies are too large for a test's stack.
         .boxed()
 }
 
@@ -110,7 +110,7 @@ prop_compose! {
 }
 
 prop_compose! {
-    fn farewells()(
+    fn byebyes()(
         host in hosts(), nt in targets(), usn in usns(), counters in counts(),
         vendor in vendors(),
     ) -> Message {
@@ -133,20 +133,20 @@ prop_compose! {
 
 proptest! {
     #[test]
-    fn every_message_is_read_back(
-        message in prop_oneof![searches(), alives(), answers(), farewells(), updates()],
+    fn message_round_trips(
+        message in prop_oneof![searches(), alives(), answers(), byebyes(), updates()],
     ) {
         prop_assert_eq!(Message::parse(&message.emit()), Ok(message));
     }
 
     #[test]
-    fn no_bytes_make_the_parser_panic(bytes: Vec<u8>) {
+    fn arbitrary_bytes_never_panic(bytes: Vec<u8>) {
         let _ = Message::parse(&bytes);
     }
 
     #[test]
-    fn no_damage_makes_the_parser_panic(
-        message in prop_oneof![searches(), alives(), answers(), farewells(), updates()],
+    fn damaged_messages_never_panic(
+        message in prop_oneof![searches(), alives(), answers(), byebyes(), updates()],
         at: prop::sample::Index,
         byte: u8,
         cut: prop::sample::Index,
@@ -169,7 +169,7 @@ const ALIVE: &str = "NOTIFY * HTTP/1.1\r\nHOST: 239.255.255.250:1900\r\n\
 
 // Long function: one row for each way in which a message can be wrong.
 #[test]
-fn malformed_messages_say_what_is_wrong() {
+fn malformed_messages_give_the_right_error() {
     use ParseError::{Incomplete, Invalid, Missing, NotHttp, Start, Twice};
     let twice = "ST: ssdp:all\r\nST: ssdp:all\r\n";
     for (base, from, to, expected) in [
@@ -260,12 +260,12 @@ fn malformed_messages_say_what_is_wrong() {
 }
 
 #[test]
-fn searches_are_read_though_what_no_answer_needs_is_wrong() {
+fn search_parses_despite_errors_in_unneeded_fields() {
     let read = |text: &[u8]| match Message::parse(text) {
         Ok(Message::Search(search)) => (search.st, search.mx),
         other => panic!("{other:?} for {}", text.escape_ascii()),
     };
-    let sound = read(SEARCH.as_bytes());
+    let valid = read(SEARCH.as_bytes());
     for (from, to) in [
         ("239.255.255.250:1900", "localhost:1900"),
         ("HOST: 239.255.255.250:1900\r\n", ""),
@@ -274,29 +274,29 @@ fn searches_are_read_though_what_no_answer_needs_is_wrong() {
         ("\r\n\r\n", "\r\n"),
         ("\r\n\r\n", ""),
     ] {
-        assert_eq!(read(SEARCH.replace(from, to).as_bytes()), sound, "{to}");
+        assert_eq!(read(SEARCH.replace(from, to).as_bytes()), valid, "{to}");
     }
     let latin = SEARCH.replace("MX: 2", "USER-AGENT: K?che\r\nMX: 2");
     let latin: Vec<u8> = latin
         .bytes()
         .map(|b| if b == b'?' { 0xfc } else { b })
         .collect();
-    assert_eq!(read(&latin), sound);
+    assert_eq!(read(&latin), valid);
 }
 
 #[test]
-fn any_device_that_answers_is_seen() {
+fn device_answer_parses_leniently() {
     let answer = |location: &str, rest: &str| {
         let text = format!("HTTP/1.1 200 OK\r\n{location}USN: uuid:a b::x\r\n{rest}\r\n");
         DeviceAnswer::parse(text.as_bytes()).map(|it| (it.udn, it.location))
     };
-    let seen = |location: &str| Ok(("a b".to_owned(), location.to_owned()));
+    let listed = |location: &str| Ok(("a b".to_owned(), location.to_owned()));
     for location in ["https://192.0.2.7/d.xml", "http://tv.local/", ""] {
         let line = format!("LOCATION: {location}\r\n");
-        assert_eq!(answer(&line, ""), seen(location));
-        assert_eq!(answer(&line, "BOOTID.UPNP.ORG: x\r\n"), seen(location));
+        assert_eq!(answer(&line, ""), listed(location));
+        assert_eq!(answer(&line, "BOOTID.UPNP.ORG: x\r\n"), listed(location));
     }
-    assert_eq!(answer("", ""), seen(""));
+    assert_eq!(answer("", ""), listed(""));
     assert_eq!(
         DeviceAnswer::parse(SEARCH.as_bytes()),
         Err(ParseError::Start)
@@ -304,7 +304,7 @@ fn any_device_that_answers_is_seen() {
 }
 
 #[test]
-fn mx_that_is_no_positive_number_is_none() {
+fn invalid_mx_parses_as_none() {
     for mx in ["0", "-1", "x", "", "1.5", "+2"] {
         let text = SEARCH.replace("MX: 2", &format!("MX: {mx}"));
         let Ok(Message::Search(search)) = Message::parse(text.as_bytes()) else {

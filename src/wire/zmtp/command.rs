@@ -6,33 +6,33 @@ use super::{SocketType, ZmtpError};
 
 /// The name of the command that ends the handshake.
 pub const READY: &[u8] = b"READY";
-/// Bytes of a PING's context, which its PONG repeats.
+/// Longest context of a PING, in bytes. The PONG echoes it.
 const CONTEXT_BYTES_MAX: usize = 16;
 /// Bytes of a PING's time to live.
 const TTL_BYTES: usize = 2;
 
-/// A command of the other end.
+/// A command received from the peer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Command {
-    /// The handshake is done.
+    /// READY: the handshake is complete.
     Ready {
-        /// The kind of its socket.
+        /// The peer's socket type.
         socket: SocketType,
-        /// The name that it asks to be known by; empty: none.
+        /// The identity that the peer requests, or empty.
         identity: Bytes,
     },
-    /// It gives up.
+    /// ERROR: the peer reports a fatal error.
     Error,
-    /// To be answered by [`pong`] with the same context.
+    /// PING with its context, which the [`pong`] must echo.
     Ping(Bytes),
-    /// The answer to a PING.
+    /// PONG: the reply to a PING.
     Pong,
-    /// Any other, to be passed over.
+    /// Any other command, which is ignored.
     Other,
 }
 
 impl Command {
-    /// Reads the body of a command's frame.
+    /// Parses the body of a command frame.
     ///
     /// # Errors
     /// [`ZmtpError::Command`].
@@ -58,7 +58,7 @@ impl Command {
     }
 }
 
-/// Reads the properties of READY. Their names have no letter case.
+/// Parses the properties of READY. Their names are case-insensitive.
 fn read_ready(body: &Bytes, mut data: &[u8]) -> Result<Command, ZmtpError> {
     let (mut socket, mut identity) = (SocketType::Other, Bytes::new());
     while let Some((length, rest)) = data.split_first() {
@@ -77,7 +77,7 @@ fn read_ready(body: &Bytes, mut data: &[u8]) -> Result<Command, ZmtpError> {
     Ok(Command::Ready { socket, identity })
 }
 
-fn named(name: &[u8]) -> Vec<u8> {
+fn start_command(name: &[u8]) -> Vec<u8> {
     let mut command = vec![name.len() as u8];
     command.extend_from_slice(name);
     command
@@ -85,7 +85,7 @@ fn named(name: &[u8]) -> Vec<u8> {
 
 /// The body of READY.
 pub fn ready(socket: SocketType, identity: &[u8]) -> Vec<u8> {
-    let mut command = named(READY);
+    let mut command = start_command(READY);
     for (name, value) in [
         (&b"Socket-Type"[..], socket.name()),
         (b"Identity", identity),
@@ -98,25 +98,25 @@ pub fn ready(socket: SocketType, identity: &[u8]) -> Vec<u8> {
     command
 }
 
-/// The body of ERROR; the reason is cut to what it may have.
+/// The body of ERROR. The reason is truncated to 255 bytes.
 pub fn error(reason: &str) -> Vec<u8> {
     let reason = &reason.as_bytes()[..reason.len().min(usize::from(u8::MAX))];
-    let mut command = named(b"ERROR");
+    let mut command = start_command(b"ERROR");
     command.put_u8(reason.len() as u8);
     command.put_slice(reason);
     command
 }
 
-/// The body of PING, valid for so many tenths of a second.
+/// The body of PING, with a time to live in tenths of a second.
 pub fn ping(ttl: u16) -> Vec<u8> {
-    let mut command = named(b"PING");
+    let mut command = start_command(b"PING");
     command.put_u16(ttl);
     command
 }
 
 /// The body of PONG.
 pub fn pong(context: &[u8]) -> Vec<u8> {
-    let mut command = named(b"PONG");
+    let mut command = start_command(b"PONG");
     command.put_slice(context);
     command
 }
@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn ready_is_read_as_written() {
+    fn ready_round_trips() {
         let socket = SocketType::Dealer;
         let identity = Bytes::from_static(b"\x01me");
         let written = ready(socket, &identity);
@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn ready_of_libzmq_is_read_whatever_the_case_of_its_names() {
+    fn libzmq_ready_parses_with_names_in_any_case() {
         // As pyzmq 27.3 (libzmq 4.3.5) sends it for a REQ.
         let body = b"\x05READY\x0bSocket-Type\0\0\0\x03REQ\x08Identity\0\0\0\0";
         let ready = |socket| Command::Ready {
@@ -148,12 +148,12 @@ mod tests {
         assert_eq!(read(*body), Ok(ready(SocketType::Req)));
         let lower = body.to_ascii_lowercase();
         let lower = [b"\x05READY", &lower[6..]].concat();
-        // The value has a case.
+        // The value is case-sensitive.
         assert_eq!(read(lower), Ok(ready(SocketType::Other)));
     }
 
     #[test]
-    fn ping_brings_its_context() {
+    fn ping_carries_its_context() {
         let body = *b"\x04PING\0\x1ehello";
         assert_eq!(read(body), Ok(Command::Ping(Bytes::from_static(b"hello"))));
         assert_eq!(pong(b"hello"), b"\x04PONGhello");
@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn commands_that_end_early_are_malformed() {
+    fn truncated_commands_are_malformed() {
         for body in [
             &b""[..],
             b"\x06READY",

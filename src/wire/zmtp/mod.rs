@@ -1,7 +1,8 @@
-//! ZMTP, the bytes of ZeroMQ over TCP: versions 2.0 and 3.1 with the mechanism NULL.
+//! ZMTP, the wire protocol of ZeroMQ over TCP: versions 2.0 and 3.1 with the NULL mechanism.
 //!
-//! Both ends send a greeting. Eleven bytes of it tell the version, and are the same in all. Frames
-//! follow; those of a message say whether more of it come. Version 3 has commands besides.
+//! Both ends send a greeting. Its first eleven bytes have the same layout in all versions and
+//! identify the version. Frames follow, each with a flag for whether its message has more. Version
+//! 3 adds commands.
 //!
 //! ```text
 //! greeting    FF  00 00 00 00 00 00 00 01  7F  major │ minor  mechanism (20)  server  00 × 31
@@ -10,7 +11,7 @@
 //! command     length of the name (u8)  name  data
 //! ```
 //!
-//! `proto/zmtp` tells the story of a connection. Source: ZeroMQ RFC 15 (2.0), RFC 37 (3.1).
+//! `proto/zmtp` is the state machine of a connection. Source: ZeroMQ RFC 15 (2.0), RFC 37 (3.1).
 
 mod command;
 
@@ -18,54 +19,55 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 
 pub use command::{Command, READY, error, ping, pong, ready};
 
-/// The first byte of every connection. No HTTP request, TLS record or frame of a board begins so.
+/// The first byte of every connection. No HTTP request, TLS record or board frame starts with it.
 pub const FIRST_BYTE: u8 = 0xff;
-/// What both versions begin with, with the major version that this program speaks.
+/// The start of the greeting: the signature that both versions share, and the major version that
+/// roundel speaks.
 pub const OPENING: [u8; 11] = [FIRST_BYTE, 0, 0, 0, 0, 0, 0, 0, 1, 0x7f, 3];
-/// Bytes of a greeting of version 3 after [`OPENING`].
+/// Length of a version 3 greeting after [`OPENING`], in bytes.
 pub const REST_BYTES: usize = 53;
-/// Authentication by nothing: access is judged by the requests.
+/// The NULL mechanism. Access is checked per request instead of per connection.
 const MECHANISM: &[u8; 20] = b"NULL\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0";
 
 const MORE: u8 = 1;
 const LONG: u8 = 2;
 const COMMAND: u8 = 4;
 
-/// Why bytes are not ZMTP; the other end is to blame, and the connection ends.
+/// A ZMTP violation by the peer, which closes the connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ZmtpError {
-    /// Not a greeting of ZeroMQ, or one of a version before 2.0.
+    /// The greeting is not ZeroMQ's, or is of a version before 2.0.
     #[error("the greeting is none of ZMTP 2.0 or later")]
     Greeting,
-    /// It wants PLAIN, CURVE or another mechanism.
+    /// The peer requests PLAIN, CURVE or another mechanism.
     #[error("the mechanism is not NULL; this board knows its clients by signed calls")]
     Mechanism,
-    /// A flag that has no meaning.
+    /// A frame has a reserved flag set.
     #[error("frame flags {flags:#04x} have no meaning")]
     Flags {
         /// As received.
         flags: u8,
     },
-    /// Larger than there is room for.
+    /// A frame or message exceeds the size limit.
     #[error("a message of {got} bytes, and at most {max} are taken")]
     Size {
-        /// Its bytes, as far as they are known.
+        /// The size in bytes, as far as it is known.
         got: u64,
-        /// The limit.
+        /// The limit, in bytes.
         max: usize,
     },
-    /// Too many frames.
+    /// A message has too many frames.
     #[error("a message of more than {max} frames")]
     Frames {
-        /// The limit.
+        /// The most frames that a message may have.
         max: usize,
     },
-    /// A command without its form, or one out of place.
+    /// A command is malformed or unexpected.
     #[error("a command is malformed or out of place")]
     Command,
 }
 
-/// The version that the other end speaks.
+/// The ZMTP version of the peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Version {
     /// 2.0.
@@ -74,23 +76,23 @@ pub enum Version {
     Three,
 }
 
-/// A kind of ZeroMQ socket, as far as it matters here.
+/// The ZeroMQ socket types that roundel distinguishes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SocketType {
-    /// Asks, and waits for the answer.
+    /// REQ: sends a request and waits for the reply.
     Req,
-    /// Answers in lockstep.
+    /// REP: replies in lockstep.
     Rep,
-    /// Asks and answers as it likes.
+    /// DEALER: sends and receives asynchronously.
     Dealer,
-    /// The same, to many.
+    /// ROUTER: like DEALER, but addresses each of many peers.
     Router,
     /// PUB, SUB, PUSH and others.
     Other,
 }
 
 impl SocketType {
-    /// By its name in READY.
+    /// Parses the `Socket-Type` property of READY.
     pub fn of_name(name: &[u8]) -> Self {
         match name {
             b"REQ" => SocketType::Req,
@@ -101,7 +103,7 @@ impl SocketType {
         }
     }
 
-    /// By its number in version 2.0.
+    /// Parses the socket type byte of version 2.0.
     pub fn of_number(number: u8) -> Self {
         match number {
             3 => SocketType::Req,
@@ -112,7 +114,7 @@ impl SocketType {
         }
     }
 
-    /// Its name in READY; none for others, which this program never is.
+    /// The `Socket-Type` property for READY. Empty for `Other`, which roundel never uses.
     pub fn name(self) -> &'static [u8] {
         match self {
             SocketType::Req => b"REQ",
@@ -123,7 +125,7 @@ impl SocketType {
         }
     }
 
-    /// Its number in version 2.0.
+    /// The socket type byte of version 2.0.
     pub fn number(self) -> u8 {
         match self {
             SocketType::Req => 3,
@@ -135,7 +137,7 @@ impl SocketType {
     }
 }
 
-/// Reads what a greeting begins with.
+/// Parses the start of a greeting and returns the peer's version.
 ///
 /// # Errors
 /// [`ZmtpError::Greeting`].
@@ -148,7 +150,7 @@ pub fn read_opening(bytes: &[u8; OPENING.len()]) -> Result<Version, ZmtpError> {
     }
 }
 
-/// The greeting of version 3 after [`OPENING`].
+/// The rest of a version 3 greeting, which follows [`OPENING`].
 pub fn rest() -> [u8; REST_BYTES] {
     let mut rest = [0; REST_BYTES];
     rest[0] = 1;
@@ -156,7 +158,7 @@ pub fn rest() -> [u8; REST_BYTES] {
     rest
 }
 
-/// Checks the rest of the other end's greeting.
+/// Checks the rest of the peer's greeting.
 ///
 /// # Errors
 /// [`ZmtpError::Mechanism`].
@@ -167,22 +169,22 @@ pub fn read_rest(bytes: &[u8; REST_BYTES]) -> Result<(), ZmtpError> {
     }
 }
 
-/// A frame.
+/// A frame of a message, or a command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Frame {
-    /// Another one of the same message follows.
+    /// Whether another frame of the same message follows.
     pub more: bool,
-    /// It holds a [`Command`], and no part of a message.
+    /// Whether the body is a [`Command`] rather than a part of a message.
     pub is_command: bool,
-    /// The content.
+    /// The frame's payload.
     pub body: Bytes,
 }
 
-/// Takes the next frame off a buffer; none: more bytes are needed.
+/// Removes the first frame from a buffer. Returns `None` if more bytes are needed.
 ///
 /// # Errors
-/// [`ZmtpError::Flags`], [`ZmtpError::Size`] for a body of more than `bytes_max`, before it has
-/// come, and [`ZmtpError::Command`].
+/// [`ZmtpError::Flags`] or [`ZmtpError::Command`] for invalid flags. [`ZmtpError::Size`] as soon as
+/// the header announces a body of more than `bytes_max`.
 pub fn take(buffer: &mut BytesMut, bytes_max: usize) -> Result<Option<Frame>, ZmtpError> {
     let Some(&flags) = buffer.first() else {
         return Ok(None);
@@ -248,7 +250,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn openings_tell_the_version() {
+    fn opening_identifies_the_version() {
         let with = |at: usize, byte: u8| {
             let mut bytes = OPENING;
             bytes[at] = byte;
@@ -271,7 +273,7 @@ mod tests {
     }
 
     #[test]
-    fn frame_is_refused_before_its_body_has_come() {
+    fn frame_is_refused_before_its_body_arrives() {
         let size = |bytes: &[u8]| take(&mut BytesMut::from(bytes), 100);
         let large = size(&[2, 0, 0, 0, 0, 0, 1, 0, 0]);
         let max = 100;
@@ -284,7 +286,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn frames_are_read_as_written(
+        fn frames_round_trip(
             body in proptest::collection::vec(any::<u8>(), 0..700),
             more: bool,
             cut: prop::sample::Index,

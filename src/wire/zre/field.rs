@@ -1,4 +1,4 @@
-//! The fields of ZRE and @Once: numbers, texts with their length, and lists with their count.
+//! The field encodings of ZRE and @Once: numbers, length-prefixed strings and count-prefixed lists.
 
 use bytes::{BufMut, Bytes, BytesMut};
 
@@ -7,11 +7,11 @@ use roundel_base::limit;
 use super::ZreError;
 
 /// Reads fields in their order.
-pub(super) struct Fields<'a>(&'a [u8]);
+pub(super) struct FieldReader<'a>(&'a [u8]);
 
-impl<'a> Fields<'a> {
+impl<'a> FieldReader<'a> {
     pub(super) fn new(bytes: &'a [u8]) -> Self {
-        Fields(bytes)
+        FieldReader(bytes)
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -42,19 +42,19 @@ impl<'a> Fields<'a> {
         self.chunk().map(u32::from_be_bytes)
     }
 
-    /// A text with a length of one byte.
-    pub(super) fn short(&mut self) -> Result<String, ZreError> {
+    /// Reads a string with a one-byte length prefix.
+    pub(super) fn short_string(&mut self) -> Result<String, ZreError> {
         let length = self.u8()?;
         self.text(usize::from(length))
     }
 
-    /// A text with a length of four bytes.
-    pub(super) fn long(&mut self) -> Result<String, ZreError> {
+    /// Reads a string with a four-byte length prefix.
+    pub(super) fn long_string(&mut self) -> Result<String, ZreError> {
         let length = self.u32()?;
         self.text(length as usize)
     }
 
-    /// A list with its count.
+    /// Reads a list with a four-byte count prefix.
     pub(super) fn list<T>(
         &mut self,
         read: impl Fn(&mut Self) -> Result<T, ZreError>,
@@ -68,14 +68,14 @@ impl<'a> Fields<'a> {
 }
 
 /// Writes fields in their order.
-pub(super) struct Writer(BytesMut);
+pub(super) struct FieldWriter(BytesMut);
 
-impl Writer {
+impl FieldWriter {
     pub(super) fn new(signature: [u8; 2], id: u8, version: u8) -> Self {
         let mut out = BytesMut::new();
         out.put_slice(&signature);
         out.put_slice(&[id, version]);
-        Writer(out)
+        FieldWriter(out)
     }
 
     pub(super) fn u8(&mut self, number: u8) {
@@ -90,15 +90,15 @@ impl Writer {
         self.0.put_u32(number);
     }
 
-    /// A text with a length of one byte; it is cut to what that can say.
-    pub(super) fn short(&mut self, text: &str) {
+    /// Writes a string with a one-byte length prefix, truncated to 255 bytes.
+    pub(super) fn short_string(&mut self, text: &str) {
         let text = &text.as_bytes()[..text.len().min(usize::from(u8::MAX))];
         self.0.put_u8(text.len() as u8);
         self.0.put_slice(text);
     }
 
-    /// A text with a length of four bytes.
-    pub(super) fn long(&mut self, text: &str) {
+    /// Writes a string with a four-byte length prefix.
+    pub(super) fn long_string(&mut self, text: &str) {
         self.0.put_u32(text.len() as u32);
         self.0.put_slice(text.as_bytes());
     }

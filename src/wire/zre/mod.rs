@@ -1,12 +1,14 @@
-//! ZRE, the protocol of Zyre: peers that find each other by beacons and talk over ZeroMQ.
+//! ZRE, the protocol of Zyre: peers discover each other by UDP beacons and exchange messages over
+//! ZeroMQ.
 //!
 //! ```text
 //! beacon    "ZRE" 01  UUID (16)  port (u16; 0: farewell)
 //! message   AA A1  id (u8)  02  sequence (u16)  fields; the frames after it are the content
 //! ```
 //!
-//! A short text has a length of one byte, a long one a length of four. Numbers are big-endian.
-//! `once` has the messages of @Once. Source: ZeroMQ RFC 36, and the programs libzyre and pyre.
+//! A short string has a one-byte length prefix, a long one a four-byte prefix. Numbers are
+//! big-endian. `once` has the messages of @Once. Source: ZeroMQ RFC 36, and the programs libzyre
+//! and pyre.
 
 mod field;
 pub mod once;
@@ -15,27 +17,27 @@ use std::fmt;
 
 use bytes::Bytes;
 
-use field::{Fields, Writer};
+use field::{FieldReader, FieldWriter};
 
 /// Bytes of a beacon.
 pub const BEACON_BYTES: usize = 22;
-/// What the first frame of each message begins with.
+/// The first two bytes of each message's first frame.
 pub const SIGNATURE: [u8; 2] = [0xaa, 0xa1];
 const BEACON: &[u8; 4] = b"ZRE\x01";
 const VERSION: u8 = 2;
 
-/// Names a peer, in this start of its program.
+/// Identifies a peer for one run of its program.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Uuid(pub [u8; 16]);
 
 impl Uuid {
-    /// The peer at the other end of a connection, by the identity that it gives.
+    /// Extracts the peer's UUID from the ZMTP identity of its connection.
     pub fn of_identity(identity: &[u8]) -> Option<Self> {
         let rest = identity.strip_prefix(&[1])?;
         Some(Uuid(rest.try_into().ok()?))
     }
 
-    /// The identity that a connection of this peer gives.
+    /// The ZMTP identity of this peer's connections: the byte 1 and the UUID.
     pub fn identity(&self) -> Bytes {
         [&[1], &self.0[..]].concat().into()
     }
@@ -53,17 +55,17 @@ impl fmt::Debug for Uuid {
     }
 }
 
-/// A datagram by which a peer says that it is there.
+/// A datagram by which a peer announces its presence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Beacon {
-    /// The peer.
+    /// The sender's UUID.
     pub peer: Uuid,
-    /// Where it takes connections; 0: it goes.
+    /// The TCP port on which the peer accepts connections, or 0 if it is leaving.
     pub port: u16,
 }
 
 impl Beacon {
-    /// Reads a beacon; none: the datagram is none.
+    /// Parses a beacon. Returns `None` for any other datagram.
     pub fn read(bytes: &[u8]) -> Option<Beacon> {
         let rest = bytes.strip_prefix(BEACON)?;
         let (uuid, port) = rest.split_first_chunk::<16>()?;
@@ -73,7 +75,8 @@ impl Beacon {
         })
     }
 
-    /// Its bytes. Some peers end at a beacon of another length.
+    /// Encodes the beacon. The length is fixed, because some peers exit on a beacon of another
+    /// length.
     pub fn emit(&self) -> [u8; BEACON_BYTES] {
         let mut bytes = [0; BEACON_BYTES];
         bytes[..4].copy_from_slice(BEACON);
@@ -83,62 +86,62 @@ impl Beacon {
     }
 }
 
-/// Why a frame is no message; the peer is to blame.
+/// Why a peer's frame is not a valid message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ZreError {
-    /// Another signature or version, or a message nobody knows.
+    /// The signature, version or message id is unknown.
     #[error("no message of ZRE 2")]
     Unknown,
-    /// Its fields do not have their form, or are too many.
+    /// A field is malformed, or a list is too long.
     #[error("the fields of a ZRE message are malformed")]
     Malformed,
 }
 
-/// What a peer says of itself.
+/// HELLO: a peer's description of itself.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Hello {
-    /// Where it takes connections: `tcp://192.168.1.7:49152`.
+    /// The endpoint on which the peer accepts connections: `tcp://192.168.1.7:49152`.
     pub endpoint: String,
-    /// The groups that it is in.
+    /// The groups that the peer has joined.
     pub groups: Vec<String>,
-    /// Counts its joins and leaves.
+    /// A counter of the peer's joins and leaves.
     pub status: u8,
-    /// For people.
+    /// The peer's human-readable name.
     pub name: String,
-    /// More about it.
+    /// Further properties of the peer, as names and values.
     pub headers: Vec<(String, String)>,
 }
 
-/// A message, without its content.
+/// The type and fields of a message, without its content frames.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Body {
-    /// The first message.
+    /// HELLO: the first message on a connection.
     Hello(Hello),
-    /// To this peer.
+    /// WHISPER: content for the receiving peer.
     Whisper,
-    /// To a group.
+    /// SHOUT: content for the named group.
     Shout(String),
-    /// The peer is in a group from here on; the number is its status.
+    /// JOIN: the peer has joined the group. The number is its new status.
     Join(String, u8),
-    /// It is not any more.
+    /// LEAVE: the peer has left the group. The number is its new status.
     Leave(String, u8),
-    /// Are you there?
+    /// PING: a liveness probe.
     Ping,
-    /// The answer.
+    /// PING-OK: the reply to a PING.
     PingOk,
 }
 
 /// The first frame of a message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Message {
-    /// 1 for the first of a connection, one more for each.
+    /// The sequence number: 1 for the first message on a connection, then incremented for each.
     pub sequence: u16,
-    /// What it is.
+    /// The message's type and fields.
     pub body: Body,
 }
 
 impl Message {
-    /// Reads a frame.
+    /// Parses the first frame of a message.
     ///
     /// # Errors
     /// [`ZreError`].
@@ -146,16 +149,17 @@ impl Message {
         let (id, sequence, mut fields) = read_header(frame)?;
         let body = match id {
             1 => Body::Hello(Hello {
-                endpoint: fields.short()?,
-                groups: fields.list(Fields::long)?,
+                endpoint: fields.short_string()?,
+                groups: fields.list(FieldReader::long_string)?,
                 status: fields.u8()?,
-                name: fields.short()?,
-                headers: fields.list(|fields| Ok((fields.short()?, fields.long()?)))?,
+                name: fields.short_string()?,
+                headers: fields
+                    .list(|fields| Ok((fields.short_string()?, fields.long_string()?)))?,
             }),
             2 => Body::Whisper,
-            3 => Body::Shout(fields.short()?),
-            4 => Body::Join(fields.short()?, fields.u8()?),
-            5 => Body::Leave(fields.short()?, fields.u8()?),
+            3 => Body::Shout(fields.short_string()?),
+            4 => Body::Join(fields.short_string()?, fields.u8()?),
+            5 => Body::Leave(fields.short_string()?, fields.u8()?),
             6 => Body::Ping,
             7 => Body::PingOk,
             _ => return Err(ZreError::Unknown),
@@ -168,25 +172,25 @@ impl Message {
         read_header(frame).ok().map(|(_, sequence, _)| sequence)
     }
 
-    /// Its frame.
+    /// Encodes the message as a frame.
     pub fn emit(&self) -> Bytes {
-        let mut out = Writer::new(SIGNATURE, self.id(), VERSION);
+        let mut out = FieldWriter::new(SIGNATURE, self.id(), VERSION);
         out.u16(self.sequence);
         match &self.body {
             Body::Hello(hello) => {
-                out.short(&hello.endpoint);
-                out.list(&hello.groups, |out, group| out.long(group));
+                out.short_string(&hello.endpoint);
+                out.list(&hello.groups, |out, group| out.long_string(group));
                 out.u8(hello.status);
-                out.short(&hello.name);
-                // Old peers end at a HELLO without this count.
+                out.short_string(&hello.name);
+                // Always write the count, even if it is 0: old peers exit on a HELLO without it.
                 out.list(&hello.headers, |out, (name, value)| {
-                    out.short(name);
-                    out.long(value);
+                    out.short_string(name);
+                    out.long_string(value);
                 });
             }
-            Body::Shout(group) => out.short(group),
+            Body::Shout(group) => out.short_string(group),
             Body::Join(group, status) | Body::Leave(group, status) => {
-                out.short(group);
+                out.short_string(group);
                 out.u8(*status);
             }
             Body::Whisper | Body::Ping | Body::PingOk => {}
@@ -207,13 +211,13 @@ impl Message {
     }
 }
 
-/// Reads what all messages begin with: the id and the sequence number. The fields follow.
-fn read_header(frame: &[u8]) -> Result<(u8, u16, Fields<'_>), ZreError> {
+/// Parses the common header. Returns the id, the sequence number and the remaining fields.
+fn read_header(frame: &[u8]) -> Result<(u8, u16, FieldReader<'_>), ZreError> {
     let rest = frame.strip_prefix(&SIGNATURE).ok_or(ZreError::Unknown)?;
     let (&[id, VERSION], rest) = rest.split_first_chunk().ok_or(ZreError::Unknown)? else {
         return Err(ZreError::Unknown);
     };
-    let mut fields = Fields::new(rest);
+    let mut fields = FieldReader::new(rest);
     Ok((id, fields.u16()?, fields))
 }
 
@@ -241,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn identities_name_their_peer() {
+    fn identity_round_trips() {
         let uuid = Uuid([9; 16]);
         assert_eq!(Uuid::of_identity(&uuid.identity()), Some(uuid));
         assert_eq!(Uuid::of_identity(&[9; 17]), None);
@@ -251,7 +255,7 @@ mod tests {
 
     #[test]
     fn hello_of_pyre_is_read() {
-        // As pyre 0.3.4 sends it, with one group and one header.
+        // Captured from pyre 0.3.4, with one group and one header.
         let frame = b"\xaa\xa1\x01\x02\0\x01\x14tcp://10.77.0.1:4242\0\0\0\x01\0\0\0\x06boards\x01\
                       \x05alpha\0\0\0\x01\x06X-TEST\0\0\0\x05alpha";
         let message = Message::read(frame).unwrap();
@@ -267,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn other_frames_are_no_messages() {
+    fn invalid_frames_are_refused() {
         for frame in [
             &b""[..],
             b"\xaa\xa2\x01\x01",
@@ -276,7 +280,7 @@ mod tests {
         ] {
             assert_eq!(Message::read(frame), Err(ZreError::Unknown));
         }
-        // More groups than there are bytes.
+        // The group count exceeds the bytes that follow.
         let frame = b"\xaa\xa1\x01\x02\0\x01\0\xff\xff\xff\xff";
         assert_eq!(Message::read(frame), Err(ZreError::Malformed));
     }
@@ -307,7 +311,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn messages_are_read_as_written(sequence: u16, body in body()) {
+        fn messages_round_trip(sequence: u16, body in body()) {
             let message = Message { sequence, body };
             prop_assert_eq!(Message::read(&message.emit()), Ok(message));
         }

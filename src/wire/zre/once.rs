@@ -1,108 +1,110 @@
-//! The messages of @Once: whispers of one frame between bridges and their server.
+//! The messages of @Once: single-frame ZRE whispers between bridges and their server.
 //!
-//! `AA A2`, id, 01, fields. The ids changed under one version. The first form has two messages: a
-//! question without fields and its answer. The second has all others.
+//! The layout is `AA A2`, id, 01, fields. The protocol has two forms, which share the version
+//! number but assign the ids differently. The first form has two messages: a request without
+//! fields, and its reply. All other messages belong to the second form.
 //!
-//! Source: the seed's grammar (first form), and the program at-once (second form).
+//! Source: the grammar in the project's seed document (first form), and the program at-once (second
+//! form).
 
 use bytes::Bytes;
 
 use super::ZreError;
-use super::field::{Fields, Writer};
+use super::field::{FieldReader, FieldWriter};
 
-/// What a whisper of @Once begins with.
+/// The first two bytes of an @Once whisper.
 pub const SIGNATURE: [u8; 2] = [0xaa, 0xa2];
 const VERSION: u8 = 1;
 
 /// A message of @Once.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Message {
-    /// First form: who else is connected to the server?
+    /// First form: requests the other clients that are connected to the server.
     Ask,
-    /// The answer: `tcp://host:port` of each other one.
+    /// First form: the reply, with `tcp://host:port` of each other client.
     Endpoints(Vec<String>),
-    /// The server asks who it is.
+    /// The server asks a client to authenticate.
     Challenge {
-        /// `SIMPLE`.
+        /// The mechanisms on offer: `SIMPLE`.
         mechanisms: Vec<String>,
-        /// Of the mechanism.
+        /// Mechanism-specific data.
         data: String,
     },
-    /// The answer to a challenge.
+    /// The client's response to a challenge.
     Authenticate {
-        /// One of those.
+        /// One of the offered mechanisms.
         mechanism: String,
-        /// Of the mechanism.
+        /// Mechanism-specific data.
         data: String,
     },
-    /// The server takes it.
+    /// The server accepts the client.
     Ok {
-        /// To ask with.
+        /// The token for further requests to the server.
         token: String,
-        /// To tell other bridges.
+        /// The secret for messages to other bridges.
         secret: String,
     },
-    /// The server does not.
+    /// The server refuses the client.
     Nope {
-        /// By number.
+        /// A numeric error code.
         code: u32,
-        /// In words.
+        /// A human-readable reason.
         reason: String,
     },
-    /// Second form: who else is connected?
+    /// Second form: requests the other clients that are connected to the server.
     GetEndpoints {
         /// From [`Message::Ok`].
         token: String,
     },
-    /// The answer: the host of each.
+    /// The reply to [`Message::GetEndpoints`].
     ListEndpoints {
-        /// As asked.
+        /// The token of the request.
         token: String,
-        /// Without ports.
+        /// The host of each other client, without a port.
         hosts: Vec<String>,
     },
-    /// Between bridges: who is on your network?
+    /// Between bridges: requests the peers on the other bridge's network.
     GetPeers {
         /// From [`Message::Ok`].
         secret: String,
     },
-    /// The answer.
+    /// The reply to [`Message::GetPeers`].
     ListPeers {
-        /// As asked.
+        /// The secret of the request.
         secret: String,
-        /// The id and name of each.
+        /// The id and name of each peer.
         peers: Vec<(String, String)>,
     },
     /// A whisper (to a peer) or a shout (to a group) for the other network.
     Remote {
-        /// It is a shout.
+        /// True for a shout, false for a whisper.
         is_shout: bool,
         /// From [`Message::Ok`].
         secret: String,
-        /// The peer that says it.
+        /// The sending peer.
         from: String,
-        /// Whom.
+        /// The receiving peer or group.
         to: String,
         /// At most 255 bytes.
         content: String,
     },
-    /// A peer of another network is there (12: has gone).
+    /// A peer on another network has entered (id 11) or left (id 12).
     RemotePeer {
-        /// It is there.
+        /// True if the peer has entered, false if it has left.
         is_there: bool,
         /// From [`Message::Ok`].
         secret: String,
-        /// Its id.
+        /// The peer's id.
         peer: String,
-        /// Its name.
+        /// The peer's name.
         name: String,
     },
-    /// Ends the reference's server; passed over.
+    /// Stops the server of the reference implementation. A board ignores it.
     Stop,
 }
 
 impl Message {
-    /// Reads a whisper that a server or a bridge is sent.
+    /// Parses a whisper that is addressed to a server or a bridge.
     ///
     /// # Errors
     /// [`ZreError`].
@@ -111,66 +113,66 @@ impl Message {
         let [id, VERSION, rest @ ..] = rest else {
             return Err(ZreError::Unknown);
         };
-        let mut fields = Fields::new(rest);
+        let mut fields = FieldReader::new(rest);
         Ok(match id {
             1 if fields.is_empty() => Message::Ask,
             1 => Message::Challenge {
-                mechanisms: fields.list(Fields::long)?,
-                data: fields.short()?,
+                mechanisms: fields.list(FieldReader::long_string)?,
+                data: fields.short_string()?,
             },
             2 => Message::Authenticate {
-                mechanism: fields.short()?,
-                data: fields.short()?,
+                mechanism: fields.short_string()?,
+                data: fields.short_string()?,
             },
             3 => Message::Ok {
-                token: fields.short()?,
-                secret: fields.short()?,
+                token: fields.short_string()?,
+                secret: fields.short_string()?,
             },
             4 => Message::Nope {
                 code: fields.u32()?,
-                reason: fields.short()?,
+                reason: fields.short_string()?,
             },
             5 => Message::GetEndpoints {
-                token: fields.short()?,
+                token: fields.short_string()?,
             },
             6 => Message::ListEndpoints {
-                token: fields.short()?,
-                hosts: fields.list(Fields::long)?,
+                token: fields.short_string()?,
+                hosts: fields.list(FieldReader::long_string)?,
             },
             7 => Message::GetPeers {
-                secret: fields.short()?,
+                secret: fields.short_string()?,
             },
             8 => Message::ListPeers {
-                secret: fields.short()?,
-                peers: fields.list(|fields| Ok((fields.short()?, fields.long()?)))?,
+                secret: fields.short_string()?,
+                peers: fields.list(|fields| Ok((fields.short_string()?, fields.long_string()?)))?,
             },
             9 | 10 => Message::Remote {
                 is_shout: *id == 10,
-                secret: fields.short()?,
-                from: fields.short()?,
-                to: fields.short()?,
-                content: fields.short()?,
+                secret: fields.short_string()?,
+                from: fields.short_string()?,
+                to: fields.short_string()?,
+                content: fields.short_string()?,
             },
             11 | 12 => Message::RemotePeer {
                 is_there: *id == 11,
-                secret: fields.short()?,
-                peer: fields.short()?,
-                name: fields.short()?,
+                secret: fields.short_string()?,
+                peer: fields.short_string()?,
+                name: fields.short_string()?,
             },
             13 => Message::Stop,
             _ => return Err(ZreError::Unknown),
         })
     }
 
-    /// Its frame.
+    /// Encodes the message as a frame.
     pub fn emit(&self) -> Bytes {
-        let mut out = Writer::new(SIGNATURE, self.id(), VERSION);
+        let mut out = FieldWriter::new(SIGNATURE, self.id(), VERSION);
         match self {
             Message::Ask | Message::Stop => {}
-            Message::Endpoints(endpoints) => out.list(endpoints, |out, it| out.long(it)),
+            Message::Endpoints(endpoints) => out.list(endpoints, |out, it| out.long_string(it)),
             Message::Challenge { mechanisms, data } => {
-                out.list(mechanisms, |out, it| out.long(it));
-                out.short(data);
+                out.list(mechanisms, |out, it| out.long_string(it));
+                out.short_string(data);
             }
             Message::Authenticate {
                 mechanism: a,
@@ -180,23 +182,25 @@ impl Message {
                 token: a,
                 secret: b,
             } => {
-                out.short(a);
-                out.short(b);
+                out.short_string(a);
+                out.short_string(b);
             }
             Message::Nope { code, reason } => {
                 out.u32(*code);
-                out.short(reason);
+                out.short_string(reason);
             }
-            Message::GetEndpoints { token: it } | Message::GetPeers { secret: it } => out.short(it),
+            Message::GetEndpoints { token: it } | Message::GetPeers { secret: it } => {
+                out.short_string(it)
+            }
             Message::ListEndpoints { token, hosts } => {
-                out.short(token);
-                out.list(hosts, |out, host| out.long(host));
+                out.short_string(token);
+                out.list(hosts, |out, host| out.long_string(host));
             }
             Message::ListPeers { secret, peers } => {
-                out.short(secret);
+                out.short_string(secret);
                 out.list(peers, |out, (peer, name)| {
-                    out.short(peer);
-                    out.long(name);
+                    out.short_string(peer);
+                    out.long_string(name);
                 });
             }
             Message::Remote {
@@ -206,13 +210,13 @@ impl Message {
                 content,
                 ..
             } => [secret, from, to, content]
-                .map(|it| out.short(it))
+                .map(|it| out.short_string(it))
                 .into_iter()
                 .collect(),
             Message::RemotePeer {
                 secret, peer, name, ..
             } => [secret, peer, name]
-                .map(|it| out.short(it))
+                .map(|it| out.short_string(it))
                 .into_iter()
                 .collect(),
         }
@@ -241,7 +245,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_first_form_has_the_bytes_of_its_grammar() {
+    fn first_form_matches_its_grammar() {
         assert_eq!(&Message::Ask.emit()[..], b"\xaa\xa2\x01\x01");
         let answer = Message::Endpoints(vec!["tcp://a:1".into()]);
         assert_eq!(
@@ -251,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn messages_are_read_as_written() {
+    fn messages_round_trip() {
         let text = |it: &str| it.to_owned();
         let remote = |is_shout| Message::Remote {
             is_shout,
@@ -305,7 +309,7 @@ mod tests {
     }
 
     #[test]
-    fn other_whispers_are_none() {
+    fn invalid_whispers_are_refused() {
         for frame in [
             &b"hello"[..],
             b"\xaa\xa2",

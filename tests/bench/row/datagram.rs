@@ -1,4 +1,4 @@
-//! Row 7: calls of 200 bytes over UDP, 64 under way, against datagrams that are merely sent back.
+//! Row 7: 200-byte calls over UDP with 64 in flight, compared with a plain UDP echo.
 
 use std::io;
 use std::net::SocketAddr;
@@ -15,11 +15,11 @@ use crate::bare::{Bare, event_loop};
 use crate::fault::Fault;
 use crate::figure::{Figure, Figures};
 use crate::goal::Goal;
-use crate::measure::take;
+use crate::measure::measure_load;
 use crate::ours::{Access, Ring};
 use crate::process::Process;
 use crate::process::fetch;
-use crate::row::{Context, Row, in_turn};
+use crate::row::{Context, Row, rotated};
 
 const NUMBER: u32 = 7;
 const CALLS: (&str, &str) = ("calls", "/s");
@@ -27,16 +27,15 @@ const P50: (&str, &str) = ("call p50", "ms");
 const CPU: (&str, &str) = ("CPU of 1,000 calls", "s");
 
 const CLIENTS: usize = 64;
-/// A call without a MAC.
+/// Size of a call without a MAC.
 const CALL_BYTES: usize = 200;
-/// On loopback a datagram that is not answered by then was lost.
-const ANSWER_TIME_MAX: Duration = Duration::from_secs(2);
-/// Bytes of an answer.
-const ANSWER_BYTES_MAX: usize = 2_048;
-/// What each call carries besides.
+/// On loopback, a datagram without a reply after this time was lost.
+const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
+/// Size of the receive buffer.
+const REPLY_BYTES_MAX: usize = 2_048;
+/// Padding that brings a call to `CALL_BYTES`.
 const FILLER: &str = "................................................................";
 
-/// The row.
 pub const ROW: Row = Row {
     numbers: &[NUMBER],
     name: "calls of 200 bytes over UDP, 64 under way",
@@ -44,7 +43,7 @@ pub const ROW: Row = Row {
     goals: &[
         Goal::at_least(NUMBER, CALLS.0, 0.5, "echo").when_quiet(),
         Goal::at_least(NUMBER, CALLS.0, 0.4, "echo")
-            .of("roundel, MAC")
+            .for_system("roundel, MAC")
             .when_quiet(),
     ],
 };
@@ -63,24 +62,24 @@ fn run(context: &Context) -> Result<Vec<Figure>, Fault> {
     ];
     let mut figures = Figures::default();
     for rep in context.repetitions() {
-        for (name, system) in in_turn(&systems, rep) {
-            let taken = match system {
-                System::Roundel { signed } => ours(context, *signed),
+        for (name, system) in rotated(&systems, rep) {
+            let measured = match system {
+                System::Roundel { signed } => measure_roundel(context, *signed),
                 System::Echo => {
                     let bare = Bare::echo(context)?;
                     load(context, bare.addresses[0], &bare.processes, || Ok(None))
                 }
             };
-            let taken = taken.map_err(|fault| fault.of(name))?;
-            figures.add(NUMBER, name, CALLS, taken.per_second);
-            figures.add(NUMBER, name, P50, taken.p50_ms);
-            figures.add(NUMBER, name, CPU, taken.cpu_s_per_1000);
+            let measured = measured.map_err(|fault| fault.context(name))?;
+            figures.add(NUMBER, name, CALLS, measured.per_second);
+            figures.add(NUMBER, name, P50, measured.p50_ms);
+            figures.add(NUMBER, name, CPU, measured.cpu_s_per_1000);
         }
     }
-    Ok(figures.all())
+    Ok(figures.into_vec())
 }
 
-fn ours(context: &Context, signed: bool) -> Result<crate::measure::Taken, Fault> {
+fn measure_roundel(context: &Context, signed: bool) -> Result<crate::measure::Measurement, Fault> {
     let mut ring = Ring::start(context, Access::Keyed, &crate::process::free_ports::<1>()?)?;
     ring.settle()?;
     let address = ring.addresses[0];
@@ -96,7 +95,7 @@ fn load(
     address: SocketAddr,
     processes: &[Process],
     session: impl Fn() -> Result<Option<ClientSession>, Fault>,
-) -> Result<crate::measure::Taken, Fault> {
+) -> Result<crate::measure::Measurement, Fault> {
     event_loop(async {
         let mut clients = Vec::new();
         for _ in 0..CLIENTS {
@@ -106,50 +105,54 @@ fn load(
                 socket,
                 host: address.to_string(),
                 session: session()?,
-                answer: [0; ANSWER_BYTES_MAX],
+                reply: [0; REPLY_BYTES_MAX],
             });
         }
-        Ok(take(context, clients, processes).await?.1)
+        Ok(measure_load(context, clients, processes).await?.1)
     })
 }
 
-/// A session by the node's challenge, which it gives over TCP as well.
+/// Creates a signing session from the node's challenge, which is also available over TCP.
 fn session(
     address: SocketAddr,
     key: &roundel::security::key::ClusterKey,
 ) -> Result<ClientSession, Fault> {
-    let said: serde_json::Value = serde_json::from_str(&fetch(address, |it| it.get("/rnd1"))?)?;
-    let odd = || Fault::new(format!("{address} answers no challenge: {said}"));
-    let board = said["to"].as_str().and_then(hex::decode).ok_or_else(odd)?;
-    let nonce = said["nonce"]
+    let challenge: serde_json::Value =
+        serde_json::from_str(&fetch(address, |it| it.get("/rnd1"))?)?;
+    let malformed = || Fault::new(format!("{address} answers no challenge: {challenge}"));
+    let board = challenge["to"]
         .as_str()
         .and_then(hex::decode)
-        .ok_or_else(odd)?;
-    let boot = said["boot"].as_u64().ok_or_else(odd)?;
-    let mut own = [0; 16];
-    getrandom::fill(&mut own)?;
-    Ok(ClientSession::new(key, board, boot, nonce, own))
+        .ok_or_else(malformed)?;
+    let nonce = challenge["nonce"]
+        .as_str()
+        .and_then(hex::decode)
+        .ok_or_else(malformed)?;
+    let boot = challenge["boot"].as_u64().ok_or_else(malformed)?;
+    let mut client_nonce = [0; 16];
+    getrandom::fill(&mut client_nonce)?;
+    Ok(ClientSession::new(key, board, boot, nonce, client_nonce))
 }
 
-/// A socket of its own, one datagram under way.
+/// A client with its own socket and one datagram in flight.
 struct Client {
     socket: UdpSocket,
     host: String,
     session: Option<ClientSession>,
-    answer: [u8; ANSWER_BYTES_MAX],
+    reply: [u8; REPLY_BYTES_MAX],
 }
 
 impl Client {
-    /// The datagram of call `id`, and the number under which it is signed.
+    /// Returns the datagram for call `id` and the sequence number of its signature.
     fn datagram(&mut self, id: u64) -> (Vec<u8>, u64) {
         let with = |filler: &str| {
             format!(
                 "{{\"jsonrpc\":\"2.0\",\"id\":{id},\"method\":\"echo\",\"params\":[\"{filler}\"]}}"
             )
         };
-        let head = |length: usize, shown: &str| {
+        let head = |length: usize, authorization: &str| {
             format!(
-                "POST /rpc HTTP/1.1\r\nHost: {}\r\nContent-Type: application/json\r\n{shown}\
+                "POST /rpc HTTP/1.1\r\nHost: {}\r\nContent-Type: application/json\r\n{authorization}\
                  Content-Length: {length}\r\n\r\n",
                 self.host
             )
@@ -157,26 +160,27 @@ impl Client {
         let full = with(FILLER);
         let spare = head(full.len(), "").len() + full.len() - CALL_BYTES;
         let body = with(&FILLER[spare.min(FILLER.len())..]);
-        let (shown, seq) = match &mut self.session {
+        let (authorization, seq) = match &mut self.session {
             None => (String::new(), 0),
             Some(session) => {
-                let credentials = session.sign(&sent(&self.host), body.as_bytes());
+                let credentials = session.sign(&request_parts(&self.host), body.as_bytes());
                 (format!("Authorization: {credentials}\r\n"), credentials.seq)
             }
         };
-        let head = head(body.len(), &shown);
+        let head = head(body.len(), &authorization);
         ([head.as_bytes(), body.as_bytes()].concat(), seq)
     }
 
-    /// The answer is one, of status 200, and proved if the call was.
-    fn checks(&self, length: usize, seq: u64, sent_bytes: &[u8]) -> bool {
-        let answer = &self.answer[..length];
-        if answer == sent_bytes {
+    /// Whether the reply is an echo of an unsigned call, or has status 200 and, for a signed call,
+    /// a valid proof.
+    fn is_valid_reply(&self, length: usize, seq: u64, sent_bytes: &[u8]) -> bool {
+        let reply = &self.reply[..length];
+        if reply == sent_bytes {
             return self.session.is_none();
         }
         let mut fields = [httparse::EMPTY_HEADER; 16];
         let mut response = httparse::Response::new(&mut fields);
-        let Ok(httparse::Status::Complete(head)) = response.parse(answer) else {
+        let Ok(httparse::Status::Complete(head)) = response.parse(reply) else {
             return false;
         };
         let field = |name: &str| {
@@ -187,18 +191,18 @@ impl Client {
         let received = Received {
             status: response.code.unwrap_or(0),
             content_type: field("content-type"),
-            body: &answer[head..],
+            body: &reply[head..],
             proof: field("authentication-info"),
         };
         received.status == 200
             && self
                 .session
                 .as_ref()
-                .is_none_or(|session| session.check(&sent(&self.host), seq, &received))
+                .is_none_or(|session| session.check(&request_parts(&self.host), seq, &received))
     }
 }
 
-fn sent(host: &str) -> Sent<'_> {
+fn request_parts(host: &str) -> Sent<'_> {
     Sent {
         carriage: Carriage::Httpu,
         method: "POST",
@@ -214,13 +218,13 @@ impl Operation for Client {
     async fn once(&mut self, number: u64) -> io::Result<Kind> {
         let (datagram, seq) = self.datagram(number);
         self.socket.send(&datagram).await?;
-        let received = timeout(ANSWER_TIME_MAX, self.socket.recv(&mut self.answer)).await;
+        let received = timeout(REPLY_TIMEOUT, self.socket.recv(&mut self.reply)).await;
         let length = received.map_err(|_| io::Error::other("a datagram was not answered"))??;
-        match self.checks(length, seq, &datagram) {
+        match self.is_valid_reply(length, seq, &datagram) {
             true => Ok(Kind::Read),
             false => Err(io::Error::other(format!(
                 "no proper answer: {}",
-                String::from_utf8_lossy(&self.answer[..length])
+                String::from_utf8_lossy(&self.reply[..length])
             ))),
         }
     }

@@ -1,5 +1,5 @@
-//! Row 13: thirty boards on one bridge are started together; until each of them sees all thirty.
-//! serf's agents, which find each other by mDNS, in turn with ours.
+//! Row 13: the time until thirty boards, started together on one bridge, all see each other.
+//! Compared with serf agents, which discover each other by mDNS.
 
 use std::time::Instant;
 
@@ -11,14 +11,13 @@ use crate::ROUNDEL;
 use crate::fault::Fault;
 use crate::figure::{Figure, Figures};
 use crate::goal::Goal;
-use crate::lan::{BOARDS, FORM_TIME_MAX, Medium, guarded, keyed};
-use crate::row::{Context, Row, in_turn};
+use crate::lan::{BOARDS, FORM_TIME_MAX, Storage, catch_panic, keyed_lab};
+use crate::row::{Context, Row, rotated};
 use crate::serf::{self, Serf};
 
 const NUMBER: u32 = 13;
 const TIME: (&str, &str) = ("start of 30 until all see all", "s");
 
-/// The row.
 pub const ROW: Row = Row {
     numbers: &[NUMBER],
     name: "start of 30 boards on one bridge until all see all 30",
@@ -29,20 +28,20 @@ pub const ROW: Row = Row {
 type Measure = fn(&Context) -> Result<f64, Fault>;
 
 fn run(context: &Context) -> Result<Vec<Figure>, Fault> {
-    let systems: [(&str, Measure); 2] = [("roundel", ours), ("serf", serfs)];
+    let systems: [(&str, Measure); 2] = [("roundel", measure_roundel), ("serf", measure_serf)];
     let mut figures = Figures::default();
     for rep in context.repetitions() {
-        for (system, measure) in in_turn(&systems, rep) {
-            let seconds = guarded(|| measure(context))?;
+        for (system, measure) in rotated(&systems, rep) {
+            let seconds = catch_panic(|| measure(context))?;
             figures.add(NUMBER, system, TIME, seconds);
         }
     }
-    Ok(figures.all())
+    Ok(figures.into_vec())
 }
 
-/// Our nodes are asked, which takes its time, too.
-fn ours(context: &Context) -> Result<f64, Fault> {
-    let lab = keyed(context, "forming", BOARDS, Medium::Memory);
+/// roundel's nodes are polled, so the result includes the time of those requests.
+fn measure_roundel(context: &Context) -> Result<f64, Fault> {
+    let lab = keyed_lab(context, "forming", BOARDS, Storage::Memory);
     let start = Instant::now();
     let mut nodes = ring::exec(&lab, 0..BOARDS);
     nodes.iter_mut().for_each(Node::wait_ready);
@@ -59,10 +58,10 @@ fn ours(context: &Context) -> Result<f64, Fault> {
     Ok(start.elapsed().as_secs_f64())
 }
 
-fn serfs(_: &Context) -> Result<f64, Fault> {
+fn measure_serf(_: &Context) -> Result<f64, Fault> {
     let lab = Lab::in_memory(ROUNDEL, "forming-serf", BOARDS);
     let start = Instant::now();
     let agents = Serf::exec_all(&lab, BOARDS)?;
-    let seen = serf::until_all_see(&agents, BOARDS, start, FORM_TIME_MAX)?;
-    Ok(seen.as_secs_f64())
+    let elapsed = serf::wait_for_members(&agents, BOARDS, start, FORM_TIME_MAX)?;
+    Ok(elapsed.as_secs_f64())
 }

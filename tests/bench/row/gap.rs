@@ -1,5 +1,5 @@
-//! Row 16: quorum puts across the kill -9 of any one board of three, by clients of the other two:
-//! how many fail, and the longest time in which none was acknowledged.
+//! Row 16: quorum puts through two boards of three while the third is killed with SIGKILL. Measures
+//! the number of failed puts and the longest time without an acknowledgement.
 
 use std::thread;
 use std::time::Duration;
@@ -11,18 +11,18 @@ use roundel_test_support::lab::writer::Load;
 use crate::fault::Fault;
 use crate::figure::{Figure, Figures};
 use crate::goal::Goal;
-use crate::lan::{FORM_TIME_MAX, Medium, formed, guarded, keyed};
+use crate::lan::{FORM_TIME_MAX, Storage, catch_panic, form_ring, keyed_lab};
 use crate::row::{Context, Row};
 
 const NUMBER: u32 = 16;
 const BOARDS: usize = 3;
 const GAP: (&str, &str) = ("longest gap between acknowledged puts", "ms");
 const FAILED: (&str, &str) = ("failed puts", "");
-/// Puts go on so long before the kill and so much longer after it: by then the others know.
+/// Duration of the load before and after the kill. The other boards detect the failure within
+/// `AFTER`.
 const BEFORE: Duration = Duration::from_secs(2);
 const AFTER: Duration = Duration::from_secs(8);
 
-/// The row.
 pub const ROW: Row = Row {
     numbers: &[NUMBER],
     name: "quorum puts across any one kill -9",
@@ -33,13 +33,13 @@ pub const ROW: Row = Row {
     ],
 };
 
-/// Each board of a ring is killed once in a repetition.
+/// Each repetition kills every board of the ring once.
 fn run(context: &Context) -> Result<Vec<Figure>, Fault> {
     let mut figures = Figures::default();
     for _ in context.repetitions() {
-        guarded(|| {
-            let lab = keyed(context, "gap", BOARDS, Medium::Disk);
-            let mut nodes = formed(&lab, BOARDS);
+        catch_panic(|| {
+            let lab = keyed_lab(context, "gap", BOARDS, Storage::Disk);
+            let mut nodes = form_ring(&lab, BOARDS);
             for victim in 0..BOARDS {
                 let survivors = (0..BOARDS).filter(|board| *board != victim);
                 let survivors = survivors.map(|board| &nodes[board]);
@@ -58,5 +58,5 @@ fn run(context: &Context) -> Result<Vec<Figure>, Fault> {
             Ok(())
         })?;
     }
-    Ok(figures.all())
+    Ok(figures.into_vec())
 }

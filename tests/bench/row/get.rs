@@ -1,4 +1,4 @@
-//! Rows 5 and 6: gets of 64 clients, answered by the copy at hand or agreed on by a quorum.
+//! Rows 5 and 6: gets by 64 clients, served from the local replica or by a quorum.
 
 use std::net::SocketAddr;
 
@@ -10,10 +10,10 @@ use crate::etcd::{Call, Etcd};
 use crate::fault::Fault;
 use crate::figure::{Figure, Figures};
 use crate::goal::Goal;
-use crate::measure::{Taken, clients, fill, take};
+use crate::measure::{Measurement, clients, fill, measure_load};
 use crate::ours::{Access, Ring};
 use crate::process::Process;
-use crate::row::{Context, Row, in_turn};
+use crate::row::{Context, Row, rotated};
 
 const GETS: (&str, &str) = ("gets", "/s");
 const P50: (&str, &str) = ("get p50", "ms");
@@ -22,7 +22,6 @@ const CPU: (&str, &str) = ("CPU of 1,000 gets", "s");
 
 const CLIENTS: usize = 64;
 
-/// The row.
 pub const ROW: Row = Row {
     numbers: &[5, 6],
     name: "gets at the copy and by quorum, 64 clients",
@@ -36,21 +35,21 @@ pub const ROW: Row = Row {
 type Measure = fn(&Context, &mut Figures) -> Result<(), Fault>;
 
 fn run(context: &Context) -> Result<Vec<Figure>, Fault> {
-    let systems: [Measure; 4] = [ours, hello, ceiling, etcd];
+    let systems: [Measure; 4] = [measure_roundel, hello, ceiling, etcd];
     let mut figures = Figures::default();
     for rep in context.repetitions() {
-        for measure in in_turn(&systems, rep) {
+        for measure in rotated(&systems, rep) {
             measure(context, &mut figures)?;
         }
     }
-    Ok(figures.all())
+    Ok(figures.into_vec())
 }
 
-fn add(figures: &mut Figures, row: u32, system: &str, taken: &Taken) {
-    figures.add(row, system, GETS, taken.per_second);
-    figures.add(row, system, P50, taken.p50_ms);
-    figures.add(row, system, P99, taken.p99_ms);
-    figures.add(row, system, CPU, taken.cpu_s_per_1000);
+fn add(figures: &mut Figures, row: u32, system: &str, measurement: &Measurement) {
+    figures.add(row, system, GETS, measurement.per_second);
+    figures.add(row, system, P50, measurement.p50_ms);
+    figures.add(row, system, P99, measurement.p99_ms);
+    figures.add(row, system, CPU, measurement.cpu_s_per_1000);
 }
 
 fn store(addresses: &[SocketAddr]) -> Result<(), Fault> {
@@ -63,49 +62,59 @@ fn gets(
     addresses: &[SocketAddr],
     processes: &[Process],
     consistency: Option<Consistency>,
-) -> Result<Taken, Fault> {
+) -> Result<Measurement, Fault> {
     let clients = clients(addresses, CLIENTS, Task::Random(Mix::Get), consistency);
-    event_loop(async { Ok(take(context, clients, processes).await?.1) })
+    event_loop(async { Ok(measure_load(context, clients, processes).await?.1) })
 }
 
-fn ours(context: &Context, figures: &mut Figures) -> Result<(), Fault> {
+fn measure_roundel(context: &Context, figures: &mut Figures) -> Result<(), Fault> {
     let ring = Ring::of_three(context, Access::Keyed)?;
-    let measured = |fault: Fault| fault.of("roundel");
+    let measured = |fault: Fault| fault.context("roundel");
     store(&ring.addresses).map_err(measured)?;
     for (row, consistency) in [(5, Consistency::One), (6, Consistency::Quorum)] {
         let consistency = Some(consistency);
-        let taken = gets(context, &ring.addresses, &ring.processes, consistency);
-        add(figures, row, "roundel", &taken.map_err(measured)?);
+        let measurement = gets(context, &ring.addresses, &ring.processes, consistency);
+        add(figures, row, "roundel", &measurement.map_err(measured)?);
     }
     Ok(())
 }
 
 fn hello(context: &Context, figures: &mut Figures) -> Result<(), Fault> {
     let bare = Bare::hello(context)?;
-    let taken = gets(context, &bare.addresses, &bare.processes, None);
-    add(figures, 5, "hello", &taken.map_err(|it| it.of("hello"))?);
+    let measurement = gets(context, &bare.addresses, &bare.processes, None);
+    add(
+        figures,
+        5,
+        "hello",
+        &measurement.map_err(|it| it.context("hello"))?,
+    );
     Ok(())
 }
 
 fn ceiling(context: &Context, figures: &mut Figures) -> Result<(), Fault> {
     let bare = Bare::ceiling(context)?;
-    let named = |fault: Fault| fault.of("ceiling");
+    let named = |fault: Fault| fault.context("ceiling");
     store(&bare.addresses).map_err(named)?;
-    let taken = gets(context, &bare.addresses, &bare.processes, None);
-    add(figures, 5, "ceiling", &taken.map_err(named)?);
+    let measurement = gets(context, &bare.addresses, &bare.processes, None);
+    add(figures, 5, "ceiling", &measurement.map_err(named)?);
     Ok(())
 }
 
 fn etcd(context: &Context, figures: &mut Figures) -> Result<(), Fault> {
-    let etcd = Etcd::ready(context)?;
-    let taken = event_loop(async {
+    let etcd = Etcd::start_and_wait(context)?;
+    let measurement = event_loop(async {
         let clients = fill(etcd.clients(CLIENTS, Call::Fill).await?).await?;
         let clients = clients
             .into_iter()
             .map(|client| client.for_call(Call::Get))
             .collect();
-        Ok(take(context, clients, &etcd.processes).await?.1)
+        Ok(measure_load(context, clients, &etcd.processes).await?.1)
     });
-    add(figures, 6, "etcd", &taken.map_err(|it| it.of("etcd"))?);
+    add(
+        figures,
+        6,
+        "etcd",
+        &measurement.map_err(|it| it.context("etcd"))?,
+    );
     Ok(())
 }

@@ -1,7 +1,7 @@
-//! Rows 9, 10 and 11: memory, processor time and flash writes of a node that nobody asks anything,
-//! alone and in a ring of thirty; serf's agents on the same LAN for compare.
+//! Rows 9, 10 and 11: memory, CPU time and disk writes of an idle node, alone and in a ring of
+//! thirty. Compared with serf agents on the same kind of LAN.
 //!
-//! The watch begins once a ring has formed and nothing has been written for a while.
+//! The measurement begins once the rings have formed and nothing has been written for a while.
 
 use std::thread;
 use std::time::{Duration, Instant};
@@ -13,7 +13,7 @@ use crate::ROUNDEL;
 use crate::fault::Fault;
 use crate::figure::{Figure, Figures};
 use crate::goal::Goal;
-use crate::lan::{BOARDS, FORM_TIME_MAX, Medium, formed, guarded, keyed};
+use crate::lan::{BOARDS, FORM_TIME_MAX, Storage, catch_panic, form_ring, keyed_lab};
 use crate::process::Usage;
 use crate::row::{Context, Row};
 use crate::serf::{self, Serf};
@@ -21,9 +21,9 @@ use crate::serf::{self, Serf};
 const MEMORY: u32 = 9;
 const PROCESSOR: u32 = 10;
 const FLASH: u32 = 11;
-/// Nothing has been written for so long: the start is over.
-const STILL_TIME: Duration = Duration::from_secs(10);
-const STILL_TIME_MAX: Duration = Duration::from_secs(180);
+/// Startup counts as finished when nothing has been written for this long.
+const QUIET_TIME: Duration = Duration::from_secs(10);
+const QUIET_TIMEOUT: Duration = Duration::from_secs(180);
 const POLL: Duration = Duration::from_millis(200);
 
 const RSS_ALONE: (&str, &str) = ("memory alone", "MB");
@@ -33,7 +33,6 @@ const CPU_RING: (&str, &str) = ("processor in a ring of 30, mean", "%");
 const WRITTEN_ALONE: (&str, &str) = ("written alone", "B");
 const WRITTEN_RING: (&str, &str) = ("written in a ring of 30, most", "B");
 
-/// The rows.
 pub const ROW: Row = Row {
     numbers: &[MEMORY, PROCESSOR, FLASH],
     name: "idle: memory, processor time and flash writes, alone and in a ring of 30",
@@ -47,42 +46,45 @@ pub const ROW: Row = Row {
     ],
 };
 
-/// All are watched in the same minutes: what the machine does besides, it does to each of them, and
-/// together they take a tenth of a core. Ten minutes repeat what matters by themselves.
+/// All systems are observed at the same time, so background load affects them equally; together
+/// they use a tenth of a core. There are no repetitions, because the periodic work recurs often
+/// enough in ten minutes.
 fn run(context: &Context) -> Result<Vec<Figure>, Fault> {
-    guarded(|| {
-        let [alone, ring] = [1, BOARDS].map(|boards| keyed(context, "idle", boards, Medium::Disk));
-        let [alone, ring] = [(&alone, 1), (&ring, BOARDS)].map(|(lab, boards)| formed(lab, boards));
+    catch_panic(|| {
+        let [alone, ring] =
+            [1, BOARDS].map(|boards| keyed_lab(context, "idle", boards, Storage::Disk));
+        let [alone, ring] =
+            [(&alone, 1), (&ring, BOARDS)].map(|(lab, boards)| form_ring(lab, boards));
         let [one, all] = [1, BOARDS].map(|boards| Lab::in_memory(ROUNDEL, "idle-serf", boards));
         let [one, all] = [(&one, 1), (&all, BOARDS)].map(|(lab, boards)| agents(lab, boards));
         let (one, all) = (one?, all?);
         let systems: [(&str, &dyn Fn() -> Usages); 4] = [
-            ("roundel", &|| alone.iter().map(of_node).collect()),
-            ("roundel", &|| ring.iter().map(of_node).collect()),
+            ("roundel", &|| alone.iter().map(node_usage).collect()),
+            ("roundel", &|| ring.iter().map(node_usage).collect()),
             ("serf", &|| one.iter().map(Serf::usage).collect()),
             ("serf", &|| all.iter().map(Serf::usage).collect()),
         ];
-        let look = || systems.iter().map(|(_, usages)| usages()).collect();
-        let idle = watch(context, look)?;
+        let sample = || systems.iter().map(|(_, usages)| usages()).collect();
+        let idle = watch(context, sample)?;
         let mut figures = Figures::default();
         for ((system, _), idle) in systems.iter().zip(idle) {
             idle.add_to(&mut figures, system);
         }
-        Ok(figures.all())
+        Ok(figures.into_vec())
     })
 }
 
-/// What each board of a system has used.
+/// Resource usage of each board of a system.
 type Usages = Result<Vec<Usage>, Fault>;
 
 fn agents(lab: &Lab, boards: usize) -> Result<Vec<Serf>, Fault> {
     let start = Instant::now();
     let agents = Serf::exec_all(lab, boards)?;
-    serf::until_all_see(&agents, boards, start, FORM_TIME_MAX)?;
+    serf::wait_for_members(&agents, boards, start, FORM_TIME_MAX)?;
     Ok(agents)
 }
 
-/// Of all boards of a ring.
+/// Idle usage, aggregated over all boards of a ring.
 #[derive(Clone, Copy, Debug)]
 struct Idle {
     boards: usize,
@@ -121,46 +123,46 @@ impl Idle {
     }
 }
 
-fn of_node(node: &Node) -> Result<Usage, Fault> {
-    crate::process::usage(node.pid().as_raw().cast_unsigned()).map_err(|it| it.of(&node.name))
+fn node_usage(node: &Node) -> Result<Usage, Fault> {
+    crate::process::usage(node.pid().as_raw().cast_unsigned()).map_err(|it| it.context(&node.name))
 }
 
-/// What the systems do once all of them are still.
+/// Waits for the startup writes to end, then measures the idle usage of each system.
 fn watch(
     context: &Context,
-    look: impl Fn() -> Result<Vec<Vec<Usage>>, Fault>,
+    sample: impl Fn() -> Result<Vec<Vec<Usage>>, Fault>,
 ) -> Result<Vec<Idle>, Fault> {
-    until_still(&look)?;
-    let (before, start) = (look()?, Instant::now());
+    wait_until_quiet(&sample)?;
+    let (before, start) = (sample()?, Instant::now());
     thread::sleep(context.idle);
-    let (after, seconds) = (look()?, start.elapsed().as_secs_f64());
+    let (after, seconds) = (sample()?, start.elapsed().as_secs_f64());
     let pairs = before.iter().zip(&after);
     Ok(pairs
         .map(|(before, after)| Idle::between(before, after, seconds))
         .collect())
 }
 
-/// Waits until the writing of the start is over.
-fn until_still(look: impl Fn() -> Result<Vec<Vec<Usage>>, Fault>) -> Result<(), Fault> {
+/// Waits until no process has written for `QUIET_TIME`.
+fn wait_until_quiet(sample: impl Fn() -> Result<Vec<Vec<Usage>>, Fault>) -> Result<(), Fault> {
     let start = Instant::now();
     let written = || -> Result<Vec<f64>, Fault> {
-        Ok(look()?
+        Ok(sample()?
             .iter()
             .flatten()
             .map(|usage| usage.written_bytes)
             .collect())
     };
     let (mut last, mut since) = (written()?, Instant::now());
-    while since.elapsed() < STILL_TIME {
-        if start.elapsed() > STILL_TIME_MAX {
+    while since.elapsed() < QUIET_TIME {
+        if start.elapsed() > QUIET_TIMEOUT {
             return Err(Fault::new(format!(
-                "somebody still writes {STILL_TIME_MAX:?} after the ring has formed"
+                "somebody still writes {QUIET_TIMEOUT:?} after the ring has formed"
             )));
         }
         thread::sleep(POLL);
-        let present = written()?;
-        if present != last {
-            (last, since) = (present, Instant::now());
+        let current = written()?;
+        if current != last {
+            (last, since) = (current, Instant::now());
         }
     }
     Ok(())

@@ -1,13 +1,13 @@
-//! Rows 17 and 18: hops of lookups among 10,000 boards, and just after half of them have failed;
-//! the machines of mode `partial` in one process, as `tests/scale` drives them. And hops in mode
-//! `full`, of real boards.
+//! Rows 17 and 18: lookup hops among 10,000 boards, also right after half of them have failed. The
+//! state machines of mode `partial` run in one process, driven as in `tests/scale`. Hops in mode
+//! `full` are measured on real boards.
 
 use serde_json::json;
 
 use crate::fault::Fault;
 use crate::figure::{Figure, Figures};
 use crate::goal::Goal;
-use crate::lan::{Medium, formed, guarded, keyed};
+use crate::lan::{Storage, catch_panic, form_ring, keyed_lab};
 use crate::row::{Context, Row};
 use crate::survey::{grow, kill_half, look_up, rounds_until};
 
@@ -18,13 +18,12 @@ const LOOKUPS: usize = 10_000;
 const MEAN: (&str, &str) = ("hops, mean", "");
 const P99: (&str, &str) = ("hops, p99", "");
 const BAD: (&str, &str) = ("wrong or failed of 10,000", "");
-/// Mode `full` computes its ring: what ten boards say, all of them would.
+/// Mode `full` computes the ring from the roster, so ten boards are representative of any number.
 const FULL_BOARDS: usize = 10;
 const FULL_LOOKUPS: usize = 200;
 const FULL: &str = "roundel, mode full";
 const MOST: (&str, &str) = ("hops, most", "");
 
-/// The rows.
 pub const ROW: Row = Row {
     numbers: &[HOPS, FAILED],
     name: "lookups among 10,000 boards, and after half of them have failed",
@@ -33,21 +32,21 @@ pub const ROW: Row = Row {
         Goal::within(HOPS, MEAN.0, 6.0),
         Goal::within(HOPS, P99.0, 10.0),
         Goal::within(HOPS, BAD.0, 0.0),
-        Goal::within(HOPS, MOST.0, 1.0).of(FULL),
+        Goal::within(HOPS, MOST.0, 1.0).for_system(FULL),
         Goal::within(FAILED, BAD.0, 0.0),
     ],
 };
 
 fn run(context: &Context) -> Result<Vec<Figure>, Fault> {
     let mut figures = Figures::default();
-    guarded(|| {
+    catch_panic(|| {
         partial(&mut figures);
         full(context, &mut figures)
     })?;
-    Ok(figures.all())
+    Ok(figures.into_vec())
 }
 
-/// The world is drawn from a seed: a repetition would give the very same.
+/// The simulation is seeded, so repetitions would give identical results.
 fn partial(figures: &mut Figures) {
     let mut world = grow(BOARDS);
     rounds_until(&mut world, |it| it.is_ideal() && it.has_ideal_fingers());
@@ -62,8 +61,8 @@ fn partial(figures: &mut Figures) {
 }
 
 fn full(context: &Context, figures: &mut Figures) -> Result<(), Fault> {
-    let lab = keyed(context, "hops", FULL_BOARDS, Medium::Memory);
-    let nodes = formed(&lab, FULL_BOARDS);
+    let lab = keyed_lab(context, "hops", FULL_BOARDS, Storage::Memory);
+    let nodes = form_ring(&lab, FULL_BOARDS);
     let mut most = 0;
     for number in 0..FULL_LOOKUPS {
         let node = &nodes[number % FULL_BOARDS];

@@ -1,4 +1,4 @@
-//! The rows, a line each, and what they are given.
+//! The table of benchmark rows, and the context in which they run.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -27,13 +27,12 @@ mod strong;
 
 /// A measurement that gives the figures of one or more rows of the table of goals.
 pub struct Row {
-    /// Their numbers there.
+    /// Row numbers in the table of goals.
     pub numbers: &'static [u32],
-    /// What is measured.
+    /// Description of the measurement.
     pub name: &'static str,
-    /// Measures it; an error of any system fails the row.
+    /// Runs the measurement. An error in any system fails the row.
     pub run: fn(&Context) -> Result<Vec<Figure>, Fault>,
-    /// What must be reached.
     pub goals: &'static [Goal],
 }
 
@@ -60,26 +59,26 @@ pub const ROWS: &[Row] = &[
     share::ROW,
 ];
 
-/// What a row needs to know.
+/// Settings and working directory shared by all rows.
 pub struct Context {
-    /// How often each system is measured.
+    /// Number of times that each system is measured.
     pub reps: u32,
-    /// How long a load lasts.
+    /// Duration of each load.
     pub time: Duration,
-    /// How long idle nodes are watched.
+    /// How long idle nodes are observed.
     pub idle: Duration,
-    /// The roundel that is measured.
+    /// The roundel binary under test.
     pub binary: PathBuf,
-    /// This program, which is also the bare servers.
-    pub own: PathBuf,
+    /// The benchmark's own executable, which also provides the bare servers.
+    pub bench_exe: PathBuf,
     data: TempDir,
 }
 
 impl Context {
-    /// Makes the directory for the data of this run.
+    /// Creates the context and the data directory of this run.
     pub fn new(args: &Args) -> Result<Self, Fault> {
         std::fs::create_dir_all(&args.out)
-            .map_err(|error| Fault::from(error).of(args.out.display()))?;
+            .map_err(|error| Fault::from(error).context(args.out.display()))?;
         let data = tempfile::Builder::new()
             .prefix("data-")
             .tempdir_in(&args.out)?;
@@ -87,53 +86,53 @@ impl Context {
             reps: args.reps,
             time: Duration::from_secs(args.seconds),
             idle: Duration::from_secs(args.idle_seconds),
-            // Servers run in directories of their own.
+            // The path must be absolute, because servers run in their own directories.
             binary: args
                 .binary
                 .canonicalize()
-                .map_err(|error| Fault::from(error).of(args.binary.display()))?,
-            own: std::env::current_exe()?,
+                .map_err(|error| Fault::from(error).context(args.binary.display()))?,
+            bench_exe: std::env::current_exe()?,
             data,
         })
     }
 
-    /// The directory below which all data lies.
+    /// The directory that contains all data of this run.
     pub fn dir(&self) -> &Path {
         self.data.path()
     }
 
-    /// A directory nobody has used, removed with the value.
-    pub fn fresh(&self, name: &str) -> Result<TempDir, Fault> {
-        let made = tempfile::Builder::new().prefix(name).tempdir_in(self.dir());
-        made.map_err(Fault::from)
+    /// Creates an empty directory that is removed on drop.
+    pub fn temp_dir(&self, name: &str) -> Result<TempDir, Fault> {
+        let created = tempfile::Builder::new().prefix(name).tempdir_in(self.dir());
+        created.map_err(Fault::from)
     }
 
-    /// Numbers of the repetitions; each is said on standard error as it begins.
+    /// Iterates over the repetitions and prints each number to standard error as it begins.
     pub fn repetitions(&self) -> impl Iterator<Item = usize> {
         let reps = self.reps as usize;
         (0..reps).inspect(move |rep| eprintln!("  repetition {} of {reps}", rep + 1))
     }
 }
 
-/// The systems in the order of a repetition: each begins as often as the others.
-pub fn in_turn<T>(systems: &[T], rep: usize) -> impl Iterator<Item = &T> {
+/// Rotates the order of the systems for each repetition, so that each goes first equally often.
+pub fn rotated<T>(systems: &[T], rep: usize) -> impl Iterator<Item = &T> {
     let (after, before) = systems.split_at(rep % systems.len().max(1));
     before.iter().chain(after)
 }
 
 impl Row {
-    /// `1, 2, 8`.
-    pub fn spoken_numbers(&self) -> String {
+    /// Formats the row numbers, as in `1, 2, 8`.
+    pub fn format_numbers(&self) -> String {
         let numbers = self.numbers.iter().map(u32::to_string);
         numbers.collect::<Vec<_>>().join(", ")
     }
 }
 
-/// The rows of these numbers, or all.
+/// Returns the rows with these numbers, or all rows if `numbers` is empty.
 ///
 /// # Errors
-/// A number that no row has.
-pub fn chosen(numbers: &[u32]) -> Result<Vec<&'static Row>, Fault> {
+/// A number matches no row.
+pub fn select(numbers: &[u32]) -> Result<Vec<&'static Row>, Fault> {
     let known = |number: &&u32| ROWS.iter().any(|row| row.numbers.contains(number));
     if let Some(unknown) = numbers.iter().find(|number| !known(number)) {
         return Err(Fault::new(format!(

@@ -1,5 +1,6 @@
-//! Row 21: reading a JSON-RPC request of 210 bytes: by us, into a tree that owns all of it, and
-//! into a struct of slices, which is the least that can be done. In one process, in turn.
+//! Row 21: parsing a JSON-RPC request of 210 bytes. Compares roundel's parser with an owned
+//! `serde_json::Value` and with a struct of borrowed slices, which is the minimum. All three run in
+//! turn in one process.
 
 use std::borrow::Cow;
 use std::hint::black_box;
@@ -12,17 +13,16 @@ use serde_json::value::RawValue;
 use crate::fault::Fault;
 use crate::figure::{Figure, Figures};
 use crate::goal::Goal;
-use crate::row::{Context, Row, in_turn};
+use crate::row::{Context, Row, rotated};
 
 const NUMBER: u32 = 21;
 const TIME: (&str, &str) = ("parse of 210 B", "ns");
-/// Parses timed at once.
+/// Number of parses that are timed together.
 const BATCH: u32 = 20_000;
-/// Batches of a repetition; the fastest counts: what others do to a batch only makes it slower.
+/// Batches per repetition. The fastest counts, because interference can only slow a batch down.
 const BATCHES: usize = 10;
 const BYTES: usize = 210;
 
-/// The row.
 pub const ROW: Row = Row {
     numbers: &[NUMBER],
     name: "JSON-RPC parse of 210 bytes, in one process",
@@ -30,7 +30,7 @@ pub const ROW: Row = Row {
     goals: &[Goal::at_most(NUMBER, TIME.0, 1.3, "borrowed struct")],
 };
 
-/// The least a reader can make of a request.
+/// The cheapest useful representation of a request.
 #[derive(Deserialize)]
 struct Borrowed<'a> {
     jsonrpc: &'a str,
@@ -49,15 +49,15 @@ fn document() -> String {
     [head, &value, tail].concat()
 }
 
-fn ours(bytes: &[u8]) -> bool {
+fn parse_roundel(bytes: &[u8]) -> bool {
     matches!(black_box(Message::parse(bytes)), Ok(Message::Single(Ok(_))))
 }
 
-fn tree(bytes: &[u8]) -> bool {
+fn parse_owned(bytes: &[u8]) -> bool {
     black_box(serde_json::from_slice::<serde_json::Value>(bytes)).is_ok()
 }
 
-fn borrowed(bytes: &[u8]) -> bool {
+fn parse_borrowed(bytes: &[u8]) -> bool {
     let read = black_box(serde_json::from_slice::<Borrowed>(bytes));
     read.is_ok_and(|it| {
         let method = !it.method.is_empty();
@@ -69,16 +69,16 @@ type Reader = (&'static str, fn(&[u8]) -> bool);
 
 fn run(context: &Context) -> Result<Vec<Figure>, Fault> {
     let systems: [Reader; 3] = [
-        ("roundel", ours),
-        ("serde_json Value", tree),
-        ("borrowed struct", borrowed),
+        ("roundel", parse_roundel),
+        ("serde_json Value", parse_owned),
+        ("borrowed struct", parse_borrowed),
     ];
     let document = document();
     let mut figures = Figures::default();
     for rep in context.repetitions() {
         let mut fastest = [f64::INFINITY; 3];
         for batch in 0..BATCHES {
-            for (at, (name, read)) in in_turn(&[0, 1, 2], rep + batch).map(|at| (*at, systems[*at]))
+            for (at, (name, read)) in rotated(&[0, 1, 2], rep + batch).map(|at| (*at, systems[*at]))
             {
                 let ns = time(document.as_bytes(), read).ok_or_else(|| {
                     Fault::new(format!("{name} does not read the request of this row"))
@@ -90,10 +90,10 @@ fn run(context: &Context) -> Result<Vec<Figure>, Fault> {
             figures.add(NUMBER, name, TIME, ns);
         }
     }
-    Ok(figures.all())
+    Ok(figures.into_vec())
 }
 
-/// Nanoseconds of a parse; none: it failed.
+/// Returns the nanoseconds per parse, or `None` if parsing failed.
 fn time(document: &[u8], read: fn(&[u8]) -> bool) -> Option<f64> {
     let start = Instant::now();
     let good = (0..BATCH).all(|_| read(black_box(document)));

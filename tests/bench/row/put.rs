@@ -1,5 +1,5 @@
-//! Rows 1, 2, 8 and 12: durable quorum puts of 64 clients, what they cost, and what memory is held
-//! after them. Rows 3 and 12: the same of one client.
+//! Rows 1, 2, 8 and 12: durable quorum puts by 64 clients, their cost, and memory use afterwards.
+//! Rows 3 and 12: the same with one client.
 
 use roundel::cli::bench::workload::{Mix, Task};
 
@@ -8,10 +8,10 @@ use crate::etcd::{Call, Etcd};
 use crate::fault::Fault;
 use crate::figure::{Figure, Figures};
 use crate::goal::Goal;
-use crate::measure::{Taken, clients, take};
+use crate::measure::{Measurement, clients, measure_load};
 use crate::ours::{Access, Ring};
 use crate::process::Process;
-use crate::row::{Context, Row, in_turn};
+use crate::row::{Context, Row, rotated};
 
 const PUTS: (&str, &str) = ("puts", "/s");
 const P50: (&str, &str) = ("put p50", "ms");
@@ -23,10 +23,9 @@ const DISK: (&str, &str) = ("disk of a put", "B");
 const DISK_ALONE: (&str, &str) = ("disk of a put, 1 client", "B");
 const CPU_ALONE: (&str, &str) = ("CPU of 1,000 puts, 1 client", "s");
 
-/// Clients of the first row.
+/// Number of clients in `MANY_CLIENTS`.
 const MANY: usize = 64;
 
-/// Puts of many clients.
 pub const MANY_CLIENTS: Row = Row {
     numbers: &[1, 2, 8, 12],
     name: "durable quorum puts, 64 clients",
@@ -43,7 +42,6 @@ pub const MANY_CLIENTS: Row = Row {
     ],
 };
 
-/// Puts of one.
 pub const ONE_CLIENT: Row = Row {
     numbers: &[3, 12],
     name: "durable quorum puts, 1 client",
@@ -54,7 +52,7 @@ pub const ONE_CLIENT: Row = Row {
     ],
 };
 
-/// What takes puts.
+/// A system under test.
 #[derive(Clone, Copy, Debug)]
 enum System {
     Roundel(Access),
@@ -74,9 +72,9 @@ impl System {
         }
     }
 
-    /// Starts it anew and measures it.
-    fn take(self, context: &Context, count: usize) -> Result<Taken, Fault> {
-        let taken = match self {
+    /// Starts a fresh instance of the system and measures it with `count` clients.
+    fn measure(self, context: &Context, count: usize) -> Result<Measurement, Fault> {
+        let measured = match self {
             System::Roundel(access) => {
                 let ring = Ring::of_three(context, access)?;
                 json_rpc(context, &ring.addresses, count, &ring.processes)
@@ -86,21 +84,21 @@ impl System {
                 json_rpc(context, &bare.addresses, count, &bare.processes)
             }
             System::Etcd => {
-                let etcd = Etcd::ready(context)?;
+                let etcd = Etcd::start_and_wait(context)?;
                 event_loop(async {
                     let clients = etcd.clients(count, Call::Put).await?;
-                    Ok(take(context, clients, &etcd.processes).await?.1)
+                    Ok(measure_load(context, clients, &etcd.processes).await?.1)
                 })
             }
             System::EtcdGateway => {
-                let etcd = Etcd::ready(context)?;
+                let etcd = Etcd::start_and_wait(context)?;
                 event_loop(async {
                     let clients = etcd.gateway_clients(count).await?;
-                    Ok(take(context, clients, &etcd.processes).await?.1)
+                    Ok(measure_load(context, clients, &etcd.processes).await?.1)
                 })
             }
         };
-        taken.map_err(|fault| fault.of(self.name()))
+        measured.map_err(|fault| fault.context(self.name()))
     }
 }
 
@@ -109,9 +107,9 @@ fn json_rpc(
     addresses: &[std::net::SocketAddr],
     count: usize,
     processes: &[Process],
-) -> Result<Taken, Fault> {
+) -> Result<Measurement, Fault> {
     let clients = clients(addresses, count, Task::Random(Mix::Put), None);
-    event_loop(async { Ok(take(context, clients, processes).await?.1) })
+    event_loop(async { Ok(measure_load(context, clients, processes).await?.1) })
 }
 
 fn many_clients(context: &Context) -> Result<Vec<Figure>, Fault> {
@@ -124,19 +122,19 @@ fn many_clients(context: &Context) -> Result<Vec<Figure>, Fault> {
     ];
     let mut figures = Figures::default();
     for rep in context.repetitions() {
-        for system in in_turn(&systems, rep) {
-            let taken = system.take(context, MANY)?;
+        for system in rotated(&systems, rep) {
+            let measured = system.measure(context, MANY)?;
             let mut add = |row, measure, sample| figures.add(row, system.name(), measure, sample);
-            add(1, PUTS, taken.per_second);
-            add(1, P50, taken.p50_ms);
-            add(1, P99, taken.p99_ms);
-            add(2, CPU, taken.cpu_s_per_1000);
-            add(8, MEMORY, taken.rss_mb);
-            add(8, MEMORY_EACH, taken.rss_mb / 3.0);
-            add(12, DISK, taken.written_bytes_each);
+            add(1, PUTS, measured.per_second);
+            add(1, P50, measured.p50_ms);
+            add(1, P99, measured.p99_ms);
+            add(2, CPU, measured.cpu_s_per_1000);
+            add(8, MEMORY, measured.rss_mb);
+            add(8, MEMORY_EACH, measured.rss_mb / 3.0);
+            add(12, DISK, measured.written_bytes_per_op);
         }
     }
-    Ok(figures.all())
+    Ok(figures.into_vec())
 }
 
 fn one_client(context: &Context) -> Result<Vec<Figure>, Fault> {
@@ -147,14 +145,14 @@ fn one_client(context: &Context) -> Result<Vec<Figure>, Fault> {
     ];
     let mut figures = Figures::default();
     for rep in context.repetitions() {
-        for system in in_turn(&systems, rep) {
-            let taken = system.take(context, 1)?;
+        for system in rotated(&systems, rep) {
+            let measured = system.measure(context, 1)?;
             let mut add = |row, measure, sample| figures.add(row, system.name(), measure, sample);
-            add(3, P50, taken.p50_ms);
-            add(3, P99, taken.p99_ms);
-            add(3, CPU_ALONE, taken.cpu_s_per_1000);
-            add(12, DISK_ALONE, taken.written_bytes_each);
+            add(3, P50, measured.p50_ms);
+            add(3, P99, measured.p99_ms);
+            add(3, CPU_ALONE, measured.cpu_s_per_1000);
+            add(12, DISK_ALONE, measured.written_bytes_per_op);
         }
     }
-    Ok(figures.all())
+    Ok(figures.into_vec())
 }

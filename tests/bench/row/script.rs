@@ -1,5 +1,5 @@
-//! Rows 27 to 29: methods in JavaScript beside functions of Redis, gets beside a script without an
-//! end, and how soon a put sets off its trigger on another board.
+//! Rows 27 to 29: JavaScript methods compared with Redis functions, gets while a script loops
+//! forever, and the latency from a put to its trigger on another board.
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpListener};
@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use roundel::cli::bench::connection::{Connection, Way};
+use roundel::cli::bench::connection::{ConnectOptions, Connection};
 use roundel::cli::bench::load::{Kind, Operation};
 use roundel::cli::bench::workload::{Mix, Task};
 use roundel::cli::client::credential::Credential;
@@ -22,11 +22,11 @@ use crate::bare::event_loop;
 use crate::fault::Fault;
 use crate::figure::{Figure, Figures};
 use crate::goal::Goal;
-use crate::measure::{Taken, clients, fill, take};
-use crate::ours::{Access, Ring, ask};
+use crate::measure::{Measurement, clients, fill, measure_load};
+use crate::ours::{Access, Ring, call_method};
 use crate::process::free_ports;
 use crate::redis::Redis;
-use crate::row::{Context, Row, in_turn};
+use crate::row::{Context, Row, rotated};
 
 const CALLS: (&str, &str) = ("calls of a function", "/s");
 const P50: (&str, &str) = ("call p50", "ms");
@@ -35,12 +35,13 @@ const GETS: (&str, &str) = ("gets", "/s");
 const TRIGGER: (&str, &str) = ("put to its trigger on another board", "ms");
 
 const CLIENTS: usize = 64;
-/// A definition may use so many seconds of processor time a minute; so many of them run in turn.
+/// Number of endless methods that run in turn. One is not enough, because each definition has a CPU
+/// budget per minute.
 const SPINNERS: usize = 6;
-/// Puts whose trigger is waited for: requests to a device are 60 a minute.
+/// Number of puts whose trigger is awaited. Requests to a device are limited to 60 per minute.
 const PUTS: usize = 40;
 
-/// A method that adds three numbers.
+/// Calls of a method that adds three numbers.
 pub const FUNCTION: Row = Row {
     numbers: &[27],
     name: "a function of the owner's, 64 clients",
@@ -51,7 +52,7 @@ pub const FUNCTION: Row = Row {
     ],
 };
 
-/// Gets while a script never ends.
+/// Gets while a script loops forever.
 pub const ENDLESS: Row = Row {
     numbers: &[28],
     name: "gets beside a script without an end",
@@ -59,7 +60,7 @@ pub const ENDLESS: Row = Row {
     goals: &[Goal::at_least(28, GETS.0, 0.8, "no script").when_quiet()],
 };
 
-/// From a put to the run that it sets off.
+/// Latency from a put to the run that it triggers.
 pub const TRIGGERED: Row = Row {
     numbers: &[29],
     name: "a put sets off its trigger",
@@ -69,10 +70,10 @@ pub const TRIGGERED: Row = Row {
 
 fn define(address: SocketAddr, name: &str, code: &str) -> Result<(), Fault> {
     let method = json!({"name": name, "code": code, "parallel": true, "timeout": 5_000});
-    ask(address, "set_method", &method).map(drop)
+    call_method(address, "set_method", &method).map(drop)
 }
 
-/// Calls the method over a connection that is kept.
+/// Calls the method over a persistent connection.
 struct Caller {
     connection: Connection,
     document: &'static [u8],
@@ -87,7 +88,7 @@ impl Operation for Caller {
     }
 }
 
-fn ours(context: &Context) -> Result<Taken, Fault> {
+fn measure_roundel(context: &Context) -> Result<Measurement, Fault> {
     let mut ring = Ring::start(context, Access::Keyed, &free_ports::<1>()?)?;
     ring.settle()?;
     let address = ring.addresses[0];
@@ -97,7 +98,7 @@ fn ours(context: &Context) -> Result<Taken, Fault> {
         "function sum(n) { return n[0] + n[1] + n[2] }",
     )?;
     let caller = |_| Caller {
-        connection: Connection::new(Way {
+        connection: Connection::new(ConnectOptions {
             address,
             tls: Tls::Off,
             credential: Credential::None,
@@ -106,15 +107,15 @@ fn ours(context: &Context) -> Result<Taken, Fault> {
     };
     let callers: Vec<_> = (0..CLIENTS).map(caller).collect();
     event_loop(async {
-        let (_, taken) = take(context, callers, &ring.processes).await?;
-        Ok(taken)
+        let (_, measured) = measure_load(context, callers, &ring.processes).await?;
+        Ok(measured)
     })
 }
 
-/// Calls the function of Redis over a connection that is kept.
-struct Fcaller(TcpStream);
+/// Calls the Redis function over a persistent connection.
+struct RedisCaller(TcpStream);
 
-impl Operation for Fcaller {
+impl Operation for RedisCaller {
     type Error = std::io::Error;
 
     async fn once(&mut self, _: u64) -> std::io::Result<Kind> {
@@ -132,12 +133,12 @@ impl Operation for Fcaller {
     }
 }
 
-fn redis(context: &Context) -> Result<Taken, Fault> {
+fn redis(context: &Context) -> Result<Measurement, Fault> {
     const CODE: &str = "#!lua name=bench\nlocal function sum(_, n) return n[1] + n[2] + n[3] end\n\
                         redis.register_function{function_name='sum', callback=sum, \
                         flags={'no-writes'}}";
     let mut redis = Redis::start(context)?;
-    redis.until_answers()?;
+    redis.wait_until_ready()?;
     let address = redis.address;
     event_loop(async {
         let mut stream = TcpStream::connect(address).await?;
@@ -157,41 +158,42 @@ fn redis(context: &Context) -> Result<Taken, Fault> {
         for _ in 0..CLIENTS {
             let stream = TcpStream::connect(address).await?;
             stream.set_nodelay(true)?;
-            callers.push(Fcaller(stream));
+            callers.push(RedisCaller(stream));
         }
-        let (_, taken) = take(context, callers, std::slice::from_ref(&redis.process)).await?;
-        Ok(taken)
+        let (_, measured) =
+            measure_load(context, callers, std::slice::from_ref(&redis.process)).await?;
+        Ok(measured)
     })
 }
 
-type Measure = fn(&Context) -> Result<Taken, Fault>;
+type Measure = fn(&Context) -> Result<Measurement, Fault>;
 
 fn function(context: &Context) -> Result<Vec<Figure>, Fault> {
-    let systems: [(&str, Measure); 2] = [("roundel", ours), ("redis", redis)];
+    let systems: [(&str, Measure); 2] = [("roundel", measure_roundel), ("redis", redis)];
     let mut figures = Figures::default();
     for rep in context.repetitions() {
-        for (system, measure) in in_turn(&systems, rep) {
-            let taken = measure(context).map_err(|fault| fault.of(system))?;
-            figures.add(27, system, CALLS, taken.per_second);
-            figures.add(27, system, P50, taken.p50_ms);
-            figures.add(27, system, CPU, taken.cpu_s_per_1000);
+        for (system, measure) in rotated(&systems, rep) {
+            let measured = measure(context).map_err(|fault| fault.context(system))?;
+            figures.add(27, system, CALLS, measured.per_second);
+            figures.add(27, system, P50, measured.p50_ms);
+            figures.add(27, system, CPU, measured.cpu_s_per_1000);
         }
     }
-    Ok(figures.all())
+    Ok(figures.into_vec())
 }
 
 fn endless(context: &Context) -> Result<Vec<Figure>, Fault> {
     let mut figures = Figures::default();
     for rep in context.repetitions() {
-        for (system, spins) in in_turn(&[("roundel", true), ("no script", false)], rep) {
-            let gets = gets(context, *spins).map_err(|fault| fault.of(system))?;
+        for (system, spins) in rotated(&[("roundel", true), ("no script", false)], rep) {
+            let gets = gets(context, *spins).map_err(|fault| fault.context(system))?;
             figures.add(28, system, GETS, gets.per_second);
         }
     }
-    Ok(figures.all())
+    Ok(figures.into_vec())
 }
 
-fn gets(context: &Context, spins: bool) -> Result<Taken, Fault> {
+fn gets(context: &Context, spins: bool) -> Result<Measurement, Fault> {
     let ring = Ring::of_three(context, Access::Keyed)?;
     let address = ring.addresses[0];
     for spinner in 0..SPINNERS {
@@ -205,17 +207,17 @@ fn gets(context: &Context, spins: bool) -> Result<Taken, Fault> {
     let ended = Arc::new(AtomicBool::new(!spins));
     let is_over = ended.clone();
     let spinning = thread::spawn(move || {
-        // Each is ended when its time is up, and the next one begins.
+        // Each call runs until its timeout, and then the next one starts.
         let names = (0..SPINNERS).map(|spinner| format!("spin{spinner}"));
         for name in names.take_while(|_| !is_over.load(Ordering::Relaxed)) {
-            let _ = ask(address, &name, &json!({}));
+            let _ = call_method(address, &name, &json!({}));
         }
     });
     let measured = event_loop(async {
         let all = fill(clients(&ring.addresses, CLIENTS, Task::Fill, None)).await?;
         let all = all.into_iter();
         let all = all.map(|client| client.for_task(Task::Random(Mix::Get)));
-        let (_, taken) = take(context, all.collect(), &ring.processes).await?;
+        let (_, taken) = measure_load(context, all.collect(), &ring.processes).await?;
         Ok(taken)
     });
     ended.store(true, Ordering::Relaxed);
@@ -231,29 +233,30 @@ fn triggered(context: &Context) -> Result<Vec<Figure>, Fault> {
         times.sort_by(f64::total_cmp);
         figures.add(29, "roundel", TRIGGER, times[times.len() / 2]);
     }
-    Ok(figures.all())
+    Ok(figures.into_vec())
 }
 
-/// Milliseconds from before a put until a device hears of it by the trigger.
+/// Returns the milliseconds from the start of each put until the trigger's request reaches the
+/// device.
 fn times_to_trigger(context: &Context) -> Result<Vec<f64>, Fault> {
     let ring = Ring::of_three(context, Access::Keyed)?;
     let device = TcpListener::bind(("127.0.0.1", 0))?;
     let address = ring.addresses[0];
     let url = format!("http://{}/", device.local_addr()?);
-    ask(address, "set_device", &json!({"name": "bell", "url": url}))?;
+    call_method(address, "set_device", &json!({"name": "bell", "url": url}))?;
     let code = "function ring_it(_, event) { ring.request('bell', {path: ring.me.name}) }";
     define(address, "ring_it", code)?;
     let trigger = json!({"name": "door", "prefix": "door/", "method": "ring_it"});
-    ask(address, "set_trigger", &trigger)?;
-    let state = ask(address, "get_node_state", &json!({}))?;
-    let own = state["name"].as_str().unwrap_or_default().to_owned();
-    // All boards know of it.
+    call_method(address, "set_trigger", &trigger)?;
+    let state = call_method(address, "get_node_state", &json!({}))?;
+    let own_name = state["name"].as_str().unwrap_or_default().to_owned();
+    // Let the definitions spread to all boards.
     thread::sleep(Duration::from_secs(2));
     let mut times = Vec::new();
     for number in 0..PUTS {
         let start = Instant::now();
         let params = json!({"key": format!("door/{number}"), "value": number});
-        let put = thread::spawn(move || ask(address, "put", &params));
+        let put = thread::spawn(move || call_method(address, "put", &params));
         let (mut stream, _) = device.accept()?;
         let took = start.elapsed();
         let mut head = [0; 1_024];
@@ -261,7 +264,7 @@ fn times_to_trigger(context: &Context) -> Result<Vec<f64>, Fault> {
         stream.write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n")?;
         let put: Result<Value, Fault> = put.join().expect("it ends with an answer");
         put?;
-        if !String::from_utf8_lossy(&head[..length]).contains(&own) {
+        if !String::from_utf8_lossy(&head[..length]).contains(&own_name) {
             times.push(took.as_secs_f64() * 1e3);
         }
     }

@@ -1,5 +1,5 @@
-//! Row 22: which share of the keys the most loaded of ten boards owns, beside the mean: over all
-//! cells, of rings of boards with random ids; and with one point a board for compare.
+//! Row 22: the share of cells for which the most loaded of ten boards is the primary, relative to
+//! the mean. Uses rings with random board ids, and compares with one point per board.
 
 use std::collections::BTreeMap;
 
@@ -15,12 +15,11 @@ use crate::row::{Context, Row};
 
 const NUMBER: u32 = 22;
 const BOARDS: usize = 10;
-/// Rings of a repetition.
+/// Rings per repetition.
 const RINGS: usize = 100;
 const MEDIAN: (&str, &str) = ("most loaded / mean", "");
 const P95: (&str, &str) = ("most loaded / mean, p95", "");
 
-/// The row.
 pub const ROW: Row = Row {
     numbers: &[NUMBER],
     name: "share of keys of the most loaded of ten boards",
@@ -46,19 +45,20 @@ fn run(context: &Context) -> Result<Vec<Figure>, Fault> {
             figures.add(NUMBER, system, P95, shares[RINGS * 95 / 100]);
         }
     }
-    Ok(figures.all())
+    Ok(figures.into_vec())
 }
 
-/// Of the ring of that number: ids are hashes, of which there are as many as one likes.
+/// Returns the ratio of maximum to mean load in ring number `ring`, whose ids are hashes of that
+/// number.
 fn most_loaded(points: u32, ring: usize) -> f64 {
     let ids = (0..BOARDS).map(|board| Id::of(format!("{ring} {board}").as_bytes()));
     let circle = Circle::new(ids.collect(), points);
     let mut owned: BTreeMap<Id, usize> = BTreeMap::new();
     for cell in 0..Cell::COUNT {
         let cell = Cell(u16::try_from(cell).expect("cells are numbered in 16 bits"));
-        let owner = circle.walk(&cell.start()).next();
+        let primary = circle.walk(&cell.start()).next();
         *owned
-            .entry(owner.expect("a circle has boards"))
+            .entry(primary.expect("a circle has boards"))
             .or_default() += 1;
     }
     let most = owned.values().max().copied().unwrap_or(0);

@@ -1,4 +1,5 @@
-//! Row 19: the static binary for 64-bit ARM, as it is flashed: what `image/cross.sh` builds.
+//! Row 19: the size of the static 64-bit ARM binary that `image/cross.sh` builds for the SD card
+//! image.
 
 use std::fs;
 use std::path::Path;
@@ -12,7 +13,6 @@ use crate::row::{Context, Row};
 const NUMBER: u32 = 19;
 const SIZE: (&str, &str) = ("static aarch64 binary", "MB");
 
-/// The row.
 pub const ROW: Row = Row {
     numbers: &[NUMBER],
     name: "size of the static aarch64 binary (image/cross.sh builds it)",
@@ -22,22 +22,22 @@ pub const ROW: Row = Row {
 
 fn run(_: &Context) -> Result<Vec<Figure>, Fault> {
     let package = Path::new(env!("CARGO_MANIFEST_DIR"));
-    // Builds what is not built yet, and says where it lies.
+    // The script builds the binary if necessary and prints its path.
     let output = Command::new(package.join("image/cross.sh"))
         .arg("aarch64")
         .stderr(Stdio::inherit())
         .output()
-        .map_err(|error| Fault::from(error).of("image/cross.sh"))?;
+        .map_err(|error| Fault::from(error).context("image/cross.sh"))?;
     if !output.status.success() {
         return Err(Fault::new(format!(
             "image/cross.sh aarch64 ended with {}; what it printed is above",
             output.status
         )));
     }
-    let told = String::from_utf8_lossy(&output.stdout);
-    let path = package.join(told.lines().last().unwrap_or_default());
-    let file = fs::metadata(&path).map_err(|it| Fault::from(it).of(path.display()))?;
+    let stdout = String::from_utf8_lossy(&output.stdout);
+    let path = package.join(stdout.lines().last().unwrap_or_default());
+    let file = fs::metadata(&path).map_err(|it| Fault::from(it).context(path.display()))?;
     let mut figures = Figures::default();
     figures.add(NUMBER, "roundel", SIZE, file.len() as f64 / 1e6);
-    Ok(figures.all())
+    Ok(figures.into_vec())
 }

@@ -1,19 +1,19 @@
-//! Row 20: from exec to the first answer, and from three execs to the first durable put.
+//! Row 20: the time from exec to the first response, and from starting three nodes to the first
+//! durable put.
 
 use crate::etcd::Etcd;
 use crate::fault::Fault;
 use crate::figure::{Figure, Figures};
 use crate::goal::Goal;
-use crate::ours::{self, Access, Ring, ask};
+use crate::ours::{self, Access, Ring, call_method};
 use crate::process::free_ports;
 use crate::redis::Redis;
-use crate::row::{Context, Row, in_turn};
+use crate::row::{Context, Row, rotated};
 
 const NUMBER: u32 = 20;
 const ANSWER: (&str, &str) = ("first answer", "ms");
 const PUT: (&str, &str) = ("first durable put", "ms");
 
-/// The row.
 pub const ROW: Row = Row {
     numbers: &[NUMBER],
     name: "exec to the first answer; three execs to the first durable put",
@@ -30,18 +30,18 @@ fn run(context: &Context) -> Result<Vec<Figure>, Fault> {
     let systems: [Measure; 4] = [alone, three, redis, etcd];
     let mut figures = Figures::default();
     for rep in context.repetitions() {
-        for measure in in_turn(&systems, rep) {
+        for measure in rotated(&systems, rep) {
             measure(context, &mut figures)?;
         }
     }
-    Ok(figures.all())
+    Ok(figures.into_vec())
 }
 
 fn alone(context: &Context, figures: &mut Figures) -> Result<(), Fault> {
     let mut ring = Ring::start(context, Access::Keyed, &free_ports::<1>()?)?;
     let (process, address) = (&mut ring.processes[0], ring.addresses[0]);
-    process.until("it answers", |_| {
-        ask(address, "get_node_state", &serde_json::json!({})).ok()
+    process.wait_for("it answers", |_| {
+        call_method(address, "get_node_state", &serde_json::json!({})).ok()
     })?;
     let ms = process.age().as_secs_f64() * 1e3;
     figures.add(NUMBER, "roundel", ANSWER, ms);
@@ -50,7 +50,7 @@ fn alone(context: &Context, figures: &mut Figures) -> Result<(), Fault> {
 
 fn three(context: &Context, figures: &mut Figures) -> Result<(), Fault> {
     let ring = Ring::start(context, Access::Keyed, &free_ports::<3>()?)?;
-    ours::until_durable(ring.addresses[0])?;
+    ours::wait_for_durable_put(ring.addresses[0])?;
     let ms = ring.processes[0].age().as_secs_f64() * 1e3;
     figures.add(NUMBER, "roundel", PUT, ms);
     Ok(())
@@ -58,7 +58,7 @@ fn three(context: &Context, figures: &mut Figures) -> Result<(), Fault> {
 
 fn redis(context: &Context, figures: &mut Figures) -> Result<(), Fault> {
     let mut redis = Redis::start(context)?;
-    redis.until_answers()?;
+    redis.wait_until_ready()?;
     let ms = redis.process.age().as_secs_f64() * 1e3;
     figures.add(NUMBER, "redis", ANSWER, ms);
     Ok(())
@@ -66,7 +66,7 @@ fn redis(context: &Context, figures: &mut Figures) -> Result<(), Fault> {
 
 fn etcd(context: &Context, figures: &mut Figures) -> Result<(), Fault> {
     let mut etcd = Etcd::start(context)?;
-    etcd.until_durable()?;
+    etcd.wait_for_commit()?;
     let ms = etcd.processes[0].age().as_secs_f64() * 1e3;
     figures.add(NUMBER, "etcd", PUT, ms);
     Ok(())

@@ -1,5 +1,5 @@
-//! Rows 23 to 26: strong keys beside etcd, which has no others. Puts and gets of 64 clients, puts
-//! of one, and how long nothing is written once the leader is killed.
+//! Rows 23 to 26: strong keys compared with etcd, where all keys are linearizable. Measures puts
+//! and gets by 64 clients, puts by one client, and the write outage after the leader is killed.
 
 use std::net::SocketAddr;
 use std::sync::mpsc;
@@ -14,10 +14,10 @@ use crate::etcd::{Call, Etcd};
 use crate::fault::Fault;
 use crate::figure::{Figure, Figures};
 use crate::goal::Goal;
-use crate::measure::{Taken, fill, strong_clients, take};
-use crate::ours::{Access, Ring, ask};
+use crate::measure::{Measurement, fill, measure_load, strong_clients};
+use crate::ours::{Access, Ring, call_method};
 use crate::process::{Process, START_TIME_MAX};
-use crate::row::{Context, Row, in_turn};
+use crate::row::{Context, Row, rotated};
 
 const PUTS: (&str, &str) = ("strong puts", "/s");
 const GETS: (&str, &str) = ("strong gets", "/s");
@@ -27,16 +27,15 @@ const CPU: (&str, &str) = ("CPU of 1,000 strong puts", "s");
 const DISK: (&str, &str) = ("disk of a strong put", "B");
 const PAUSE: (&str, &str) = ("no strong put after the leader's kill", "s");
 
-/// Clients of the first row.
+/// Number of clients in `MANY_CLIENTS`.
 const MANY: usize = 64;
-/// Kills of a repetition.
+/// Kills per repetition.
 const KILLS: usize = 3;
-/// Writes go on within this, whoever decides.
+/// Timeout for writes to resume, for roundel and etcd alike.
 const PAUSE_MAX: Duration = Duration::from_secs(20);
-/// After this another put is tried, or the boards are asked again who votes.
-const AGAIN: Duration = Duration::from_millis(20);
+/// Interval between retries of a put, and between polls of the voter set.
+const RETRY_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Puts and gets of many clients.
 pub const MANY_CLIENTS: Row = Row {
     numbers: &[23, 24],
     name: "strong puts and gets, 64 clients",
@@ -49,7 +48,6 @@ pub const MANY_CLIENTS: Row = Row {
     ],
 };
 
-/// Puts of one.
 pub const ONE_CLIENT: Row = Row {
     numbers: &[25],
     name: "strong puts, 1 client",
@@ -57,7 +55,7 @@ pub const ONE_CLIENT: Row = Row {
     goals: &[Goal::at_most(25, P50.0, 0.9, "etcd").when_quiet()],
 };
 
-/// The leader is killed.
+/// The write outage after the leader is killed.
 pub const LEADER: Row = Row {
     numbers: &[26],
     name: "strong puts go on after the leader's kill",
@@ -65,17 +63,17 @@ pub const LEADER: Row = Row {
     goals: &[Goal::at_most(26, PAUSE.0, 0.5, "etcd").when_quiet()],
 };
 
-/// Puts, then gets of what was put.
-type Both = (Taken, Taken);
+/// Measurements of the puts and of the subsequent gets.
+type PutsAndGets = (Measurement, Measurement);
 
-fn ours(context: &Context, count: usize) -> Result<Both, Fault> {
+fn measure_roundel(context: &Context, count: usize) -> Result<PutsAndGets, Fault> {
     let ring = Ring::of_three(context, Access::Keyed)?;
     let Ring {
         addresses,
         processes,
         ..
     } = &ring;
-    our_leader(addresses)?;
+    roundel_leader(addresses)?;
     let clients = strong_clients(addresses, count, Task::Fill);
     event_loop(async {
         let clients = fill(clients).await?;
@@ -84,72 +82,72 @@ fn ours(context: &Context, count: usize) -> Result<Both, Fault> {
             let client = |it: roundel::cli::bench::workload::Client| it.for_task(Task::Random(mix));
             clients.map(client).collect()
         };
-        let (clients, puts) = take(context, of_task(clients, Mix::Put), processes).await?;
-        let (_, gets) = take(context, of_task(clients, Mix::Get), processes).await?;
+        let (clients, puts) = measure_load(context, of_task(clients, Mix::Put), processes).await?;
+        let (_, gets) = measure_load(context, of_task(clients, Mix::Get), processes).await?;
         Ok((puts, gets))
     })
 }
 
-fn etcds(context: &Context, count: usize) -> Result<Both, Fault> {
-    let etcd = Etcd::ready(context)?;
+fn measure_etcd(context: &Context, count: usize) -> Result<PutsAndGets, Fault> {
+    let etcd = Etcd::start_and_wait(context)?;
     event_loop(async {
         let clients = fill(etcd.clients(count, Call::Fill).await?).await?;
         let clients = clients.into_iter().map(|it| it.for_call(Call::Put));
-        let (clients, puts) = take(context, clients.collect(), &etcd.processes).await?;
+        let (clients, puts) = measure_load(context, clients.collect(), &etcd.processes).await?;
         let clients = clients.into_iter().map(|it| it.for_call(Call::Get));
-        let (_, gets) = take(context, clients.collect(), &etcd.processes).await?;
+        let (_, gets) = measure_load(context, clients.collect(), &etcd.processes).await?;
         Ok((puts, gets))
     })
 }
 
-type Measure = fn(&Context, usize) -> Result<Both, Fault>;
-const SYSTEMS: [(&str, Measure); 2] = [("roundel", ours), ("etcd", etcds)];
+type Measure = fn(&Context, usize) -> Result<PutsAndGets, Fault>;
+const SYSTEMS: [(&str, Measure); 2] = [("roundel", measure_roundel), ("etcd", measure_etcd)];
 
 fn many_clients(context: &Context) -> Result<Vec<Figure>, Fault> {
     let mut figures = Figures::default();
     for rep in context.repetitions() {
-        for (system, measure) in in_turn(&SYSTEMS, rep) {
-            let (puts, gets) = measure(context, MANY).map_err(|fault| fault.of(system))?;
+        for (system, measure) in rotated(&SYSTEMS, rep) {
+            let (puts, gets) = measure(context, MANY).map_err(|fault| fault.context(system))?;
             figures.add(23, system, PUTS, puts.per_second);
             figures.add(23, system, P50, puts.p50_ms);
             figures.add(23, system, P99, puts.p99_ms);
             figures.add(23, system, CPU, puts.cpu_s_per_1000);
-            figures.add(23, system, DISK, puts.written_bytes_each);
+            figures.add(23, system, DISK, puts.written_bytes_per_op);
             figures.add(24, system, GETS, gets.per_second);
         }
     }
-    Ok(figures.all())
+    Ok(figures.into_vec())
 }
 
 fn one_client(context: &Context) -> Result<Vec<Figure>, Fault> {
     let mut figures = Figures::default();
     for rep in context.repetitions() {
-        for (system, measure) in in_turn(&SYSTEMS, rep) {
-            let (puts, _) = measure(context, 1).map_err(|fault| fault.of(system))?;
+        for (system, measure) in rotated(&SYSTEMS, rep) {
+            let (puts, _) = measure(context, 1).map_err(|fault| fault.context(system))?;
             figures.add(25, system, P50, puts.p50_ms);
-            figures.add(25, system, DISK, puts.written_bytes_each);
+            figures.add(25, system, DISK, puts.written_bytes_per_op);
         }
     }
-    Ok(figures.all())
+    Ok(figures.into_vec())
 }
 
-/// Three servers that decide together, and how one of them is asked.
+/// A consensus group of three servers, with the functions to access it.
 struct Group {
     addresses: Vec<SocketAddr>,
-    /// Which of them leads.
+    /// Returns the index of the leader.
     leader: fn(&[SocketAddr]) -> Result<usize, Fault>,
-    /// Puts something at one of them.
+    /// Writes a key through one server.
     put: fn(SocketAddr) -> Result<(), Fault>,
 }
 
 impl Group {
-    /// Kills the leader; until one of the others has taken a put that was made afterwards. A new
-    /// one is made every little while: one that the old leader had may be waited for in vain.
-    fn pause(&self, processes: &mut Vec<Process>) -> Result<f64, Fault> {
+    /// Kills the leader and returns the seconds until another server commits a later put. A new put
+    /// starts every `RETRY_INTERVAL`, because one that went to the old leader may never complete.
+    fn measure_failover(&self, processes: &mut Vec<Process>) -> Result<f64, Fault> {
         (self.put)(self.addresses[0])?;
         let leader = (self.leader)(&self.addresses)?;
         let other = self.addresses[(leader + 1) % self.addresses.len()];
-        // Its process ends with the value.
+        // Dropping the process kills it.
         let start = Instant::now();
         drop(processes.remove(leader));
         let (done, any_done) = mpsc::channel();
@@ -157,7 +155,7 @@ impl Group {
         loop {
             let done = done.clone();
             thread::spawn(move || done.send(put(other).is_ok()));
-            let until = Instant::now() + AGAIN;
+            let until = Instant::now() + RETRY_INTERVAL;
             while let Ok(is_done) =
                 any_done.recv_timeout(until.saturating_duration_since(Instant::now()))
             {
@@ -172,33 +170,36 @@ impl Group {
     }
 }
 
-/// Which board leads, once all of them vote as etcd's members do: the first one begins alone.
-fn our_leader(addresses: &[SocketAddr]) -> Result<usize, Fault> {
-    our_put(addresses[0])?;
+/// Waits until all boards are voters, like etcd's members, and returns the leader's index. The
+/// group starts with a single voter.
+fn roundel_leader(addresses: &[SocketAddr]) -> Result<usize, Fault> {
+    roundel_put(addresses[0])?;
     let start = Instant::now();
     while start.elapsed() < START_TIME_MAX {
-        let ask_all = |method| -> Result<Vec<Value>, Fault> {
+        let call_all = |method| -> Result<Vec<Value>, Fault> {
             let boards = addresses.iter();
-            boards.map(|it| ask(*it, method, &json!({}))).collect()
+            boards
+                .map(|it| call_method(*it, method, &json!({})))
+                .collect()
         };
-        let states = ask_all("get_strong_state")?;
+        let states = call_all("get_strong_state")?;
         let leader = &states[0]["leader"];
         let all_vote = states.iter().all(|state| {
             let voters = state["voters"].as_array().map_or(0, Vec::len);
             voters == addresses.len() && state["leader"] == *leader
         });
-        let boards = ask_all("get_node_state")?;
+        let boards = call_all("get_node_state")?;
         let index = boards.iter().position(|board| board["hash"] == *leader);
         if let Some(index) = index.filter(|_| all_vote) {
             return Ok(index);
         }
-        thread::sleep(AGAIN);
+        thread::sleep(RETRY_INTERVAL);
     }
     Err(Fault::new("not all boards vote"))
 }
 
-fn our_put(address: SocketAddr) -> Result<(), Fault> {
-    ask(
+fn roundel_put(address: SocketAddr) -> Result<(), Fault> {
+    call_method(
         address,
         "put",
         &json!({"key": "strong/kill", "value": "killed"}),
@@ -213,20 +214,25 @@ fn leader(context: &Context) -> Result<Vec<Figure>, Fault> {
             let mut ring = Ring::of_three(context, Access::Keyed)?;
             let group = Group {
                 addresses: ring.addresses.clone(),
-                leader: our_leader,
-                put: our_put,
+                leader: roundel_leader,
+                put: roundel_put,
             };
-            let pause = group.pause(&mut ring.processes);
-            figures.add(26, "roundel", PAUSE, pause.map_err(|it| it.of("roundel"))?);
-            let mut etcd = Etcd::ready(context)?;
+            let pause = group.measure_failover(&mut ring.processes);
+            figures.add(
+                26,
+                "roundel",
+                PAUSE,
+                pause.map_err(|it| it.context("roundel"))?,
+            );
+            let mut etcd = Etcd::start_and_wait(context)?;
             let group = Group {
                 addresses: etcd.addresses.clone(),
                 leader: Etcd::leader,
                 put: Etcd::put,
             };
-            let pause = group.pause(&mut etcd.processes);
-            figures.add(26, "etcd", PAUSE, pause.map_err(|it| it.of("etcd"))?);
+            let pause = group.measure_failover(&mut etcd.processes);
+            figures.add(26, "etcd", PAUSE, pause.map_err(|it| it.context("etcd"))?);
         }
     }
-    Ok(figures.all())
+    Ok(figures.into_vec())
 }

@@ -1,15 +1,15 @@
-//! Who may come in: the rows of the threat table that concern callers, a test named after each, on
-//! the service alone and through the datagram's door.
+//! Access control: a test for each row of the threat table that concerns callers. The tests call
+//! the service directly, or go through the datagram handler.
 
 mod bson;
 mod code;
 mod delay;
 mod key;
 mod message;
-mod older;
-mod stranger;
+mod outdated;
 mod token;
 mod udp;
+mod unauthenticated;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -27,35 +27,35 @@ use roundel::service::http::caller::Keys;
 use serde_json::{Value, json};
 use tokio::sync::watch;
 
-use crate::fake::{Alone, Setup, alone};
-use crate::upnp::{AT, FROM, header, request};
+use crate::fake::{Setup, UnservedBoard, unserved};
+use crate::upnp::{BOARD_ADDRESS, CLIENT_ADDRESS, header, request};
 
 const JSON: (&str, &str) = ("Content-Type", "application/json");
-/// A wall clock that is set: 2026-06-01.
-const SET_MS: u64 = 1_780_272_000_000;
+/// A wall-clock time that counts as set: 2026-06-01, in Unix milliseconds.
+const WALL_CLOCK_MS: u64 = 1_780_272_000_000;
 
 pub fn key(byte: u8) -> ClusterKey {
     ClusterKey::new(0, [byte; 32])
 }
 
-/// A board without sockets, with clocks and keys that a test holds.
-pub struct House {
-    pub alone: Alone,
+/// A fake board without sockets, whose clocks and cluster keys the test controls.
+pub struct Harness {
+    pub unserved: UnservedBoard,
     pub keys: watch::Sender<Arc<Keys>>,
     pub micros: Arc<AtomicU64>,
     pub wall_ms: Arc<AtomicU64>,
 }
 
-/// Of a cluster with key 1.
-pub fn keyed() -> House {
-    house(Access::Keyed, Some(Keyring::new(key(1))), |_| {})
+/// A board of a cluster with cluster key 1.
+pub fn keyed_harness() -> Harness {
+    harness_with(Access::Keyed, Some(Keyring::new(key(1))), |_| {})
 }
 
-pub fn house(
+pub fn harness_with(
     access: Access,
     keyring: Option<Keyring>,
-    set: impl FnOnce(&mut roundel::service::Facts) + 'static,
-) -> House {
+    configure: impl FnOnce(&mut roundel::service::Environment) + 'static,
+) -> Harness {
     let keys = watch::Sender::new(Arc::new(Keys {
         access,
         keyring,
@@ -63,39 +63,39 @@ pub fn house(
         generation: 0,
     }));
     let micros = Arc::new(AtomicU64::new(10_000_000));
-    let wall_ms = Arc::new(AtomicU64::new(SET_MS));
-    let (of, wall_of) = (micros.clone(), wall_ms.clone());
+    let wall_ms = Arc::new(AtomicU64::new(WALL_CLOCK_MS));
+    let (shared_micros, shared_wall_ms) = (micros.clone(), wall_ms.clone());
     let receiver = keys.subscribe();
     let setup = Setup {
-        facts: Box::new(move |facts| {
-            facts.entrance.keys = receiver;
-            facts.entrance.now = Arc::new(move || Now {
-                time: Time(of.load(Ordering::Relaxed)),
-                wall: WallTime(wall_of.load(Ordering::Relaxed)),
+        env: Box::new(move |env| {
+            env.entrance.keys = receiver;
+            env.entrance.now = Arc::new(move || Now {
+                time: Time(shared_micros.load(Ordering::Relaxed)),
+                wall: WallTime(shared_wall_ms.load(Ordering::Relaxed)),
             });
-            let now = facts.entrance.now.clone();
-            let is_set = move || now().wall >= WallTime(SET_MS);
-            facts.entrance.is_clock_set = Arc::new(is_set);
-            set(facts);
+            let now = env.entrance.now.clone();
+            let is_set = move || now().wall >= WallTime(WALL_CLOCK_MS);
+            env.entrance.is_clock_set = Arc::new(is_set);
+            configure(env);
         }),
         ..Setup::default()
     };
-    House {
-        alone: alone(setup, AT.parse().unwrap()),
+    Harness {
+        unserved: unserved(setup, BOARD_ADDRESS.parse().unwrap()),
         keys,
         micros,
         wall_ms,
     }
 }
 
-impl House {
-    pub async fn answer(&self, request: &Request) -> Answer {
-        self.alone.service.handle(request).await.sealed(false)
+impl Harness {
+    pub async fn handle(&self, request: &Request) -> Answer {
+        self.unserved.service.handle(request).await.sealed(false)
     }
 
-    /// Calls that changed something, carried out so far.
+    /// The number of mutating calls that have reached the board.
     pub fn writes(&self) -> usize {
-        let state = self.alone.board.state();
+        let state = self.unserved.board.state();
         let writes = |call: &&Call| {
             matches!(
                 call,
@@ -106,8 +106,8 @@ impl House {
     }
 }
 
-/// A document posted by a stranger on the LAN.
-pub fn posted(body: &Value) -> Request {
+/// A request in which an unauthenticated client on the LAN posts `body` to /rpc.
+pub fn rpc_request(body: &Value) -> Request {
     request("POST", "/rpc", &[JSON], body.to_string())
 }
 
@@ -119,8 +119,8 @@ pub fn get(id: u64, key: &str) -> Value {
     json!({"jsonrpc": "2.0", "id": id, "method": "get", "params": {"key": key}})
 }
 
-/// The same from a process on the board itself.
-pub fn from_here(mut request: Request) -> Request {
+/// Changes the request's source to a process on the board itself.
+pub fn from_local(mut request: Request) -> Request {
     request.from = SocketAddr::new(request.local.ip(), 50_000);
     request
 }
@@ -128,17 +128,17 @@ pub fn from_here(mut request: Request) -> Request {
 /// Status, code and reason of a refusal.
 pub fn refusal(answer: &Answer) -> (u16, i64, String) {
     let body = std::str::from_utf8(&answer.body).unwrap();
-    crate::fake::error_of(answer.status, body)
+    crate::fake::parse_error(answer.status, body)
 }
 
-/// Asserts -32002, with a next step.
+/// Asserts error -32002, with a reason that includes a next step.
 pub fn assert_unauthorised(answer: &Answer) {
     let (status, code, reason) = refusal(answer);
     assert_eq!((status, code), (401, -32002), "{reason}");
     assert!(reason.contains("; "), "{reason} says no next step");
 }
 
-/// A client on the LAN that holds a key.
+/// A client on the LAN that has a cluster key and signs its requests.
 pub struct Client {
     session: ClientSession,
     transport: Transport,
@@ -146,13 +146,13 @@ pub struct Client {
 }
 
 impl Client {
-    pub async fn begin(house: &House, key: &ClusterKey, transport: Transport) -> Client {
-        let answer = house.answer(&request("GET", "/rnd1", &[], "")).await;
+    pub async fn begin(harness: &Harness, key: &ClusterKey, transport: Transport) -> Client {
+        let answer = harness.handle(&request("GET", "/rnd1", &[], "")).await;
         assert_eq!(answer.status, 200);
-        let said: Value = serde_json::from_slice(&answer.body).unwrap();
-        let text = |name: &str| said[name].as_str().unwrap().to_owned();
+        let body: Value = serde_json::from_slice(&answer.body).unwrap();
+        let text = |name: &str| body[name].as_str().unwrap().to_owned();
         let (board, challenge) = (hex::decode(&text("to")), hex::decode(&text("nonce")));
-        let boot = said["boot"].as_u64().unwrap();
+        let boot = body["boot"].as_u64().unwrap();
         static CLIENTS: AtomicU64 = AtomicU64::new(0);
         let number = CLIENTS.fetch_add(1, Ordering::Relaxed).to_be_bytes();
         let mut own = [0; 16];
@@ -160,20 +160,20 @@ impl Client {
         Client {
             session: ClientSession::new(key, board.unwrap(), boot, challenge.unwrap(), own),
             transport,
-            host: AT.to_owned(),
+            host: BOARD_ADDRESS.to_owned(),
         }
     }
 
-    /// A request with its credentials as a header.
-    pub fn ask(
+    /// Builds a request with its credentials in the `Authorization` header.
+    pub fn signed_request(
         &mut self,
         method: &str,
         target: &str,
         content_type: &str,
         body: impl AsRef<[u8]>,
     ) -> Request {
-        let shown = self.sign(method, target, content_type, &body);
-        let mut fields = vec![("Authorization", shown.as_str())];
+        let credentials = self.sign(method, target, content_type, &body);
+        let mut fields = vec![("Authorization", credentials.as_str())];
         if !content_type.is_empty() {
             fields.push(("Content-Type", content_type));
         }
@@ -182,12 +182,12 @@ impl Client {
         request
     }
 
-    /// Bytes of the text of the next credentials.
-    pub fn text_bytes(&self) -> usize {
+    /// The length in bytes of the next request's credentials.
+    pub fn credentials_bytes(&self) -> usize {
         self.session.text_bytes()
     }
 
-    /// The credentials of the next request.
+    /// Returns the credentials for the next request.
     pub fn sign(
         &mut self,
         method: &str,
@@ -215,17 +215,17 @@ impl Client {
         }
     }
 
-    /// A document with its credentials as a header.
+    /// Builds a signed POST of `body` to /rpc.
     pub fn post(&mut self, body: &Value) -> Request {
-        self.ask("POST", "/rpc", "application/json", body.to_string())
+        self.signed_request("POST", "/rpc", "application/json", body.to_string())
     }
 
-    /// The answer is the board's to that request.
-    pub fn checks(&self, request: &Request, answer: &Answer) -> bool {
+    /// Whether `answer` carries the board's valid proof for `request`.
+    pub fn verifies(&self, request: &Request, answer: &Answer) -> bool {
         let fields = request.fields.as_ref().unwrap();
         let content_type = fields.content_type.as_deref().unwrap_or_default();
-        let shown = fields.authorization.as_deref().unwrap();
-        let seq = shown
+        let credentials = fields.authorization.as_deref().unwrap();
+        let seq = credentials
             .split("seq=")
             .nth(1)
             .unwrap()
@@ -250,8 +250,11 @@ impl Client {
 }
 
 #[test]
-fn the_callers_of_these_tests_are_strangers_on_the_lan() {
-    let (from, at): (SocketAddr, SocketAddr) = (FROM.parse().unwrap(), AT.parse().unwrap());
+fn test_client_address_is_remote() {
+    let (from, at): (SocketAddr, SocketAddr) = (
+        CLIENT_ADDRESS.parse().unwrap(),
+        BOARD_ADDRESS.parse().unwrap(),
+    );
     assert!(!from.ip().is_loopback() && from.ip() != at.ip());
     assert_eq!(Scope::ALL.len(), 3);
 }

@@ -1,4 +1,4 @@
-//! Callers with a token.
+//! Callers with a bearer token.
 
 use std::sync::atomic::Ordering;
 
@@ -7,11 +7,11 @@ use roundel::security::token::Token;
 use super::*;
 
 fn with_token(token: &str, call: &Value) -> Request {
-    let shown = format!("Bearer {token}");
+    let authorization = format!("Bearer {token}");
     request(
         "POST",
         "/rpc",
-        &[JSON, ("Authorization", &shown)],
+        &[JSON, ("Authorization", &authorization)],
         call.to_string(),
     )
 }
@@ -26,20 +26,21 @@ fn token(byte: u8, scope: Scope, expires: Option<u64>) -> String {
 
 #[tokio::test]
 async fn a_token_grants_its_scope_and_no_more() {
-    let house = keyed();
+    let harness = keyed_harness();
     for (scope, allowed) in [
         (Scope::Read, [true, false, false]),
         (Scope::Write, [true, true, false]),
         (Scope::Admin, [true, true, true]),
     ] {
-        let token = token(1, scope, Some(SET_MS / 1_000 + 60));
+        let token = token(1, scope, Some(WALL_CLOCK_MS / 1_000 + 60));
         for (call, allowed) in [get(1, "a"), put(2, "a"), leave()].iter().zip(allowed) {
-            // On the board itself, where without the token everything were allowed.
-            let here = from_here(with_token(&token, call));
+            // The token limits access even on the board itself, where a request without one may do
+            // everything.
+            let here = from_local(with_token(&token, call));
             let mut secure = with_token(&token, call);
             secure.secure = true;
             for request in [here, secure] {
-                let status = house.answer(&request).await.status;
+                let status = harness.handle(&request).await.status;
                 assert_eq!(status != 401, allowed, "{scope}: {call}");
             }
         }
@@ -48,14 +49,14 @@ async fn a_token_grants_its_scope_and_no_more() {
 
 #[tokio::test]
 async fn a_token_of_another_cluster_is_refused() {
-    let house = keyed();
+    let harness = keyed_harness();
     let foreign = token(2, Scope::Admin, None);
-    for request in [get(1, "a"), put(1, "a")].map(|call| from_here(with_token(&foreign, &call))) {
-        assert_unauthorised(&house.answer(&request).await);
+    for request in [get(1, "a"), put(1, "a")].map(|call| from_local(with_token(&foreign, &call))) {
+        assert_unauthorised(&harness.handle(&request).await);
     }
     for text in ["", "x", "roundel-token-1.", "roundel-token-1.AAAA"] {
-        let answer = house
-            .answer(&from_here(with_token(text, &get(1, "a"))))
+        let answer = harness
+            .handle(&from_local(with_token(text, &get(1, "a"))))
             .await;
         assert_unauthorised(&answer);
     }
@@ -63,26 +64,26 @@ async fn a_token_of_another_cluster_is_refused() {
 
 #[tokio::test]
 async fn an_expired_token_is_refused_and_so_is_one_on_a_board_without_a_clock() {
-    let house = keyed();
-    let expiring = token(1, Scope::Write, Some(SET_MS / 1_000 + 60));
-    let said = async |ms: u64| {
-        house.wall_ms.store(ms, Ordering::Relaxed);
-        house
-            .answer(&from_here(with_token(&expiring, &put(1, "a"))))
+    let harness = keyed_harness();
+    let expiring = token(1, Scope::Write, Some(WALL_CLOCK_MS / 1_000 + 60));
+    let put_at = async |ms: u64| {
+        harness.wall_ms.store(ms, Ordering::Relaxed);
+        harness
+            .handle(&from_local(with_token(&expiring, &put(1, "a"))))
             .await
     };
-    assert_eq!(said(SET_MS).await.status, 200);
-    for (ms, word) in [
-        (SET_MS + 60_000, "has expired"),
-        // 2038.
+    assert_eq!(put_at(WALL_CLOCK_MS).await.status, 200);
+    for (ms, expected) in [
+        (WALL_CLOCK_MS + 60_000, "has expired"),
+        // The year 2038.
         (2_145_916_800_000, "has expired"),
-        // 1970.
+        // The year 1970.
         (5_000, "clock is not set"),
     ] {
-        let answer = said(ms).await;
+        let answer = put_at(ms).await;
         assert_unauthorised(&answer);
         assert!(
-            refusal(&answer).2.contains(word),
+            refusal(&answer).2.contains(expected),
             "{ms}: {}",
             refusal(&answer).2
         );
@@ -90,27 +91,32 @@ async fn an_expired_token_is_refused_and_so_is_one_on_a_board_without_a_clock() 
 }
 
 #[tokio::test]
-async fn a_token_in_the_clear_is_refused_and_not_even_checked() {
-    let house = keyed();
+async fn token_in_clear_text_is_refused_without_being_checked() {
+    let harness = keyed_harness();
     let good = token(1, Scope::Admin, None);
-    let refused = house.answer(&with_token(&good, &put(1, "a"))).await;
+    let refused = harness.handle(&with_token(&good, &put(1, "a"))).await;
     assert_unauthorised(&refused);
     assert!(refusal(&refused).2.contains("TLS"));
-    let nonsense = house.answer(&with_token("nonsense", &put(1, "a"))).await;
+    let nonsense = harness.handle(&with_token("nonsense", &put(1, "a"))).await;
     assert_eq!(
         refused, nonsense,
         "whoever listens learns nothing of the token"
     );
-    assert_eq!(house.writes(), 0);
+    assert_eq!(harness.writes(), 0);
 }
 
 #[tokio::test]
 async fn an_authorization_of_another_scheme_is_refused() {
-    let house = keyed();
-    for shown in ["Basic eDp5", "Bearer", "RND1", "rnd1 kid=", ""] {
+    let harness = keyed_harness();
+    for authorization in ["Basic eDp5", "Bearer", "RND1", "rnd1 kid=", ""] {
         let call = put(1, "a").to_string();
-        let request = request("POST", "/rpc", &[JSON, ("Authorization", shown)], &call);
-        assert_unauthorised(&house.answer(&from_here(request)).await);
+        let request = request(
+            "POST",
+            "/rpc",
+            &[JSON, ("Authorization", authorization)],
+            &call,
+        );
+        assert_unauthorised(&harness.handle(&from_local(request)).await);
     }
-    assert_eq!(house.writes(), 0);
+    assert_eq!(harness.writes(), 0);
 }

@@ -6,7 +6,7 @@ use roundel::wire::httpu::{Headers, Response};
 
 use super::*;
 
-/// The datagram of a request.
+/// Encodes a request as a datagram, with `more` as extra header fields.
 pub fn datagram(request: &Request, more: &[(&str, &str)]) -> Bytes {
     let fields = request.fields.as_ref().unwrap();
     let mut headers = Headers(vec![("Host".into(), fields.host.clone().unwrap())]);
@@ -32,25 +32,28 @@ pub fn datagram(request: &Request, more: &[(&str, &str)]) -> Bytes {
     .into()
 }
 
-pub async fn sent(house: &House, bytes: &Bytes) -> Outgoing {
-    let (from, at) = (FROM.parse().unwrap(), AT.parse().unwrap());
-    handle_datagram(&house.alone.service, bytes, from, at).await
+pub async fn send_datagram(harness: &Harness, bytes: &Bytes) -> Outgoing {
+    let (from, at) = (
+        CLIENT_ADDRESS.parse().unwrap(),
+        BOARD_ADDRESS.parse().unwrap(),
+    );
+    handle_datagram(&harness.unserved.service, bytes, from, at).await
 }
 
-/// Every kind of datagram that a stranger can send.
-fn of_strangers() -> Vec<Bytes> {
+/// Every kind of datagram that an unauthenticated client can send.
+fn unauthenticated_datagrams() -> Vec<Bytes> {
     let long = "x".repeat(500);
     let get_form = "/rpc?jsonrpc=2.0&method=get_node_stats&id=1";
     let mut all: Vec<Bytes> = [
-        posted(&put(1, "a")),
-        posted(&put(1, &long)),
-        posted(&get(1, "a")),
-        posted(&get(1, "nothing")),
-        posted(&json!({"jsonrpc": "2.0", "id": long, "method": "get_cluster_state"})),
-        posted(&json!({"jsonrpc": "2.0", "method": "get_cluster_state"})),
-        posted(&json!([put(1, "a"), get(2, "a"), {"jsonrpc": "2.0"}])),
-        posted(&json!({"jsonrpc": "2.0", "id": 1, "method": "nothing"})),
-        posted(&json!(1)),
+        rpc_request(&put(1, "a")),
+        rpc_request(&put(1, &long)),
+        rpc_request(&get(1, "a")),
+        rpc_request(&get(1, "nothing")),
+        rpc_request(&json!({"jsonrpc": "2.0", "id": long, "method": "get_cluster_state"})),
+        rpc_request(&json!({"jsonrpc": "2.0", "method": "get_cluster_state"})),
+        rpc_request(&json!([put(1, "a"), get(2, "a"), {"jsonrpc": "2.0"}])),
+        rpc_request(&json!({"jsonrpc": "2.0", "id": 1, "method": "nothing"})),
+        rpc_request(&json!(1)),
         request("POST", "/rpc", &[JSON], "{"),
         request("POST", "/rpc", &[("Content-Type", "text/plain")], "{}"),
         request(
@@ -99,17 +102,17 @@ fn of_strangers() -> Vec<Bytes> {
 }
 
 #[tokio::test]
-async fn a_stranger_is_never_sent_more_bytes_than_it_sent() {
-    let house = keyed();
-    house.answer(&from_here(posted(&put(1, "a")))).await;
-    let (mut most, mut answered) = (0.0_f64, 0);
-    for bytes in of_strangers() {
+async fn unauthenticated_client_never_gets_more_bytes_than_it_sent() {
+    let harness = keyed_harness();
+    harness.handle(&from_local(rpc_request(&put(1, "a")))).await;
+    let (mut ratio_max, mut answered) = (0.0_f64, 0);
+    for bytes in unauthenticated_datagrams() {
         for padding in [0, 20, 60, 100, 200, 400, 800] {
             let filled = match padding {
                 0 => bytes.clone(),
                 _ => padded(&bytes, padding),
             };
-            let outgoing = sent(&house, &filled).await;
+            let outgoing = send_datagram(&harness, &filled).await;
             let shown = filled.escape_ascii();
             assert!(outgoing.post.is_none(), "{shown}");
             let answer = outgoing.answer.map_or(0, |answer| answer.len());
@@ -118,7 +121,7 @@ async fn a_stranger_is_never_sent_more_bytes_than_it_sent() {
                 "{answer} for {}: {shown}",
                 filled.len()
             );
-            most = most.max(answer as f64 / filled.len() as f64);
+            ratio_max = ratio_max.max(answer as f64 / filled.len() as f64);
             answered += usize::from(answer > 0);
         }
     }
@@ -126,11 +129,11 @@ async fn a_stranger_is_never_sent_more_bytes_than_it_sent() {
         answered > 150,
         "strangers are told something where there is room: {answered}"
     );
-    println!("{answered} answers; the largest is {most:.2} of its request");
-    assert_eq!(house.writes(), 1);
+    println!("{answered} answers; the largest is {ratio_max:.2} of its request");
+    assert_eq!(harness.writes(), 1);
 }
 
-/// The datagram with so many bytes more, in a field of its head.
+/// Adds a `Padding` header field with `padding` bytes to a datagram.
 fn padded(bytes: &Bytes, padding: usize) -> Bytes {
     let text = String::from_utf8_lossy(bytes);
     let field = format!("HTTP/1.1\r\nPadding: {}\r\n", "0".repeat(padding));
@@ -138,16 +141,19 @@ fn padded(bytes: &Bytes, padding: usize) -> Bytes {
 }
 
 #[tokio::test]
-async fn a_stranger_that_pads_its_request_is_answered() {
-    let house = keyed();
-    house.answer(&from_here(posted(&put(1, "a")))).await;
-    let bare = datagram(&posted(&get(1, "a")), &[]);
-    let answer = sent(&house, &bare).await.answer.unwrap();
+async fn unauthenticated_client_that_pads_its_request_is_answered() {
+    let harness = keyed_harness();
+    harness.handle(&from_local(rpc_request(&put(1, "a")))).await;
+    let bare = datagram(&rpc_request(&get(1, "a")), &[]);
+    let answer = send_datagram(&harness, &bare).await.answer.unwrap();
     assert_eq!(Response::parse(&answer).unwrap().status, 413);
-    let answer = sent(&house, &padded(&bare, 300)).await.answer.unwrap();
+    let answer = send_datagram(&harness, &padded(&bare, 300))
+        .await
+        .answer
+        .unwrap();
     let answer = Response::parse(&answer).unwrap();
     assert_eq!(answer.status, 200, "{answer:?}");
-    let refused = sent(&house, &datagram(&posted(&put(1, "a")), &[]))
+    let refused = send_datagram(&harness, &datagram(&rpc_request(&put(1, "a")), &[]))
         .await
         .answer
         .unwrap();
@@ -155,14 +161,17 @@ async fn a_stranger_that_pads_its_request_is_answered() {
 }
 
 #[tokio::test]
-async fn a_member_over_udp_is_answered_in_full_and_however_many_strangers_there_are() {
-    let house = keyed();
-    let mut client = Client::begin(&house, &key(1), Transport::Udp).await;
-    let (from, at) = (FROM.parse().unwrap(), AT.parse().unwrap());
-    let service = &house.alone.service;
-    let asked = client.post(&put(1, "a"));
-    let bytes = datagram(&asked, &[]);
-    // Where strangers are not heard, for there were too many.
+async fn signed_datagram_is_answered_in_full_despite_an_unauthenticated_flood() {
+    let harness = keyed_harness();
+    let mut client = Client::begin(&harness, &key(1), Transport::Udp).await;
+    let (from, at) = (
+        CLIENT_ADDRESS.parse().unwrap(),
+        BOARD_ADDRESS.parse().unwrap(),
+    );
+    let service = &harness.unserved.service;
+    let call = client.post(&put(1, "a"));
+    let bytes = datagram(&call, &[]);
+    // `false`: unauthenticated clients are over their limit, so their datagrams are dropped.
     let read = read_datagram(service, &bytes, (from, at), false).unwrap();
     let outgoing = answer_datagram(service, read).await;
     let answer = Response::parse(&outgoing.answer.unwrap()).unwrap();
@@ -173,39 +182,39 @@ async fn a_member_over_udp_is_answered_in_full_and_however_many_strangers_there_
         .unwrap()
         .unwrap()
         .to_owned();
-    let mut as_told = Answer::json(answer.status, answer.body);
-    as_told.headers.push((Seal::FIELD, proof));
-    assert!(client.checks(&asked, &as_told));
-    for quiet in [bytes, datagram(&posted(&get(1, "a")), &[])] {
+    let mut received = Answer::json(answer.status, answer.body);
+    received.headers.push((Seal::FIELD, proof));
+    assert!(client.verifies(&call, &received));
+    for quiet in [bytes, datagram(&rpc_request(&get(1, "a")), &[])] {
         let refused = read_datagram(service, &quiet, (from, at), false).unwrap_err();
         assert_eq!(refused, Outgoing::default(), "a replay is a stranger's");
     }
 }
 
 #[tokio::test]
-async fn an_address_that_anybody_can_write_makes_nobody_this_board() {
-    let house = keyed();
-    let at: SocketAddr = AT.parse().unwrap();
+async fn forgeable_source_address_does_not_count_as_local() {
+    let harness = keyed_harness();
+    let at: SocketAddr = BOARD_ADDRESS.parse().unwrap();
     let own_as_v6 = format!("[::ffff:{}]:50000", at.ip());
     let admits = json!({"jsonrpc": "2.0", "id": 1, "method": "accept_node",
         "params": {"hash": "ab".repeat(32)}});
     for from in ["[::ffff:127.0.0.1]:50000", &own_as_v6] {
-        for asked in [&put(1, "a"), &admits] {
+        for call in [&put(1, "a"), &admits] {
             let from = from.parse().unwrap();
-            let bytes = padded(&datagram(&posted(asked), &[]), 400);
-            let outgoing = handle_datagram(&house.alone.service, &bytes, from, at).await;
+            let bytes = padded(&datagram(&rpc_request(call), &[]), 400);
+            let outgoing = handle_datagram(&harness.unserved.service, &bytes, from, at).await;
             let answer = Response::parse(&outgoing.answer.unwrap()).unwrap();
             assert_eq!(answer.status, 401, "{from}: {answer:?}");
         }
     }
-    assert_eq!(house.writes(), 0);
-    // What Linux takes from this machine alone is this board, as ever.
-    for from in ["127.0.0.1:50000", "[::1]:50000", AT] {
-        let bytes = datagram(&posted(&put(1, "a")), &[]);
+    assert_eq!(harness.writes(), 0);
+    // Source addresses that Linux accepts only from this machine still count as local.
+    for from in ["127.0.0.1:50000", "[::1]:50000", BOARD_ADDRESS] {
+        let bytes = datagram(&rpc_request(&put(1, "a")), &[]);
         let from = from.parse().unwrap();
-        let outgoing = handle_datagram(&house.alone.service, &bytes, from, at).await;
+        let outgoing = handle_datagram(&harness.unserved.service, &bytes, from, at).await;
         let answer = Response::parse(&outgoing.answer.unwrap()).unwrap();
         assert_eq!(answer.status, 200, "{from}: {answer:?}");
     }
-    assert_eq!(house.writes(), 3);
+    assert_eq!(harness.writes(), 3);
 }

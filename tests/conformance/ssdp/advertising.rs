@@ -1,4 +1,4 @@
-//! Alive, update and byebye: when, how often and with what (UDA 2.0 §1.2). Not who believes it.
+//! Sending alive, update and byebye messages: their timing, repetition and fields (UDA 2.0 §1.2).
 
 use roundel::wire::ssdp::ConfigId;
 
@@ -8,10 +8,10 @@ use super::*;
 fn first_set_comes_within_100_ms_and_three_times() {
     let mut first_delays = BTreeSet::new();
     for seed in 0..50 {
-        let mut bench = Bench::new(seed);
-        let start = bench.now;
-        bench.run(5 * SECOND);
-        let alives = bench.alives();
+        let mut harness = Harness::new(seed);
+        let start = harness.now;
+        harness.run(5 * SECOND);
+        let alives = harness.alives();
         let times: Vec<_> = alives.iter().map(|(time, _)| *time).collect();
         let moments: BTreeSet<_> = times.iter().copied().collect();
         let moments: Vec<_> = moments.into_iter().collect();
@@ -23,7 +23,7 @@ fn first_set_comes_within_100_ms_and_three_times() {
         }
         for set in alives.chunks(6) {
             let usns: BTreeSet<_> = set.iter().map(|(_, alive)| alive.usn.to_string()).collect();
-            assert_eq!(usns, usns_of_the_set());
+            assert_eq!(usns, advertised_usns());
         }
         first_delays.insert(moments[0].since(start));
     }
@@ -32,9 +32,9 @@ fn first_set_comes_within_100_ms_and_three_times() {
 
 #[test]
 fn sets_are_refreshed_before_half_of_max_age() {
-    let mut bench = Bench::new(1);
-    bench.run(Duration::from_secs(24 * 3_600));
-    let times: BTreeSet<_> = bench.alives().iter().map(|(time, _)| *time).collect();
+    let mut harness = Harness::new(1);
+    harness.run(Duration::from_secs(24 * 3_600));
+    let times: BTreeSet<_> = harness.alives().iter().map(|(time, _)| *time).collect();
     let times: Vec<_> = times.into_iter().collect();
     let half = Duration::from_secs(900);
     assert!(times.windows(2).all(|pair| pair[1].since(pair[0]) < half));
@@ -43,9 +43,9 @@ fn sets_are_refreshed_before_half_of_max_age() {
 
 #[test]
 fn advertisement_has_every_field() {
-    let mut bench = Bench::new(1);
-    bench.run(SECOND);
-    let (_, transmit, _) = bench
+    let mut harness = Harness::new(1);
+    harness.run(SECOND);
+    let (_, transmit, _) = harness
         .sent
         .iter()
         .find(|(_, _, message)| matches!(message, Message::Alive(_)))
@@ -76,15 +76,15 @@ fn advertisement_has_every_field() {
 
 #[test]
 fn search_port_is_announced_when_1900_was_taken() {
-    let mut bench = Bench::idle(1);
+    let mut harness = Harness::idle(1);
     let mut other = link("192.0.2.1");
     other.search_port = Some(50_000);
-    bench
+    harness
         .ssdp
-        .handle_links(bench.now, Links::from([(KEY, other)]), None);
-    bench.run(SECOND);
+        .handle_links(harness.now, Links::from([(LINK, other)]), None);
+    harness.run(SECOND);
     assert!(
-        bench
+        harness
             .alives()
             .iter()
             .all(|(_, alive)| alive.search_port == Some(50_000))
@@ -93,29 +93,29 @@ fn search_port_is_announced_when_1900_was_taken() {
 
 #[test]
 fn ipv6_host_and_location_show_no_zone() {
-    let mut bench = Bench::idle(1);
+    let mut harness = Harness::idle(1);
     let group = Group::V6Link;
     let key = LinkKey { index: 2, group };
-    bench.links(&[(key, "fe80::1")], None);
-    bench.run(SECOND);
-    let (_, alive) = bench.alives()[0];
+    harness.set_links(&[(key, "fe80::1")], None);
+    harness.run(SECOND);
+    let (_, alive) = harness.alives()[0];
     assert_eq!(alive.host.to_string(), "[ff02::c]:1900");
     assert_eq!(
         alive.location.to_string(),
         "http://[fe80::1]:38400/description.xml"
     );
-    let SocketAddr::V6(to) = bench.sent[0].1.to else {
+    let SocketAddr::V6(to) = harness.sent[0].1.to else {
         panic!("IPv6 goes to IPv6");
     };
     assert_eq!(to.scope_id(), 2);
 }
 
 #[test]
-fn stop_says_farewell_for_the_full_set_and_is_silent_then() {
-    let mut bench = Bench::settled(1);
-    bench.ssdp.handle_stop();
-    bench.drain();
-    let usns: BTreeSet<_> = bench
+fn stop_sends_byebye_for_the_full_set_and_nothing_after() {
+    let mut harness = Harness::settled(1);
+    harness.ssdp.handle_stop();
+    harness.drain();
+    let usns: BTreeSet<_> = harness
         .sent
         .iter()
         .map(|(_, _, message)| match message {
@@ -123,21 +123,21 @@ fn stop_says_farewell_for_the_full_set_and_is_silent_then() {
             other => panic!("{other:?}"),
         })
         .collect();
-    assert_eq!(usns, usns_of_the_set());
-    bench.sent.clear();
-    bench.search(Via::Unicast, "192.0.2.9:5000", "ST: ssdp:all\r\n");
-    bench.run(Duration::from_secs(3_600));
-    assert_eq!(bench.sent, []);
+    assert_eq!(usns, advertised_usns());
+    harness.sent.clear();
+    harness.search(Via::Unicast, "192.0.2.9:5000", "ST: ssdp:all\r\n");
+    harness.run(Duration::from_secs(3_600));
+    assert_eq!(harness.sent, []);
 }
 
 #[test]
 fn new_interface_is_an_update_on_the_others_and_then_an_alive() {
-    let mut bench = Bench::settled(1);
-    let links = [(KEY, "192.0.2.1"), (OTHER, "198.51.100.1")];
+    let mut harness = Harness::settled(1);
+    let links = [(LINK, "192.0.2.1"), (OTHER_LINK, "198.51.100.1")];
     let wanted: Links = links.iter().map(|(key, text)| (*key, link(text))).collect();
-    assert!(bench.ssdp.needs_boot_id(&wanted));
-    bench.links(&links, Some(11));
-    let updates: Vec<_> = bench
+    assert!(harness.ssdp.needs_boot_id(&wanted));
+    harness.set_links(&links, Some(11));
+    let updates: Vec<_> = harness
         .sent
         .iter()
         .filter_map(|(_, transmit, message)| match message {
@@ -147,12 +147,12 @@ fn new_interface_is_an_update_on_the_others_and_then_an_alive() {
         .collect();
     assert_eq!(updates.len(), 6);
     for (key, update) in updates {
-        assert_eq!(key, KEY);
+        assert_eq!(key, LINK);
         assert_eq!(update.counters.boot_id, Some(BootId::new(10)));
         assert_eq!(update.next_boot_id, BootId::new(11));
     }
-    bench.run(5 * SECOND);
-    let alives = bench.alives();
+    harness.run(5 * SECOND);
+    let alives = harness.alives();
     assert_eq!(alives.len(), 3 * 6, "on the new link only");
     for (_, alive) in alives {
         assert_eq!(alive.counters.boot_id, Some(BootId::new(11)));
@@ -161,16 +161,16 @@ fn new_interface_is_an_update_on_the_others_and_then_an_alive() {
 }
 
 #[test]
-fn changed_address_is_a_farewell_and_an_alive_under_the_next_boot_id() {
-    let mut bench = Bench::settled(1);
-    bench.links(&[(KEY, "192.0.2.77")], Some(11));
-    let farewells = bench.sent.iter().filter(|(_, _, message)| {
+fn address_change_sends_byebye_then_alive_with_the_next_boot_id() {
+    let mut harness = Harness::settled(1);
+    harness.set_links(&[(LINK, "192.0.2.77")], Some(11));
+    let byebyes = harness.sent.iter().filter(|(_, _, message)| {
         matches!(message, Message::ByeBye(message)
             if message.counters.boot_id == Some(BootId::new(10)))
     });
-    assert_eq!(farewells.count(), 6);
-    bench.run(5 * SECOND);
-    assert!(bench.alives().iter().all(|(_, alive)| {
+    assert_eq!(byebyes.count(), 6);
+    harness.run(5 * SECOND);
+    assert!(harness.alives().iter().all(|(_, alive)| {
         alive.counters.boot_id == Some(BootId::new(11))
             && alive.location.to_string().contains("192.0.2.77")
     }));
@@ -178,24 +178,24 @@ fn changed_address_is_a_farewell_and_an_alive_under_the_next_boot_id() {
 
 #[test]
 fn first_interface_needs_no_new_boot_id() {
-    let bench = Bench::idle(1);
-    let links = Links::from([(KEY, link("192.0.2.1"))]);
-    assert!(!bench.ssdp.needs_boot_id(&links));
-    let bench = Bench::settled(1);
-    assert!(!bench.ssdp.needs_boot_id(&links), "nothing changed");
+    let harness = Harness::idle(1);
+    let links = Links::from([(LINK, link("192.0.2.1"))]);
+    assert!(!harness.ssdp.needs_boot_id(&links));
+    let harness = Harness::settled(1);
+    assert!(!harness.ssdp.needs_boot_id(&links), "nothing changed");
     assert!(
-        !bench.ssdp.needs_boot_id(&Links::new()),
+        !harness.ssdp.needs_boot_id(&Links::new()),
         "an interface that goes"
     );
 }
 
 #[test]
 fn idle_machine_does_not_wake_more_than_every_few_seconds() {
-    let mut bench = Bench::settled(1);
+    let mut harness = Harness::settled(1);
     let mut wakes = 0;
-    let end = bench.now + Duration::from_secs(600);
-    while let Some(due) = bench.ssdp.poll_timeout().filter(|due| *due <= end) {
-        bench.ssdp.handle_timeout(due);
+    let end = harness.now + Duration::from_secs(600);
+    while let Some(due) = harness.ssdp.poll_timeout().filter(|due| *due <= end) {
+        harness.ssdp.handle_timeout(due);
         wakes += 1;
     }
     assert!(wakes < 600 / 5, "{wakes} in ten minutes");

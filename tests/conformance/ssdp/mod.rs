@@ -1,4 +1,5 @@
-//! SSDP's rules, one test for each, against the machine alone: no socket, no clock.
+//! One test for each rule of SSDP, against the state machine alone, without sockets or a real
+//! clock.
 //!
 //! Source: UDA 2.0 §1.2 and §1.3. Sockets and interfaces are in `discovery.rs`.
 
@@ -19,16 +20,16 @@ use roundel::wire::description::{Description, PATH, Service};
 use roundel::wire::ssdp::{Alive, BootId, Counters, Message, Target, Usn, Vendor};
 
 mod advertising;
-mod hearing;
+mod receiving;
 mod searching;
 
 const MS: Duration = Duration::from_millis(1);
 const SECOND: Duration = Duration::from_secs(1);
-const KEY: LinkKey = LinkKey {
+const LINK: LinkKey = LinkKey {
     index: 2,
     group: Group::V4,
 };
-const OTHER: LinkKey = LinkKey {
+const OTHER_LINK: LinkKey = LinkKey {
     index: 3,
     group: Group::V4,
 };
@@ -72,15 +73,15 @@ fn vendor(node: &str) -> Vendor {
     }
 }
 
-/// The machine, the time, and what it sent when.
-struct Bench {
+/// The SSDP machine in virtual time, with a record of the messages and hints that it produced.
+struct Harness {
     ssdp: Ssdp,
     now: Time,
     sent: Vec<(Time, Transmit, Message)>,
     hints: Vec<Hint>,
 }
 
-impl Bench {
+impl Harness {
     /// A machine without links.
     fn idle(seed: u8) -> Self {
         let server = "Linux/6 UPnP/1.1 roundel/0".parse().unwrap();
@@ -92,7 +93,7 @@ impl Bench {
             friendly_name: "we".parse().unwrap(),
             user_agent: "Linux/6 UPnP/1.1 roundel/0".parse().unwrap(),
         };
-        Bench {
+        Harness {
             ssdp: Ssdp::new(settings, rng::seeded([seed; 32], 0)),
             now: Time::ZERO + SECOND,
             sent: Vec::new(),
@@ -100,22 +101,22 @@ impl Bench {
         }
     }
 
-    /// One with a link that has just come up.
+    /// A machine with one link that has just come up.
     fn new(seed: u8) -> Self {
-        let mut bench = Bench::idle(seed);
-        bench.links(&[(KEY, "192.0.2.1")], None);
-        bench
+        let mut harness = Harness::idle(seed);
+        harness.set_links(&[(LINK, "192.0.2.1")], None);
+        harness
     }
 
-    /// One whose first advertisements are over and forgotten.
+    /// A machine that has sent its initial advertisements, with the record of them cleared.
     fn settled(seed: u8) -> Self {
-        let mut bench = Bench::new(seed);
-        bench.run(5 * SECOND);
-        bench.sent.clear();
-        bench
+        let mut harness = Harness::new(seed);
+        harness.run(5 * SECOND);
+        harness.sent.clear();
+        harness
     }
 
-    fn links(&mut self, links: &[(LinkKey, &str)], boot_id: Option<u32>) {
+    fn set_links(&mut self, links: &[(LinkKey, &str)], boot_id: Option<u32>) {
         let links: Links = links.iter().map(|(key, text)| (*key, link(text))).collect();
         self.ssdp
             .handle_links(self.now, links, boot_id.map(BootId::new));
@@ -145,7 +146,8 @@ impl Bench {
 
     fn receive(&mut self, via: Via, from: &str, bytes: &[u8]) {
         let from = from.parse().unwrap();
-        self.ssdp.handle_datagram(self.now, (KEY, via), from, bytes);
+        self.ssdp
+            .handle_datagram(self.now, (LINK, via), from, bytes);
         self.drain();
     }
 
@@ -157,7 +159,7 @@ impl Bench {
         self.receive(via, from, text.as_bytes());
     }
 
-    /// (ST, USN) of the answers to a search, after the longest delay.
+    /// Sends a search, waits out the longest delay, and returns the ST and USN of each response.
     fn answers(&mut self, via: Via, lines: &str) -> Vec<(String, String)> {
         self.sent.clear();
         self.search(via, "192.0.2.9:5000", lines);
@@ -184,7 +186,7 @@ impl Bench {
     }
 }
 
-/// What a neighbour announces.
+/// The advertisement of a neighbouring board.
 fn alive(node: &str, address: &str) -> Alive {
     let udn = id(node).udn(false);
     let address: SocketAddr = address.parse().unwrap();
@@ -201,7 +203,7 @@ fn alive(node: &str, address: &str) -> Alive {
     }
 }
 
-fn usns_of_the_set() -> BTreeSet<String> {
+fn advertised_usns() -> BTreeSet<String> {
     let root = id("we").udn(false);
     let round = id("we").udn(true);
     [
@@ -221,30 +223,30 @@ proptest! {
         seed: u8,
         steps in prop::collection::vec((0u8..8, any::<u8>(), any::<u16>()), 1..60),
     ) {
-        let mut bench = Bench::new(seed);
+        let mut harness = Harness::new(seed);
         for (kind, small, large) in steps {
             let from = format!("192.0.2.{}:{large}", small.max(2));
             let board = format!("board-{}", small % 8);
             match kind {
-                0 => bench.run(Duration::from_millis(u64::from(large))),
-                1 => bench.run(Duration::from_secs(u64::from(large) / 16)),
-                2 => bench.search(Via::Multicast, &from, "MX: 3\r\nST: ssdp:all\r\n"),
-                3 => bench.search(Via::Unicast, &from, "ST: ssdp:all\r\n"),
-                4 => bench.receive(Via::Unicast, &from, &[small; 40]),
+                0 => harness.run(Duration::from_millis(u64::from(large))),
+                1 => harness.run(Duration::from_secs(u64::from(large) / 16)),
+                2 => harness.search(Via::Multicast, &from, "MX: 3\r\nST: ssdp:all\r\n"),
+                3 => harness.search(Via::Unicast, &from, "ST: ssdp:all\r\n"),
+                4 => harness.receive(Via::Unicast, &from, &[small; 40]),
                 5 => {
                     let message = Message::Alive(alive(&board, &from)).emit();
-                    bench.receive(Via::Multicast, &from, &message);
+                    harness.receive(Via::Multicast, &from, &message);
                 }
-                6 => bench.ssdp.handle_rejoin(bench.now, KEY),
+                6 => harness.ssdp.handle_rejoin(harness.now, LINK),
                 _ => {
                     let ours = format!("192.0.2.{}", small % 2 + 1);
-                    let all = [(KEY, ours.as_str()), (OTHER, "198.51.100.1")];
-                    bench.links(&all[..usize::from(small % 3)], Some(u32::from(large)));
+                    let all = [(LINK, ours.as_str()), (OTHER_LINK, "198.51.100.1")];
+                    harness.set_links(&all[..usize::from(small % 3)], Some(u32::from(large)));
                 }
             }
-            bench.drain();
+            harness.drain();
         }
-        bench.ssdp.handle_stop();
-        bench.drain();
+        harness.ssdp.handle_stop();
+        harness.drain();
     }
 }

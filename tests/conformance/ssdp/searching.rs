@@ -1,20 +1,21 @@
-//! Searches and their answers (UDA 2.0 §1.3). Not what the searcher makes of an answer.
+//! Sending searches and responding to them (UDA 2.0 §1.3). The handling of received responses is
+//! not tested here.
 
 use super::*;
 
 #[test]
-fn multicast_search_without_a_valid_mx_is_met_with_silence() {
-    let mut bench = Bench::settled(1);
+fn multicast_search_without_a_valid_mx_is_ignored() {
+    let mut harness = Harness::settled(1);
     for mx in ["", "MX: 0\r\n", "MX: x\r\n", "MX: -1\r\n", "MX:\r\n"] {
         let lines = format!("{mx}ST: ssdp:all\r\n");
-        assert_eq!(bench.answers(Via::Multicast, &lines), [], "{mx}");
+        assert_eq!(harness.answers(Via::Multicast, &lines), [], "{mx}");
     }
 }
 
 #[test]
-fn malformed_search_is_met_with_silence() {
-    let mut bench = Bench::settled(1);
-    let sound = "M-SEARCH * HTTP/1.1\r\nMAN: \"ssdp:discover\"\r\nMX: 1\r\nST: ssdp:all\r\n\r\n";
+fn malformed_search_is_ignored() {
+    let mut harness = Harness::settled(1);
+    let valid = "M-SEARCH * HTTP/1.1\r\nMAN: \"ssdp:discover\"\r\nMX: 1\r\nST: ssdp:all\r\n\r\n";
     for (from, to) in [
         ("\"", ""),
         ("MAN: \"ssdp:discover\"\r\n", ""),
@@ -24,14 +25,14 @@ fn malformed_search_is_met_with_silence() {
         ("* HTTP", "/ HTTP"),
         ("M-SEARCH", "GET"),
     ] {
-        bench.sent.clear();
-        let text = sound.replace(from, to);
-        assert_ne!(text, sound);
-        bench.receive(Via::Multicast, "192.0.2.9:5000", text.as_bytes());
-        bench.run(6 * SECOND);
+        harness.sent.clear();
+        let text = valid.replace(from, to);
+        assert_ne!(text, valid);
+        harness.receive(Via::Multicast, "192.0.2.9:5000", text.as_bytes());
+        harness.run(6 * SECOND);
         let answered =
             |(_, _, message): &(Time, Transmit, Message)| matches!(message, Message::Answer(_));
-        assert!(!bench.sent.iter().any(answered), "{text}");
+        assert!(!harness.sent.iter().any(answered), "{text}");
     }
 }
 
@@ -40,13 +41,13 @@ fn answers_are_spread_over_mx_and_mx_over_five_counts_as_five() {
     for (mx, seconds) in [(1, 1), (4, 4), (5, 5), (120, 5)] {
         let mut delays = Vec::new();
         for seed in 0..60 {
-            let mut bench = Bench::settled(seed);
-            let start = bench.now;
+            let mut harness = Harness::settled(seed);
+            let start = harness.now;
             let lines = format!("MX: {mx}\r\nST: upnp:rootdevice\r\n");
-            bench.search(Via::Multicast, "192.0.2.9:5000", &lines);
-            bench.run(seconds * SECOND);
-            assert_eq!(bench.sent.len(), 1, "within {seconds} s");
-            delays.push(bench.sent[0].0.since(start));
+            harness.search(Via::Multicast, "192.0.2.9:5000", &lines);
+            harness.run(seconds * SECOND);
+            assert_eq!(harness.sent.len(), 1, "within {seconds} s");
+            delays.push(harness.sent[0].0.since(start));
         }
         let middle = seconds * SECOND / 2;
         let late = delays.iter().filter(|delay| **delay > middle).count();
@@ -60,15 +61,15 @@ fn unicast_search_is_answered_at_once_with_or_without_mx() {
         "ST: upnp:rootdevice\r\n",
         "MX: 5\r\nST: upnp:rootdevice\r\n",
     ] {
-        let mut bench = Bench::settled(1);
-        bench.search(Via::Unicast, "192.0.2.9:5000", lines);
-        assert_eq!(bench.sent.len(), 1);
+        let mut harness = Harness::settled(1);
+        harness.search(Via::Unicast, "192.0.2.9:5000", lines);
+        assert_eq!(harness.sent.len(), 1);
     }
 }
 
 #[test]
 fn search_target_rules() {
-    let mut bench = Bench::settled(1);
+    let mut harness = Harness::settled(1);
     let root = id("we").udn(false);
     let round = id("we").udn(true);
     let ring = |version| format!("urn:roundel-org:service:Ring:{version}");
@@ -100,20 +101,20 @@ fn search_target_rules() {
         });
         assert_eq!(
             Vec::from_iter(expected),
-            bench.answers(Via::Multicast, &lines),
+            harness.answers(Via::Multicast, &lines),
             "{st}"
         );
     }
-    let all = bench.answers(Via::Multicast, "MX: 1\r\nST: ssdp:all\r\n");
+    let all = harness.answers(Via::Multicast, "MX: 1\r\nST: ssdp:all\r\n");
     let usns: BTreeSet<_> = all.iter().map(|(_, usn)| usn.clone()).collect();
-    assert_eq!((all.len(), usns), (6, usns_of_the_set()));
+    assert_eq!((all.len(), usns), (6, advertised_usns()));
 }
 
 #[test]
 fn answer_has_every_field() {
-    let mut bench = Bench::settled(1);
-    bench.search(Via::Unicast, "192.0.2.9:5000", "ST: upnp:rootdevice\r\n");
-    let text = String::from_utf8(bench.sent[0].1.bytes.clone()).unwrap();
+    let mut harness = Harness::settled(1);
+    harness.search(Via::Unicast, "192.0.2.9:5000", "ST: upnp:rootdevice\r\n");
+    let text = String::from_utf8(harness.sent[0].1.bytes.clone()).unwrap();
     for line in [
         "HTTP/1.1 200 OK",
         "Cache-Control: max-age=1800",
@@ -130,44 +131,44 @@ fn answer_has_every_field() {
 
 #[test]
 fn sources_that_are_not_on_the_link_are_dropped() {
-    let mut bench = Bench::settled(1);
-    bench.search(Via::Unicast, "198.51.100.9:5000", "ST: ssdp:all\r\n");
-    bench.search(Via::Unicast, "192.0.2.9:0", "ST: ssdp:all\r\n");
+    let mut harness = Harness::settled(1);
+    harness.search(Via::Unicast, "198.51.100.9:5000", "ST: ssdp:all\r\n");
+    harness.search(Via::Unicast, "192.0.2.9:0", "ST: ssdp:all\r\n");
     let far = Message::Alive(alive("far", "198.51.100.9:80")).emit();
-    bench.receive(Via::Multicast, "198.51.100.9:1900", &far);
-    assert_eq!((bench.sent.len(), bench.hints.len()), (0, 0));
-    assert_eq!(bench.ssdp.stats().off_link, 3);
+    harness.receive(Via::Multicast, "198.51.100.9:1900", &far);
+    assert_eq!((harness.sent.len(), harness.hints.len()), (0, 0));
+    assert_eq!(harness.ssdp.stats().off_link, 3);
 }
 
 #[test]
-fn answers_to_one_source_and_to_all_are_bounded() {
-    let mut bench = Bench::settled(1);
+fn responses_are_rate_limited_per_source_and_in_total() {
+    let mut harness = Harness::settled(1);
     for _ in 0..1_000 {
-        bench.search(Via::Unicast, "192.0.2.9:5000", "ST: upnp:rootdevice\r\n");
+        harness.search(Via::Unicast, "192.0.2.9:5000", "ST: upnp:rootdevice\r\n");
     }
     assert_eq!(
-        bench.sent.len(),
+        harness.sent.len(),
         limit::SSDP_ANSWERS_PER_SOURCE_MAX as usize
     );
     for host in 10..200 {
         let from = format!("192.0.2.{host}:5000");
         for _ in 0..10 {
-            bench.search(Via::Unicast, &from, "ST: upnp:rootdevice\r\n");
+            harness.search(Via::Unicast, &from, "ST: upnp:rootdevice\r\n");
         }
     }
-    assert_eq!(bench.sent.len(), limit::SSDP_ANSWERS_MAX as usize);
-    bench.sent.clear();
-    bench.run(SECOND);
-    bench.search(Via::Unicast, "192.0.2.9:5000", "ST: upnp:rootdevice\r\n");
-    assert_eq!(bench.sent.len(), 1, "a second later all is well");
+    assert_eq!(harness.sent.len(), limit::SSDP_ANSWERS_MAX as usize);
+    harness.sent.clear();
+    harness.run(SECOND);
+    harness.search(Via::Unicast, "192.0.2.9:5000", "ST: upnp:rootdevice\r\n");
+    assert_eq!(harness.sent.len(), 1, "a second later all is well");
 }
 
 #[test]
 fn link_that_comes_up_is_searched_three_times_at_once() {
-    let mut bench = Bench::new(1);
-    let start = bench.now;
-    bench.run(2 * SECOND);
-    let searches: Vec<_> = bench
+    let mut harness = Harness::new(1);
+    let start = harness.now;
+    harness.run(2 * SECOND);
+    let searches: Vec<_> = harness
         .sent
         .iter()
         .filter_map(|(time, _, message)| match message {
@@ -203,10 +204,10 @@ fn datagrams_of_other_programs_are_read() {
              ST: ssdp:all\r\nMX: 2\r\n\r\n",
         ),
     ] {
-        let mut bench = Bench::settled(1);
-        bench.receive(Via::Multicast, "192.0.2.9:5000", text.as_bytes());
-        bench.run(5 * SECOND);
-        assert!(!bench.sent.is_empty(), "{what} is answered");
+        let mut harness = Harness::settled(1);
+        harness.receive(Via::Multicast, "192.0.2.9:5000", text.as_bytes());
+        harness.run(5 * SECOND);
+        assert!(!harness.sent.is_empty(), "{what} is answered");
     }
     for (what, text) in [
         (

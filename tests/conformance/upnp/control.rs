@@ -1,4 +1,4 @@
-//! SOAP control, on the service alone.
+//! SOAP control, tested on the service without sockets.
 
 use roundel::base::call::{Call, CallError};
 use roundel::base::item::Value;
@@ -6,7 +6,7 @@ use roundel::service::exchange::{Answer, Transport};
 use roundel::service::upnp::device::{Kind, SERVICES, Service};
 
 use super::{board, header, request, service, service_type, soap_body};
-use crate::fake::Alone;
+use crate::fake::UnservedBoard;
 
 const XML: (&str, &str) = ("Content-Type", "text/xml; charset=\"utf-8\"");
 
@@ -26,20 +26,25 @@ fn envelope(service: &Service, action: &str, arguments: &[(&str, &str)]) -> Stri
     )
 }
 
-async fn call(board: &Alone, path: &str, action: &str, arguments: &[(&str, &str)]) -> Answer {
+async fn call(
+    board: &UnservedBoard,
+    path: &str,
+    action: &str,
+    arguments: &[(&str, &str)],
+) -> Answer {
     let service = service(path);
     let named = format!("\"{}#{action}\"", service_type(service));
     let target = format!("/service/{path}/control");
     let body = envelope(service, action, arguments);
     let mut request = request("POST", &target, &[XML, ("SOAPACTION", &named)], &body);
-    // A process on the board itself, which may call every action.
+    // Call from the board itself, which may invoke every action.
     request.from = request.local;
     board.service.handle(&request).await
 }
 
 /// The out arguments of a call that is expected to succeed.
-async fn told(
-    board: &Alone,
+async fn call_ok(
+    board: &UnservedBoard,
     path: &str,
     action: &str,
     arguments: &[(&str, &str)],
@@ -92,16 +97,16 @@ fn arguments(service: &Service, action: &str) -> Vec<(&'static str, &'static str
 }
 
 #[tokio::test]
-async fn every_action_answers_all_its_arguments_in_order() {
+async fn every_action_returns_all_out_arguments_in_order() {
     let board = board();
     for service in SERVICES {
         for action in service.actions {
             let given = arguments(service, action.name);
-            let told = told(&board, service.path, action.name, &given).await;
-            let names: Vec<_> = told.iter().map(|(name, _)| name.as_str()).collect();
+            let outputs = call_ok(&board, service.path, action.name, &given).await;
+            let names: Vec<_> = outputs.iter().map(|(name, _)| name.as_str()).collect();
             let expected: Vec<_> = action.gives.iter().map(|out| out.name).collect();
             assert_eq!(names, expected, "{}", action.name);
-            for (out, (_, text)) in action.gives.iter().zip(&told) {
+            for (out, (_, text)) in action.gives.iter().zip(&outputs) {
                 let what = format!("{} {}: {text}", action.name, out.name);
                 let variable = service.variable(out.variable);
                 match variable.kind {
@@ -122,18 +127,18 @@ async fn every_action_answers_all_its_arguments_in_order() {
 }
 
 #[tokio::test]
-async fn round_asks_which_product_and_where_to_connect() {
+async fn round_service_reports_product_and_connection_info() {
     let board = board();
-    let product = told(&board, "round", "GetProductInfo", &[]).await;
+    let product = call_ok(&board, "round", "GetProductInfo", &[]).await;
     assert_eq!(product[0], ("ProductName".into(), "roundel".into()));
     assert_eq!(product[1], ("ProductVersion".into(), "0.1.0".into()));
-    let connection = told(&board, "round", "GetConnectionInfo", &[]).await;
+    let connection = call_ok(&board, "round", "GetConnectionInfo", &[]).await;
     let texts: Vec<_> = connection.iter().map(|(_, text)| text.as_str()).collect();
     assert_eq!(texts, ["192.0.2.1", "38400", "http", "/rpc"]);
 }
 
 #[tokio::test]
-async fn values_come_back_as_they_were_put() {
+async fn values_round_trip() {
     let board = board();
     for (key, json, bytes, stored) in [
         (
@@ -151,11 +156,11 @@ async fn values_come_back_as_they_were_put() {
             ("ValueBytes", bytes),
             ("Consistency", "all"),
         ];
-        told(&board, "bucket", "Put", &put).await;
+        call_ok(&board, "bucket", "Put", &put).await;
         let key_known = board.board.state().items.keys().any(|k| k.as_str() == key);
         assert!(key_known, "{key:?} is kept as it is");
         let get = [("Key", key), ("Consistency", "one")];
-        let got = told(&board, "bucket", "Get", &get).await;
+        let got = call_ok(&board, "bucket", "Get", &get).await;
         assert_eq!(got[0].1, stored);
         let expected = if json.is_empty() { "AAEC/w==" } else { "" };
         assert_eq!(got[1].1, expected);
@@ -173,7 +178,7 @@ async fn values_come_back_as_they_were_put() {
 }
 
 #[tokio::test]
-async fn pages_follow_each_other() {
+async fn listing_is_paginated() {
     let board = board();
     for key in ["a/1", "a/2", "b/1"] {
         let put = [
@@ -182,17 +187,17 @@ async fn pages_follow_each_other() {
             ("ValueBytes", ""),
             ("Consistency", "quorum"),
         ];
-        told(&board, "bucket", "Put", &put).await;
+        call_ok(&board, "bucket", "Put", &put).await;
     }
     let page = [("Prefix", "a/"), ("After", ""), ("Limit", "1")];
-    let first = told(&board, "bucket", "ListItems", &page).await;
+    let first = call_ok(&board, "bucket", "ListItems", &page).await;
     assert!(first[0].1.contains("\"key\":\"a/1\""), "{first:?}");
     let page = [
         ("Prefix", "a/"),
         ("After", first[1].1.as_str()),
         ("Limit", "1"),
     ];
-    let second = told(&board, "bucket", "ListItems", &page).await;
+    let second = call_ok(&board, "bucket", "ListItems", &page).await;
     assert!(second[0].1.contains("\"key\":\"a/2\""), "{second:?}");
     assert_eq!(second[1].1, "");
 }
@@ -201,7 +206,7 @@ async fn pages_follow_each_other() {
 async fn order_of_arguments_does_not_matter() {
     let board = board();
     let given = [("Id", ""), ("Key", "lamp")];
-    told(&board, "ring", "FindSuccessor", &given).await;
+    call_ok(&board, "ring", "FindSuccessor", &given).await;
 }
 
 #[tokio::test]
@@ -267,9 +272,9 @@ async fn wrong_arguments_get_the_error_of_the_standard() {
     assert_eq!(calls, [], "nothing wrong reaches the board");
 }
 
-/// Clients that know no optional arguments send an empty one.
+/// Clients that do not support optional arguments send an empty value.
 #[tokio::test]
-async fn an_empty_choice_is_one_left_out() {
+async fn empty_enum_argument_counts_as_omitted() {
     let board = board();
     let given = [
         ("Key", "a"),
@@ -304,7 +309,7 @@ async fn failures_of_the_board_become_errors_with_a_reason() {
 }
 
 #[tokio::test]
-async fn result_that_xml_cannot_carry_is_an_error_of_its_own() {
+async fn result_that_xml_cannot_carry_is_error_704() {
     let board = board();
     let request = |key: &str| {
         format!(r#"{{"jsonrpc":"2.0","id":1,"method":"put","params":{{"key":"{key}","value":1}}}}"#)
@@ -318,12 +323,12 @@ async fn result_that_xml_cannot_carry_is_an_error_of_its_own() {
     let (code, description) = fault(&call(&board, "bucket", "ListItems", &page).await);
     assert_eq!(code, 704, "{description}");
     let whole = [("Prefix", ""), ("After", ""), ("Limit", "0")];
-    let items = told(&board, "bucket", "ListItems", &whole).await;
+    let items = call_ok(&board, "bucket", "ListItems", &whole).await;
     assert!(items[0].1.contains(r"a\u0001"), "JSON can: {items:?}");
 }
 
 #[tokio::test]
-async fn action_that_is_not_there_is_401() {
+async fn unknown_action_is_error_401() {
     let board = board();
     let known = call(&board, "ring", "GetState", &[]).await;
     assert_eq!(known.status, 200);
@@ -385,16 +390,23 @@ async fn a_header_entry_that_must_be_understood_gets_its_fault() {
         XML,
         ("SOAPACTION", "\"urn:roundel-org:service:Ring:1#GetState\""),
     ];
-    let ask = |body: String| request("POST", "/service/ring/control", &fields, &body);
-    let answer = board.service.handle(&ask(entry(1))).await;
-    let told = soap_body(&answer.body);
-    assert_eq!((answer.status, told.name.as_str()), (500, "Fault"));
-    assert_eq!(told.children[0].text, "s:MustUnderstand");
-    assert_eq!(board.service.handle(&ask(entry(0))).await.status, 200);
+    let control_request = |body: String| request("POST", "/service/ring/control", &fields, &body);
+    let answer = board.service.handle(&control_request(entry(1))).await;
+    let outputs = soap_body(&answer.body);
+    assert_eq!((answer.status, outputs.name.as_str()), (500, "Fault"));
+    assert_eq!(outputs.children[0].text, "s:MustUnderstand");
+    assert_eq!(
+        board
+            .service
+            .handle(&control_request(entry(0)))
+            .await
+            .status,
+        200
+    );
 }
 
 #[tokio::test]
-async fn what_is_no_soap_is_refused_before_it_is_read() {
+async fn non_soap_requests_are_refused_before_reaching_the_board() {
     let board = board();
     let target = "/service/ring/control";
     let good = envelope(service("ring"), "GetState", &[]);

@@ -1,4 +1,4 @@
-//! GENA: refusals on the service alone, and events over real connections on loopback.
+//! GENA: refusals, tested on the service directly, and events over real connections on loopback.
 
 use std::time::Duration;
 
@@ -9,26 +9,26 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
 
 use super::{board, header, request};
-use crate::fake::{Alone, DEADLINE, Served, served};
+use crate::fake::{DEADLINE, ServedBoard, UnservedBoard, served};
 
-const EVENT: &str = "/service/cluster/event";
+const EVENT_PATH: &str = "/service/cluster/event";
 const NT: (&str, &str) = ("NT", "upnp:event");
 
-async fn ask(board: &Alone, method: &str, fields: &[(&str, &str)]) -> Answer {
+async fn send(board: &UnservedBoard, method: &str, fields: &[(&str, &str)]) -> Answer {
     board
         .service
-        .handle(&request(method, EVENT, fields, ""))
+        .handle(&request(method, EVENT_PATH, fields, ""))
         .await
 }
 
-/// Subscribes for the address the requests come from; the SID.
-async fn subscribed(board: &Alone) -> String {
+/// Subscribes with a callback at the requests' source address, and returns the SID.
+async fn subscribe_directly(board: &UnservedBoard) -> String {
     let fields = [
         NT,
         ("CALLBACK", "<http://192.0.2.7:5000/e>"),
         ("TIMEOUT", "Second-300"),
     ];
-    let answer = ask(board, "SUBSCRIBE", &fields).await;
+    let answer = send(board, "SUBSCRIBE", &fields).await;
     assert_eq!(answer.status, 200);
     assert_eq!(header(&answer, "Timeout"), Some("Second-300"));
     assert!(header(&answer, "Server").unwrap().contains("UPnP/1.1"));
@@ -38,9 +38,9 @@ async fn subscribed(board: &Alone) -> String {
 #[tokio::test]
 async fn subscription_is_granted_renewed_and_cancelled() {
     let board = board();
-    let sid = subscribed(&board).await;
+    let sid = subscribe_directly(&board).await;
     let renewal = [("SID", sid.as_str()), ("TIMEOUT", "Second-60")];
-    let answer = ask(&board, "SUBSCRIBE", &renewal).await;
+    let answer = send(&board, "SUBSCRIBE", &renewal).await;
     assert_eq!(
         (answer.status, header(&answer, "Timeout")),
         (200, Some("Second-60"))
@@ -49,16 +49,16 @@ async fn subscription_is_granted_renewed_and_cancelled() {
     let other = "/service/ring/event";
     let elsewhere = request("SUBSCRIBE", other, &renewal, "");
     assert_eq!(board.service.handle(&elsewhere).await.status, 412);
-    let cancelled = ask(&board, "UNSUBSCRIBE", &renewal[..1]).await;
+    let cancelled = send(&board, "UNSUBSCRIBE", &renewal[..1]).await;
     assert_eq!(cancelled.status, 200);
-    assert_eq!(ask(&board, "UNSUBSCRIBE", &renewal[..1]).await.status, 412);
-    assert_eq!(ask(&board, "SUBSCRIBE", &renewal).await.status, 412);
+    assert_eq!(send(&board, "UNSUBSCRIBE", &renewal[..1]).await.status, 412);
+    assert_eq!(send(&board, "SUBSCRIBE", &renewal).await.status, 412);
 }
 
 #[tokio::test]
-async fn every_wrong_subscription_has_its_status() {
+async fn invalid_subscriptions_get_the_right_status() {
     let board = board();
-    let sid = subscribed(&board).await;
+    let sid = subscribe_directly(&board).await;
     let (sid, own) = (
         ("SID", sid.as_str()),
         ("CALLBACK", "<http://192.0.2.7:5000/e>"),
@@ -87,13 +87,13 @@ async fn every_wrong_subscription_has_its_status() {
         (421, vec![NT, own, ("Host", "evil.example")]),
         (403, vec![NT, own, ("Origin", "http://evil.example")]),
     ] {
-        let answer = ask(&board, "SUBSCRIBE", &fields).await;
+        let answer = send(&board, "SUBSCRIBE", &fields).await;
         assert_eq!(answer.status, status, "{fields:?}");
-        let says_why = !answer.body.is_empty();
-        assert_eq!(says_why, status != 200, "{fields:?}");
+        let has_reason = !answer.body.is_empty();
+        assert_eq!(has_reason, status != 200, "{fields:?}");
     }
     for (method, status) in [("GET", 405), ("POST", 405)] {
-        let answer = ask(&board, method, &[]).await;
+        let answer = send(&board, method, &[]).await;
         assert_eq!(answer.status, status);
         assert_eq!(header(&answer, "Allow"), Some("SUBSCRIBE, UNSUBSCRIBE"));
     }
@@ -101,12 +101,12 @@ async fn every_wrong_subscription_has_its_status() {
     assert_eq!(board.service.handle(&nowhere).await.status, 404);
 }
 
-/// A datagram's source can be forged: events would be sent to a victim.
+/// A datagram's source can be forged, so events could be directed at a victim.
 #[tokio::test]
-async fn nobody_subscribes_by_datagram() {
+async fn subscription_by_datagram_is_refused() {
     let board = board();
     let fields = [NT, ("CALLBACK", "<http://192.0.2.7:5000/e>")];
-    let mut datagram = request("SUBSCRIBE", EVENT, &fields, "");
+    let mut datagram = request("SUBSCRIBE", EVENT_PATH, &fields, "");
     datagram.transport = Transport::Udp;
     assert_eq!(board.service.handle(&datagram).await.status, 400);
 }
@@ -114,25 +114,25 @@ async fn nobody_subscribes_by_datagram() {
 #[tokio::test]
 async fn a_hosts_ninth_subscription_is_refused() {
     let board = board();
-    let first = subscribed(&board).await;
+    let first = subscribe_directly(&board).await;
     for _ in 1..8 {
-        subscribed(&board).await;
+        subscribe_directly(&board).await;
     }
     let fields = [NT, ("CALLBACK", "<http://192.0.2.7:5000/e>")];
-    let answer = ask(&board, "SUBSCRIBE", &fields).await;
+    let answer = send(&board, "SUBSCRIBE", &fields).await;
     assert_eq!(answer.status, 503);
-    let said = String::from_utf8_lossy(&answer.body).into_owned();
-    assert!(said.contains("cancel one"), "{said}");
-    ask(&board, "UNSUBSCRIBE", &[("SID", &first)]).await;
-    subscribed(&board).await;
+    let body = String::from_utf8_lossy(&answer.body).into_owned();
+    assert!(body.contains("cancel one"), "{body}");
+    send(&board, "UNSUBSCRIBE", &[("SID", &first)]).await;
+    subscribe_directly(&board).await;
 }
 
-/// A subscriber on loopback, which answers as it is told.
+/// A subscriber on loopback whose responses the test chooses.
 struct Subscriber {
     listener: TcpListener,
 }
 
-/// An event as it came.
+/// A received event.
 struct Event {
     head: String,
     values: Vec<(String, String)>,
@@ -164,11 +164,12 @@ impl Subscriber {
         )
     }
 
-    /// The next event; it is answered with this.
+    /// Accepts the next event, and responds with `answer` as the status and any further header
+    /// lines.
     async fn event(&self, answer: &str) -> Event {
         let accepted = timeout(DEADLINE, self.listener.accept()).await;
         let (mut stream, _) = accepted.expect("an event comes").unwrap();
-        let (head, body) = read(&mut stream).await;
+        let (head, body) = read_message(&mut stream).await;
         let answer = format!("HTTP/1.1 {answer}\r\nContent-Length: 0\r\n\r\n");
         stream.write_all(answer.as_bytes()).await.unwrap();
         let root = Element::parse(body.as_bytes()).unwrap();
@@ -187,8 +188,8 @@ impl Subscriber {
     }
 }
 
-/// Head and body of a message with a length.
-async fn read(stream: &mut TcpStream) -> (String, String) {
+/// Reads the head and body of an HTTP message with a Content-Length.
+async fn read_message(stream: &mut TcpStream) -> (String, String) {
     let mut text = String::new();
     let mut buffer = [0; 4_096];
     loop {
@@ -212,27 +213,27 @@ async fn read(stream: &mut TcpStream) -> (String, String) {
     }
 }
 
-/// Subscribes over a connection; status and SID.
-async fn subscribe(served: &Served, callback: &str) -> (u16, String) {
+/// Subscribes over a TCP connection, and returns the status and the SID.
+async fn subscribe(served: &ServedBoard, callback: &str) -> (u16, String) {
     let fields = format!("NT: upnp:event\r\nCALLBACK: {callback}\r\nTIMEOUT: Second-300\r\n");
     exchange(served, "SUBSCRIBE", &fields).await
 }
 
-async fn exchange(served: &Served, method: &str, fields: &str) -> (u16, String) {
+async fn exchange(served: &ServedBoard, method: &str, fields: &str) -> (u16, String) {
     let mut stream = TcpStream::connect(served.at).await.unwrap();
     let request = format!(
-        "{method} {EVENT} HTTP/1.1\r\nHost: {}\r\n{fields}\r\n",
+        "{method} {EVENT_PATH} HTTP/1.1\r\nHost: {}\r\n{fields}\r\n",
         served.at
     );
     stream.write_all(request.as_bytes()).await.unwrap();
-    let (head, _) = read(&mut stream).await;
+    let (head, _) = read_message(&mut stream).await;
     let status = head.split(' ').nth(1).unwrap().parse().unwrap();
     let sid = head.lines().find_map(|line| line.strip_prefix("Sid: "));
     (status, sid.unwrap_or_default().to_owned())
 }
 
 #[tokio::test]
-async fn subscriber_hears_everything_first_and_then_what_changes() {
+async fn subscriber_gets_all_variables_first_and_then_changes() {
     let served = served().await;
     let subscriber = Subscriber::new().await;
     let (status, sid) = subscribe(&served, &subscriber.url()).await;
@@ -271,24 +272,24 @@ async fn subscriber_hears_everything_first_and_then_what_changes() {
 }
 
 #[tokio::test]
-async fn board_is_not_looked_at_while_nobody_subscribes() {
+async fn board_is_not_polled_without_subscribers() {
     let served = served().await;
-    let looks = || served.board.state().calls.len();
+    let polls = || served.board.state().calls.len();
     served.changed.send_replace(());
     let subscriber = Subscriber::new().await;
     let (_, sid) = subscribe(&served, &subscriber.url()).await;
     subscriber.event("200 OK").await;
-    assert_eq!(looks(), 1, "the first look is for the first subscriber");
+    assert_eq!(polls(), 1, "the first look is for the first subscriber");
     exchange(&served, "UNSUBSCRIBE", &format!("SID: {sid}\r\n")).await;
     for _ in 0..5 {
         served.changed.send_replace(());
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
-    assert_eq!(looks(), 1);
+    assert_eq!(polls(), 1);
 }
 
 #[tokio::test]
-async fn many_changes_are_few_events_and_few_looks() {
+async fn many_changes_are_coalesced_into_few_events_and_polls() {
     let served = served().await;
     let subscriber = Subscriber::new().await;
     subscribe(&served, &subscriber.url()).await;
@@ -310,19 +311,19 @@ async fn many_changes_are_few_events_and_few_looks() {
         }
     }
     assert!(events <= 5, "{events} events in about 0.6 s");
-    let looks = served.board.state().calls.len() - before;
-    assert!(looks <= 6, "{looks} looks");
+    let polls = served.board.state().calls.len() - before;
+    assert!(polls <= 6, "{polls} looks");
 }
 
-/// Whoever subscribes and cancels in turn would otherwise leave a connection behind each time.
+/// Otherwise a client that repeatedly subscribes and cancels would leak a connection each time.
 #[tokio::test]
-async fn event_on_its_way_is_given_up_when_the_subscription_ends() {
+async fn event_in_flight_is_aborted_when_the_subscription_ends() {
     let served = served().await;
     let subscriber = Subscriber::new().await;
     let (_, sid) = subscribe(&served, &subscriber.url()).await;
     let accepted = timeout(DEADLINE, subscriber.listener.accept()).await;
     let (mut stream, _) = accepted.expect("an event comes").unwrap();
-    read(&mut stream).await;
+    read_message(&mut stream).await;
     exchange(&served, "UNSUBSCRIBE", &format!("SID: {sid}\r\n")).await;
     let ended = timeout(DEADLINE, stream.read(&mut [0; 1])).await;
     assert_eq!(ended.expect("it is given up").unwrap_or(0), 0);

@@ -1,5 +1,5 @@
-//! The linter tried on documents in the manner of well known devices: those that are right pass,
-//! and each rule has a document that breaks it.
+//! Tests of the linter, with documents modelled on well-known devices. Valid documents pass, and
+//! each rule has a document that breaks it.
 
 use std::collections::BTreeSet;
 
@@ -53,7 +53,7 @@ fn documents_of_well_known_devices_pass() {
 }
 
 #[test]
-fn everything_wrong_with_a_document_is_found() {
+fn every_violation_in_a_document_is_found() {
     let expected = [
         "device-type",
         "friendly-name",
@@ -75,10 +75,10 @@ fn everything_wrong_with_a_document_is_found() {
     assert_eq!(rules(&scpd(TELEVISION)), expected.into());
 }
 
-/// A rule, a document that keeps it, and the change that breaks it.
-type Broken = (&'static str, &'static str, &'static str, &'static str);
+/// A rule, a document that satisfies it, and a text and its replacement that break it.
+type Violation = (&'static str, &'static str, &'static str, &'static str);
 
-const DESCRIPTIONS: [Broken; 23] = [
+const DESCRIPTIONS: [Violation; 23] = [
     ("well-formed", GATEWAY, "</root>", ""),
     ("well-formed", GATEWAY, "<root ", "<!DOCTYPE root><root "),
     ("root-namespace", GATEWAY, "device-1-0", "device-1-1"),
@@ -164,8 +164,8 @@ const DESCRIPTIONS: [Broken; 23] = [
     ),
 ];
 
-const MORE_DESCRIPTIONS: [Broken; 4] = [
-    // What that device really says, one character too many.
+const MORE_DESCRIPTIONS: [Violation; 4] = [
+    // The real device's model name, which is one character too long.
     (
         "model-name",
         MEDIA_SERVER,
@@ -187,7 +187,7 @@ const MORE_DESCRIPTIONS: [Broken; 4] = [
     ),
 ];
 
-const SCPDS: [Broken; 22] = [
+const SCPDS: [Violation; 22] = [
     ("root-namespace", CONNECTION, "service-1-0", "device-1-0"),
     ("config-id-equal", CONNECTION, "\"1337\"", "\"1338\""),
     (
@@ -311,9 +311,9 @@ const SCPDS: [Broken; 22] = [
 #[test]
 fn each_rule_has_a_document_that_breaks_it() {
     let mut broken = BTreeSet::new();
-    let mut check = |(rule, sound, from, to): Broken, found: fn(&str) -> Vec<Finding>| {
-        let text = sound.replace(from, to);
-        assert_ne!(text, sound, "{rule}: {from} must be there to be replaced");
+    let mut check = |(rule, valid, from, to): Violation, found: fn(&str) -> Vec<Finding>| {
+        let text = valid.replace(from, to);
+        assert_ne!(text, valid, "{rule}: {from} must be there to be replaced");
         let findings = found(&text);
         assert!(
             rules(&findings).contains(rule),

@@ -1,9 +1,9 @@
-//! The linter: rules for device and service descriptions that no control point checks, each with a
-//! name.
+//! A linter for device and service descriptions. Its named rules cover requirements that control
+//! points do not check.
 //!
-//! Reads the XML itself, not the product's types, so that what the product leaves out is seen. Does
-//! not fetch anything. Rules that came with UDA 1.1 are not asked of a document of 1.0.
-//! Source: UDA 2.0 §2.3 (descriptions) and §2.5 (SCPD).
+//! The linter reads the XML itself instead of roundel's types, so it notices elements that roundel
+//! omits. It fetches nothing. Rules that UDA 1.1 introduced do not apply to a document of version
+//! 1.0. Source: UDA 2.0 §2.3 (descriptions) and §2.5 (SCPD).
 
 use std::collections::BTreeSet;
 
@@ -111,53 +111,53 @@ impl Findings {
     }
 }
 
-/// What a device description says that its service descriptions must agree with.
+/// The parts of a device description that a service's SCPD must agree with.
 pub struct Service {
     pub scpd_url: String,
     pub event_url: String,
     pub config_id: Option<u32>,
 }
 
-/// Checks a device description; the services it lists.
+/// Checks a device description. Returns the findings and the services that it lists.
 pub fn description(bytes: &[u8]) -> (Vec<Finding>, Vec<Service>) {
     let mut findings = Findings::default();
     let mut services = Vec::new();
-    let Some(root) = read(bytes, ("root", DEVICE), &mut findings) else {
+    let Some(root) = parse_root(bytes, ("root", DEVICE), &mut findings) else {
         return (findings.0, services);
     };
     let is_1_0 = is_1_0(&root);
     let config_id = config_id(&root, is_1_0, &mut findings);
     let base = root.child("URLBase").is_some();
     findings.check(!base || is_1_0, "url-base", "URLBase is of UDA 1.0");
-    let mut reader = Reader {
+    let mut checker = DeviceChecker {
         findings,
-        relative: base,
+        has_url_base: base,
         config_id,
         udns: BTreeSet::new(),
         urls: BTreeSet::new(),
         services: Vec::new(),
     };
     match root.child("device") {
-        Some(device) => reader.device(device),
-        None => reader
+        Some(device) => checker.device(device),
+        None => checker
             .findings
             .check(false, "device-type", "there is no device"),
     }
-    services.append(&mut reader.services);
-    (reader.findings.0, services)
+    services.append(&mut checker.services);
+    (checker.findings.0, services)
 }
 
-struct Reader {
+struct DeviceChecker {
     findings: Findings,
-    /// There is a base for relative URLs.
-    relative: bool,
+    /// Whether the document has a `URLBase`, which allows relative URLs.
+    has_url_base: bool,
     config_id: Option<u32>,
     udns: BTreeSet<String>,
     urls: BTreeSet<String>,
     services: Vec<Service>,
 }
 
-impl Reader {
+impl DeviceChecker {
     fn device(&mut self, device: &Element) {
         let text = |name| device.child_text(name).unwrap_or_default();
         let (kind, udn, name) = (text("deviceType"), text("UDN"), text("friendlyName"));
@@ -201,16 +201,16 @@ impl Reader {
     fn url(&mut self, url: &str) {
         let absolute = url.starts_with('/') || url.starts_with("http://");
         let graphic = url.bytes().all(|byte| byte.is_ascii_graphic());
-        let formed = graphic && (absolute || self.relative);
-        self.findings.check(formed, "url-form", url);
+        let is_valid = graphic && (absolute || self.has_url_base);
+        self.findings.check(is_valid, "url-form", url);
     }
 
     fn icon(&mut self, icon: &Element) {
         let text = |name| icon.child_text(name).unwrap_or_default();
         let numbers = ["width", "height", "depth"].map(|name| text(name).parse::<u32>().is_ok());
         let kind = text("mimetype").starts_with("image/");
-        let formed = numbers == [true; 3] && kind && !text("url").is_empty();
-        self.findings.check(formed, "icon", text("url"));
+        let is_valid = numbers == [true; 3] && kind && !text("url").is_empty();
+        self.findings.check(is_valid, "icon", text("url"));
         self.url(text("url"));
     }
 
@@ -220,10 +220,10 @@ impl Reader {
         self.findings
             .check(is_urn(kind, "service"), "service-type", kind);
         let parts: Vec<_> = id.split(':').collect();
-        let formed = matches!(parts[..], ["urn", domain, "serviceId", name]
+        let is_valid = matches!(parts[..], ["urn", domain, "serviceId", name]
             if !domain.is_empty() && !name.is_empty());
-        self.findings.check(formed, "service-id", id);
-        // The ids of the forum's own services are set by their standards (WANIPConn1).
+        self.findings.check(is_valid, "service-id", id);
+        // The ids of the UPnP Forum's own services are fixed by their standards (WANIPConn1).
         let standard = parts.get(1) == Some(&"upnp-org");
         let named = id.rsplit(':').next() == kind.split(':').nth(3);
         self.findings
@@ -232,8 +232,9 @@ impl Reader {
             .check(ids.insert(id.to_owned()), "service-id-unique", id);
         for name in ["SCPDURL", "controlURL", "eventSubURL"] {
             let url = text(name);
-            let there = !url.is_empty() || (name == "eventSubURL" && service.child(name).is_some());
-            self.findings.check(there, "service-url", name);
+            let is_present =
+                !url.is_empty() || (name == "eventSubURL" && service.child(name).is_some());
+            self.findings.check(is_present, "service-url", name);
             if url.is_empty() {
                 continue;
             }
@@ -252,10 +253,10 @@ impl Reader {
     }
 }
 
-/// Checks a service description against what the device description says of the service.
+/// Checks a service description, also against the service's entry in the device description.
 pub fn scpd(bytes: &[u8], service: &Service) -> Vec<Finding> {
     let mut findings = Findings::default();
-    let Some(root) = read(bytes, ("scpd", SERVICE), &mut findings) else {
+    let Some(root) = parse_root(bytes, ("scpd", SERVICE), &mut findings) else {
         return findings.0;
     };
     let config_id = config_id(&root, is_1_0(&root), &mut findings);
@@ -284,16 +285,16 @@ pub fn scpd(bytes: &[u8], service: &Service) -> Vec<Finding> {
         findings.check(used.contains(*name), "argument-type-used", name);
     }
     let evented = variables.iter().any(|variable| is_evented(variable));
-    let told = !service.event_url.is_empty();
+    let has_event_url = !service.event_url.is_empty();
     findings.check(
-        evented == told,
+        evented == has_event_url,
         "event-url",
         "an event URL and evented variables go together",
     );
     findings.0
 }
 
-/// Checks the arguments of an action; the variables they name.
+/// Checks the arguments of an action, and returns their related state variables.
 fn check_arguments<'a>(
     action: &'a Element,
     variables: &BTreeSet<&str>,
@@ -352,8 +353,8 @@ fn check_variable(variable: &Element, findings: &mut Findings) {
         let filled = !values.is_empty() && values.iter().all(|value| !value.is_empty());
         let default = variable.child_text("defaultValue");
         let defaulted = default.is_none_or(|value| values.contains(&value));
-        let formed = kind == "string" && unique && filled && defaulted;
-        findings.check(formed, "allowed-values", name);
+        let is_valid = kind == "string" && unique && filled && defaulted;
+        findings.check(is_valid, "allowed-values", name);
     }
     if let Some(range) = variable.child("allowedValueRange") {
         let bound = |name| {
@@ -369,7 +370,7 @@ fn check_variable(variable: &Element, findings: &mut Findings) {
     }
 }
 
-fn read(bytes: &[u8], root: (&str, &str), findings: &mut Findings) -> Option<Element> {
+fn parse_root(bytes: &[u8], root: (&str, &str), findings: &mut Findings) -> Option<Element> {
     match Element::parse(bytes) {
         Err(error) => {
             findings.check(false, "well-formed", error);
@@ -380,11 +381,11 @@ fn read(bytes: &[u8], root: (&str, &str), findings: &mut Findings) -> Option<Ele
             findings.check(found == root, "root-namespace", format!("{found:?}"));
             let version = element.child("specVersion");
             let part = |name| version.and_then(|version| version.child_text(name));
-            let formed = matches!(
+            let is_valid = matches!(
                 (part("major"), part("minor")),
                 (Some("1"), Some("0" | "1")) | (Some("2"), Some("0"))
             );
-            findings.check(formed, "spec-version", format!("{:?}", part("major")));
+            findings.check(is_valid, "spec-version", format!("{:?}", part("major")));
             (found == root).then_some(element)
         }
     }
@@ -402,8 +403,8 @@ fn config_id(root: &Element, is_1_0: bool, findings: &mut Findings) -> Option<u3
     let id = text
         .and_then(|text| text.parse().ok())
         .filter(|id| *id <= CONFIG_ID_MAX);
-    let formed = id.is_some() || (is_1_0 && text.is_none());
-    findings.check(formed, "config-id", format!("{text:?}"));
+    let is_valid = id.is_some() || (is_1_0 && text.is_none());
+    findings.check(is_valid, "config-id", format!("{text:?}"));
     id
 }
 
@@ -422,11 +423,11 @@ fn chars(text: &str) -> usize {
 }
 
 fn is_evented(variable: &Element) -> bool {
-    // Without the attribute it is `yes` (UDA 2.0 §2.5); common devices mean `no` by leaving it out.
+    // The default is `yes` (UDA 2.0 §2.5), but common devices omit the attribute to mean `no`.
     variable.attribute_text("sendEvents") == Some("yes")
 }
 
-/// `urn:domain:KIND:name:version`.
+/// Whether the text has the form `urn:domain:KIND:name:version`.
 fn is_urn(text: &str, kind: &str) -> bool {
     let parts: Vec<_> = text.split(':').collect();
     matches!(parts[..], ["urn", domain, found, name, version]
@@ -436,7 +437,7 @@ fn is_urn(text: &str, kind: &str) -> bool {
             && version.parse::<u32>().is_ok_and(|version| version > 0))
 }
 
-/// `uuid:` and five groups of hex digits.
+/// Whether the text is `uuid:` followed by the five hex groups of a UUID.
 fn is_udn(text: &str) -> bool {
     let groups: Vec<_> = text
         .strip_prefix("uuid:")
@@ -447,7 +448,7 @@ fn is_udn(text: &str) -> bool {
     groups.iter().map(|group| group.len()).eq([8, 4, 4, 4, 12]) && groups.iter().all(hex)
 }
 
-/// Letters, digits and underscores, a digit not first.
+/// Whether the text has only letters, digits and underscores, and does not start with a digit.
 fn is_name(text: &str) -> bool {
     let legal = |c: char| c.is_ascii_alphanumeric() || c == '_';
     !text.is_empty() && text.chars().all(legal) && !text.starts_with(|c: char| c.is_ascii_digit())

@@ -1,7 +1,7 @@
 //! UPnP's device side: documents, SOAP control and GENA events.
 //!
-//! Rules that need no connection are tried on the service alone, without any socket. Foreign
-//! control points are in `tests/control_point`. Source: UDA 2.0 §2 to §4.
+//! Rules that need no connection are tested on the service directly, without sockets. Tests with
+//! third-party control points are in `tests/control_point`. Source: UDA 2.0 §2 to §4.
 
 mod control;
 mod document;
@@ -15,25 +15,25 @@ use roundel::service::exchange::{Answer, Fields, Request, Transport};
 use roundel::service::upnp::device::Service;
 use roundel::wire::xml::Element;
 
-use crate::fake::{Alone, Setup, alone};
+use crate::fake::{Setup, UnservedBoard, unserved};
 
-/// Where the board without sockets is said to be.
-pub const AT: &str = "192.0.2.1:38400";
-/// Who asks it.
-pub const FROM: &str = "192.0.2.7:40000";
+/// The nominal address of the board without sockets.
+pub const BOARD_ADDRESS: &str = "192.0.2.1:38400";
+/// The source address of the requests.
+pub const CLIENT_ADDRESS: &str = "192.0.2.7:40000";
 
-pub fn board() -> Alone {
-    alone(Setup::default(), AT.parse().unwrap())
+pub fn board() -> UnservedBoard {
+    unserved(Setup::default(), BOARD_ADDRESS.parse().unwrap())
 }
 
-/// A request over TCP with these header fields; Host is there unless it is given.
+/// Builds a TCP request with these header fields, and adds Host if it is missing.
 pub fn request(
     method: &str,
     target: &str,
     fields: &[(&str, &str)],
     body: impl AsRef<[u8]>,
 ) -> Request {
-    let host = ("Host", AT);
+    let host = ("Host", BOARD_ADDRESS);
     let given = fields.iter().any(|(name, _)| *name == "Host");
     let all = fields.iter().chain((!given).then_some(&host));
     Request {
@@ -42,8 +42,8 @@ pub fn request(
         minor: 1,
         fields: Fields::collect(all.map(|(name, value)| (*name, value.as_bytes()))),
         body: Bytes::copy_from_slice(body.as_ref()),
-        from: FROM.parse::<SocketAddr>().unwrap(),
-        local: AT.parse().unwrap(),
+        from: CLIENT_ADDRESS.parse::<SocketAddr>().unwrap(),
+        local: BOARD_ADDRESS.parse().unwrap(),
         secure: false,
         transport: Transport::Tcp,
     }
@@ -54,7 +54,7 @@ pub fn header<'a>(answer: &'a Answer, name: &str) -> Option<&'a str> {
     found.map(|(_, value)| value.as_str())
 }
 
-/// A service by its name in paths.
+/// Looks up a service by its path segment.
 pub fn service(path: &str) -> &'static Service {
     Service::at(path).expect("there is such a service").1
 }

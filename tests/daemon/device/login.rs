@@ -1,4 +1,5 @@
-//! Digest and Basic authentication, against lighttpd and against mocks of what it does not do.
+//! Digest and Basic authentication, against lighttpd, and against mocks for the cases that lighttpd
+//! does not cover.
 
 use std::fs;
 use std::path::Path;
@@ -10,12 +11,13 @@ use super::mock::{Mock, Server, ok, run};
 use super::script;
 use crate::keyed::{keyed, reason, rpc};
 
-/// Where `tests/install.sh` unpacks it.
+/// The directory into which `tests/install.sh` unpacks lighttpd.
 const LIGHTTPD: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/target/lighttpd/usr");
 const PORT: u16 = 49_000;
 const PASSWORD: &str = "sesam \"öffne\": dich";
 
-/// A Fritz!Box has its description open and its actions behind Digest with MD5.
+/// A Fritz!Box serves its description without authentication and protects its actions with Digest
+/// (MD5).
 const TR64: &str = "<root xmlns=\"urn:dslforum-org:device-1-0\"><device><serviceList><service>\
     <serviceType>urn:dslforum-org:service:DeviceInfo:1</serviceType>\
     <controlURL>/md5/control.sh</controlURL></service></serviceList></device></root>";
@@ -114,7 +116,7 @@ fn challenge(nonce: &str, more: &str) -> Vec<u8> {
 }
 
 #[test]
-fn a_nonce_is_reused_until_it_is_stale_and_challenges_are_bounded() {
+fn nonce_is_reused_until_stale_and_challenges_are_bounded() {
     keyed(|board| {
         let shelly = Mock::start(|request| match request {
             _ if request.contains("/endless") => challenge("n", ", stale=true"),
@@ -139,7 +141,7 @@ fn a_nonce_is_reused_until_it_is_stale_and_challenges_are_bounded() {
 }
 
 #[test]
-fn credentials_are_never_shown_and_outlast_pull_and_push() {
+fn credentials_are_redacted_and_survive_pull_and_push() {
     keyed(|board| {
         let mirror = Mock::start(|request| match request {
             _ if request.contains("Authorization") => ok("", format!("{request} sesame1")),
@@ -159,13 +161,13 @@ fn credentials_are_never_shown_and_outlast_pull_and_push() {
         board.call("set_program", program).unwrap();
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().to_str().unwrap();
-        for words in [
+        for args in [
             &["list"][..],
             &["show", "box"],
             &["show", "hub"],
             &["pull", path],
         ] {
-            shown += &script(board, words);
+            shown += &script(board, args);
         }
         shown += &fs::read_to_string(directory.path().join("program.json")).unwrap();
         assert_eq!(script(board, &["push", path]), "nothing differs\n");
@@ -184,7 +186,7 @@ fn credentials_are_never_shown_and_outlast_pull_and_push() {
 }
 
 #[test]
-fn credentials_that_cannot_work_are_refused() {
+fn invalid_credentials_are_rejected() {
     keyed(|board| {
         board
             .call("set_device", device("http://127.0.0.1:8/", "sesame"))

@@ -1,4 +1,4 @@
-//! A request leaves as the script wrote it, and a response arrives as text.
+//! Requests are sent as the script wrote them, and responses are returned as text.
 
 use std::io::Write;
 use std::process::{Command, Stdio};
@@ -8,7 +8,7 @@ use serde_json::json;
 use super::mock::{Mock, ok, run};
 use crate::keyed::{code, keyed, reason, rpc};
 
-/// The answer to `GetInfo`, in ISO-8859-1.
+/// The response to `GetInfo`, in ISO-8859-1.
 const INFO: &[u8] = b"<?xml version=\"1.0\" encoding=\"ISO-8859-1\"?><Envelope><Body>\
     <GetInfoResponse><Room>K\xfcche</Room></GetInfoResponse></Body></Envelope>";
 
@@ -21,7 +21,7 @@ fn gzip(bytes: &[u8]) -> Vec<u8> {
 }
 
 #[test]
-fn a_request_leaves_as_it_was_written() {
+fn request_is_sent_as_written() {
     keyed(|board| {
         let lamp = Mock::start(|_| ok("", ""));
         lamp.define(board, "lamp");
@@ -61,12 +61,12 @@ fn a_request_leaves_as_it_was_written() {
 }
 
 #[test]
-fn a_request_that_cannot_leave_as_written_is_refused_also_in_a_dry_run() {
+fn invalid_request_is_rejected_also_in_dry_run() {
     keyed(|board| {
         let lamp = Mock::start(|_| ok("", ""));
         let device = json!({"name": "lamp", "url": lamp.url, "headers": {"Token": "sesame"}});
         board.call("set_device", device).unwrap();
-        for (call, hint) in [
+        for (expression, hint) in [
             ("request('lamp', 'relay/0')", "one object"),
             ("request('lamp', ['on'])", "one object"),
             ("request('lamp', {}, 'body')", "one object"),
@@ -86,16 +86,16 @@ fn a_request_that_cannot_leave_as_written_is_refused_also_in_a_dry_run() {
                 "'To' is null",
             ),
         ] {
-            let code = format!("try {{ ring.{call} }} catch (e) {{ e.code + e.message }}");
+            let code = format!("try {{ ring.{expression} }} catch (e) {{ e.code + e.message }}");
             let params = json!({"code": code, "timeout": 5_000});
             for dry in [false, true] {
                 let job = json!({
                     "jsonrpc": "2.0", "id": 1, "method": "post_job", "params": params, "dry": dry
                 });
-                let said = rpc(board.client(), &job).to_string();
+                let response = rpc(board.client(), &job).to_string();
                 assert!(
-                    said.contains("-32602") && said.contains(hint),
-                    "{call}: {said}"
+                    response.contains("-32602") && response.contains(hint),
+                    "{expression}: {response}"
                 );
             }
         }
@@ -104,7 +104,7 @@ fn a_request_that_cannot_leave_as_written_is_refused_also_in_a_dry_run() {
 }
 
 #[test]
-fn a_bad_address_is_refused_when_the_device_is_defined() {
+fn invalid_address_is_rejected_at_definition() {
     keyed(|board| {
         for (member, value, hint) in [
             ("url", "http://", "host"),
@@ -127,7 +127,7 @@ fn a_bad_address_is_refused_when_the_device_is_defined() {
 }
 
 #[test]
-fn an_action_goes_to_url_base_with_its_arguments_in_order() {
+fn action_uses_url_base_and_keeps_argument_order() {
     keyed(|board| {
         let control = Mock::start(|_| ok("Content-Encoding: gzip\r\n", gzip(INFO)));
         let description = format!(
@@ -137,8 +137,9 @@ fn an_action_goes_to_url_base_with_its_arguments_in_order() {
             control.url
         );
         Mock::start(move |_| ok("", &description)).define(board, "tv");
-        let call = "ring.action('tv', 'AVTransport', 'Set', {InstanceID: 0, CurrentURI: 'a&b'})";
-        assert_eq!(run(board, call).unwrap(), json!({"Room": "Küche"}));
+        let expression =
+            "ring.action('tv', 'AVTransport', 'Set', {InstanceID: 0, CurrentURI: 'a&b'})";
+        assert_eq!(run(board, expression).unwrap(), json!({"Room": "Küche"}));
         let sent = control.take().concat();
         assert!(sent.starts_with("POST /base/av HTTP/1.1\r\n"), "{sent}");
         for part in [
@@ -151,7 +152,7 @@ fn an_action_goes_to_url_base_with_its_arguments_in_order() {
 }
 
 #[test]
-fn a_response_is_decompressed_and_decoded_before_its_secrets_are_replaced() {
+fn response_is_decompressed_and_decoded_before_redaction() {
     keyed(|board| {
         let lamp = Mock::start(|request| match request.split(' ').nth(1).unwrap() {
             "/large" => ok("Content-Encoding: gzip\r\n", gzip(&[0; 65_537])),

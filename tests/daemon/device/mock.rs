@@ -1,4 +1,4 @@
-//! A web server that stands in for a device, and real servers as child processes.
+//! A mock web server for devices, and real servers as child processes.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
@@ -12,36 +12,36 @@ use roundel_test_support::process::bound_command;
 use roundel_test_support::wait::until;
 use serde_json::{Value, json};
 
-/// The longest wait for anything on a loaded machine.
-pub const PATIENCE: Duration = Duration::from_secs(60);
+/// Timeout for every wait, long enough for a loaded machine.
+pub const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Keeps each request as it came, and answers it with what a function returns.
+/// Records each request verbatim and responds with the result of a handler.
 pub struct Mock {
-    /// Without a slash at its end.
+    /// Base URL, without a trailing slash.
     pub url: String,
     requests: Arc<Mutex<Vec<String>>>,
 }
 
 impl Mock {
-    pub fn start(answer: impl Fn(&str) -> Vec<u8> + Send + Sync + 'static) -> Self {
+    pub fn start(handler: impl Fn(&str) -> Vec<u8> + Send + Sync + 'static) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());
         let requests = Arc::<Mutex<Vec<String>>>::default();
-        let (kept, answer) = (requests.clone(), Arc::new(answer));
+        let (recorded, handler) = (requests.clone(), Arc::new(handler));
         thread::spawn(move || {
             for mut stream in listener.incoming().flatten().take(100) {
-                let (kept, answer) = (kept.clone(), answer.clone());
+                let (recorded, handler) = (recorded.clone(), handler.clone());
                 thread::spawn(move || {
                     let request = read_request(&stream);
-                    kept.lock().unwrap().push(request.clone());
-                    let _ = stream.write_all(&answer(&request));
+                    recorded.lock().unwrap().push(request.clone());
+                    let _ = stream.write_all(&handler(&request));
                 });
             }
         });
         Mock { url, requests }
     }
 
-    /// The requests since the last call.
+    /// Returns the requests received since the last call.
     pub fn take(&self) -> Vec<String> {
         std::mem::take(&mut self.requests.lock().unwrap())
     }
@@ -53,7 +53,7 @@ impl Mock {
     }
 }
 
-/// Each byte becomes the character of that number.
+/// Reads a request. The body is decoded as ISO-8859-1, so any bytes are preserved.
 fn read_request(stream: &TcpStream) -> String {
     let (mut reader, mut head) = (BufReader::new(stream), String::new());
     while reader.read_line(&mut head).is_ok_and(|bytes| bytes > 2) {}
@@ -66,7 +66,7 @@ fn read_request(stream: &TcpStream) -> String {
     head
 }
 
-/// A response with status 200. Each of `headers` ends with its line end.
+/// Builds a response with status 200. Each line of `headers` must end with CRLF.
 pub fn ok(headers: &str, body: impl AsRef<[u8]>) -> Vec<u8> {
     let body = body.as_ref();
     let length = body.len();
@@ -74,22 +74,22 @@ pub fn ok(headers: &str, body: impl AsRef<[u8]>) -> Vec<u8> {
     [head.as_bytes(), body].concat()
 }
 
-/// Runs code, with time enough for a loaded machine.
+/// Runs `code` as a job, with a timeout long enough for a loaded machine.
 pub fn run(board: &Daemon, code: &str) -> Result<Value, Value> {
     board.call("post_job", json!({"code": code, "timeout": 5_000}))
 }
 
-/// A server that ends with the test.
+/// A server process that is killed on drop.
 pub struct Server(Child);
 
 impl Server {
-    /// Starts a program, and waits until it listens on this port of the test's own loopback.
+    /// Starts a program and waits until it listens on this loopback port.
     pub fn start(program: &str, arguments: &[&str], port: u16) -> Self {
         let mut command = bound_command(program);
         command.args(arguments).stdin(Stdio::null());
         command.stdout(Stdio::null()).stderr(Stdio::null());
         let mut server = Server(command.spawn().unwrap());
-        until(program, PATIENCE, || {
+        until(program, TIMEOUT, || {
             let ended = server.0.try_wait().unwrap();
             assert_eq!(ended, None, "{program} runs; tests/install.sh brings it");
             TcpStream::connect(("127.0.0.1", port)).map_err(|it| it.to_string())

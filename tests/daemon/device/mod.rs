@@ -1,5 +1,5 @@
-//! The secrets of a device reach that device, and no script, listing or other host. The
-//! modules test how a device is reached, and what it sends and receives.
+//! A device's secrets are sent only to that device, and never reach a script, a listing or another
+//! host. The submodules test how devices are found and what is sent and received.
 
 mod login;
 mod message;
@@ -23,7 +23,7 @@ use crate::keyed::{code, keyed, reason, rpc};
 
 const USN: &str = "uuid:5e5a3e00-0000-4000-8000-000000000001";
 
-/// A web server that keeps the head of each request, and quotes it in its response.
+/// A web server that records the head of each request and echoes it in its response.
 struct Mirror {
     url: String,
     heads: Arc<Mutex<Vec<String>>>,
@@ -34,14 +34,14 @@ impl Mirror {
         let listener = TcpListener::bind((host, 0)).unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());
         let heads = Arc::<Mutex<Vec<String>>>::default();
-        let kept = heads.clone();
+        let recorded = heads.clone();
         thread::spawn(move || {
             for mut stream in listener.incoming().flatten().take(100) {
                 let lines = BufReader::new(&stream).lines().map_while(Result::ok);
                 let head: Vec<_> = lines.take_while(|line| !line.is_empty()).collect();
                 let target = head[0].split(' ').nth(1).unwrap().to_owned();
                 let head = head.join("\n");
-                kept.lock().unwrap().push(head.clone());
+                recorded.lock().unwrap().push(head.clone());
                 let _ = write!(
                     stream,
                     "HTTP/1.1 301 Moved\r\nLocation: {target}\r\n\r\n{head}"
@@ -55,7 +55,7 @@ impl Mirror {
         self.heads.lock().unwrap().clone()
     }
 
-    /// Answers searches for [`USN`] from `host`, while the returned flag is set.
+    /// Responds from `host` to SSDP searches for [`USN`], while the returned flag is set.
     fn announce(&self, host: &str) -> Arc<AtomicBool> {
         let is_on = Arc::new(AtomicBool::new(true));
         let flag = is_on.clone();
@@ -64,8 +64,9 @@ impl Mirror {
     }
 }
 
-/// Answers each search for [`USN`] from `host` with a description below `url`, if `answers` agrees.
-fn answer_searches(url: &str, host: &str, answers: impl Fn() -> bool + Send + 'static) {
+/// Responds from `host` to each SSDP search for [`USN`] with a location below `url`, if
+/// `should_respond` returns true.
+fn answer_searches(url: &str, host: &str, should_respond: impl Fn() -> bool + Send + 'static) {
     let socket = Socket::new(Domain::IPV4, Type::DGRAM, None).unwrap();
     socket.set_reuse_address(true).unwrap();
     let group = Ipv4Addr::new(239, 255, 255, 250);
@@ -87,7 +88,7 @@ fn answer_searches(url: &str, host: &str, answers: impl Fn() -> bool + Send + 's
             let (length, from) = socket.recv_from(&mut bytes).unwrap();
             let text = String::from_utf8_lossy(&bytes[..length]);
             let is_search = text.starts_with("M-SEARCH") && text.contains("rootdevice");
-            if is_search && answers() {
+            if is_search && should_respond() {
                 let _ = sender.send_to(answer.as_bytes(), from);
             }
         }
@@ -100,7 +101,7 @@ fn request(board: &Daemon, device: &str, options: Value) -> Result<Value, Value>
 }
 
 #[test]
-fn no_request_makes_a_device_reveal_its_secrets() {
+fn requests_cannot_reveal_device_secrets() {
     keyed(|board| {
         let lamp = Mirror::start("127.0.0.1");
         let url = format!("{}/bot1sesame/?token=sesame2", lamp.url);
@@ -128,7 +129,7 @@ fn no_request_makes_a_device_reveal_its_secrets() {
 }
 
 #[test]
-fn secrets_in_a_url_are_never_shown_and_outlast_pull_and_push() {
+fn url_secrets_are_redacted_and_survive_pull_and_push() {
     keyed(|board| {
         let lamp = Mirror::start("127.0.0.1");
         let device = json!({"name": "lamp", "url": format!("{}/botsesame/?t=sesame", lamp.url)});
@@ -142,8 +143,8 @@ fn secrets_in_a_url_are_never_shown_and_outlast_pull_and_push() {
         shown += &board.call("set_device", broken).unwrap_err().to_string();
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().to_str().unwrap();
-        for words in [&["list"][..], &["show", "lamp"], &["log"], &["pull", path]] {
-            shown += &script(board, words);
+        for args in [&["list"][..], &["show", "lamp"], &["log"], &["pull", path]] {
+            shown += &script(board, args);
         }
         shown += &std::fs::read_to_string(directory.path().join("program.json")).unwrap();
         shown += &board.log();
@@ -159,10 +160,10 @@ fn secrets_in_a_url_are_never_shown_and_outlast_pull_and_push() {
 }
 
 #[test]
-fn a_second_host_that_announces_a_usn_gets_no_headers() {
+fn second_host_announcing_usn_gets_no_headers() {
     keyed(|board| {
         let device = |name| json!({"name": name, "usn": USN, "headers": {"token": "sesame"}});
-        // Nobody announces it yet, so its address is found at its first request.
+        // No host announces the USN yet, so the address is resolved on the first request.
         board.call("set_device", device("early")).unwrap();
         let (lamp, second) = (Mirror::start("127.0.0.3"), Mirror::start("127.0.0.2"));
         lamp.announce("127.0.0.3");

@@ -13,7 +13,8 @@ use crate::keyed::{keyed, reason};
 
 const GROUP: Ipv4Addr = Ipv4Addr::new(224, 0, 0, 251);
 
-/// Answers for `NAME.local` on loopback, to the asker or to the group, with the returned address.
+/// Answers mDNS queries for `NAME.local` on loopback, by unicast or to the group. The returned
+/// handle sets the address in the answers.
 fn respond(name: &'static str, to_group: bool) -> Arc<Mutex<Ipv4Addr>> {
     let socket = Socket::new(Domain::IPV4, Type::DGRAM, None).unwrap();
     socket.set_reuse_address(true).unwrap();
@@ -30,12 +31,13 @@ fn respond(name: &'static str, to_group: bool) -> Arc<Mutex<Ipv4Addr>> {
         for _ in 0..1_000 {
             let (length, from) = socket.recv_from(&mut bytes).unwrap();
             let query = Message::parse(&bytes[..length]).unwrap();
-            let mut asked = query.questions.into_iter();
-            let Some(asked) = asked.find(|it| it.kind == Kind::V4 && it.name[0] == name) else {
+            let mut question = query.questions.into_iter();
+            let Some(question) = question.find(|it| it.kind == Kind::V4 && it.name[0] == name)
+            else {
                 continue;
             };
             let record = Record {
-                name: asked.name,
+                name: question.name,
                 ttl: 120,
                 unique: true,
                 data: Data::Address((*current.lock().unwrap()).into()),
@@ -53,7 +55,7 @@ fn respond(name: &'static str, to_group: bool) -> Arc<Mutex<Ipv4Addr>> {
 }
 
 #[test]
-fn a_local_name_is_resolved_and_follows_its_device() {
+fn local_name_resolves_and_follows_address_change() {
     keyed(|board| {
         let lamp = Mock::start(|_| ok("", "on"));
         let request = |name: &str| {

@@ -1,4 +1,4 @@
-//! Devices with a certificate of their own, played by `openssl s_server`.
+//! Devices with a self-signed certificate, simulated by `openssl s_server`.
 
 use std::path::Path;
 use std::process::Command;
@@ -10,16 +10,16 @@ use crate::keyed::{keyed, reason};
 
 const P256: &str = "-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout key -subj /CN=0017";
 
-fn openssl(directory: &Path, words: &str) -> String {
+fn openssl(directory: &Path, args: &str) -> String {
     let mut command = Command::new("openssl");
-    command.args(words.split(' ')).current_dir(directory);
+    command.args(args.split(' ')).current_dir(directory);
     let output = command.output().unwrap();
-    assert!(output.status.success(), "{words}: {output:?}");
+    assert!(output.status.success(), "{args}: {output:?}");
     String::from_utf8(output.stdout).unwrap()
 }
 
 #[test]
-fn a_self_signed_certificate_is_refused_with_its_fingerprint_and_accepted_once_pinned() {
+fn self_signed_certificate_is_rejected_until_pinned() {
     keyed(|board| {
         // A Hue bridge has P-256 and TLS 1.2.
         let hue = [format!("req -x509 {P256} -out cert")];
@@ -39,10 +39,10 @@ fn a_self_signed_certificate_is_refused_with_its_fingerprint_and_accepted_once_p
             let printed = openssl(path, "x509 -in cert -noout -fingerprint -sha256");
             let (_, pin) = printed.trim().split_once('=').unwrap();
             let root = path.display();
-            let words = format!(
+            let args = format!(
                 "s_server -www {version} -accept 127.0.0.1:{port} -cert {root}/cert -key {root}/key"
             );
-            let _server = Server::start("openssl", &words.split(' ').collect::<Vec<_>>(), port);
+            let _server = Server::start("openssl", &args.split(' ').collect::<Vec<_>>(), port);
             let request = |certificate: Option<&str>| {
                 let url = format!("https://127.0.0.1:{port}/");
                 let device = json!({"name": "hue", "url": url, "certificate": certificate});
@@ -52,12 +52,12 @@ fn a_self_signed_certificate_is_refused_with_its_fingerprint_and_accepted_once_p
             let other = "5e".repeat(32);
             for (given, hint) in [(None, "self-signed"), (Some(&*other), "not the pinned")] {
                 let error = request(given).unwrap_err();
-                let said = reason(&error);
-                assert!(said.contains(hint) && said.contains(pin), "{said}");
+                let message = reason(&error);
+                assert!(message.contains(hint) && message.contains(pin), "{message}");
             }
             let page = request(Some(pin)).unwrap().to_string();
-            let spoken = format!("New, TLSv1.{}", &version["-tls1_".len()..]);
-            assert!(page.contains(&spoken), "{page}");
+            let protocol = format!("New, TLSv1.{}", &version["-tls1_".len()..]);
+            assert!(page.contains(&protocol), "{page}");
         }
     });
 }

@@ -1,17 +1,17 @@
-//! The wait for a device does not count towards a run's time, and has limits of its own.
+//! Time spent waiting for a device does not count towards a run's timeout, and has its own limits.
 
 use std::sync::{Arc, mpsc};
 use std::thread;
 use std::time::Duration;
 
 use roundel::runtime::device::Devices;
-use roundel::service::program::device::{Exchange, Order, Speaker};
+use roundel::service::program::device::{DeviceCall, DeviceClient, Exchange};
 use roundel_test_support::daemon::Daemon;
 use roundel_test_support::namespace::alone;
 use roundel_test_support::wait::until;
 use serde_json::{Value, json};
 
-use super::mock::{Mock, PATIENCE, ok};
+use super::mock::{Mock, TIMEOUT, ok};
 use super::{USN, answer_searches};
 use crate::keyed::{keyed, reason};
 
@@ -24,59 +24,59 @@ fn slow_lamp(board: &Daemon, delay_ms: u64) -> Mock {
     lamp
 }
 
-/// Defines a method with the default time of 1 s.
-fn method(board: &Daemon, name: &str, body: &str) {
+/// Defines a method with the default timeout of 1 s.
+fn define(board: &Daemon, name: &str, body: &str) {
     let code = format!("function {name}() {{ {body} }}");
     board
         .call("set_method", json!({"name": name, "code": code}))
         .unwrap();
 }
 
-fn call(board: &Daemon, name: &str) -> Result<Value, Value> {
+fn invoke(board: &Daemon, name: &str) -> Result<Value, Value> {
     board.call(name, json!({}))
 }
 
 #[test]
-fn a_slow_lamp_fits_a_run_of_one_second() {
+fn device_wait_does_not_count_towards_run_timeout() {
     keyed(|board| {
         let _lamp = slow_lamp(board, 1_700);
-        method(board, "wake", "return ring.request('lamp').body");
-        method(board, "outer", "return ring.call('wake') + '!'");
-        assert_eq!(call(board, "outer").unwrap(), "on!");
-        // The second call waits for the turn of the first, also for longer than a run's own time.
+        define(board, "wake", "return ring.request('lamp').body");
+        define(board, "outer", "return ring.call('wake') + '!'");
+        assert_eq!(invoke(board, "outer").unwrap(), "on!");
+        // The second call queues behind the first, even for longer than its own timeout.
         thread::scope(|scope| {
-            let second = scope.spawn(|| call(board, "wake"));
-            assert_eq!(call(board, "wake").unwrap(), "on");
+            let second = scope.spawn(|| invoke(board, "wake"));
+            assert_eq!(invoke(board, "wake").unwrap(), "on");
             assert_eq!(second.join().unwrap().unwrap(), "on");
         });
     });
 }
 
 #[test]
-fn a_run_still_has_only_its_own_time_to_compute() {
+fn run_timeout_still_limits_computation() {
     keyed(|board| {
         let _lamp = slow_lamp(board, 300);
-        method(board, "spin", "ring.request('lamp'); for (;;) {}");
-        let error = call(board, "spin").unwrap_err();
+        define(board, "spin", "ring.request('lamp'); for (;;) {}");
+        let error = invoke(board, "spin").unwrap_err();
         assert!(reason(&error).contains("after 1000 ms"), "{error}");
     });
 }
 
 #[test]
-fn waits_for_devices_end_sooner_for_a_caller_than_for_a_trigger() {
+fn device_wait_limit_is_shorter_for_calls_than_triggers() {
     keyed(|board| {
         let _lamp = slow_lamp(board, 2_000);
         let thrice = "for (const _ of [1, 2, 3]) ring.request('lamp'); ring.put('done', true)";
-        method(board, "called", thrice);
-        method(board, "triggered", thrice);
+        define(board, "called", thrice);
+        define(board, "triggered", thrice);
         let trigger = json!({"name": "door", "prefix": "door", "method": "triggered"});
         board.call("set_trigger", trigger).unwrap();
         board
             .call("put", json!({"key": "door", "value": 1}))
             .unwrap();
-        let error = call(board, "called").unwrap_err();
+        let error = invoke(board, "called").unwrap_err();
         assert!(reason(&error).contains("waits for devices"), "{error}");
-        until("the trigger's run ends", PATIENCE, || {
+        until("the trigger's run ends", TIMEOUT, || {
             board
                 .call("get", json!({"key": "done"}))
                 .map_err(|it| it.to_string())
@@ -85,14 +85,14 @@ fn waits_for_devices_end_sooner_for_a_caller_than_for_a_trigger() {
 }
 
 #[test]
-fn a_script_can_catch_the_timeout_of_a_silent_device() {
+fn script_can_catch_device_timeout() {
     keyed(|board| {
         let _lamp = slow_lamp(board, 30_000);
         let body = "try { ring.request('lamp') } catch (e) { ring.put('e', e.message) }";
-        method(board, "wake", body);
+        define(board, "wake", body);
         let timer = json!({"name": "soon", "duration": 100, "method": "wake"});
         board.call("set_timer", timer).unwrap();
-        let caught = until("the run ends", PATIENCE, || {
+        let caught = until("the run ends", TIMEOUT, || {
             board
                 .call("get", json!({"key": "e"}))
                 .map_err(|it| it.to_string())
@@ -102,11 +102,11 @@ fn a_script_can_catch_the_timeout_of_a_silent_device() {
 }
 
 #[test]
-fn a_device_listed_by_usn_is_searched_only_until_it_answers() {
+fn usn_search_ends_at_first_response() {
     keyed(|board| {
         let lamp = Mock::start(|_| ok("", "on"));
         answer_searches(&lamp.url, "127.0.0.1", || true);
-        // Four whole searches of two seconds would not fit into a call.
+        // Four full searches of two seconds each would exceed the limit of a call.
         for name in ["a", "b", "c", "d"] {
             let usn = format!("{USN}::urn:{name}");
             board
@@ -114,16 +114,16 @@ fn a_device_listed_by_usn_is_searched_only_until_it_answers() {
                 .unwrap();
         }
         let all = "return [...'abcd'].map((name) => ring.request(name).body).join()";
-        method(board, "wake", all);
-        assert_eq!(call(board, "wake").unwrap(), "on,on,on,on");
+        define(board, "wake", all);
+        assert_eq!(invoke(board, "wake").unwrap(), "on,on,on,on");
     });
 }
 
 #[test]
-fn a_search_outlives_the_run_that_began_it() {
+fn search_outlives_request_that_started_it() {
     alone(|| {
         let tv = Mock::start(|_| ok("", "found"));
-        // The television answers one search only, and not before its request was dropped.
+        // The television answers only one search, and only after the first request was dropped.
         let (searched, mut searches) = tokio::sync::mpsc::unbounded_channel();
         let (dropped, was_dropped) = mpsc::channel();
         answer_searches(&tv.url, "127.0.0.1", move || {
@@ -132,7 +132,7 @@ fn a_search_outlives_the_run_that_began_it() {
         let devices = Devices::new(vec!["lo".into()]);
         let request = || {
             let device = serde_json::from_value(json!({"name": "tv", "usn": USN})).unwrap();
-            devices.speak(Arc::new(device), Order::Request(Exchange::default()))
+            devices.speak(Arc::new(device), DeviceCall::Request(Exchange::default()))
         };
         let mut runtime = tokio::runtime::Builder::new_current_thread();
         runtime.enable_all().build().unwrap().block_on(async {
@@ -141,7 +141,8 @@ fn a_search_outlives_the_run_that_began_it() {
                 _ = searches.recv() => dropped.send(()).unwrap(),
             }
             drop(dropped);
-            // A request that comes before the answer searches in vain, and the next one succeeds.
+            // A request that starts before the answer arrives may fail, and then the next one
+            // succeeds.
             let reply = match request().await {
                 Ok(reply) => reply,
                 Err(_) => request().await.unwrap(),

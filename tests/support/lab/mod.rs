@@ -1,8 +1,9 @@
-//! A LAN on one machine: a bridge in a namespace of its own, and a namespace for each board with
-//! one `eth0` on that bridge.
+//! A LAN on one machine: a bridge in its own network namespace, and a namespace for each board with
+//! an `eth0` on that bridge.
 //!
-//! Dropping a lab ends its nodes and removes its namespaces; what a killed run left is removed by
-//! the next. When a test fails, its nodes' logs stay below `target/lan` and their ends are shown.
+//! Dropping a lab kills its processes and removes its namespaces. The next run cleans up after a
+//! run that was killed. When a test fails, the logs are kept in `target/lan` and their last lines
+//! are printed.
 
 pub mod netns;
 pub mod node;
@@ -20,27 +21,27 @@ use std::sync::Once;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use self::netns::Agent;
-use self::switch::{Plan, Switch, open_port};
+use self::switch::{FaultPlan, Switch, open_port};
 
 static LABS: AtomicUsize = AtomicUsize::new(0);
 static SWEEP: Once = Once::new();
 /// Lines of each log shown when a test fails.
 const LOG_LINES_SHOWN: usize = 25;
-/// Bytes a lab in memory wants: a board keeps 5 % of its medium free.
+/// Free bytes needed for an in-memory lab, because a board keeps 5 % of its disk free.
 const MEMORY_FREE_MIN: u64 = 4 << 30;
 
-/// A LAN.
+/// A virtual LAN with its hosts, data directories and logs.
 pub struct Lab {
     hub: String,
     hub_agent: Agent,
     boards: Vec<Board>,
     directory: PathBuf,
-    /// What its nodes run.
+    /// The executable that the boards run.
     pub program: OsString,
     expected_errors: RefCell<Vec<String>>,
 }
 
-/// A place for a node on the LAN: a namespace with an interface.
+/// A host on the LAN: a network namespace with one interface.
 pub struct Board {
     namespace: String,
     port: String,
@@ -49,32 +50,32 @@ pub struct Board {
 }
 
 impl Board {
-    /// Its first address.
+    /// Returns the host's first IPv4 address.
     pub fn address(&self) -> Ipv4Addr {
         self.address
     }
 
-    /// The name of its namespace.
+    /// Returns the name of the host's network namespace.
     pub fn namespace(&self) -> &str {
         &self.namespace
     }
 
-    /// The thread that lives there.
+    /// Returns the thread that runs in the host's namespace.
     pub fn agent(&self) -> &Agent {
         &self.agent
     }
 
-    /// Another thread there, for what takes long.
-    pub fn visitor(&self) -> Agent {
+    /// Starts another thread in the host's namespace, for long-running work.
+    pub fn spawn_agent(&self) -> Agent {
         Agent::enter(&self.namespace)
     }
 
-    /// Runs `ip` there.
+    /// Runs `ip` commands in the host's namespace, one per line.
     pub fn ip(&self, lines: &str) {
         netns::ip(Some(&self.namespace), lines);
     }
 
-    /// A program there, for as long as it takes; its output, both streams.
+    /// Runs a program on the host to completion, and returns its stdout followed by its stderr.
     pub fn output(&self, program: &str, arguments: &[&str]) -> String {
         let mut command = Command::new(program);
         command.args(arguments);
@@ -88,7 +89,7 @@ impl Board {
 }
 
 impl Lab {
-    /// A LAN with `boards` boards, 10.77.0.1/16 and up.
+    /// Builds a LAN of `boards` hosts, with addresses from 10.77.0.1/16 upwards.
     ///
     /// `built` is the path of the program that Cargo built; see [`node::binary`].
     pub fn new(built: &str, test: &str, boards: usize) -> Self {
@@ -97,14 +98,14 @@ impl Lab {
         lab
     }
 
-    /// Its data directories lie in memory where there is enough of it: where many boards of one
-    /// machine start at once, its one disk would be what is timed.
+    /// Builds a LAN whose data directories are in memory, if enough is free. When many boards start
+    /// at once, a test would otherwise measure the one disk that they share.
     pub fn in_memory(built: &str, test: &str, boards: usize) -> Self {
         let memory = Path::new("/dev/shm");
         let free = nix::sys::statvfs::statvfs(memory)
             .map_or(0, |it| it.blocks_available() * it.fragment_size());
         let lab = if free >= MEMORY_FREE_MIN {
-            Lab::with_medium(built, test, boards, &memory.join("roundel-lan"))
+            Lab::with_root(built, test, boards, &memory.join("roundel-lan"))
         } else {
             println!(
                 "the data lies on disk: {free} bytes are free in {}",
@@ -116,23 +117,22 @@ impl Lab {
         lab
     }
 
-    /// A LAN whose boards have no `eth0` yet.
+    /// Builds a LAN whose hosts have no `eth0` yet.
     pub fn unplugged(built: &str, test: &str, boards: usize) -> Self {
         let root = Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2);
         let target = root.expect("the crate is tests/support").join("target/lan");
-        Lab::with_medium(built, test, boards, &target)
+        Lab::with_root(built, test, boards, &target)
     }
 
-    /// Its data directories lie below `medium`.
+    /// Builds an unplugged LAN whose data directories are under `root`.
     ///
-    /// # Panics
-    /// Without root: a lab makes namespaces.
-    fn with_medium(built: &str, test: &str, boards: usize, medium: &Path) -> Self {
+    /// # Panics If not run as root, which creating namespaces requires.
+    fn with_root(built: &str, test: &str, boards: usize, root: &Path) -> Self {
         assert!(
             nix::unistd::geteuid().is_root(),
             "the LAN lab makes namespaces: run it as root"
         );
-        SWEEP.call_once(netns::sweep);
+        SWEEP.call_once(netns::remove_stale);
         let number = LABS.fetch_add(1, Ordering::Relaxed);
         let hub = netns::name(number, "hub");
         let namespaces: Vec<_> = (1..=boards)
@@ -154,7 +154,7 @@ impl Lab {
             .map(|(index, namespace)| {
                 netns::ip(Some(&namespace), "link set lo up\n");
                 let agent = Agent::enter(&namespace);
-                agent.run(without_address_detection);
+                agent.run(disable_dad);
                 agent.run(crate::namespace::reserve_board_ports);
                 let [high, low] = (index as u16 + 1).to_be_bytes();
                 Board {
@@ -165,7 +165,7 @@ impl Lab {
                 }
             });
         let boards = boards.collect();
-        let directory = medium.join(format!("{test}-{}-{number}", std::process::id()));
+        let directory = root.join(format!("{test}-{}-{number}", std::process::id()));
         fs::create_dir_all(&directory).expect("the lab's directory can be made");
         Lab {
             hub_agent: Agent::enter(&hub),
@@ -199,7 +199,8 @@ impl Lab {
         }
     }
 
-    /// Gives a board another interface on the same LAN, as Wi-Fi of the router its cable leads to.
+    /// Gives a board a second interface on the same LAN, like Wi-Fi to the router that its cable
+    /// also leads to.
     pub fn plug_second(&self, board: usize, name: &str, address: &str) {
         let board = &self.boards[board];
         let (port, namespace) = (format!("w{}", board.port), &board.namespace);
@@ -213,8 +214,8 @@ impl Lab {
         ));
     }
 
-    /// Puts a switch of this process in the place of the bridge, between all boards.
-    pub fn switch(&self, plan: Plan) -> Switch {
+    /// Replaces the kernel bridge with a user-space switch between all boards.
+    pub fn switch(&self, plan: FaultPlan) -> Switch {
         let mut unbridged = String::new();
         for board in &self.boards {
             let offloads = ["tx", "off", "tso", "off", "gso", "off", "gro", "off"];
@@ -227,22 +228,22 @@ impl Lab {
         Switch::start(self.hub().run(open), plan)
     }
 
-    /// The thread that lives beside the bridge.
+    /// Returns the thread that runs in the bridge's namespace.
     pub fn hub(&self) -> &Agent {
         &self.hub_agent
     }
 
-    /// A board.
+    /// Returns the host with this index.
     pub fn board(&self, board: usize) -> &Board {
         &self.boards[board]
     }
 
-    /// Where this lab's data directories and logs lie.
+    /// Returns the directory that holds this lab's data directories and logs.
     pub fn directory(&self) -> &Path {
         &self.directory
     }
 
-    /// Pulls a board's cable at the switch, or puts it back.
+    /// Plugs or unplugs a board's cable at the bridge.
     pub fn set_cable(&self, board: usize, plugged: bool) {
         let state = if plugged { "up" } else { "down" };
         netns::ip(
@@ -251,7 +252,8 @@ impl Lab {
         );
     }
 
-    /// Cuts the LAN into groups that do not hear each other. Boards in no group hear all.
+    /// Partitions the LAN into groups that cannot reach each other. Boards in no group reach all
+    /// others.
     pub fn partition(&self, groups: &[&[usize]]) {
         let mut rules = String::new();
         for (index, from) in groups.iter().enumerate() {
@@ -261,18 +263,19 @@ impl Lab {
                 .filter(|(to, _)| *to != index)
                 .map(|(_, to)| to)
             {
-                rules += &self.cut(from, to);
+                rules += &self.drop_rule(from, to);
             }
         }
-        self.filter("partition", &rules);
+        self.set_rules("partition", &rules);
     }
 
-    /// Loses what the boards of `from` send to those of `to`; what these send arrives.
+    /// Drops frames from the boards in `from` to the boards in `to`. The opposite direction still
+    /// works.
     pub fn cut_one_way(&self, from: &[usize], to: &[usize]) {
-        self.filter("partition", &self.cut(from, to));
+        self.set_rules("partition", &self.drop_rule(from, to));
     }
 
-    fn cut(&self, from: &[usize], to: &[usize]) -> String {
+    fn drop_rule(&self, from: &[usize], to: &[usize]) -> String {
         let ports = |group: &[usize]| {
             let ports = group
                 .iter()
@@ -283,12 +286,12 @@ impl Lab {
         format!("iifname {{ {from} }} oifname {{ {to} }} drop\n")
     }
 
-    /// Makes the LAN whole again.
+    /// Removes any partition.
     pub fn heal(&self) {
-        self.filter("partition", "");
+        self.set_rules("partition", "");
     }
 
-    /// Loses so many of 100 multicast frames, at random; unicast passes.
+    /// Drops `percent` % of multicast frames at random. Unicast is unaffected.
     pub fn lose_multicast(&self, percent: u32) {
         let share = match percent {
             100.. => String::new(),
@@ -298,10 +301,10 @@ impl Lab {
             "ether daddr & 01:00:00:00:00:00 == 01:00:00:00:00:00 \
              ether daddr != ff:ff:ff:ff:ff:ff {share}drop\n"
         );
-        self.filter("loss", if percent == 0 { "" } else { &lost });
+        self.set_rules("loss", if percent == 0 { "" } else { &lost });
     }
 
-    fn filter(&self, table: &str, rules: &str) {
+    fn set_rules(&self, table: &str, rules: &str) {
         let chain = format!(
             "chain forward {{ type filter hook forward priority 0; policy accept;\n{rules}}}\n"
         );
@@ -310,10 +313,10 @@ impl Lab {
              table bridge {table} {{ {chain} }}\n"
         );
         self.hub_agent
-            .run(move || netns::feed("nft", &["-f", "-"], &text));
+            .run(move || netns::run_with_input("nft", &["-f", "-"], &text));
     }
 
-    /// Lets log lines at ERROR pass that contain this.
+    /// Allows ERROR log lines that contain `text`. Any other fails the test.
     pub fn expect_error(&self, text: &str) {
         self.expected_errors.borrow_mut().push(text.to_owned());
     }
@@ -347,18 +350,19 @@ impl Lab {
     }
 }
 
-/// A line of the program's log at level ERROR, as text or as JSON, or a panic.
+/// Returns whether a log line is a panic or has level ERROR, in text or JSON format.
 fn is_error(line: &str) -> bool {
     line.split_whitespace().take(2).any(|word| word == "ERROR")
         || line.contains("\"level\":\"ERROR\"")
         || (line.starts_with("thread '") && line.contains("panicked at"))
 }
 
-/// Addresses count at once: a board's interface has been up for long when its program starts.
-fn without_address_detection() {
+/// Disables duplicate address detection, so that IPv6 addresses are usable at once. On a real board
+/// the interface is up long before roundel starts.
+fn disable_dad() {
     for scope in ["default", "all"] {
         let path = format!("/proc/sys/net/ipv6/conf/{scope}/accept_dad");
-        // A kernel without IPv6 has none to wait for.
+        // The file is missing on a kernel without IPv6, which needs no such setting.
         let _ = fs::write(path, "0");
     }
 }
@@ -376,7 +380,7 @@ impl Drop for Lab {
             }
         } else {
             let _ = fs::remove_dir_all(&self.directory);
-            // The last one out also removes what they lay in.
+            // Succeeds only for the last lab, when the parent directory is empty.
             let _ = self.directory.parent().map(fs::remove_dir);
         }
         let names = self
@@ -386,7 +390,7 @@ impl Drop for Lab {
             .chain([&self.hub]);
         let names: Vec<_> = names.cloned().collect();
         for name in &names {
-            netns::end_all_in(name);
+            netns::kill_all_in(name);
         }
         self.boards.clear();
         for name in &names {

@@ -1,7 +1,7 @@
-//! Network namespaces: made and removed with `ip`, entered by a thread of their own.
+//! Network namespaces: created and removed with `ip`, and each entered by a dedicated thread.
 //!
-//! Names carry the process id, so that what a killed run left behind can be told from what
-//! another run uses. The host's own interfaces are never named.
+//! Names contain the process id, to distinguish leftovers of a killed run from the namespaces of a
+//! concurrent one. The host's own interfaces are never touched.
 
 use std::fs::{self, File};
 use std::io::Write;
@@ -11,31 +11,29 @@ use std::thread::JoinHandle;
 
 use nix::sched::{CloneFlags, setns};
 
-/// What every namespace of ours begins with; the process id follows.
+/// Prefix of every lab namespace. The process id follows it.
 const PREFIX: &str = "rndl";
 
-/// A name for namespace `name` of the lab number `lab` of this process.
+/// Returns the full name of namespace `name` in this process's lab number `lab`.
 pub fn name(lab: usize, name: &str) -> String {
     format!("{PREFIX}{}-{lab}-{name}", std::process::id())
 }
 
 /// Runs `ip -batch`, in a namespace if one is given.
 ///
-/// # Panics
-/// When a line fails.
+/// # Panics If a command fails.
 pub fn ip(namespace: Option<&str>, lines: &str) {
     let arguments: &[&str] = match namespace {
         Some(namespace) => &["-n", namespace, "-batch", "-"],
         None => &["-batch", "-"],
     };
-    feed("ip", arguments, lines);
+    run_with_input("ip", arguments, lines);
 }
 
-/// Runs a program with this text as its input.
+/// Runs a program with `input` on its standard input.
 ///
-/// # Panics
-/// When it fails.
-pub fn feed(program: &str, arguments: &[&str], input: &str) {
+/// # Panics If the program fails.
+pub fn run_with_input(program: &str, arguments: &[&str], input: &str) {
     let mut child = Command::new(program)
         .args(arguments)
         .stdin(Stdio::piped())
@@ -57,8 +55,9 @@ pub fn feed(program: &str, arguments: &[&str], input: &str) {
     );
 }
 
-/// Removes namespaces of processes that are no more, and ends what still runs in them.
-pub fn sweep() {
+/// Removes the namespaces of test processes that no longer exist, and kills whatever still runs in
+/// them.
+pub fn remove_stale() {
     let Ok(entries) = fs::read_dir("/run/netns") else {
         return;
     };
@@ -71,14 +70,14 @@ pub fn sweep() {
             .and_then(|rest| rest.split('-').next());
         let owner = owner.and_then(|pid| pid.parse::<u32>().ok());
         if owner.is_some_and(|pid| !fs::exists(format!("/proc/{pid}")).unwrap_or(true)) {
-            end_all_in(&name);
+            kill_all_in(&name);
             let _ = Command::new("ip").args(["netns", "del", &name]).status();
         }
     }
 }
 
-/// Kills what runs in a namespace of ours.
-pub fn end_all_in(namespace: &str) {
+/// Kills every other process in a lab namespace.
+pub fn kill_all_in(namespace: &str) {
     assert!(namespace.starts_with(PREFIX), "{namespace} is not ours");
     let Ok(output) = Command::new("ip")
         .args(["netns", "pids", namespace])
@@ -98,17 +97,17 @@ pub fn end_all_in(namespace: &str) {
 
 type Job = Box<dyn FnOnce() + Send>;
 
-/// A thread that lives in a namespace: sockets it opens and processes it starts belong there.
+/// A thread inside a network namespace. Sockets that it opens and processes that it starts belong
+/// to that namespace.
 pub struct Agent {
     jobs: Option<mpsc::Sender<Job>>,
     thread: Option<JoinHandle<()>>,
 }
 
 impl Agent {
-    /// Enters the namespace.
+    /// Starts a thread that enters `namespace`.
     ///
-    /// # Panics
-    /// Without the privilege, or when there is no such namespace.
+    /// # Panics If the namespace does not exist. The thread panics without root.
     pub fn enter(namespace: &str) -> Self {
         let file = File::open(format!("/run/netns/{namespace}")).expect("the namespace exists");
         let (jobs, queue) = mpsc::channel::<Job>();
@@ -122,18 +121,17 @@ impl Agent {
         }
     }
 
-    /// Has something done in the namespace and waits for it.
+    /// Runs `job` in the namespace and waits for its result.
     ///
-    /// # Panics
-    /// When it panics there.
+    /// # Panics If `job` panics.
     pub fn run<T: Send + 'static>(&self, job: impl FnOnce() -> T + Send + 'static) -> T {
-        self.begin(job)
+        self.submit(job)
             .recv()
             .expect("the job in the namespace succeeds")
     }
 
-    /// Has something done in the namespace; its result comes over the channel.
-    pub fn begin<T: Send + 'static>(
+    /// Queues `job` to run in the namespace. The result arrives on the returned channel.
+    pub fn submit<T: Send + 'static>(
         &self,
         job: impl FnOnce() -> T + Send + 'static,
     ) -> mpsc::Receiver<T> {

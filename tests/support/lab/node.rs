@@ -1,4 +1,4 @@
-//! A roundel process on a board of the lab: started, asked, measured and ended.
+//! A roundel process on a lab host: starting, calling, measuring and stopping it.
 
 use std::net::SocketAddr;
 use std::ops::{Deref, DerefMut};
@@ -13,31 +13,31 @@ use crate::client::Client;
 use crate::daemon::{Daemon, Launch};
 use crate::process::Process;
 
-/// A node says that it is ready within this.
+/// Deadline for a process to print its `ready` line.
 const READY_TIME_MAX: Duration = Duration::from_secs(30);
-/// A node told to stop ends within this: a hand-over may take its time.
+/// Deadline for a process to exit after SIGTERM. A handoff may take a while.
 const STOP_TIME_MAX: Duration = Duration::from_secs(70);
 /// The limit for connecting to a node, and for each read and write.
 pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// How a node is started.
-pub struct Start<'a> {
-    /// Its name, and its log's.
+/// Options for starting a process.
+pub struct StartOptions<'a> {
+    /// The board's name, which also names its log file.
     pub name: String,
-    /// Its data directory, below the lab's.
+    /// The data directory, relative to the lab's directory.
     pub data: String,
-    /// The cluster's name.
+    /// The cluster name.
     pub cluster: &'a str,
-    /// The interface, if it is told one.
+    /// The value of `--interface`, if any.
     pub interface: Option<&'a str>,
-    /// `--ring-mode`, if it is told one.
+    /// The value of `--ring-mode`, if any.
     pub ring_mode: Option<&'a str>,
 }
 
-impl Start<'_> {
-    /// As board `board` usually starts.
-    pub fn on(board: usize) -> Start<'static> {
-        Start {
+impl StartOptions<'_> {
+    /// Returns the default options for host `board`.
+    pub fn on(board: usize) -> StartOptions<'static> {
+        StartOptions {
             name: format!("n{}", board + 1),
             data: format!("data{}", board + 1),
             cluster: "lab",
@@ -47,33 +47,33 @@ impl Start<'_> {
     }
 }
 
-/// A running node.
+/// A running roundel process. Killed on drop.
 pub struct Node<'a> {
     lab: &'a Lab,
     board: usize,
     daemon: Daemon,
-    /// What it was called.
+    /// The board's name.
     pub name: String,
-    /// Its id, once it was ready.
+    /// The board's id. Empty until the process is ready.
     pub id: String,
     endpoint: Option<SocketAddr>,
-    /// The line that said it was ready.
+    /// The `ready` line that the process printed.
     pub ready: String,
 }
 
 /// A JSON-RPC error.
 #[derive(Clone, Debug, PartialEq)]
 pub struct RpcError {
-    /// 0: there was no JSON-RPC answer at all.
+    /// The error code, or 0 if there was no JSON-RPC response.
     pub code: i64,
-    /// In words.
+    /// The error message, followed by its reason.
     pub message: String,
 }
 
 impl<'a> Node<'a> {
-    /// Starts a node as usual and waits until it is ready.
+    /// Starts a process with the default options and waits until it is ready.
     pub fn start(lab: &'a Lab, board: usize) -> Self {
-        let mut node = Node::exec(lab, board, Start::on(board));
+        let mut node = Node::exec(lab, board, StartOptions::on(board));
         node.wait_ready();
         node
     }
@@ -82,9 +82,9 @@ impl<'a> Node<'a> {
     pub fn start_configured(lab: &'a Lab, board: usize, name: &str, settings: &str) -> Self {
         let path = lab.directory().join(format!("{name}.toml"));
         std::fs::write(path, settings).expect("the lab's directory is there");
-        let start = Start {
+        let start = StartOptions {
             name: name.to_owned(),
-            ..Start::on(board)
+            ..StartOptions::on(board)
         };
         let mut node = Node::exec(lab, board, start);
         node.wait_ready();
@@ -93,7 +93,7 @@ impl<'a> Node<'a> {
 
     /// Starts a process. It dies with the lab. A file NAME.toml in the lab's directory is its
     /// configuration.
-    pub fn exec(lab: &'a Lab, board: usize, start: Start) -> Self {
+    pub fn exec(lab: &'a Lab, board: usize, start: StartOptions) -> Self {
         let path = |ending: &str| lab.directory().join(format!("{}.{ending}", start.name));
         let (output, errors) = (path("out"), path("log"));
         let configured = Some(path("toml")).filter(|path| path.exists());
@@ -117,45 +117,44 @@ impl<'a> Node<'a> {
         }
     }
 
-    /// Waits for the line that says it is ready, and takes its id and address from it.
+    /// Waits for the `ready` line, and reads the board's id and address from it.
     pub fn wait_ready(&mut self) {
         self.daemon.wait_ready();
         self.ready = self.daemon.ready_line().expect("the node is ready");
         self.id = self.daemon.ready_field("id").expect("the line has an id");
-        self.endpoint = Some(self.daemon.at);
+        self.endpoint = Some(self.daemon.address);
     }
 
-    /// The board it runs on.
+    /// Returns the host that the process runs on.
     pub fn board(&self) -> &'a Board {
         self.lab.board(self.board)
     }
 
-    /// The board's index.
+    /// Returns the index of that host in the lab.
     pub fn index(&self) -> usize {
         self.board
     }
 
-    /// Where it answers.
+    /// Returns the board's HTTP address.
     pub fn endpoint(&self) -> SocketAddr {
         self.endpoint.expect("the node was ready")
     }
 
-    /// After its address has changed.
+    /// Overrides the HTTP address, for example after the host's address has changed.
     pub fn set_endpoint(&mut self, endpoint: SocketAddr) {
         self.endpoint = Some(endpoint);
     }
 
-    /// Calls a method from its own board.
+    /// Calls a JSON-RPC method from the board's own host.
     ///
-    /// # Errors
-    /// The error it answers, or one of code 0.
+    /// # Errors The board's error, or code 0 if there was no JSON-RPC response.
     pub fn call(&self, method: &str, params: Value) -> Result<Value, RpcError> {
         let to = self.endpoint();
         let method = method.to_owned();
         self.board().agent().run(move || call(to, &method, params))
     }
 
-    /// Stores a value; what it answered.
+    /// Stores a value and returns the result of the call.
     ///
     /// # Errors
     /// As for [`Node::call`].
@@ -172,10 +171,9 @@ impl<'a> Node<'a> {
         Ok(result["value"].as_str().unwrap_or_default().to_owned())
     }
 
-    /// Boards of the cluster as it sees them: (id, alive), in the order it gives.
+    /// Returns `(id, alive)` for each board that this board lists, in its order.
     ///
-    /// # Errors
-    /// In words.
+    /// # Errors A description of the failed call.
     pub fn members(&self) -> Result<Vec<(String, bool)>, String> {
         let state = self.call("get_cluster_state", json!({}));
         let state = state.map_err(|error| format!("{}: {error:?}", self.name))?;
@@ -190,11 +188,10 @@ impl<'a> Node<'a> {
         Ok(nodes.iter().map(member).collect())
     }
 
-    /// The board has settled: it sees exactly these boards alive, nobody is on the way in or
-    /// out, and its first successor is the next of them in id order.
+    /// Checks that the board sees exactly `ids` online, and that its first successor is the next of
+    /// them in id order.
     ///
-    /// # Errors
-    /// In words.
+    /// # Errors A description of the mismatch or the failed call.
     pub fn sees_ring(&self, ids: &[String]) -> Result<(), String> {
         let mut alive: Vec<_> = self.members()?;
         alive.retain(|(_, alive)| *alive);
@@ -225,7 +222,7 @@ impl<'a> Node<'a> {
         }
     }
 
-    /// Stops or continues it.
+    /// Sends SIGSTOP or SIGCONT.
     pub fn set_paused(&self, paused: bool) {
         let signal = if paused {
             Signal::SIGSTOP
@@ -235,7 +232,7 @@ impl<'a> Node<'a> {
         self.signal(signal);
     }
 
-    /// Asks it to end and waits for that.
+    /// Sends SIGTERM and waits for the process to exit.
     pub fn terminate(&mut self) -> ExitStatus {
         self.signal(Signal::SIGTERM);
         self.wait_exit(STOP_TIME_MAX)
@@ -257,15 +254,14 @@ impl DerefMut for Node<'_> {
     }
 }
 
-/// The program under test: the one just built, unless ROUNDEL_BINARY names another.
+/// Returns the executable under test: ROUNDEL_BINARY if set, otherwise the one just built.
 pub fn binary(built: &str) -> String {
     std::env::var("ROUNDEL_BINARY").unwrap_or_else(|_| built.to_owned())
 }
 
-/// A JSON-RPC call from wherever this thread is.
+/// Makes a JSON-RPC call from the calling thread's network namespace.
 ///
-/// # Errors
-/// The error that is answered, or one of code 0.
+/// # Errors The board's error, or code 0 if there was no JSON-RPC response.
 pub fn call(to: SocketAddr, method: &str, params: Value) -> Result<Value, RpcError> {
     match Client::new(to, REQUEST_TIMEOUT).try_call(method, params) {
         Ok(Ok(result)) => Ok(result),

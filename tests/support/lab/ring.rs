@@ -1,4 +1,5 @@
-//! Several nodes at once: starting them, waiting for their ring, filling and checking the bucket.
+//! Helpers for several boards at once: starting them, waiting for their ring, and writing and
+//! verifying keys.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -6,33 +7,33 @@ use std::time::{Duration, Instant};
 use serde_json::{Value, json};
 
 use super::Lab;
-use super::node::{Node, RpcError, Start};
+use super::node::{Node, RpcError, StartOptions};
 use crate::wait;
 
-/// "Too few copies answered": nothing is known of the value's absence.
+/// Error code for "too few replicas responded": the key may or may not have a value.
 pub const UNAVAILABLE: i64 = -32_003;
-/// "The key has no value": the ring is sure.
+/// Error code for "the key has no value", which is definite.
 pub const NOT_FOUND: i64 = -32_004;
-/// A ring of a few nodes has formed, healed or closed its ranks within this.
-pub const SETTLED_MAX: Duration = Duration::from_secs(30);
+/// Deadline for a small ring to form, heal, or close a gap.
+pub const SETTLE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Starts nodes on these boards at once; none is ready yet.
+/// Starts boards on these hosts at once, without waiting until they are ready.
 pub fn exec(lab: &Lab, boards: impl IntoIterator<Item = usize>) -> Vec<Node<'_>> {
-    let start = |board| Node::exec(lab, board, Start::on(board));
+    let start = |board| Node::exec(lab, board, StartOptions::on(board));
     boards.into_iter().map(start).collect()
 }
 
-/// Starts nodes on these boards and waits for their ring, until all of them are members: while
-/// others join, a ring counts on those alone that were there before.
+/// Starts boards on these hosts and waits until all are full members of one ring. While boards are
+/// still joining, the ring relies only on the earlier members.
 pub fn form(lab: &Lab, boards: impl IntoIterator<Item = usize>) -> Vec<Node<'_>> {
     let mut nodes = exec(lab, boards);
     nodes.iter_mut().for_each(Node::wait_ready);
-    wait_for_ring(&nodes, SETTLED_MAX);
+    wait_for_ring(&nodes, SETTLE_TIMEOUT);
     wait_until_settled(&nodes);
     nodes
 }
 
-/// Waits until none of the nodes knows of a board that is joining or leaving.
+/// Waits until no board knows of another that is joining or leaving.
 pub fn wait_until_settled(nodes: &[Node]) {
     let settled = |node: &Node| {
         let state = node.call("get_cluster_state", json!({}));
@@ -40,21 +41,20 @@ pub fn wait_until_settled(nodes: &[Node]) {
         let settled = state["cluster"]["settled"] == true;
         settled.then_some(()).ok_or_else(|| node.name.clone())
     };
-    wait::until("all have settled", SETTLED_MAX, || {
+    wait::until("all have settled", SETTLE_TIMEOUT, || {
         nodes.iter().try_for_each(settled)
     });
 }
 
-/// Ids of the nodes.
 pub fn ids<'n, 'a: 'n>(nodes: impl IntoIterator<Item = &'n Node<'a>>) -> Vec<String> {
     nodes.into_iter().map(|node| node.id.clone()).collect()
 }
 
-/// Waits until each of the nodes sees exactly all of them alive, and its successor in id order.
-/// Asks one at a time, so that asking takes little of the machine.
+/// Waits until every board sees exactly `nodes` online and has the right successor. Polls one board
+/// at a time, to keep the load low.
 pub fn wait_for_ring(nodes: &[Node], deadline: Duration) -> Duration {
     let (start, ids) = (Instant::now(), ids(nodes));
-    let look = || nodes.iter().try_for_each(|node| node.sees_ring(&ids));
+    let check = || nodes.iter().try_for_each(|node| node.sees_ring(&ids));
     for node in nodes {
         let left = deadline.saturating_sub(start.elapsed());
         wait::until("the ring", left, || node.sees_ring(&ids));
@@ -62,11 +62,11 @@ pub fn wait_for_ring(nodes: &[Node], deadline: Duration) -> Duration {
     let left = deadline
         .saturating_sub(start.elapsed())
         .max(Duration::from_secs(1));
-    wait::until("the ring, all at once", left, look);
+    wait::until("the ring, all at once", left, check);
     start.elapsed()
 }
 
-/// Keys that were acknowledged, with what is under them.
+/// A model of the ring's contents: the acknowledged keys and their values.
 #[derive(Default)]
 pub struct Bucket {
     acknowledged: BTreeMap<String, String>,
@@ -76,7 +76,7 @@ pub struct Bucket {
 }
 
 impl Bucket {
-    /// Puts so many new keys, over the nodes in turn; every put must succeed.
+    /// Puts `count` new keys, rotating through the boards. Every put must succeed.
     pub fn fill(&mut self, nodes: &[Node], count: usize) {
         for _ in 0..count {
             let node = &nodes[self.puts % nodes.len()];
@@ -89,8 +89,7 @@ impl Bucket {
 
     /// Puts a fresh value under a key.
     ///
-    /// # Errors
-    /// What the node answered; the value may or may not be stored.
+    /// # Errors The board's error. The value may or may not have been stored.
     pub fn put(&mut self, node: &Node, key: &str) -> Result<Value, RpcError> {
         self.puts += 1;
         let value = format!("value {} of {}", self.puts, node.name);
@@ -109,17 +108,17 @@ impl Bucket {
         answer
     }
 
-    /// A key that was removed: it is asked for no more.
-    pub fn removed(&mut self, key: &str) {
+    /// Records that `key` was removed, so that it is no longer checked.
+    pub fn mark_removed(&mut self, key: &str) {
         self.acknowledged.remove(key);
     }
 
-    /// Keys that must have a value.
+    /// Returns the keys that must have a value.
     pub fn keys(&self) -> impl Iterator<Item = &String> {
         self.acknowledged.keys()
     }
 
-    /// How many those are.
+    /// Returns the number of acknowledged keys.
     pub fn len(&self) -> usize {
         self.acknowledged.len()
     }
@@ -135,11 +134,12 @@ impl Bucket {
             || uncertain.is_some_and(|values| values.iter().any(|held| held == value))
     }
 
-    /// Everything acknowledged is read at each of the nodes, at the first try within `deadline`.
+    /// Reads back every acknowledged key. A wrong or missing value fails at once; other errors are
+    /// retried until `deadline`.
     pub fn check(&self, nodes: &[Node], deadline: Duration) {
         let start = Instant::now();
         for (index, key) in self.keys().enumerate() {
-            // Every node over the run, each key at two of them.
+            // Read each key at two boards, rotating so that every board is used.
             for node in [
                 &nodes[index % nodes.len()],
                 &nodes[(index + 1) % nodes.len()],
@@ -156,7 +156,8 @@ impl Bucket {
         }
     }
 
-    /// A scan over the whole ring gives exactly the acknowledged keys.
+    /// Asserts that a scan of the whole ring returns exactly the acknowledged keys that `fill`
+    /// wrote.
     pub fn check_scan(&self, node: &Node) {
         let mut found = Vec::new();
         let mut after = Value::Null;

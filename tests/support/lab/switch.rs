@@ -1,8 +1,8 @@
-//! A switch in this process: it takes frames from the boards' cables, delays, reorders, doubles and
-//! loses them by a plan drawn from a seed, and puts them out again.
+//! A user-space Ethernet switch. It reads frames from the boards' ports and forwards them with
+//! seeded delay, reordering, duplication and loss.
 //!
-//! The kernel's bridge is out of the way meanwhile. The boards compute their checksums and cut
-//! their segments themselves (`ethtool -K`), since a frame that is read here must be whole.
+//! The kernel bridge is bypassed meanwhile. Checksum and segmentation offloads are turned off
+//! (`ethtool -K`), because frames read here must be complete.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap, HashMap};
@@ -19,50 +19,49 @@ use nix::sys::socket::{
 };
 use nix::sys::time::{TimeVal, TimeValLike};
 
-/// `PACKET_OUTGOING`: what was put out here.
+/// `PACKET_OUTGOING`: a frame that the switch itself sent.
 const OUTGOING: u8 = 4;
-/// More than any frame of these cables has.
+/// Larger than any frame on these links.
 const FRAME_BYTES_MAX: usize = 2_048;
-/// A reader looks so often whether it is to end.
-const LOOK_INTERVAL_MS: i64 = 100;
+/// How often a reader thread checks whether it must stop.
+const POLL_INTERVAL_MS: i64 = 100;
 
-/// What happens to frames.
+/// The faults that the switch injects.
 #[derive(Clone, Copy, Debug)]
-pub struct Plan {
-    /// Equal seeds and equal frames make equal decisions.
+pub struct FaultPlan {
+    /// The same seed and the same frames give the same decisions.
     pub seed: u64,
-    /// Each frame takes between these, drawn evenly, and stays behind those before it.
+    /// Bounds of the uniformly distributed delay. A delayed frame stays behind earlier frames.
     pub delay: (Duration, Duration),
-    /// So many of 100 take no time at all and overtake.
-    pub overtaking_percent: u64,
-    /// So many of 100 are lost.
+    /// Share of frames that skip the delay and overtake others.
+    pub reordered_percent: u64,
+    /// Share of frames that are dropped.
     pub lost_percent: u64,
-    /// So many of 100 arrive twice.
-    pub doubled_percent: u64,
+    /// Share of frames that are delivered twice.
+    pub duplicated_percent: u64,
 }
 
-/// What happened to them.
+/// Frame counters of a switch.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Counts {
+pub struct FrameCounts {
     pub passed: u64,
-    pub overtook: u64,
+    pub reordered: u64,
     pub lost: u64,
-    pub doubled: u64,
-    /// Could not be put out.
+    pub duplicated: u64,
+    /// Frames that could not be sent.
     pub failed: u64,
 }
 
-/// A running switch; it ends when it is dropped.
+/// A running switch. Stops on drop.
 pub struct Switch {
     stop: Arc<AtomicBool>,
     threads: Vec<JoinHandle<()>>,
-    counts: Arc<Mutex<Counts>>,
+    counts: Arc<Mutex<FrameCounts>>,
 }
 
-/// Opens a cable's end in the namespace this thread is in.
+/// Opens a packet socket on interface `name` in the calling thread's namespace.
 ///
-/// # Panics
-/// When there is no such interface.
+/// # Panics If there is no such interface.
 pub fn open_port(name: &str) -> OwnedFd {
     let interfaces = nix::ifaddrs::getifaddrs().expect("interfaces can be listed");
     let address = interfaces
@@ -78,14 +77,14 @@ pub fn open_port(name: &str) -> OwnedFd {
     .expect("root may read frames");
     bind(port.as_raw_fd(), &address).expect("the interface is there");
     setsockopt(&port, sockopt::RcvBufForce, &(4 << 20)).expect("root may");
-    let interval = TimeVal::milliseconds(LOOK_INTERVAL_MS);
+    let interval = TimeVal::milliseconds(POLL_INTERVAL_MS);
     setsockopt(&port, sockopt::ReceiveTimeout, &interval).expect("it is not zero");
     port
 }
 
 impl Switch {
-    /// Joins these ports.
-    pub fn start(ports: Vec<OwnedFd>, plan: Plan) -> Self {
+    /// Starts forwarding between `ports`.
+    pub fn start(ports: Vec<OwnedFd>, plan: FaultPlan) -> Self {
         let (stop, counts) = (Arc::new(AtomicBool::new(false)), Arc::default());
         let ports = Arc::new(ports);
         let (frames, queue) = mpsc::channel();
@@ -99,8 +98,8 @@ impl Switch {
         let forwarder = Forwarder {
             ports,
             plan,
-            dice: plan.seed,
-            places: HashMap::new(),
+            rng_state: plan.seed,
+            mac_table: HashMap::new(),
             last_due: BTreeMap::new(),
             waiting: BinaryHeap::new(),
             number: 0,
@@ -114,8 +113,8 @@ impl Switch {
         }
     }
 
-    /// What it has done so far.
-    pub fn counts(&self) -> Counts {
+    /// Returns the counters so far.
+    pub fn counts(&self) -> FrameCounts {
         *self
             .counts
             .lock()
@@ -137,7 +136,7 @@ type Frame = Arc<Vec<u8>>;
 fn read(port: &OwnedFd, from: usize, frames: &mpsc::Sender<(usize, Frame)>, stop: &AtomicBool) {
     let mut bytes = [0; FRAME_BYTES_MAX];
     while !stop.load(Ordering::Relaxed) {
-        // The interval passed, or the cable is pulled.
+        // The read timed out, or the cable is unplugged.
         let Ok((length, source)) = recvfrom::<LinkAddr>(port.as_raw_fd(), &mut bytes) else {
             continue;
         };
@@ -155,16 +154,16 @@ fn read(port: &OwnedFd, from: usize, frames: &mpsc::Sender<(usize, Frame)>, stop
 
 struct Forwarder {
     ports: Arc<Vec<OwnedFd>>,
-    plan: Plan,
-    dice: u64,
-    /// Behind which port an address was seen last.
-    places: HashMap<[u8; 6], usize>,
-    /// When the last frame from one port to another is put out.
+    plan: FaultPlan,
+    rng_state: u64,
+    /// The port on which each MAC address was last seen.
+    mac_table: HashMap<[u8; 6], usize>,
+    /// For each pair of ports, when the last queued frame is due.
     last_due: BTreeMap<(usize, usize), Instant>,
-    /// By time, then in the order they came.
+    /// Queued frames, ordered by due time and then by arrival.
     waiting: BinaryHeap<Reverse<(Instant, u64, usize, Frame)>>,
     number: u64,
-    counts: Arc<Mutex<Counts>>,
+    counts: Arc<Mutex<FrameCounts>>,
 }
 
 impl Forwarder {
@@ -186,21 +185,21 @@ impl Forwarder {
                 due.saturating_duration_since(now)
             });
             match queue.recv_timeout(wait) {
-                Ok((from, frame)) => self.take(from, &frame),
+                Ok((from, frame)) => self.forward(from, &frame),
                 Err(RecvTimeoutError::Timeout) => {}
                 Err(RecvTimeoutError::Disconnected) => return,
             }
         }
     }
 
-    /// Sends a frame on its way to each port it belongs to.
-    fn take(&mut self, from: usize, frame: &Frame) {
+    /// Queues a frame for its destination port, or floods it if that is unknown or multicast.
+    fn forward(&mut self, from: usize, frame: &Frame) {
         let (Some(to), Some(source)) = (frame.first_chunk::<6>(), frame[6..].first_chunk::<6>())
         else {
             return;
         };
-        self.places.insert(*source, from);
-        let known = self.places.get(to).copied().filter(|_| to[0] & 1 == 0);
+        self.mac_table.insert(*source, from);
+        let known = self.mac_table.get(to).copied().filter(|_| to[0] & 1 == 0);
         let ports: Vec<usize> = match known {
             Some(port) => vec![port],
             None => (0..self.ports.len()).collect(),
@@ -210,9 +209,9 @@ impl Forwarder {
                 self.count(|counts| counts.lost += 1);
                 continue;
             }
-            let copies = match self.happens(self.plan.doubled_percent) {
+            let copies = match self.happens(self.plan.duplicated_percent) {
                 true => {
-                    self.count(|counts| counts.doubled += 1);
+                    self.count(|counts| counts.duplicated += 1);
                     2
                 }
                 false => 1,
@@ -225,8 +224,8 @@ impl Forwarder {
 
     fn delay(&mut self, from: usize, to: usize, frame: &Frame) {
         let now = Instant::now();
-        let due = if self.happens(self.plan.overtaking_percent) {
-            self.count(|counts| counts.overtook += 1);
+        let due = if self.happens(self.plan.reordered_percent) {
+            self.count(|counts| counts.reordered += 1);
             now
         } else {
             let (least, most) = self.plan.delay;
@@ -247,14 +246,14 @@ impl Forwarder {
 
     /// splitmix64.
     fn draw(&mut self) -> u64 {
-        self.dice = self.dice.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut bits = self.dice;
+        self.rng_state = self.rng_state.wrapping_add(0x9e37_79b9_7f4a_7c15);
+        let mut bits = self.rng_state;
         bits = (bits ^ (bits >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
         bits = (bits ^ (bits >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
         bits ^ (bits >> 31)
     }
 
-    fn count(&self, change: impl FnOnce(&mut Counts)) {
+    fn count(&self, change: impl FnOnce(&mut FrameCounts)) {
         change(&mut self.counts.lock().expect("nobody panics with it"));
     }
 }

@@ -1,4 +1,5 @@
-//! Clients that put distinct keys as long as they are let, and remember what was acknowledged.
+//! A write load: clients that put distinct keys until stopped, and record which puts were
+//! acknowledged.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -14,47 +15,48 @@ use super::node::{Node, call};
 use super::ring;
 use crate::wait;
 
-/// Between two puts of a client.
-const PACE: Duration = Duration::from_millis(20);
-/// Reads at the end are tried again for this long while too few copies answer.
+/// Pause between two puts of one client.
+const PUT_INTERVAL: Duration = Duration::from_millis(20);
+/// How long the final reads are retried while too few replicas respond.
 const READ_TIME_MAX: Duration = Duration::from_secs(60);
 
-/// What a client was told.
+/// The results of one client.
 #[derive(Default)]
-struct Told {
+struct ClientResults {
     acknowledged: Vec<(Instant, String)>,
-    /// Puts that were not acknowledged, by code.
+    /// Number of failed puts by error code.
     refused: BTreeMap<i64, usize>,
 }
 
-/// Clients at work, one on each of some boards, each asking the node of its own board.
+/// Running clients, one on each chosen host, each calling its local board.
 pub struct Load {
     start: Instant,
     stop: Arc<AtomicBool>,
-    clients: Vec<(Agent, mpsc::Receiver<Told>)>,
+    clients: Vec<(Agent, mpsc::Receiver<ClientResults>)>,
 }
 
-/// What became of a load.
+/// The combined results of a load.
 pub struct Outcome {
-    /// Acknowledged keys; the value of each is the key.
+    /// The acknowledged keys. Each key is also its own value.
     pub keys: Vec<String>,
-    /// Puts that were not acknowledged, by code; 0 is a node that did not answer.
+    /// Number of failed puts by error code. Code 0 means that the board did not respond.
     pub refused: BTreeMap<i64, usize>,
-    /// The longest time in which no client at all had a put acknowledged.
+    /// The longest time in which no client had a put acknowledged.
     pub gap_max: Duration,
 }
 
 impl Load {
-    /// Starts a client beside each of these nodes. `name` tells its keys from those of others.
+    /// Starts a client on the host of each of `nodes`. `name` prefixes the keys, to separate them
+    /// from those of other loads.
     pub fn start<'n, 'a: 'n>(name: &str, nodes: impl IntoIterator<Item = &'n Node<'a>>) -> Self {
         let stop = Arc::new(AtomicBool::new(false));
         let client = |node: &Node| {
-            // Its node's agent has to start and stop that node meanwhile.
-            let agent = node.board().visitor();
+            // Use a new thread: the host's own agent must stay free to start and stop the board.
+            let agent = node.board().spawn_agent();
             let (to, stop) = (node.endpoint(), stop.clone());
             let prefix = format!("{name} {}", node.name);
-            let told = agent.begin(move || put_until(&stop, to, &prefix));
-            (agent, told)
+            let results = agent.submit(move || put_until(&stop, to, &prefix));
+            (agent, results)
         };
         let clients = nodes.into_iter().map(client).collect();
         Load {
@@ -64,7 +66,7 @@ impl Load {
         }
     }
 
-    /// Ends it.
+    /// Stops the clients and collects their results.
     pub fn stop(self) -> Outcome {
         self.stop.store(true, Ordering::Relaxed);
         let end = Instant::now();
@@ -74,12 +76,12 @@ impl Load {
             gap_max: Duration::ZERO,
         };
         let mut times = vec![self.start, end];
-        for (_agent, told) in &self.clients {
-            let told = told.recv().expect("a client ends");
-            for (code, count) in told.refused {
+        for (_agent, results) in &self.clients {
+            let results = results.recv().expect("a client ends");
+            for (code, count) in results.refused {
                 *outcome.refused.entry(code).or_default() += count;
             }
-            for (at, key) in told.acknowledged {
+            for (at, key) in results.acknowledged {
                 times.push(at.min(end));
                 outcome.keys.push(key);
             }
@@ -91,27 +93,26 @@ impl Load {
     }
 }
 
-fn put_until(stop: &AtomicBool, to: SocketAddr, prefix: &str) -> Told {
-    let mut told = Told::default();
+fn put_until(stop: &AtomicBool, to: SocketAddr, prefix: &str) -> ClientResults {
+    let mut results = ClientResults::default();
     for number in 0.. {
         if stop.load(Ordering::Relaxed) {
             break;
         }
         let key = format!("{prefix} {number}");
         match call(to, "put", json!({"key": key, "value": key})) {
-            Ok(_) => told.acknowledged.push((Instant::now(), key)),
-            Err(error) => *told.refused.entry(error.code).or_default() += 1,
+            Ok(_) => results.acknowledged.push((Instant::now(), key)),
+            Err(error) => *results.refused.entry(error.code).or_default() += 1,
         }
-        thread::sleep(PACE);
+        thread::sleep(PUT_INTERVAL);
     }
-    told
+    results
 }
 
 impl Outcome {
-    /// Reads every acknowledged key at two of the nodes; prints what was found.
+    /// Reads every acknowledged key at two boards, and prints a summary.
     ///
-    /// # Panics
-    /// When one is lost or another value is there, or it cannot be read for long.
+    /// # Panics If a key is lost, has another value, or stays unreadable.
     pub fn check(&self, what: &str, nodes: &[Node]) {
         let start = Instant::now();
         let readers: Vec<_> = nodes
@@ -123,8 +124,8 @@ impl Outcome {
                 let keys = keys.filter(|(index, _)| turn(*index));
                 let keys: Vec<_> = keys.map(|(_, key)| key.clone()).collect();
                 let to = node.endpoint();
-                node.board().agent().begin(move || {
-                    let lost = keys.iter().filter(|key| !holds(to, key));
+                node.board().agent().submit(move || {
+                    let lost = keys.iter().filter(|key| !has_key(to, key));
                     lost.cloned().collect::<Vec<_>>()
                 })
             })
@@ -147,7 +148,7 @@ impl Outcome {
     }
 }
 
-fn holds(to: SocketAddr, key: &str) -> bool {
+fn has_key(to: SocketAddr, key: &str) -> bool {
     let what = format!("{to} has {key:?}");
     wait::until(&what, READ_TIME_MAX, || {
         match call(to, "get", json!({"key": key})) {

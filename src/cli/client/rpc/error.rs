@@ -1,4 +1,4 @@
-//! Why a call of a board has no result, and what a person does about it.
+//! Errors of JSON-RPC calls, and the remedy to suggest for each.
 //!
 //! Each [`RpcError`] becomes a [`Failure`] here, with a next step and an exit code.
 
@@ -13,37 +13,37 @@ use crate::failure::{Failure, Kind};
 use roundel_base::id::Id;
 use roundel_runtime::tls::ConnectError;
 
-/// JSON-RPC's code of a method nobody has.
+/// JSON-RPC: the method does not exist.
 const CODE_METHOD_NOT_FOUND: i64 = -32_601;
-/// JSON-RPC's code of parameters that make no sense.
+/// JSON-RPC: the parameters are invalid.
 const CODE_INVALID_PARAMS: i64 = -32_602;
-/// The request is no call.
+/// JSON-RPC: the request is not a valid call.
 const CODE_INVALID_REQUEST: i64 = -32_600;
-/// It names no board it could be for.
+/// The destination does not name any board.
 const CODE_BAD_DESTINATION: i64 = -32_000;
-/// The board is not the one asked for.
+/// The call is meant for another board.
 const CODE_MOVED: i64 = -32_001;
-/// Not allowed.
+/// The caller is not authorised.
 const CODE_UNAUTHORIZED: i64 = -32_002;
-/// Too few copies answered.
+/// Too few replicas replied.
 const CODE_UNAVAILABLE: i64 = -32_003;
-/// No such key.
+/// The key does not exist.
 const CODE_NOT_FOUND: i64 = -32_004;
 /// A condition on a strong key is not met.
 const CODE_UNMET: i64 = -32_010;
 const CODE_SCRIPT_CODE: i64 = -32_022;
 const CODE_SCRIPT_FAILED: i64 = -32_023;
-/// A value does not fit.
+/// A value exceeds a size limit.
 const CODE_TOO_LARGE: i64 = -32_005;
 
-/// The error member of an answer.
+/// The `error` object of a JSON-RPC response.
 #[derive(Clone, Debug, Deserialize)]
 pub struct Answer {
-    /// JSON-RPC's, or one of -32000 to -32099.
+    /// A standard JSON-RPC code, or one from -32000 to -32099.
     pub code: i64,
-    /// The code in words.
+    /// A short description of the code.
     pub message: String,
-    /// What the board adds.
+    /// Further details from the board.
     #[serde(default)]
     pub data: Value,
 }
@@ -58,18 +58,18 @@ impl std::fmt::Display for Answer {
     }
 }
 
-/// Why a call has no result.
+/// The error of a JSON-RPC call.
 #[derive(Debug, thiserror::Error)]
 pub enum RpcError {
-    /// Nobody listens there; nothing was sent.
+    /// The connection failed. Nothing was sent.
     #[error("no board answers at {address}: {source}")]
     Connect {
         /// The board's address.
         address: SocketAddr,
-        /// What the system says.
+        /// The system's error.
         source: io::Error,
     },
-    /// Another board than the pinned one answers, or none was pinned; nothing was sent.
+    /// The board's id is not the pinned one, or none was pinned. Nothing was sent.
     #[error("the board at {address} has the id {found}, {}", if *.pinned {
         "which is not the one that --tls names"
     } else {
@@ -78,20 +78,20 @@ pub enum RpcError {
     OtherBoard {
         /// The board's address.
         address: SocketAddr,
-        /// Its id.
+        /// The id that the board presented.
         found: Id,
-        /// An id was pinned.
+        /// Whether an id was pinned.
         pinned: bool,
     },
-    /// No TLS 1.3 is spoken there; nothing was sent.
+    /// The server does not support TLS 1.3. Nothing was sent.
     #[error("{address} does not speak TLS 1.3: {source}")]
     NoTls {
         /// The board's address.
         address: SocketAddr,
-        /// What went wrong.
+        /// The handshake error.
         source: ConnectError,
     },
-    /// The board cannot be asked with the key; nothing but a challenge was sent.
+    /// No session could be started with the cluster key. Only a challenge was requested.
     #[error("the board at {address} cannot be asked with a key: {source}")]
     Challenge {
         /// The board's address.
@@ -99,39 +99,41 @@ pub enum RpcError {
         /// The reason.
         source: ChallengeError,
     },
-    /// Something answers without the cluster's key; whether the call was done is unknown.
+    /// The response is not signed with the cluster key. The call may or may not have been executed.
     #[error("the answer of {address} is not proved with the cluster's key")]
     Unproved {
         /// The board's address.
         address: SocketAddr,
     },
-    /// The board took the request and has not answered; whether it was done is unknown.
+    /// Timeout: the request was sent and no response arrived. The call may or may not have been
+    /// executed.
     #[error("{address} has not answered within {seconds} s")]
     Silent {
         /// The board's address.
         address: SocketAddr,
-        /// How long we waited.
+        /// The timeout that elapsed.
         seconds: u64,
     },
-    /// The connection broke between request and answer; whether it was done is unknown.
+    /// The connection broke between request and response. The call may or may not have been
+    /// executed.
     #[error("the connection to {address} broke: {source}")]
     Broken {
         /// The board's address.
         address: SocketAddr,
-        /// What hyper says.
+        /// The error from hyper.
         source: Box<dyn std::error::Error + Send + Sync>,
     },
-    /// The answer is not JSON-RPC.
+    /// The response is not the expected JSON-RPC.
     #[error("what answers at {address} is not a board (HTTP {status}: {excerpt:?})")]
     Foreign {
         /// The board's address.
         address: SocketAddr,
         /// The HTTP status.
         status: u16,
-        /// The start of what it sent.
+        /// The start of the response body.
         excerpt: String,
     },
-    /// The board refused or failed.
+    /// The board replied with a JSON-RPC error.
     #[error("{0}")]
     Answer(Answer),
 }
@@ -182,7 +184,7 @@ impl From<RpcError> for Failure {
                  (`roundel search` lists them)",
             ),
             RpcError::Answer(answer) => {
-                let (kind, next) = next_of(answer.code, &answer.data);
+                let (kind, next) = remedy_for(answer.code, &answer.data);
                 Failure::new(kind, what, next).with_answer(json!({
                     "code": answer.code, "message": answer.message, "data": answer.data,
                 }))
@@ -191,8 +193,8 @@ impl From<RpcError> for Failure {
     }
 }
 
-/// What a person does about an error a board answered with.
-fn next_of(code: i64, data: &Value) -> (Kind, String) {
+/// Returns the failure kind and the next step for a board's error code.
+fn remedy_for(code: i64, data: &Value) -> (Kind, String) {
     let (kind, next) = match code {
         CODE_SCRIPT_CODE => (
             Kind::Failed,
@@ -259,7 +261,7 @@ fn next_of(code: i64, data: &Value) -> (Kind, String) {
 mod tests {
     use super::*;
 
-    fn answered(code: i64, data: Value) -> Failure {
+    fn failure_for(code: i64, data: Value) -> Failure {
         Failure::from(RpcError::Answer(Answer {
             code,
             message: "Said".to_owned(),
@@ -268,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn codes_of_boards_become_exit_codes() {
+    fn error_codes_map_to_exit_codes() {
         for (code, exit) in [
             (-32_004, 3),
             (-32_010, 6),
@@ -279,23 +281,27 @@ mod tests {
             (-32_005, 1),
             (-1, 1),
         ] {
-            let failure = answered(code, Value::Null);
+            let failure = failure_for(code, Value::Null);
             assert_eq!(failure.exit_code(), exit, "{code}");
-            assert!(!next_of(code, &Value::Null).1.is_empty());
+            assert!(!remedy_for(code, &Value::Null).1.is_empty());
         }
     }
 
     #[test]
-    fn absent_boards_are_blamed_only_when_there_are_some() {
-        let of = |absent: Value| next_of(-32_003, &json!({"absent": absent})).1;
+    fn offline_boards_are_mentioned_only_if_there_are_some() {
+        let of = |absent: Value| remedy_for(-32_003, &json!({"absent": absent})).1;
         assert!(of(json!(["aa"])).contains("who is absent"));
         assert!(!of(json!([])).contains("absent"));
     }
 
     #[test]
-    fn a_write_of_unknown_outcome_is_not_called_undone() {
+    fn unknown_write_outcome_is_reported_as_unknown() {
         let data = json!({"reason": "copies are silent", "outcome": "unknown"});
-        assert!(next_of(-32_003, &data).1.contains("may or may not"));
-        assert!(answered(-32_003, data).what().contains("copies are silent"));
+        assert!(remedy_for(-32_003, &data).1.contains("may or may not"));
+        assert!(
+            failure_for(-32_003, data)
+                .what()
+                .contains("copies are silent")
+        );
     }
 }

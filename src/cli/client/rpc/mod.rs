@@ -1,9 +1,10 @@
-//! The client's side of JSON-RPC 2.0 over HTTP/1.1: one board, one connection kept alive.
+//! A JSON-RPC 2.0 client over HTTP/1.1, with one keep-alive connection to one board.
 //!
-//! Results are handed on as the bytes the board sent, so that nothing a client stored is
-//! re-encoded on its way to the terminal. With the cluster's key requests are signed and answers
-//! checked ([`super::credential`]). No redirects, no retries but one: a request that certainly was
-//! not taken, since the board had closed an idle connection or was started anew.
+//! Results are returned as the bytes that the board sent, so that stored values are never
+//! re-encoded on their way to the terminal. With the cluster key, requests are signed and responses
+//! verified ([`super::credential`]). Redirects are not followed. A request is retried once, and
+//! only if it certainly was not executed: the board had closed an idle connection, or has
+//! restarted.
 
 mod error;
 
@@ -31,21 +32,21 @@ use roundel_runtime::tls::{self, Channel, ConnectError};
 use roundel_security::rnd1::client::Received;
 use roundel_service::exchange::Seal;
 
-/// A board answers within this: the longest operation and a slow network.
-const ANSWER_TIME_MAX: Duration = Duration::from_secs(20);
-/// A connection opens within this, including the wait for a TLS handshake at a busy board.
-const CONNECT_TIME_MAX: Duration = tls::HANDSHAKE_WAIT_MAX.saturating_add(Duration::from_secs(3));
-/// Where documents are posted.
+/// The default reply timeout: the longest operation, plus a margin for a slow network.
+const REPLY_TIMEOUT: Duration = Duration::from_secs(20);
+/// The connect timeout, including the wait for a TLS handshake at a busy board.
+const CONNECT_TIMEOUT: Duration = tls::HANDSHAKE_WAIT_MAX.saturating_add(Duration::from_secs(3));
+/// The path of the JSON-RPC endpoint.
 pub(crate) const RPC: &str = "/rpc";
 /// A call that discloses and changes nothing.
 const ECHO: &[u8] = br#"{"jsonrpc":"2.0","id":0,"method":"echo"}"#;
-/// Where a session begins.
+/// The path that serves the challenge for a new session.
 pub(crate) const CHALLENGE: &str = "/rnd1";
-/// Statuses of refusals that a board may send before it has looked at the key: whoever forges one
-/// says no, and nothing else.
-pub(crate) const UNPROVED: [u16; 7] = [400, 401, 403, 408, 413, 421, 503];
-/// Bytes of an answer: the state of the largest ring, with room.
-const ANSWER_BYTES_MAX: usize = 8 * limit::MESSAGE_BYTES_MAX;
+/// HTTP statuses that a board may send unsigned, before it has checked the key. A forged one can
+/// only make a call fail.
+pub(crate) const UNSIGNED_STATUSES: [u16; 7] = [400, 401, 403, 408, 413, 421, 503];
+/// The maximum size of a response: the state of the largest ring, plus a margin.
+const RESPONSE_BYTES_MAX: usize = 8 * limit::MESSAGE_BYTES_MAX;
 
 #[derive(Serialize)]
 struct Call<'a, P: ?Sized> {
@@ -92,7 +93,7 @@ impl Envelope {
         self.result.is_none() && self.error.is_none()
     }
 
-    /// A `null` result reads as none.
+    /// Converts to a `Result`. A `null` result deserializes as `None`, and is restored here.
     fn result(self) -> Result<Box<RawValue>, Answer> {
         match (self.error, self.result) {
             (Some(error), _) => Err(error),
@@ -102,30 +103,30 @@ impl Envelope {
     }
 }
 
-/// An answer of a batch.
+/// One response of a batch.
 #[derive(Deserialize)]
-struct Numbered {
+struct BatchResponse {
     id: u64,
     result: Option<Box<RawValue>>,
     error: Option<Answer>,
 }
 
-/// Where a call goes beyond the board it is sent to.
+/// The optional request members that control where and how a call runs.
 #[derive(Clone, Debug, Default)]
 pub struct Route {
-    /// The `dest` member.
+    /// `dest`: the boards that should run the call.
     pub dest: Option<String>,
-    /// The `forward` member.
+    /// `forward`: lets the board forward the call to its destination.
     pub forward: bool,
-    /// The `cond` member.
+    /// `cond`: a JavaScript condition that must hold.
     pub cond: Option<String>,
-    /// The `quorum` member.
+    /// `quorum`: the number of boards that should run the call.
     pub quorum: Option<usize>,
-    /// The `dry` member.
+    /// `dry`: requests a dry run.
     pub dry: bool,
 }
 
-/// A board and the connection to it.
+/// A JSON-RPC client for one board.
 #[derive(Debug)]
 pub struct Client {
     address: SocketAddr,
@@ -134,11 +135,11 @@ pub struct Client {
     session: Option<Session>,
     connection: Option<SendRequest<Full<Bytes>>>,
     calls: u64,
-    answer_time_max: Duration,
+    reply_timeout: Duration,
 }
 
 impl Client {
-    /// A client of the board at `address`; nothing is sent yet.
+    /// Creates a client for the board at `address`, without connecting yet.
     pub fn new(address: SocketAddr) -> Self {
         Client {
             address,
@@ -147,21 +148,21 @@ impl Client {
             session: None,
             connection: None,
             calls: 0,
-            answer_time_max: ANSWER_TIME_MAX,
+            reply_timeout: REPLY_TIMEOUT,
         }
     }
 
-    /// Another client of the same board, with a connection of its own.
+    /// Returns a new client for the same board, with its own connection.
     pub fn another(&self) -> Self {
         Client {
             credential: self.credential.clone(),
-            answer_time_max: self.answer_time_max,
+            reply_timeout: self.reply_timeout,
             ..Client::new(self.address).with_tls(self.tls)
         }
     }
 
-    /// A client of another board of the ring. It keeps the cluster key. A token is dropped, because
-    /// the other board's id is not pinned.
+    /// Returns a client for another board of the ring. It keeps the cluster key. A token is
+    /// dropped, because the other board's id is not pinned.
     pub fn of_member(&self, address: SocketAddr) -> Self {
         match self.credential {
             Credential::Key(_) => Client::new(address).with_credential(self.credential.clone()),
@@ -169,38 +170,39 @@ impl Client {
         }
     }
 
-    /// Waits up to `time` for each answer.
+    /// Sets the timeout for each reply.
     pub fn with_answer_time_max(mut self, time: Duration) -> Self {
-        self.answer_time_max = time;
+        self.reply_timeout = time;
         self
     }
 
-    /// Speaks TLS, or not.
+    /// Sets the TLS mode.
     pub fn with_tls(mut self, tls: Tls) -> Self {
         self.tls = tls;
         self
     }
 
-    /// Proves itself with this.
+    /// Sets the credential to authenticate with.
     pub fn with_credential(mut self, credential: Credential) -> Self {
         self.credential = credential;
         self
     }
 
-    /// The TLS setting in use. With the cluster key, the first call to a private ring turns it on.
+    /// Returns the TLS mode in use. With the cluster key, the first call to a private ring turns
+    /// TLS on.
     pub fn tls(&self) -> Tls {
         self.tls
     }
 
-    /// The board's address.
+    /// Returns the board's address.
     pub fn address(&self) -> SocketAddr {
         self.address
     }
 
-    /// Calls a method of the board; the result is as the board sent it.
+    /// Calls a method and returns the result as the board sent it.
     ///
     /// # Errors
-    /// [`RpcError`]; after `Silent` and `Broken` the call may have been carried out.
+    /// See [`RpcError`]. After `Silent` or `Broken` the call may have been executed.
     pub async fn call<P: Serialize + ?Sized>(
         &mut self,
         method: &str,
@@ -209,20 +211,21 @@ impl Client {
         self.call_routed(method, params, &Route::default()).await
     }
 
-    /// Calls a method and reads its result.
+    /// Calls a method and deserializes its result.
     ///
     /// # Errors
-    /// As [`Client::call`]; a result of another shape is [`RpcError::Foreign`].
+    /// As [`Client::call`]. A result that does not match `T` is [`RpcError::Foreign`].
     pub async fn call_as<T: DeserializeOwned, P: Serialize + ?Sized>(
         &mut self,
         method: &str,
         params: &P,
     ) -> Result<T, RpcError> {
         let result = self.call(method, params).await?;
-        serde_json::from_str(result.get()).map_err(|_| self.foreign(200, result.get().as_bytes()))
+        serde_json::from_str(result.get())
+            .map_err(|_| self.unexpected_response(200, result.get().as_bytes()))
     }
 
-    /// Calls a method of the board or of the one `route` names.
+    /// Calls a method on this board, or on those that `route` names.
     ///
     /// # Errors
     /// As [`Client::call`].
@@ -235,19 +238,19 @@ impl Client {
         self.calls += 1;
         let call = Call::new(self.calls, method, params, route);
         let body = serde_json::to_vec(&call).expect("our own requests are JSON");
-        let (status, body) = self.post_in_time(Bytes::from(body)).await?;
+        let (status, body) = self.post_with_timeout(Bytes::from(body)).await?;
         match serde_json::from_slice::<Envelope>(&body) {
             Ok(envelope) if status == 200 || !envelope.is_empty() => {
                 envelope.result().map_err(RpcError::Answer)
             }
-            _ => Err(self.foreign(status, &body)),
+            _ => Err(self.unexpected_response(status, &body)),
         }
     }
 
-    async fn post_in_time(&mut self, body: Bytes) -> Result<(u16, Bytes), RpcError> {
-        let limit = self.answer_time_max;
+    async fn post_with_timeout(&mut self, body: Bytes) -> Result<(u16, Bytes), RpcError> {
+        let limit = self.reply_timeout;
         match tokio::time::timeout(limit, self.post(body)).await {
-            Ok(answer) => answer,
+            Ok(reply) => reply,
             Err(_) => {
                 self.connection = None;
                 Err(RpcError::Silent {
@@ -258,36 +261,37 @@ impl Client {
         }
     }
 
-    /// Sends several calls without parameters as one batch; the results are in the order of the
-    /// calls.
+    /// Sends several parameterless calls as one batch. The results are in the order of the calls.
     ///
     /// # Errors
-    /// As [`Client::call`], when there is no answer to the batch. A call the board refused, or
-    /// left without an answer, is an error of its own.
+    /// As [`Client::call`], if the batch as a whole fails. A call that the board refused or did not
+    /// answer has its own error in the list.
     pub async fn batch(
         &mut self,
         calls: &[(&str, Route)],
     ) -> Result<Vec<Result<Box<RawValue>, RpcError>>, RpcError> {
-        let none = serde_json::Map::new();
+        let no_params = serde_json::Map::new();
         let first = self.calls + 1;
         self.calls += calls.len() as u64;
         let requests: Vec<_> = calls
             .iter()
             .zip(first..)
-            .map(|((method, route), id)| Call::new(id, method, &none, route))
+            .map(|((method, route), id)| Call::new(id, method, &no_params, route))
             .collect();
         let body = serde_json::to_vec(&requests).expect("our own requests are JSON");
-        let (status, body) = self.post_in_time(Bytes::from(body)).await?;
-        let answers: Vec<Numbered> =
-            serde_json::from_slice(&body).map_err(|_| self.foreign(status, &body))?;
+        let (status, body) = self.post_with_timeout(Bytes::from(body)).await?;
+        let replies: Vec<BatchResponse> =
+            serde_json::from_slice(&body).map_err(|_| self.unexpected_response(status, &body))?;
         let mut results: Vec<_> = calls
             .iter()
-            .map(|_| Err(self.foreign(status, b"a batch without an answer to each call")))
+            .map(|_| {
+                Err(self.unexpected_response(status, b"a batch without an answer to each call"))
+            })
             .collect();
-        for answer in answers {
-            let index = answer.id.checked_sub(first).map(|index| index as usize);
+        for reply in replies {
+            let index = reply.id.checked_sub(first).map(|index| index as usize);
             if let Some(slot) = index.and_then(|index| results.get_mut(index)) {
-                let (result, error) = (answer.result, answer.error);
+                let (result, error) = (reply.result, reply.error);
                 *slot = Envelope { result, error }
                     .result()
                     .map_err(RpcError::Answer);
@@ -296,7 +300,7 @@ impl Client {
         Ok(results)
     }
 
-    fn foreign(&self, status: u16, body: &[u8]) -> RpcError {
+    fn unexpected_response(&self, status: u16, body: &[u8]) -> RpcError {
         RpcError::Foreign {
             address: self.address,
             status,
@@ -304,27 +308,27 @@ impl Client {
         }
     }
 
-    /// Sends a document, and a second time when it certainly was not taken: the board had closed an
-    /// idle connection, or has been started anew and knows nothing of the session.
+    /// Posts a request. Sends it a second time if it certainly was not executed: the board had
+    /// closed an idle connection, or has restarted and lost the session.
     async fn post(&mut self, body: Bytes) -> Result<(u16, Bytes), RpcError> {
         let resumed = self.session.is_some();
-        let (status, answer) = self.post_proved(body.clone()).await?;
+        let (status, reply) = self.post_authenticated(body.clone()).await?;
         if status == 401 && resumed && self.session.is_none() {
-            return self.post_proved(body).await;
+            return self.post_authenticated(body).await;
         }
-        Ok((status, answer))
+        Ok((status, reply))
     }
 
-    async fn post_proved(&mut self, body: Bytes) -> Result<(u16, Bytes), RpcError> {
+    async fn post_authenticated(&mut self, body: Bytes) -> Result<(u16, Bytes), RpcError> {
         let address = self.address;
         if let (Credential::Key(key), None) = (&self.credential, &self.session) {
             let key = key.clone();
-            let answer = self
+            let reply = self
                 .exchange(Method::GET, CHALLENGE, None, Bytes::new())
                 .await?;
-            let session = Session::begin(&key, &answer.body);
+            let session = Session::begin(&key, &reply.body);
             self.session = Some(session.map_err(|source| RpcError::Challenge { address, source })?);
-            if let Some(id) = board_that_needs_tls(&answer.body)
+            if let Some(id) = board_that_needs_tls(&reply.body)
                 && let Some(refusal) = self.switch_to_tls(id).await?
             {
                 return Ok(refusal);
@@ -335,14 +339,14 @@ impl Client {
 
     /// Continues over TLS with the board of a private ring, or returns its refusal.
     ///
-    /// Anybody could have sent `id`. The signed answer to an empty call proves that the board with
+    /// Anybody could have sent `id`. The signed reply to an empty call proves that the board with
     /// this id has the cluster key, before any key or value is sent to it.
     async fn switch_to_tls(&mut self, id: Id) -> Result<Option<(u16, Bytes)>, RpcError> {
         let mut pinned = self.another().with_tls(Tls::Pinned(tls::Pin(id)));
         pinned.session = self.session.take();
-        let answer = pinned.post_in_session(Bytes::from_static(ECHO)).await?;
-        if answer.0 != 200 {
-            return Ok(Some(answer));
+        let reply = pinned.post_in_session(Bytes::from_static(ECHO)).await?;
+        if reply.0 != 200 {
+            return Ok(Some(reply));
         }
         (self.tls, self.session, self.connection) = (pinned.tls, pinned.session, pinned.connection);
         Ok(None)
@@ -351,46 +355,55 @@ impl Client {
     async fn post_in_session(&mut self, body: Bytes) -> Result<(u16, Bytes), RpcError> {
         let address = self.address;
         let host = address.to_string();
-        let (shown, seq) = match (&self.credential, &mut self.session) {
+        let (authorization, seq) = match (&self.credential, &mut self.session) {
             (Credential::Token(token), _) => (Some(token.clone()), 0),
             (Credential::Key(_), Some(session)) => {
-                let (shown, seq) = session.sign(RPC, &host, &body);
-                let shown = HeaderValue::try_from(shown);
-                (Some(shown.expect("credentials are printable")), seq)
+                let (authorization, seq) = session.sign(RPC, &host, &body);
+                let authorization = HeaderValue::try_from(authorization);
+                (Some(authorization.expect("credentials are printable")), seq)
             }
             _ => (None, 0),
         };
-        let answer = self.exchange(Method::POST, RPC, shown, body).await?;
+        let reply = self
+            .exchange(Method::POST, RPC, authorization, body)
+            .await?;
         let Some(session) = &self.session else {
-            return Ok((answer.status, answer.body));
+            return Ok((reply.status, reply.body));
         };
         let received = Received {
-            status: answer.status,
-            content_type: &answer.content_type,
-            body: &answer.body,
-            proof: &answer.proof,
+            status: reply.status,
+            content_type: &reply.content_type,
+            body: &reply.body,
+            proof: &reply.proof,
         };
-        let proved = session.check(RPC, &host, seq, &received);
-        if answer.status == 401 && answer.proof.is_empty() {
+        let is_authentic = session.check(RPC, &host, seq, &received);
+        if reply.status == 401 && reply.proof.is_empty() {
             self.session = None;
-        } else if !(proved || answer.proof.is_empty() && UNPROVED.contains(&answer.status)) {
+        } else if !(is_authentic
+            || reply.proof.is_empty() && UNSIGNED_STATUSES.contains(&reply.status))
+        {
             return Err(RpcError::Unproved { address });
         }
-        Ok((answer.status, answer.body))
+        Ok((reply.status, reply.body))
     }
 
     async fn exchange(
         &mut self,
         method: Method,
         target: &str,
-        shown: Option<HeaderValue>,
+        authorization: Option<HeaderValue>,
         body: Bytes,
-    ) -> Result<Came, RpcError> {
-        let again = (method.clone(), shown.clone(), body.clone());
-        match self.exchange_once(method, target, shown, body).await {
+    ) -> Result<HttpResponse, RpcError> {
+        let retry = (method.clone(), authorization.clone(), body.clone());
+        match self
+            .exchange_once(method, target, authorization, body)
+            .await
+        {
             Err(error) if error.unsent => {
-                let (method, shown, body) = again;
-                let second = self.exchange_once(method, target, shown, body).await;
+                let (method, authorization, body) = retry;
+                let second = self
+                    .exchange_once(method, target, authorization, body)
+                    .await;
                 second.map_err(|error| error.error)
             }
             other => other.map_err(|error| error.error),
@@ -401,9 +414,9 @@ impl Client {
         &mut self,
         method: Method,
         target: &str,
-        shown: Option<HeaderValue>,
+        authorization: Option<HeaderValue>,
         body: Bytes,
-    ) -> Result<Came, PostError> {
+    ) -> Result<HttpResponse, PostError> {
         let address = self.address;
         let broken =
             |source: Box<dyn std::error::Error + Send + Sync>| RpcError::Broken { address, source };
@@ -420,8 +433,8 @@ impl Client {
         if !body.is_empty() {
             request = request.header(CONTENT_TYPE, "application/json");
         }
-        if let Some(shown) = shown {
-            request = request.header(AUTHORIZATION, shown);
+        if let Some(authorization) = authorization {
+            request = request.header(AUTHORIZATION, authorization);
         }
         let request = request
             .body(Full::new(body))
@@ -443,13 +456,13 @@ impl Client {
         };
         let (content_type, proof) = (text("content-type"), text(Seal::FIELD));
         let status = response.status().as_u16();
-        let body = Limited::new(response.into_body(), ANSWER_BYTES_MAX)
+        let body = Limited::new(response.into_body(), RESPONSE_BYTES_MAX)
             .collect()
             .await
             .map_err(|error| PostError::from(broken(error)))?
             .to_bytes();
         self.connection = Some(connection);
-        Ok(Came {
+        Ok(HttpResponse {
             status,
             content_type,
             proof,
@@ -458,17 +471,17 @@ impl Client {
     }
 }
 
-/// An answer as it came.
-struct Came {
+/// A raw HTTP response.
+struct HttpResponse {
     status: u16,
     content_type: String,
-    /// Authentication-Info; empty when there is none.
+    /// The `Authentication-Info` header, or empty if there is none.
     proof: String,
     body: Bytes,
 }
 
 struct PostError {
-    /// The board certainly has not seen the request.
+    /// Whether the request certainly did not reach the board.
     unsent: bool,
     error: RpcError,
 }
@@ -482,10 +495,10 @@ impl From<RpcError> for PostError {
     }
 }
 
-/// Connects to a board, without a word of HTTP.
+/// Opens a TCP or TLS connection to a board, without sending any HTTP.
 ///
 /// # Errors
-/// [`RpcError`] of the connection; nothing was sent.
+/// An [`RpcError`] for the connection. No request was sent.
 pub(crate) async fn open(address: SocketAddr, tls: Tls) -> Result<Channel, RpcError> {
     let refused = |source: io::Error| RpcError::Connect { address, source };
     let pin = match tls {
@@ -498,7 +511,7 @@ pub(crate) async fn open(address: SocketAddr, tls: Tls) -> Result<Channel, RpcEr
             Tls::Pinned(_) | Tls::Unpinned => tls::connect(address, pin).await,
         }
     };
-    let opened: Result<Channel, ConnectError> = tokio::time::timeout(CONNECT_TIME_MAX, opened)
+    let opened: Result<Channel, ConnectError> = tokio::time::timeout(CONNECT_TIMEOUT, opened)
         .await
         .map_err(|_| refused(io::ErrorKind::TimedOut.into()))?;
     opened.map_err(|error| match error {
@@ -521,7 +534,7 @@ async fn connect(address: SocketAddr, tls: Tls) -> Result<SendRequest<Full<Bytes
                 address,
                 source: error.into(),
             })?;
-    // The task ends with the connection; its errors come out of the requests.
+    // The task ends with the connection. Its errors surface through the requests.
     tokio::spawn(connection);
     Ok(sender)
 }

@@ -1,9 +1,9 @@
-//! What copies answer, and what that makes the operation do next.
+//! Handles the replies of replicas and decides an operation's next step.
 
 use super::*;
 
 impl Bucket {
-    pub(in crate::board) fn local_read(
+    pub(in crate::board) fn on_local_read(
         &mut self,
         cx: &mut Context,
         id: u64,
@@ -12,30 +12,38 @@ impl Bucket {
         let me = cx.me;
         match result {
             Ok(Loaded::Item(record)) => {
-                let result = self.vote(cx, record);
-                self.copy_read(cx, me, id, result);
+                let result = self.read_result(cx, record);
+                self.handle_read_result(cx, me, id, result);
             }
             Ok(Loaded::Head(head)) => {
-                let result = self.vote(cx, head.map(Head::into_bare));
-                self.copy_read(cx, me, id, result);
+                let result = self.read_result(cx, head.map(Head::into_bare));
+                self.handle_read_result(cx, me, id, result);
             }
             Ok(_) => {}
-            Err(StoreError::Corrupt(_)) => self.copy_read(cx, me, id, ReadResult::Corrupt),
-            Err(error) => self.copy_read(cx, me, id, ReadResult::Failed(error.to_string())),
+            Err(StoreError::Corrupt(_)) => self.handle_read_result(cx, me, id, ReadResult::Corrupt),
+            Err(error) => {
+                self.handle_read_result(cx, me, id, ReadResult::Failed(error.to_string()))
+            }
         }
     }
 
-    pub(in crate::board) fn read_answered(
+    pub(in crate::board) fn on_read_reply(
         &mut self,
         cx: &mut Context,
         from: Id,
         id: u64,
         result: ReadResult,
     ) {
-        self.copy_read(cx, from, id, result);
+        self.handle_read_result(cx, from, id, result);
     }
 
-    pub(super) fn copy_read(&mut self, cx: &mut Context, from: Id, id: u64, result: ReadResult) {
+    pub(super) fn handle_read_result(
+        &mut self,
+        cx: &mut Context,
+        from: Id,
+        id: u64,
+        result: ReadResult,
+    ) {
         let Some(operation) = self.operations.running.get_mut(&id) else {
             return;
         };
@@ -45,8 +53,8 @@ impl Bucket {
         if !read.is_outstanding(&from) {
             return;
         }
-        let result = match &operation.goal {
-            Goal::Renew(renewal) => renewal.without_old(result),
+        let result = match &operation.kind {
+            OperationKind::Restamp(renewal) => renewal.without_old(result),
             _ => result,
         };
         let more = match result {
@@ -65,16 +73,16 @@ impl Bucket {
             ReadResult::Failed(_) => read.failed(&from),
             ReadResult::Corrupt => read.corrupt(&from),
             ReadResult::OtherView => {
-                self.other_view(cx, from, id);
+                self.on_view_mismatch(cx, from, id);
                 return;
             }
         };
         let key = operation.key.clone();
-        self.ask_to_read(cx, id, &key, more);
+        self.send_reads(cx, id, &key, more);
         self.advance(cx, id);
     }
 
-    pub(in crate::board) fn local_write(
+    pub(in crate::board) fn on_local_write(
         &mut self,
         cx: &mut Context,
         id: u64,
@@ -83,10 +91,10 @@ impl Bucket {
     ) {
         let result = write_result(result);
         let me = cx.me;
-        self.copy_wrote(cx, me, id, attempt, result);
+        self.handle_write_result(cx, me, id, attempt, result);
     }
 
-    pub(in crate::board) fn write_answered(
+    pub(in crate::board) fn on_write_reply(
         &mut self,
         cx: &mut Context,
         from: Id,
@@ -94,11 +102,11 @@ impl Bucket {
         result: WriteResult,
     ) {
         let (id, attempt) = untag(tag);
-        self.copy_wrote(cx, from, id, attempt, result);
+        self.handle_write_result(cx, from, id, attempt, result);
     }
 
-    // Long function: one arm for each answer a copy can give.
-    pub(super) fn copy_wrote(
+    // Long function: one arm for each result that a replica can return.
+    pub(super) fn handle_write_result(
         &mut self,
         cx: &mut Context,
         from: Id,
@@ -124,12 +132,12 @@ impl Bucket {
                 let stamp = writing.item.record.version.stamp;
                 if from != cx.me {
                     cx.notify(Notice::Acknowledged { by: from, stamp });
-                    self.stamp_taken(cx, id);
+                    self.on_stamp_accepted(cx, id);
                 }
                 Vec::new()
             }
             WriteResult::Newer(version) if writing.found.is_some() => {
-                // Written back: that copy holds something newer still, which is as good.
+                // For a write-back, a replica that holds an even newer version counts as success.
                 if !cx.clock.is_future(version.stamp, cx.now, &cx.peer_clocks) {
                     cx.clock.observe(version.stamp);
                 }
@@ -137,34 +145,34 @@ impl Bucket {
                 Vec::new()
             }
             WriteResult::Newer(version)
-                if !writing.met_ahead
+                if !writing.saw_future
                     && cx.clock.is_future(version.stamp, cx.now, &cx.peer_clocks) =>
             {
-                // Stamped above it, this write would take the whole ring's clock there. The others
-                // do without that copy; two of them that say so are believed.
-                writing.met_ahead = true;
+                // Restamping above this version would drag the whole ring's clock forward, so the
+                // write continues without this replica. A second such reply is trusted.
+                writing.saw_future = true;
                 writing.write.failed(&from)
             }
             WriteResult::Newer(version) => {
                 cx.clock.observe(version.stamp);
-                self.write_again(cx, id);
+                self.retry_write(cx, id);
                 return;
             }
             WriteResult::OtherView if operation.call.is_none() => {
-                // It is acknowledged without this copy: a hint takes its place.
+                // The write was acknowledged without this replica, so a hint replaces it.
                 let more = writing.write.failed(&from);
                 cx.push_roster(&from, CallPurpose::Exchange);
                 more
             }
             WriteResult::OtherView => {
-                self.other_view(cx, from, id);
+                self.on_view_mismatch(cx, from, id);
                 return;
             }
-            // What a read found is written back under its own stamp or not at all.
+            // A write-back keeps its original timestamp, so it cannot be restamped.
             WriteResult::Future { .. } if writing.found.is_some() => writing.write.failed(&from),
             WriteResult::Future { wall_ms } => {
                 writing.future_ms.push(wall_ms);
-                if self.clock_was_refused(cx, id) {
+                if self.correct_clock(cx, id) {
                     return;
                 }
                 match self.operations.running.get_mut(&id).map(|o| &mut o.step) {
@@ -184,13 +192,14 @@ impl Bucket {
             Some(Step::Writing(writing)) => writing.item.clone(),
             _ => return,
         };
-        self.ask_to_write(cx, id, &item, more);
+        self.send_writes(cx, id, &item, more);
         self.advance(cx, id);
     }
 
-    /// Two copies or more say this board's clock is ahead: it is set back to their median.
-    pub(super) fn clock_was_refused(&mut self, cx: &mut Context, id: u64) -> bool {
-        let enough = cx.clocks_that_correct();
+    /// Sets the clock back to the replicas' median and restarts the write, once enough of them
+    /// (normally two) report that it is ahead. Returns whether it did.
+    pub(super) fn correct_clock(&mut self, cx: &mut Context, id: u64) -> bool {
+        let enough = cx.clock_quorum();
         let Some(operation) = self.operations.running.get_mut(&id) else {
             return false;
         };
@@ -198,7 +207,8 @@ impl Bucket {
             return false;
         };
         let stamp = writing.item.record.version.stamp;
-        // What another board has taken may be acknowledged: it is not taken back.
+        // A timestamp that another board has accepted may be acknowledged, so it cannot be
+        // withdrawn.
         if writing.future_ms.len() < enough || !cx.clock.is_untested(stamp) {
             return false;
         }
@@ -206,11 +216,11 @@ impl Bucket {
         let median = writing.future_ms[writing.future_ms.len() / 2];
         cx.clock.correct(cx.now.wall, median);
         cx.counters.count("clock_corrections");
-        self.write_again(cx, id);
+        self.retry_write(cx, id);
         true
     }
 
-    pub(super) fn write_again(&mut self, cx: &mut Context, id: u64) {
+    pub(super) fn retry_write(&mut self, cx: &mut Context, id: u64) {
         let Some(operation) = self.operations.running.get(&id) else {
             return;
         };
@@ -226,21 +236,21 @@ impl Bucket {
         self.start_write(cx, id, value, None);
     }
 
-    /// A copy's roster differs: the two exchange, and then the operation starts again.
-    pub(super) fn other_view(&mut self, cx: &mut Context, from: Id, id: u64) {
+    /// Exchanges rosters with a replica whose roster differs, and schedules a retry.
+    pub(super) fn on_view_mismatch(&mut self, cx: &mut Context, from: Id, id: u64) {
         if self.operations.running.contains_key(&id) {
             cx.counters.count("views_exchanged");
             cx.push_roster(&from, CallPurpose::ExchangeFor(id));
-            self.operation_waits(cx, id);
+            self.schedule_retry(cx, id);
         }
     }
 
-    /// Something has come of what the operation waits for. Who has waited before waits to the end:
-    /// rosters that go on differing after they were exchanged need time.
-    pub(in crate::board) fn operation_again(&mut self, cx: &mut Context, id: u64) {
+    /// Retries a waiting operation. Only the first retry starts early: rosters that still differ
+    /// after an exchange need time to converge.
+    pub(in crate::board) fn retry_operation(&mut self, cx: &mut Context, id: u64) {
         let waiting = self.operations.running.get(&id);
         let is_due = |operation: &Operation| match operation.step {
-            Step::Waiting(until) => operation.waits <= 1 || cx.now.time >= until,
+            Step::Waiting(until) => operation.retries <= 1 || cx.now.time >= until,
             _ => false,
         };
         if waiting.is_some_and(is_due) {
@@ -248,9 +258,9 @@ impl Bucket {
         }
     }
 
-    /// The roster changed: operations laid out over the old one start again as copies refuse
-    /// them; those that wait start now.
-    pub(in crate::board) fn operations_again(&mut self, cx: &mut Context) {
+    /// Retries waiting operations after a roster change. Running operations restart when a replica
+    /// refuses their old roster.
+    pub(in crate::board) fn retry_operations(&mut self, cx: &mut Context) {
         let waiting: Vec<u64> = self
             .operations
             .running
@@ -259,12 +269,12 @@ impl Bucket {
             .map(|(id, _)| *id)
             .collect();
         for id in waiting {
-            self.operation_again(cx, id);
+            self.retry_operation(cx, id);
         }
     }
 
-    /// The detector declared a board down: hints count in its place from here on.
-    pub(in crate::board) fn copy_gone(&mut self, cx: &mut Context, peer: &Id) {
+    /// Replaces a replica that the detector declared down with a hint in all running writes.
+    pub(in crate::board) fn on_replica_down(&mut self, cx: &mut Context, peer: &Id) {
         let running: Vec<u64> = self.operations.running.keys().copied().collect();
         for id in running {
             let Some(operation) = self.operations.running.get_mut(&id) else {
@@ -273,13 +283,13 @@ impl Bucket {
             if let Step::Writing(writing) = &mut operation.step {
                 let more = writing.write.gone(peer);
                 let item = writing.item.clone();
-                self.ask_to_write(cx, id, &item, more);
+                self.send_writes(cx, id, &item, more);
                 self.advance(cx, id);
             }
         }
     }
 
-    /// Hints of a write count for copies that have been down long enough.
+    /// Lets a write's hints count for the replicas that have been down long enough.
     pub(super) fn count_hints(&mut self, cx: &mut Context, id: u64) {
         let watch = &cx.counters;
         if let Some(operation) = self.operations.running.get_mut(&id)
@@ -290,9 +300,9 @@ impl Bucket {
         }
     }
 
-    /// The board cannot be reached: whatever waits for it goes on without.
-    pub(in crate::board) fn peer_failed(&mut self, cx: &mut Context, peer: &Id) {
-        let touched: Vec<u64> = self
+    /// Lets every operation that waits for an unreachable board continue without it.
+    pub(in crate::board) fn on_peer_failed(&mut self, cx: &mut Context, peer: &Id) {
+        let affected: Vec<u64> = self
             .operations
             .running
             .iter()
@@ -303,7 +313,7 @@ impl Bucket {
             })
             .map(|(id, _)| *id)
             .collect();
-        for id in touched {
+        for id in affected {
             let Some(operation) = self.operations.running.get_mut(&id) else {
                 continue;
             };
@@ -311,12 +321,12 @@ impl Bucket {
             match &mut operation.step {
                 Step::Reading(read) => {
                     let more = read.failed(peer);
-                    self.ask_to_read(cx, id, &key, more);
+                    self.send_reads(cx, id, &key, more);
                 }
                 Step::Writing(writing) => {
                     let more = writing.write.failed(peer);
                     let item = writing.item.clone();
-                    self.ask_to_write(cx, id, &item, more);
+                    self.send_writes(cx, id, &item, more);
                 }
                 Step::Waiting(_) | Step::Delegated { .. } => {}
             }

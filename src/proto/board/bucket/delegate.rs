@@ -1,31 +1,30 @@
-//! Mode `partial`: operations on keys whose copies are elsewhere.
+//! Mode `partial`: delegation of operations on keys whose replicas are elsewhere.
 //!
-//! A board that holds a copy of a key knows all its copies and coordinates. Any other board looks
-//! the key up and hands the operation to the board found, which is the owner or, when that is
-//! silent, the first of its successors that answers; it coordinates over its own view of the
-//! copies. Silence, or a board that turns out to hold no copy, means looking the key up again
-//! until the operation's time is over; a write that was handed over and never answered is
-//! *unknown*.
+//! A replica of a key knows all other replicas and coordinates itself. Any other board looks the
+//! key up and delegates the operation to the primary or, if that does not answer, to its first
+//! successor that does. That board coordinates with its own view of the replicas. After a timeout,
+//! or if the board turns out not to be a replica, the lookup is repeated until the operation's
+//! deadline. The outcome of a delegated write without a reply is *unknown*.
 
 use super::*;
-use roundel_wire::peer::{Operate, Operated, RingCall, RingReply};
+use roundel_wire::peer::{OperationRequest, OperationResult, RingCall, RingReply};
 
-/// An operation that found nobody to coordinate it looks again after this.
-const LOOK_AGAIN_TIME: Duration = Duration::from_millis(100);
+/// Delay before another lookup if no coordinator was found.
+const LOOKUP_RETRY_TIME: Duration = Duration::from_millis(100);
 
-/// Operations that run here for other boards: who asked, and under which number.
+/// Operations that run here for other boards: the requesting board and its call number.
 pub(super) type Delegated = BTreeMap<CallId, (Id, u64)>;
 
-/// Set in the ids of calls that no client of this board made: another board's, and its own.
-pub(super) const INNER: u64 = 1 << 63;
+/// The bit that marks internal call ids: those of delegated and background operations.
+pub(super) const INTERNAL: u64 = 1 << 63;
 
 impl Bucket {
-    /// The operation runs here for another board.
+    /// Returns whether the operation runs here on behalf of another board.
     pub(super) fn is_delegated(&self, call: Option<CallId>) -> bool {
         call.is_some_and(|call| self.operations.delegated.contains_key(&call))
     }
 
-    /// Looks up who is to coordinate the operation.
+    /// Starts the lookup of the operation's coordinator.
     pub(super) fn delegate(&mut self, cx: &mut Context, id: u64) {
         let Some(operation) = self.operations.running.get_mut(&id) else {
             return;
@@ -35,44 +34,49 @@ impl Bucket {
         cx.notify(Notice::LookUp { operation: id, key });
     }
 
-    pub(in crate::board) fn look_again(&mut self, cx: &mut Context, id: u64) {
+    pub(in crate::board) fn retry_lookup(&mut self, cx: &mut Context, id: u64) {
         if let Some(operation) = self.operations.running.get_mut(&id) {
             operation.step = Step::Delegated { busy: false };
-            cx.arm(cx.now.time + LOOK_AGAIN_TIME, Timer::Operation(id));
+            cx.arm(cx.now.time + LOOKUP_RETRY_TIME, Timer::Operation(id));
         }
     }
 
-    /// The lookup for an operation ended.
-    pub(in crate::board) fn owner_found(&mut self, cx: &mut Context, id: u64, owner: Option<Id>) {
+    /// Delegates the operation to the board that the lookup found.
+    pub(in crate::board) fn on_primary_found(
+        &mut self,
+        cx: &mut Context,
+        id: u64,
+        primary: Option<Id>,
+    ) {
         let Some(operation) = self.operations.running.get_mut(&id) else {
             return;
         };
         if !matches!(operation.step, Step::Delegated { .. }) {
             return;
         }
-        let Some(owner) = owner.filter(|owner| *owner != cx.me) else {
-            // Pointers and roster do not agree yet.
-            return self.look_again(cx, id);
+        let Some(primary) = primary.filter(|primary| *primary != cx.me) else {
+            // The pointers and the roster do not agree yet.
+            return self.retry_lookup(cx, id);
         };
-        let goal = match &operation.goal {
-            Goal::Put(value) => wire::Goal::Put(value.clone()),
-            Goal::Get => wire::Goal::Get,
-            Goal::Remove => wire::Goal::Remove,
-            // It is made where the copies are known, and ends when they are not any longer.
-            Goal::Renew(_) => return self.fail(cx, id, 0, 0),
+        let goal = match &operation.kind {
+            OperationKind::Put(value) => wire::OperationKind::Put(value.clone()),
+            OperationKind::Get => wire::OperationKind::Get,
+            OperationKind::Remove => wire::OperationKind::Remove,
+            // Restamping starts only where the replicas are known, and fails once they are not.
+            OperationKind::Restamp(_) => return self.fail(cx, id, 0, 0),
         };
         operation.exposed += 1;
-        let operate = Operate {
+        let operate = OperationRequest {
             key: operation.key.clone(),
             goal,
             consistency: operation.consistency,
         };
         let body = RingCall::Operate(operate);
-        cx.call(&owner, body, CallPurpose::Operate(id));
+        cx.call(&primary, body, CallPurpose::Delegate(id));
     }
 
-    /// What became of an operation that was handed over.
-    pub(in crate::board) fn operated(
+    /// Handles the reply to a delegated operation, or its timeout.
+    pub(in crate::board) fn on_delegated_reply(
         &mut self,
         cx: &mut Context,
         id: u64,
@@ -82,14 +86,14 @@ impl Bucket {
             return;
         };
         let Some(RingReply::Operated(operated)) = reply else {
-            return self.look_again(cx, id);
+            return self.retry_lookup(cx, id);
         };
         let result = match operated {
-            Operated::Elsewhere => {
+            OperationResult::Elsewhere => {
                 operation.exposed -= 1;
-                return self.look_again(cx, id);
+                return self.retry_lookup(cx, id);
             }
-            Operated::Written {
+            OperationResult::Written {
                 node,
                 version,
                 existed,
@@ -100,7 +104,7 @@ impl Bucket {
                 existed,
                 coverage,
             }),
-            Operated::Value {
+            OperationResult::Value {
                 value,
                 version,
                 coverage,
@@ -109,15 +113,15 @@ impl Bucket {
                 version,
                 coverage,
             }),
-            Operated::NotFound => Err(CallError::NotFound),
-            Operated::Unavailable {
+            OperationResult::NotFound => Err(CallError::NotFound),
+            OperationResult::Unavailable {
                 reason,
                 outcome,
                 acks,
                 needed,
                 absent,
             } => {
-                // An earlier board may have begun a write before it fell silent.
+                // An earlier coordinator may have started the write before it timed out.
                 let earlier = outcome.is_some() && operation.exposed > 1;
                 Err(CallError::Unavailable {
                     reason,
@@ -135,61 +139,61 @@ impl Bucket {
         self.end(cx, id, result);
     }
 
-    /// Another board hands an operation over. The answer, when there is one at once.
-    pub(in crate::board) fn operate_for(
+    /// Starts an operation that another board delegated. Returns the reply if it is known at once.
+    pub(in crate::board) fn handle_delegated(
         &mut self,
         cx: &mut Context,
         from: Id,
         call: u64,
-        operate: Operate,
-    ) -> Option<Operated> {
-        if !cx.is_partial() || cx.check_ring().is_err() || !cx.knows_copies(&operate.key) {
-            return Some(Operated::Elsewhere);
+        operate: OperationRequest,
+    ) -> Option<OperationResult> {
+        if !cx.is_partial() || cx.check_ring().is_err() || !cx.knows_replicas(&operate.key) {
+            return Some(OperationResult::Elsewhere);
         }
-        let guest = CallId(INNER | cx.out.draw());
+        let guest = CallId(INTERNAL | cx.out.next_id());
         self.operations.delegated.insert(guest, (from, call));
         let (key, consistency) = (operate.key, operate.consistency);
         let begun = match operate.goal {
-            wire::Goal::Put(value) => self.put(cx, guest, key, Some(value), consistency),
-            wire::Goal::Get => self.get(cx, guest, key, consistency),
-            wire::Goal::Remove => self.remove(cx, guest, key, consistency),
+            wire::OperationKind::Put(value) => self.put(cx, guest, key, Some(value), consistency),
+            wire::OperationKind::Get => self.get(cx, guest, key, consistency),
+            wire::OperationKind::Remove => self.remove(cx, guest, key, consistency),
         };
         match begun {
             Ok(_) => None,
             Err(error) => {
                 self.operations.delegated.remove(&guest);
-                Some(told_of(Err(error)))
+                Some(to_wire_result(Err(error)))
             }
         }
     }
 
-    /// Sends what became of other boards' operations back to them.
+    /// Sends the results of delegated operations back to the requesting boards.
     pub(in crate::board) fn answer_delegated(&mut self, cx: &mut Context) {
         if self.operations.delegated.is_empty() {
             return;
         }
-        let guests = &mut self.operations.delegated;
+        let delegated = &mut self.operations.delegated;
         let mut done = Vec::new();
         cx.out.answers.retain(|answer| {
-            let guest = guests.remove(&answer.call);
+            let guest = delegated.remove(&answer.call);
             done.extend(guest.map(|guest| (guest, answer.result.clone())));
             guest.is_none()
         });
         for ((to, call), result) in done {
-            let body = RingReply::Operated(told_of(result));
+            let body = RingReply::Operated(to_wire_result(result));
             cx.send(&to, &Message::RingReply { call, body });
         }
     }
 }
 
-fn told_of(result: Result<Reply, CallError>) -> Operated {
+fn to_wire_result(result: Result<Reply, CallError>) -> OperationResult {
     match result {
         Ok(Reply::Written {
             node,
             version,
             existed,
             coverage,
-        }) => Operated::Written {
+        }) => OperationResult::Written {
             node,
             version,
             existed,
@@ -199,19 +203,19 @@ fn told_of(result: Result<Reply, CallError>) -> Operated {
             value,
             version,
             coverage,
-        }) => Operated::Value {
+        }) => OperationResult::Value {
             value,
             version,
             coverage,
         },
-        Err(CallError::NotFound) => Operated::NotFound,
+        Err(CallError::NotFound) => OperationResult::NotFound,
         Err(CallError::Unavailable {
             reason,
             outcome,
             acks,
             needed,
             absent,
-        }) => Operated::Unavailable {
+        }) => OperationResult::Unavailable {
             reason,
             outcome,
             acks: acks as u32,
@@ -219,7 +223,7 @@ fn told_of(result: Result<Reply, CallError>) -> Operated {
             absent,
         },
         Ok(other) => unreachable!("an operation is not answered by {other:?}"),
-        Err(error) => Operated::Unavailable {
+        Err(error) => OperationResult::Unavailable {
             reason: error.to_string(),
             outcome: None,
             acks: 0,

@@ -1,48 +1,49 @@
-//! What this board holds, for another that scans the ring.
+//! Serves pages of this board's items to a board that scans the ring.
 //!
-//! The other tells what it holds itself, and is sent the rest. So where every board holds every
-//! item, as in a home of two or three, keys are compared and no value is read or sent.
+//! The scanning board sends digests of the items that it holds, and receives only the others. In a
+//! ring of two or three, where every board holds every item, no values need to be read or sent.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::*;
 use roundel_base::call::PageRequest;
-use roundel_base::store::Which;
+use roundel_base::store::ItemFilter;
 use roundel_base::tree::item_digest;
 use roundel_wire::peer::RingReply;
 
-/// A value of up to so many bytes is read with its version, one of more once it is wanted.
-const WHOLE_MAX: usize = 2_048;
+/// Values up to this size in bytes are loaded with their versions. Larger ones are loaded on
+/// demand.
+const INLINE_BYTES_MAX: usize = 2_048;
 
-/// A page that waits for large values.
+/// A page that waits for large values to load.
 #[derive(Debug)]
 struct Listing {
     from: Id,
     call: u64,
-    /// What there is, by its place in the page.
+    /// The items loaded so far, by position in the page.
     items: BTreeMap<usize, Item>,
     waiting: usize,
     next: Option<Key>,
 }
 
-/// Pages under way.
+/// Pages in progress.
 #[derive(Debug, Default)]
 pub(super) struct Listings {
     tasks: BTreeMap<u64, Listing>,
 }
 
-/// What tells an item from all others, as a scan lists it.
-pub(super) fn mark(item: &Item) -> [u8; 8] {
-    mark_of(&item.key, item.record.version)
+/// Returns the short digest that identifies an item's key and version in a scan.
+pub(super) fn short_digest(item: &Item) -> [u8; 8] {
+    short_digest_of(&item.key, item.record.version)
 }
 
-fn mark_of(key: &Key, version: Version) -> [u8; 8] {
+fn short_digest_of(key: &Key, version: Version) -> [u8; 8] {
     let digest = item_digest(key, version).to_be_bytes();
     digest[..8].try_into().expect("eight bytes of sixteen")
 }
 
 impl Bucket {
-    /// A board of an older release wants everything.
+    /// Loads a complete page for a board with an older release.
     pub(in crate::board) fn load_list(
         &mut self,
         cx: &mut Context,
@@ -50,7 +51,7 @@ impl Bucket {
         call: u64,
         page: &PageRequest,
     ) {
-        cx.load(scan::page_of(page), LoadPurpose::PeerList { from, call });
+        cx.load(scan::page_load(page), LoadPurpose::PeerList { from, call });
     }
 
     pub(in crate::board) fn answer_list(
@@ -71,33 +72,38 @@ impl Bucket {
         cx.send(&from, &Message::RingReply { call, body });
     }
 
-    /// A board wants what it does not hold itself.
+    /// Loads the heads of a page for a board that wants only the items that it lacks.
     pub(in crate::board) fn load_differing(
         &mut self,
         cx: &mut Context,
         from: Id,
         call: u64,
         page: PageRequest,
-        held: Held,
+        peer_page: PeerPage,
     ) {
         let load = Load::Heads {
             after: page.after,
             prefix: page.prefix,
-            which: Which::All,
+            which: ItemFilter::All,
             items_max: page.limit.clamp(1, limit::PAGE_ITEMS_MAX),
-            whole_max: WHOLE_MAX,
+            whole_max: INLINE_BYTES_MAX,
         };
-        let purpose = LoadPurpose::PeerDiffering { from, call, held };
+        let purpose = LoadPurpose::PeerDiffering {
+            from,
+            call,
+            peer_page,
+        };
         cx.load(load, purpose);
     }
 
-    /// What this board holds is known: what the other lacks of it is gathered.
-    pub(in crate::board) fn list_differing(
+    /// Compares the loaded heads with the peer's digests, and collects the items that the peer
+    /// lacks.
+    pub(in crate::board) fn on_heads_loaded(
         &mut self,
         cx: &mut Context,
         from: Id,
         call: u64,
-        held: Held,
+        peer_page: PeerPage,
         result: Result<Loaded, StoreError>,
     ) {
         let (heads, mut next) = match result {
@@ -105,16 +111,16 @@ impl Bucket {
             Ok(_) => return refuse(cx, &from, call, "heads were asked for"),
             Err(error) => return refuse(cx, &from, call, &error.to_string()),
         };
-        let marks: BTreeSet<[u8; 8]> = held.marks.into_iter().collect();
-        let task = cx.out.draw();
+        let digests: BTreeSet<[u8; 8]> = peer_page.digests.into_iter().collect();
+        let task = cx.out.next_id();
         let mut items = BTreeMap::new();
         let (mut bytes, mut waiting, mut last) = (0, 0, None);
         for (position, (key, head)) in heads.into_iter().enumerate() {
-            if held.until.as_ref().is_some_and(|until| key > *until) {
+            if peer_page.until.as_ref().is_some_and(|until| key > *until) {
                 next = None;
                 break;
             }
-            if marks.contains(&mark_of(&key, head.version)) {
+            if digests.contains(&short_digest_of(&key, head.version)) {
                 last = Some(key);
                 continue;
             }
@@ -126,7 +132,7 @@ impl Bucket {
             last = Some(key.clone());
             if head.value.is_none() && head.size.is_some() {
                 let load = Load::Item(key.clone());
-                let purpose = LoadPurpose::PeerDiffers {
+                let purpose = LoadPurpose::PeerValue {
                     task,
                     position,
                     key,
@@ -152,8 +158,8 @@ impl Bucket {
         self.end_listing(cx, task);
     }
 
-    /// A large value that the other lacks.
-    pub(in crate::board) fn listed_value(
+    /// Adds a loaded large value to its page.
+    pub(in crate::board) fn on_value_loaded(
         &mut self,
         cx: &mut Context,
         task: u64,
@@ -169,7 +175,7 @@ impl Bucket {
             Ok(Loaded::Item(Some(record))) => {
                 listing.items.insert(position, Item { key, record });
             }
-            // It went meanwhile, or nobody can read it.
+            // The item was dropped meanwhile, or is corrupt.
             Ok(_) | Err(StoreError::Corrupt(_)) => {}
             Err(error) => {
                 let (from, call) = (listing.from, listing.call);
@@ -181,8 +187,8 @@ impl Bucket {
     }
 
     fn end_listing(&mut self, cx: &mut Context, task: u64) {
-        let is_whole = |listing: &Listing| listing.waiting == 0;
-        if !self.listings.tasks.get(&task).is_some_and(is_whole) {
+        let is_complete = |listing: &Listing| listing.waiting == 0;
+        if !self.listings.tasks.get(&task).is_some_and(is_complete) {
             return;
         }
         if let Some(listing) = self.listings.tasks.remove(&task) {

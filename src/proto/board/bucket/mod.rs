@@ -1,17 +1,18 @@
-//! The coordinator: a client's put, get or remove carried to the copies and back.
+//! The coordinator: sends a client's put, get or remove to the replicas and builds the reply.
 //!
-//! Any board coordinates. A put is stamped, sent to the copies of the key, and acknowledged when
-//! the write machine says so; a copy that holds a newer version makes it be stamped above that
-//! and sent again; a copy whose roster differs makes the two exchange rosters first. What was
-//! sent and cannot be confirmed is *unknown*, never *not written*.
+//! Any board can coordinate. A put gets a timestamp, is sent to the key's replicas, and is
+//! acknowledged when the write machine reaches its verdict. If a replica holds a newer version, the
+//! put is resent with a later timestamp. If a replica has a different roster, the two boards
+//! exchange rosters first. A write that was sent but not confirmed is reported as *unknown*, never
+//! as *not written*.
 //!
-//! A read that finds its copies unequal writes the newest version back to them before it answers,
-//! so that a later read cannot see less. A remove reads first, and writes a tombstone only where
+//! A read that finds differing replicas writes the newest version back before it replies, so that a
+//! later read cannot return an older one. A remove reads first, and writes a tombstone only if
 //! there was a value.
 
 mod answer;
+mod background;
 mod delegate;
-mod errand;
 mod listing;
 mod outcome;
 mod replica;
@@ -26,11 +27,11 @@ use std::time::Duration;
 
 use self::replica::write_result;
 use super::context::{
-    Accepted, CallPurpose, Context, Held, LoadPurpose, Notice, Phase, StorePurpose, Timer,
+    AcceptedWrite, CallPurpose, Context, LoadPurpose, Notice, PeerPage, Phase, StorePurpose, Timer,
 };
 use crate::placement::CopySets;
 use crate::replication::read::{self, Read};
-use crate::replication::write::{self, Ask, Write};
+use crate::replication::write::{self, Write, WriteTarget};
 use roundel_base::call::{
     CallError, CallId, Consistency, Coverage, Rejection, Reply, Unavailability, WriteOutcome,
 };
@@ -43,33 +44,32 @@ use roundel_base::time::Time;
 use roundel_base::version::{Stamp, Version};
 use roundel_wire::peer::{self as wire, Message, ReadResult, ReplicaWrite, WriteResult};
 
-/// A copy that was asked and is still silent after an operation was answered gets a hint kept for
-/// it after this.
+/// Time after the reply to the client at which a hint is stored for a replica that is still silent.
 const STRAGGLER_TIME: Duration = Duration::from_secs(2);
-/// A board that let an operation wait is asked last for so long.
+/// A board that delayed an operation is queried last for this long.
 const SLOW_TIME: Duration = Duration::from_secs(2);
 /// After this long, all readers treat the board as down too, so a hint may count as its
 /// acknowledgement.
 const DOWN_EVERYWHERE_TIME: Duration = Duration::from_secs(1);
-/// One copy of each write may delay its fsync to share it with others. The copy changes after this
-/// period.
+/// One replica of each write may delay its fsync to share it with other writes. That role moves to
+/// another replica after this period.
 const TURN_MS: u64 = 1_000;
-/// An operation that met another roster is tried again after this, or as soon as the two boards
-/// have exchanged theirs. Every attempt writes to flash at the copies that agree, so after the
-/// second one it waits twice as long each time, and for the wait alone.
+/// Delay before an operation is retried after a roster mismatch. The first retry starts early when
+/// the roster exchange completes. Every attempt writes to storage on the replicas that agree, so
+/// later retries wait the full delay, which doubles each time.
 const RETRY_TIME: Duration = Duration::from_millis(20);
-/// The wait doubles up to this often: a third of a second.
+/// Maximum number of doublings, which caps the delay at a third of a second.
 const RETRY_DOUBLINGS_MAX: u32 = 4;
 
 #[derive(Debug)]
 enum Step {
-    /// Reading, for a get or as the first half of a remove.
+    /// Reading, for a get or as the first phase of a remove.
     Reading(Read),
-    /// Writing this item; `found` when it writes back what a read found.
+    /// Writing an item. `found` is set if this is the write-back of a read.
     Writing(Box<Writing>),
-    /// Waiting for rosters to agree, until then at most.
+    /// Waiting for the rosters to agree, at most until this time.
     Waiting(Time),
-    /// Another board coordinates it; `busy` while that is looked up or at work.
+    /// Another board coordinates. `busy` is set during the lookup and while that board works.
     Delegated { busy: bool },
 }
 
@@ -79,72 +79,74 @@ struct Writing {
     write: Write,
     found: Option<Coverage>,
     future_ms: Vec<u64>,
-    /// The own copy (or hint) waits until another board has taken the stamp: this board's clock
-    /// may be wrong, and what it would overwrite cannot be had back.
-    own_waits: Option<Ask>,
-    /// A copy keeps something that is stamped too far ahead.
-    met_ahead: bool,
+    /// The local write (replica or hint), deferred until another board has accepted the timestamp.
+    /// This board's clock may be wrong, and an overwritten value cannot be restored.
+    deferred_local: Option<WriteTarget>,
+    /// A replica holds a version whose timestamp is too far in the future.
+    saw_future: bool,
 }
 
 #[derive(Clone, Debug)]
-enum Goal {
+enum OperationKind {
     Put(Value),
     Get,
     Remove,
-    /// This board's own errand.
-    Renew(Box<restamp::Renewal>),
+    /// A background operation that restamps an item.
+    Restamp(Box<restamp::Restamp>),
 }
 
 #[derive(Debug)]
 struct Operation {
     call: Option<CallId>,
-    goal: Goal,
+    kind: OperationKind,
     key: Key,
     consistency: Consistency,
     step: Step,
     attempt: u32,
-    /// How often it has waited to begin anew.
-    waits: u32,
-    /// Copies that were asked and may have stored it, or may yet: those that refused are not.
+    /// Number of times the operation has waited for a retry.
+    retries: u32,
+    /// Number of write requests that may have been stored, or still may be. Refused requests are
+    /// not counted.
     exposed: usize,
-    /// Versions that this remove has drawn for its tombstone, one an attempt: it found a value
-    /// each time. A tombstone of another version is another's work.
+    /// The tombstone versions of this remove, one for each attempt that found a value. A tombstone
+    /// with any other version was written by another operation.
     tombstones: Vec<Version>,
-    /// Why the last copy that refused did.
+    /// The reason for the most recent refusal by a replica.
     refusal: Option<String>,
     deadline: Time,
     hedged: bool,
     started: Time,
-    /// Of the value that is put.
+    /// Size of the value of a put, in bytes.
     bytes: usize,
 }
 
 impl Operation {
-    /// What it writes back of what it has found, it has read whole.
+    /// Asserts that a record to be written back was read with its value.
     fn check_found(&self, found: Option<&Record>) {
-        let is_bare = matches!(self.goal, Goal::Remove);
+        let is_remove = matches!(self.kind, OperationKind::Remove);
         let has_value = found.is_some_and(|record| record.value.is_some());
         assert!(
-            !is_bare || !has_value,
+            !is_remove || !has_value,
             "a remove reads no value, so it writes none back"
         );
     }
 }
 
-/// Operations under way.
+/// Operations in progress.
 #[derive(Debug, Default)]
 pub(super) struct Operations {
     running: BTreeMap<u64, Operation>,
     slow: Table<Id, Time>,
     delegated: delegate::Delegated,
-    errands: errand::Errands,
+    background: background::Background,
 }
 
-/// The bucket's side of a board: operations it coordinates, and what other boards ask of its copy.
+/// The key-value part of a board: the operations that it coordinates, and other boards' requests to
+/// its replica.
 #[derive(Debug, Default)]
 pub(super) struct Bucket {
     pub(super) operations: Operations,
-    compares: replica::Compares,
+    version_checks: replica::VersionChecks,
     scans: scan::Scans,
     listings: listing::Listings,
 }
@@ -167,8 +169,8 @@ impl Operations {
         self.running.len()
     }
 
-    /// How long copies have to answer, given all that is on its way to them.
-    fn patience(&self) -> Duration {
+    /// Returns the time that replicas have to reply, scaled by the bytes of all running puts.
+    fn reply_timeout(&self) -> Duration {
         let bytes: usize = self.running.values().map(|operation| operation.bytes).sum();
         limit::COPY_ANSWER_TIME_MAX + limit::COPY_ANSWER_TIME_PER_KIB * (bytes / 1_024) as u32
     }
@@ -194,7 +196,7 @@ impl Bucket {
                 max: limit::VALUE_BYTES_MAX,
             });
         }
-        self.begin_operation(cx, call, Goal::Put(value), key, consistency)
+        self.begin_operation(cx, call, OperationKind::Put(value), key, consistency)
     }
 
     pub(super) fn get(
@@ -204,7 +206,7 @@ impl Bucket {
         key: Key,
         consistency: Consistency,
     ) -> Result<Option<Reply>, CallError> {
-        self.begin_operation(cx, call, Goal::Get, key, consistency)
+        self.begin_operation(cx, call, OperationKind::Get, key, consistency)
     }
 
     pub(super) fn remove(
@@ -214,14 +216,14 @@ impl Bucket {
         key: Key,
         consistency: Consistency,
     ) -> Result<Option<Reply>, CallError> {
-        self.begin_operation(cx, call, Goal::Remove, key, consistency)
+        self.begin_operation(cx, call, OperationKind::Remove, key, consistency)
     }
 
     fn begin_operation(
         &mut self,
         cx: &mut Context,
         call: CallId,
-        goal: Goal,
+        kind: OperationKind,
         key: Key,
         consistency: Consistency,
     ) -> Result<Option<Reply>, CallError> {
@@ -230,7 +232,7 @@ impl Bucket {
             return Err(Unavailability::Busy.into());
         }
         cx.pace.note_client(cx.now.time);
-        self.launch(cx, call, goal, key, consistency);
+        self.launch(cx, call, kind, key, consistency);
         Ok(None)
     }
 
@@ -238,28 +240,28 @@ impl Bucket {
         &mut self,
         cx: &mut Context,
         call: CallId,
-        goal: Goal,
+        kind: OperationKind,
         key: Key,
         consistency: Consistency,
     ) {
-        let id = cx.out.draw();
-        let bytes = match &goal {
-            Goal::Put(value) => value.bytes().len(),
+        let id = cx.out.next_id();
+        let bytes = match &kind {
+            OperationKind::Put(value) => value.bytes().len(),
             _ => 0,
         };
-        let longer = limit::OPERATION_TIME_PER_KIB * (bytes / 1_024) as u32;
+        let extra_time = limit::OPERATION_TIME_PER_KIB * (bytes / 1_024) as u32;
         let operation = Operation {
             call: Some(call),
-            goal,
+            kind,
             key,
             consistency,
             step: Step::Waiting(cx.now.time),
             attempt: 0,
-            waits: 0,
+            retries: 0,
             exposed: 0,
             tombstones: Vec::new(),
             refusal: None,
-            deadline: cx.now.time + limit::OPERATION_TIME_MAX + longer,
+            deadline: cx.now.time + limit::OPERATION_TIME_MAX + extra_time,
             hedged: false,
             started: cx.now.time,
             bytes,
@@ -272,15 +274,15 @@ impl Bucket {
         self.start_operation(cx, id);
     }
 
-    /// Lays the operation out over the roster as it is and asks the first boards.
+    /// Computes the replicas from the current roster and sends the first requests.
     fn start_operation(&mut self, cx: &mut Context, id: u64) {
         let Some(operation) = self.operations.running.get(&id) else {
             return;
         };
-        let is_own = matches!(operation.goal, Goal::Renew(_));
-        let (key, guest) = (operation.key.clone(), self.is_delegated(operation.call));
-        if !cx.knows_copies(&key) {
-            match guest || is_own {
+        let is_own = matches!(operation.kind, OperationKind::Restamp(_));
+        let (key, is_delegated) = (operation.key.clone(), self.is_delegated(operation.call));
+        if !cx.knows_replicas(&key) {
+            match is_delegated || is_own {
                 true => self.fail(cx, id, 0, 0),
                 false => self.delegate(cx, id),
             }
@@ -289,24 +291,26 @@ impl Bucket {
         let Some(operation) = self.operations.running.get(&id) else {
             return;
         };
-        match operation.goal {
-            Goal::Put(ref value) => {
+        match operation.kind {
+            OperationKind::Put(ref value) => {
                 let value = Some(value.clone());
                 self.start_write(cx, id, value, None);
             }
-            Goal::Get | Goal::Remove | Goal::Renew(_) => self.start_read(cx, id),
+            OperationKind::Get | OperationKind::Remove | OperationKind::Restamp(_) => {
+                self.start_read(cx, id)
+            }
         }
     }
 
-    fn layout(&mut self, cx: &mut Context, key: &Key) -> Option<(CopySets, Vec<Id>)> {
+    fn replica_layout(&mut self, cx: &mut Context, key: &Key) -> Option<(CopySets, Vec<Id>)> {
         let view = cx.view()?;
         let point = key.point();
         let sets = view.copy_sets(&point);
-        let substitutes = match sets.all().iter().all(|id| cx.is_present(id)) {
+        let substitutes = match sets.all().iter().all(|id| cx.is_online(id)) {
             true if view.new_boards().len() <= limit::COPIES_MAX => Vec::new(),
             _ => view.substitutes(&point, &sets),
         };
-        let live = substitutes.into_iter().filter(|id| cx.is_present(id));
+        let live = substitutes.into_iter().filter(|id| cx.is_online(id));
         Some((sets, live.take(limit::COPIES_MAX).collect()))
     }
 
@@ -315,31 +319,32 @@ impl Bucket {
             return;
         };
         let (key, consistency) = (operation.key.clone(), operation.consistency);
-        let is_renewal = matches!(operation.goal, Goal::Renew(_));
-        let Some((sets, substitutes)) = self.layout(cx, &key) else {
+        let is_restamp = matches!(operation.kind, OperationKind::Restamp(_));
+        let Some((sets, substitutes)) = self.replica_layout(cx, &key) else {
             return;
         };
-        let absent = cx.absent_holders();
+        let absent = cx.offline_storage_peers();
         let mut read = Read::new(sets.sets, consistency, substitutes, absent);
         self.operations.slow.retain(|_, until| *until > cx.now.time);
-        let mut asks = read.start(&cx.me, |id| self.operations.slow.contains_key(id));
-        if is_renewal {
-            // This copy refused what others wrote, so a quorum with it may not have that.
-            asks.extend(read.widen());
+        let mut targets = read.start(&cx.me, |id| self.operations.slow.contains_key(id));
+        if is_restamp {
+            // This replica has rejected other boards' writes, so a quorum that includes it may miss
+            // them.
+            targets.extend(read.widen());
         }
         if let Some(operation) = self.operations.running.get_mut(&id) {
             operation.step = Step::Reading(read);
         }
-        self.ask_to_read(cx, id, &key, asks);
+        self.send_reads(cx, id, &key, targets);
         self.advance(cx, id);
     }
 
-    fn ask_to_read(&mut self, cx: &mut Context, id: u64, key: &Key, asks: Vec<Id>) {
+    fn send_reads(&mut self, cx: &mut Context, id: u64, key: &Key, targets: Vec<Id>) {
         let agreement = cx.agreement([key]);
         let operation = self.operations.running.get(&id);
-        // A remove asks only whether there is a value.
-        let whole = !operation.is_some_and(|it| matches!(it.goal, Goal::Remove));
-        for to in asks {
+        // A remove only needs to know whether a value exists.
+        let whole = !operation.is_some_and(|it| matches!(it.kind, OperationKind::Remove));
+        for to in targets {
             if to == cx.me {
                 let load = match whole {
                     true => Load::Item(key.clone()),
@@ -351,22 +356,22 @@ impl Bucket {
                     operation: id,
                     agreement,
                     key: key.clone(),
-                    whole: whole || !cx.knows_heads(&to),
+                    whole: whole || !cx.supports_heads(&to),
                 };
                 cx.send(&to, &read);
             }
         }
     }
 
-    /// The operation begins anew in a moment.
-    fn operation_waits(&mut self, cx: &mut Context, id: u64) {
+    /// Schedules a retry of the operation, with exponential backoff.
+    fn schedule_retry(&mut self, cx: &mut Context, id: u64) {
         let Some(operation) = self.operations.running.get_mut(&id) else {
             return;
         };
-        operation.waits += 1;
-        let doublings = (operation.waits - 1).min(RETRY_DOUBLINGS_MAX);
+        operation.retries += 1;
+        let doublings = (operation.retries - 1).min(RETRY_DOUBLINGS_MAX);
         let wait_ms = (RETRY_TIME * (1 << doublings)).as_millis() as u64;
-        // Boards that refuse each other's operations must not go on doing so in step.
+        // Jitter keeps boards that refuse each other's operations from retrying in lockstep.
         let until = cx.now.time + cx.jitter_ms(wait_ms / 2, wait_ms);
         if let Some(operation) = self.operations.running.get_mut(&id) {
             operation.step = Step::Waiting(until);
@@ -374,9 +379,9 @@ impl Bucket {
         cx.arm(until, Timer::Operation(id));
     }
 
-    /// How many copies a write is to have; a record that was `found` goes to a majority.
-    fn demanded(&mut self, cx: &mut Context, id: u64, found: bool) -> Consistency {
-        let alone = cx.is_left_alone();
+    /// Returns the consistency level of a write. A write-back (`found`) needs at least a quorum.
+    fn write_consistency(&mut self, cx: &mut Context, id: u64, found: bool) -> Consistency {
+        let alone = cx.may_write_alone();
         match self.operations.running.get_mut(&id) {
             Some(operation) if operation.consistency == Consistency::One && !found => {
                 Consistency::One
@@ -390,8 +395,8 @@ impl Bucket {
         }
     }
 
-    /// Starts (or starts again, under a new stamp) writing `value`; `found` gives the record a
-    /// read found, which is written back as it is.
+    /// Starts writing `value`, or restarts with a new timestamp. If `found` is given, that record
+    /// from a read is written back unchanged.
     fn start_write(
         &mut self,
         cx: &mut Context,
@@ -405,36 +410,37 @@ impl Bucket {
         let key = operation.key.clone();
         let exposed = operation.exposed > 0;
         if operation.attempt >= ATTEMPTS_MAX {
-            // Another attempt could not be told from the first: it waits for the end of its time.
-            self.operation_waits(cx, id);
+            // The attempt number would wrap around, so the operation waits for its deadline.
+            self.schedule_retry(cx, id);
             return;
         }
         operation.check_found(found.as_ref().map(|(record, _)| record));
-        let consistency = self.demanded(cx, id, found.is_some());
-        let Some((sets, substitutes)) = self.layout(cx, &key) else {
+        let consistency = self.write_consistency(cx, id, found.is_some());
+        let Some((sets, substitutes)) = self.replica_layout(cx, &key) else {
             return;
         };
         let mut write = Write::new(sets.sets, consistency, substitutes);
         let (record, found) = match found {
             Some((record, coverage)) => (record, Some(coverage)),
             None => {
-                if !exposed && !write.is_possible(|id| cx.is_present(id)) {
+                if !exposed && !write.is_possible(|id| cx.is_online(id)) {
                     self.refuse_write(cx, id);
                     return;
                 }
                 let unsure = !cx.clock.is_set(cx.now.wall) && cx.is_behind();
                 if unsure && consistency != Consistency::One {
-                    // It may have drawn for others what it does not remember: first it hears them.
-                    self.operation_waits(cx, id);
+                    // This board may have forgotten timestamps that it issued, so it must catch up
+                    // first.
+                    self.schedule_retry(cx, id);
                     return;
                 }
-                let version = cx.draw_version();
+                let version = cx.next_version();
                 (Record { version, value }, None)
             }
         };
-        let mut asks = write.start(|id| cx.is_present(id));
+        let mut targets = write.start(|id| cx.is_online(id));
         if found.is_none() {
-            write.let_one_rest(&mut asks, record.version.stamp.wall_ms() / TURN_MS);
+            write.defer_one_sync(&mut targets, record.version.stamp.wall_ms() / TURN_MS);
         }
         write.count_hints(|id| {
             cx.counters
@@ -447,74 +453,82 @@ impl Bucket {
             write,
             found,
             future_ms: Vec::new(),
-            own_waits: None,
-            met_ahead: false,
+            deferred_local: None,
+            saw_future: false,
         };
         if let Some(operation) = self.operations.running.get_mut(&id) {
             operation.step = Step::Writing(Box::new(writing));
             operation.attempt += 1;
-            if is_own && matches!(operation.goal, Goal::Remove) {
+            if is_own && matches!(operation.kind, OperationKind::Remove) {
                 operation.tombstones.push(item.record.version);
             }
         }
-        self.ask_to_write(cx, id, &item, asks);
+        self.send_writes(cx, id, &item, targets);
         self.advance(cx, id);
     }
 
-    fn ask_to_write(&mut self, cx: &mut Context, id: u64, item: &Item, asks: Vec<Ask>) {
+    fn send_writes(&mut self, cx: &mut Context, id: u64, item: &Item, targets: Vec<WriteTarget>) {
         let agreement = cx.agreement([&item.key]);
-        let taken = cx.is_taken(&item.record.version);
+        let taken = cx.is_accepted_elsewhere(&item.record.version);
         let counted = cx.view.as_ref().map_or(1, |view| view.new_boards().len());
         let mut own = None;
         let mut sent = Vec::new();
         let Some(operation) = self.operations.running.get_mut(&id) else {
             return;
         };
-        operation.exposed += asks.len();
+        operation.exposed += targets.len();
         let attempt = operation.attempt;
-        let asked = asks.iter().any(|ask| ask.to != cx.me);
-        // Alone in a larger ring this board can only acknowledge with "one".
-        let others = asked || (counted > 1 && operation.consistency != Consistency::One);
-        for ask in asks {
-            if ask.to == cx.me {
+        let has_remote = targets.iter().any(|target| target.to != cx.me);
+        // A board that is alone in a larger ring can only acknowledge with consistency "one".
+        let others = has_remote || (counted > 1 && operation.consistency != Consistency::One);
+        for target in targets {
+            if target.to == cx.me {
                 let stamp = item.record.version.stamp;
                 match &mut operation.step {
                     Step::Writing(writing)
                         if others && writing.found.is_none() && cx.clock.is_untested(stamp) =>
                     {
-                        writing.own_waits = Some(ask);
+                        writing.deferred_local = Some(target);
                     }
-                    _ => own = Some(ask),
+                    _ => own = Some(target),
                 }
             } else {
                 let operation = tag(id, attempt);
                 let write = ReplicaWrite {
                     operation,
                     agreement,
-                    hint: ask.hint,
+                    hint: target.hint,
                     taken,
-                    patient: ask.patient,
+                    patient: target.patient,
                     item: item.clone(),
                 };
-                sent.push((ask.to, Message::ReplicaWrite(write)));
+                sent.push((target.to, Message::ReplicaWrite(write)));
             }
         }
         for (to, message) in sent {
             cx.send(&to, &message);
         }
-        if let Some(ask) = own {
-            self.write_own(cx, id, attempt, item.clone(), ask);
+        if let Some(target) = own {
+            self.write_local(cx, id, attempt, item.clone(), target);
         }
     }
 
-    /// Stores an item of an operation here.
-    fn write_own(&mut self, cx: &mut Context, operation: u64, attempt: u32, item: Item, ask: Ask) {
+    /// Stores an operation's item on this board.
+    fn write_local(
+        &mut self,
+        cx: &mut Context,
+        operation: u64,
+        attempt: u32,
+        item: Item,
+        target: WriteTarget,
+    ) {
         let key = item.key.clone();
-        let (agreement, hint) = (cx.agreement([&key]), ask.hint);
-        let mut batch = cx.item_batch(item, ask.patient);
+        let (agreement, hint) = (cx.agreement([&key]), target.hint);
+        let mut batch = cx.item_batch(item, target.patient);
         let running = self.operations.running.get(&operation);
-        if let Some(Goal::Renew(renewal)) = running.map(|operation| &operation.goal) {
-            // In one commit with what takes its place: a power cut leaves one of the two.
+        if let Some(OperationKind::Restamp(renewal)) = running.map(|operation| &operation.kind) {
+            // Drop the old version in the same commit, so that a power cut leaves exactly one of
+            // the two.
             let version = renewal.old.version;
             let key = key.clone();
             batch.changes.insert(0, Change::Drop { key, version });
@@ -522,7 +536,7 @@ impl Bucket {
         let purpose = StorePurpose::LocalWrite {
             operation,
             attempt,
-            accepted: Accepted {
+            accepted: AcceptedWrite {
                 key,
                 hint,
                 agreement,
@@ -531,29 +545,29 @@ impl Bucket {
         cx.store(batch, purpose);
     }
 
-    /// Another board has taken the stamp of an operation: the own copy takes it as well.
-    fn stamp_taken(&mut self, cx: &mut Context, id: u64) {
+    /// Starts the deferred local write after another board has accepted the timestamp.
+    fn on_stamp_accepted(&mut self, cx: &mut Context, id: u64) {
         let Some(operation) = self.operations.running.get_mut(&id) else {
             return;
         };
         let attempt = operation.attempt;
         if let Step::Writing(writing) = &mut operation.step {
             cx.clock.prove(writing.item.record.version.stamp);
-            if let Some(ask) = writing.own_waits.take() {
+            if let Some(target) = writing.deferred_local.take() {
                 let item = writing.item.clone();
-                self.write_own(cx, id, attempt, item, ask);
+                self.write_local(cx, id, attempt, item, target);
             }
         }
     }
 }
 
 const TAG_BITS: u32 = 16;
-/// Times one operation is written. Where rosters differ it begins anew with every exchange of them,
-/// a hundred times a second and more; a number that came round again would make the answer to an
-/// attempt of long ago, whose item may have been overwritten since, one to the last.
+/// Maximum number of write attempts of one operation. With differing rosters, every exchange may
+/// cause a retry, possibly over a hundred a second. If the number wrapped around, a reply to an old
+/// attempt, whose item may have been overwritten since, would count for the latest.
 const ATTEMPTS_MAX: u32 = (1 << TAG_BITS) - 1;
 
-/// The number a copy returns: which operation, and which attempt of it.
+/// Packs an operation id and an attempt number into the tag that a replica echoes.
 fn tag(operation: u64, attempt: u32) -> u64 {
     operation << TAG_BITS | u64::from(attempt)
 }

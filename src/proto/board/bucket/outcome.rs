@@ -1,25 +1,25 @@
-//! How an operation ends: in time or late, acknowledged, found, refused or unknown.
+//! Timeouts and outcomes of operations: acknowledged, found, refused or unknown.
 
 use super::*;
 
 impl Bucket {
-    pub(in crate::board) fn operation_late(&mut self, cx: &mut Context, id: u64) {
+    pub(in crate::board) fn on_operation_timer(&mut self, cx: &mut Context, id: u64) {
         let running = self.operations.running.get(&id);
         if running.is_none_or(|operation| cx.now.time >= operation.deadline) {
-            self.end_late(cx, id);
+            self.end_timed_out(cx, id);
             return;
         }
-        if let Some(at) = self.is_patient(cx.now.time, id) {
+        if let Some(at) = self.extended_deadline(cx.now.time, id) {
             cx.arm(at, Timer::Operation(id));
             return;
         }
-        let present = cx.present_holders();
+        let present = cx.online_storage_peers();
         let Some(operation) = self.operations.running.get_mut(&id) else {
             return;
         };
         let key = operation.key.clone();
         let wait = match &mut operation.step {
-            // Timers of earlier attempts run out as well.
+            // The timer of an earlier attempt has fired.
             Step::Waiting(until) if cx.now.time < *until => until.since(cx.now.time),
             Step::Waiting(_) | Step::Delegated { busy: false } => {
                 self.start_operation(cx, id);
@@ -31,7 +31,7 @@ impl Bucket {
                     read.give_up_waiting();
                 }
                 let more = read.widen();
-                self.ask_to_read(cx, id, &key, more);
+                self.send_reads(cx, id, &key, more);
                 limit::COPY_ANSWER_TIME_MAX
             }
             Step::Writing(writing) if operation.call.is_some() || operation.hedged => {
@@ -44,16 +44,17 @@ impl Bucket {
                     false => writing.write.hedge(),
                 };
                 let answered = operation.call.is_none();
-                // With "one" this board alone will do when nobody says otherwise.
+                // With consistency "one" the local write suffices, unless a replica rejected the
+                // timestamp.
                 let alone = operation.consistency == Consistency::One;
                 let own = writing
-                    .own_waits
+                    .deferred_local
                     .take_if(|_| alone && writing.future_ms.is_empty());
                 let attempt = operation.attempt;
-                if let Some(ask) = own {
-                    self.write_own(cx, id, attempt, item.clone(), ask);
+                if let Some(target) = own {
+                    self.write_local(cx, id, attempt, item.clone(), target);
                 }
-                self.ask_to_write(cx, id, &item, more);
+                self.send_writes(cx, id, &item, more);
                 if answered {
                     STRAGGLER_TIME
                 } else {
@@ -74,25 +75,25 @@ impl Bucket {
         self.advance(cx, id);
     }
 
-    /// Large values are on their way: copies have until then.
-    fn is_patient(&self, now: Time, id: u64) -> Option<Time> {
+    /// Returns the extended reply deadline while large values are in flight.
+    fn extended_deadline(&self, now: Time, id: u64) -> Option<Time> {
         let operation = self.operations.running.get(&id)?;
-        let is_at_work = matches!(operation.step, Step::Reading(_) | Step::Writing(_));
-        if operation.call.is_none() || operation.hedged || !is_at_work {
+        let is_active = matches!(operation.step, Step::Reading(_) | Step::Writing(_));
+        if operation.call.is_none() || operation.hedged || !is_active {
             return None;
         }
-        let until = operation.started + self.operations.patience();
+        let until = operation.started + self.operations.reply_timeout();
         Some(until.min(operation.deadline)).filter(|until| now < *until)
     }
 
-    /// Boards that keep an operation waiting are asked last for a while.
+    /// Marks the boards that delay a read, so that they are queried last for a while.
     pub(super) fn note_slow(&mut self, cx: &mut Context, id: u64) {
         let Some(operation) = self.operations.running.get(&id) else {
             return;
         };
         let slow: Vec<Id> = match &operation.step {
             Step::Reading(read) => cx
-                .present_holders()
+                .online_storage_peers()
                 .into_iter()
                 .filter(|id| read.is_outstanding(id))
                 .collect(),
@@ -103,7 +104,7 @@ impl Bucket {
         }
     }
 
-    /// Answers the operation if its machine has come to a verdict.
+    /// Advances the operation if its read or write machine has reached a verdict.
     pub(super) fn advance(&mut self, cx: &mut Context, id: u64) {
         let Some(operation) = self.operations.running.get(&id) else {
             return;
@@ -113,25 +114,26 @@ impl Bucket {
             Step::Reading(read) => match read.verdict() {
                 read::Verdict::Waiting => {}
                 read::Verdict::Found { .. } | read::Verdict::NotFound
-                    if matches!(operation.goal, Goal::Renew(_)) =>
+                    if matches!(operation.kind, OperationKind::Restamp(_)) =>
                 {
                     let theirs = read.newest().cloned();
-                    self.renew_over(cx, id, theirs);
+                    self.finish_restamp(cx, id, theirs);
                 }
                 read::Verdict::Found { record, coverage } => {
                     let stale = !read.stale().is_empty();
-                    self.found_value(cx, id, record, coverage, stale);
+                    self.on_value_found(cx, id, record, coverage, stale);
                 }
                 read::Verdict::NotFound => {
                     let coverage = Coverage::default();
                     match read.newest().cloned().filter(|_| !read.stale().is_empty()) {
-                        // Half removed: the tombstone is written back before it is confirmed.
+                        // Only some replicas have the tombstone. Write it back before confirming
+                        // the removal.
                         Some(tombstone) => {
                             self.start_write(cx, id, None, Some((tombstone, coverage)));
                         }
                         None => {
                             let newest = read.newest().map(|tombstone| tombstone.version);
-                            self.found_nothing(cx, id, newest);
+                            self.on_not_found(cx, id, newest);
                         }
                     }
                 }
@@ -141,17 +143,17 @@ impl Bucket {
             },
             Step::Writing(writing) => match writing.write.verdict() {
                 write::Verdict::Waiting => {}
-                write::Verdict::Done(coverage) => self.written(cx, id, coverage),
-                // The copy that keeps something stamped too far ahead is about to renew that.
-                write::Verdict::Failed(_) if writing.met_ahead && operation.call.is_some() => {
-                    self.operation_waits(cx, id);
+                write::Verdict::Done(coverage) => self.acknowledge_write(cx, id, coverage),
+                // The replica with the future timestamp is about to restamp that item.
+                write::Verdict::Failed(_) if writing.saw_future && operation.call.is_some() => {
+                    self.schedule_retry(cx, id);
                 }
                 write::Verdict::Failed(coverage) => self.end_write(cx, id, coverage),
             },
         }
     }
 
-    pub(super) fn found_value(
+    pub(super) fn on_value_found(
         &mut self,
         cx: &mut Context,
         id: u64,
@@ -162,8 +164,8 @@ impl Bucket {
         let Some(operation) = self.operations.running.get(&id) else {
             return;
         };
-        match operation.goal {
-            Goal::Remove => {
+        match operation.kind {
+            OperationKind::Remove => {
                 self.start_write(cx, id, None, None);
             }
             _ if stale && operation.consistency != Consistency::One => {
@@ -187,7 +189,7 @@ impl Bucket {
                 version: record.version,
                 coverage,
             }),
-            // A tombstone that could not be written back: the removal is not certain.
+            // The tombstone could not be written back, so the removal is not certain.
             None => {
                 self.fail(cx, id, coverage.acks, 0);
                 return;
@@ -196,14 +198,14 @@ impl Bucket {
         self.end(cx, id, result);
     }
 
-    pub(super) fn found_nothing(&mut self, cx: &mut Context, id: u64, newest: Option<Version>) {
+    pub(super) fn on_not_found(&mut self, cx: &mut Context, id: u64, newest: Option<Version>) {
         let Some(operation) = self.operations.running.get(&id) else {
             return;
         };
-        let result = match operation.goal {
-            Goal::Remove => {
+        let result = match operation.kind {
+            OperationKind::Remove => {
                 let existed = newest.is_some_and(|newest| operation.tombstones.contains(&newest));
-                let node = self.owner_of(cx, &operation.key.clone());
+                let node = self.primary_of(cx, &operation.key.clone());
                 Ok(Reply::Written {
                     node,
                     version: newest.unwrap_or(Version {
@@ -219,13 +221,13 @@ impl Bucket {
         self.end(cx, id, result);
     }
 
-    pub(super) fn owner_of(&mut self, cx: &mut Context, key: &Key) -> Id {
+    pub(super) fn primary_of(&mut self, cx: &mut Context, key: &Key) -> Id {
         cx.view()
             .map_or(cx.me, |view| view.copy_sets(&key.point()).owner())
     }
 
-    /// Answers a write; it stays until every copy has answered or has a hint kept for it.
-    pub(super) fn written(&mut self, cx: &mut Context, id: u64, coverage: Coverage) {
+    /// Acknowledges a write. The operation remains until every replica has replied or has a hint.
+    pub(super) fn acknowledge_write(&mut self, cx: &mut Context, id: u64, coverage: Coverage) {
         let Some(operation) = self.operations.running.get_mut(&id) else {
             return;
         };
@@ -239,7 +241,7 @@ impl Bucket {
         let complete = writing.write.is_complete();
         let (record, found) = (writing.item.record.clone(), writing.found);
         let existed = operation.tombstones.contains(&record.version);
-        let goal = operation.goal.clone();
+        let goal = operation.kind.clone();
         let key = operation.key.clone();
         if let Some(call) = operation.call.take() {
             operation.deadline = cx.now.time + STRAGGLER_TIME * 2;
@@ -250,9 +252,9 @@ impl Bucket {
                     version: record.version,
                     coverage,
                 }),
-                (Some(_), None) if matches!(goal, Goal::Get) => Err(CallError::NotFound),
+                (Some(_), None) if matches!(goal, OperationKind::Get) => Err(CallError::NotFound),
                 (found, _) => Ok(Reply::Written {
-                    node: self.owner_of(cx, &key),
+                    node: self.primary_of(cx, &key),
                     version: record.version,
                     existed,
                     coverage: found.unwrap_or(coverage),
@@ -269,7 +271,7 @@ impl Bucket {
         }
     }
 
-    /// Copies without the write and without a hint are brought up to date by a hand-over.
+    /// Requests a handoff for replicas that have neither the write nor a hint.
     pub(super) fn note_uncovered(&mut self, cx: &mut Context, id: u64) {
         let Some(operation) = self.operations.running.get(&id) else {
             return;
@@ -279,14 +281,14 @@ impl Bucket {
         };
         let (key, copies) = (operation.key.clone(), writing.write.uncovered());
         for copy in copies {
-            cx.notify(Notice::CopyLags {
-                copy,
+            cx.notify(Notice::ReplicaLags {
+                replica: copy,
                 key: key.clone(),
             });
         }
     }
 
-    pub(super) fn end_late(&mut self, cx: &mut Context, id: u64) {
+    pub(super) fn end_timed_out(&mut self, cx: &mut Context, id: u64) {
         let Some(operation) = self.operations.running.get(&id) else {
             return;
         };
@@ -298,8 +300,8 @@ impl Bucket {
                 };
                 let (key, copies) = (operation.key.clone(), writing.write.uncovered());
                 for copy in copies {
-                    cx.notify(Notice::CopyLags {
-                        copy,
+                    cx.notify(Notice::ReplicaLags {
+                        replica: copy,
                         key: key.clone(),
                     });
                 }
@@ -331,8 +333,8 @@ impl Bucket {
 
     pub(super) fn outcome_of(&self, id: u64) -> Option<WriteOutcome> {
         let operation = self.operations.running.get(&id)?;
-        match (&operation.goal, operation.exposed > 0) {
-            (Goal::Get, _) => None,
+        match (&operation.kind, operation.exposed > 0) {
+            (OperationKind::Get, _) => None,
             (_, true) => Some(WriteOutcome::Unknown),
             (_, false) => Some(WriteOutcome::NotWritten),
         }
@@ -350,7 +352,7 @@ impl Bucket {
             _ => None,
         };
         match found {
-            // The value was found; that it could not be written back everywhere is degraded.
+            // The value was found, but the write-back failed, so the reply is marked degraded.
             Some((record, coverage)) => {
                 self.end_found(
                     cx,
@@ -376,7 +378,8 @@ impl Bucket {
         self.fail(cx, id, acks, 0);
     }
 
-    /// Ends an operation that too few copies answered, naming the absent and the ways on.
+    /// Fails an operation for lack of replies. The error names the offline boards and suggests
+    /// remedies.
     pub(super) fn fail(&mut self, cx: &mut Context, id: u64, acks: usize, hinted: usize) {
         let Some(operation) = self.operations.running.get(&id) else {
             return;
@@ -394,17 +397,17 @@ impl Bucket {
             .map(|sets| sets.all())
             .unwrap_or_default()
             .into_iter()
-            .filter(|id| !cx.is_present(id))
+            .filter(|id| !cx.is_online(id))
             .collect();
         let needed = crate::replication::needed(copies.len(), consistency);
-        // A board that keeps a write for an absent one is no copy.
+        // A board that stores a hint is not a replica.
         let acked = match consistency {
             Consistency::All => acks,
             _ => acks + hinted,
         };
         let names: Vec<String> = absent.iter().map(|id| cx.name_of(id)).collect();
-        let present = copies.iter().filter(|id| cx.is_present(id)).count();
-        let (what, count) = match (outcome, absent.is_empty()) {
+        let present = copies.iter().filter(|id| cx.is_online(id)).count();
+        let (summary, count) = match (outcome, absent.is_empty()) {
             (Some(WriteOutcome::Unknown), _) => (
                 "the write was not confirmed by enough copies and may or may not be stored",
                 acked,
@@ -412,7 +415,7 @@ impl Bucket {
             (_, false) if present < needed => ("too few of the key's copies are present", present),
             _ => ("too few copies answered", acked),
         };
-        let ways = match names.is_empty() {
+        let advice = match names.is_empty() {
             true => "try again in a moment".to_owned(),
             false => format!(
                 "absent: {}. Wait for it, ask with consistency \"one\", or strike it from the ring \
@@ -420,16 +423,16 @@ impl Bucket {
                 names.join(", ")
             ),
         };
-        // Hints alone suffice for nothing; and while boards join or leave, the copies before and
-        // after have to answer.
-        let short = match (count < needed, acks < needed) {
+        // Hints alone never suffice. While boards join or leave, both the old and the new replicas
+        // must reply.
+        let shortfall = match (count < needed, acks < needed) {
             (true, _) => format!("{count} of {needed} needed"),
             (_, true) => format!("{acks} of {needed} needed"),
             _ => "a board that joins or leaves has not answered".to_owned(),
         };
         let why = refusal.map_or_else(String::new, |why| format!(": {why}"));
         let error = CallError::Unavailable {
-            reason: format!("{what} ({short}){why}; {ways}"),
+            reason: format!("{summary} ({shortfall}){why}; {advice}"),
             outcome,
             acks,
             needed,

@@ -1,10 +1,9 @@
-//! The copy's side: what other boards may write and read here, and how they are brought up to
-//! date.
+//! The replica's side of operations: serves other boards' reads, writes and version comparisons.
 //!
-//! A write or read that was laid out over another roster than this board's is refused
-//! (`OtherView`), so that two operations on one key always share a copy; the two boards then
-//! exchange rosters and the operation is tried again. A stamp too far ahead of this board's clock
-//! is refused before it can drag the cluster's clock along.
+//! A read or write that is based on a different roster is refused (`OtherView`), so that two
+//! operations on one key always share a replica. The two boards then exchange rosters and the
+//! operation is retried. A timestamp too far ahead of this board's clock is refused before it can
+//! drag the ring's clock forward.
 
 use std::collections::BTreeMap;
 
@@ -13,28 +12,30 @@ use roundel_base::id::Id;
 use roundel_base::item::{Head, Key, Record};
 use roundel_base::store::{Load, Loaded, Outcome, StoreError};
 use roundel_base::version::Version;
-use roundel_wire::peer::{Agreement, Message, RangePage, ReadResult, ReplicaWrite, WriteResult};
+use roundel_wire::peer::{
+    Message, PlacementDigest, RangePage, ReadResult, ReplicaWrite, WriteResult,
+};
 
-/// A comparison of a holder's list with what is here.
+/// A comparison of another board's list of versions with the local store.
 #[derive(Debug)]
-struct Compare {
+struct VersionCheck {
     from: Id,
     operation: u64,
     /// Report keys that are stored here under another version. A missing key is fine.
     exact: bool,
     items: Vec<(Key, Version)>,
     missing: Vec<u32>,
-    left: usize,
+    remaining: usize,
     failed: bool,
 }
 
-/// Comparisons under way.
+/// Version comparisons in progress.
 #[derive(Debug, Default)]
-pub(in crate::board) struct Compares {
-    tasks: BTreeMap<u64, Compare>,
+pub(in crate::board) struct VersionChecks {
+    tasks: BTreeMap<u64, VersionCheck>,
 }
 
-/// What the store made of a write, as it is told to whoever wrote.
+/// Converts the store's result into the result for the coordinator.
 pub(in crate::board) fn write_result(result: Result<Outcome, StoreError>) -> WriteResult {
     match result {
         Ok(Outcome::Stored) => WriteResult::Stored,
@@ -45,8 +46,8 @@ pub(in crate::board) fn write_result(result: Result<Outcome, StoreError>) -> Wri
 }
 
 impl Bucket {
-    /// Another board writes to this copy. `is_full`: no more is kept here for absent boards.
-    pub(in crate::board) fn write_for(
+    /// Handles a write from another board. `is_full` means that this board accepts no more hints.
+    pub(in crate::board) fn handle_write(
         &mut self,
         cx: &mut Context,
         from: Id,
@@ -59,13 +60,13 @@ impl Bucket {
             Some(WriteResult::Refused(reason.into()))
         } else if cx.phase != Phase::Joined
             || write.agreement != cx.agreement([&write.item.key])
-            || !(write.hint || cx.knows_copies(&write.item.key))
+            || !(write.hint || cx.knows_replicas(&write.item.key))
         {
             Some(WriteResult::OtherView)
         } else if !write.taken && cx.is_future(write.item.record.version.stamp) {
             cx.counters.count("stamps_refused");
-            let told_ms = cx.clock.told_ms(cx.now, &cx.peer_clocks);
-            let wall_ms = told_ms.unwrap_or(cx.now.wall.0);
+            let peers_ms = cx.clock.median_ms(cx.now, &cx.peer_clocks);
+            let wall_ms = peers_ms.unwrap_or(cx.now.wall.0);
             Some(WriteResult::Future { wall_ms })
         } else {
             None
@@ -75,7 +76,7 @@ impl Bucket {
             return;
         }
         cx.clock.observe(write.item.record.version.stamp);
-        let accepted = Accepted {
+        let accepted = AcceptedWrite {
             key: write.item.key.clone(),
             hint: write.hint,
             agreement: write.agreement,
@@ -100,20 +101,20 @@ impl Bucket {
         cx.send(&from, &Message::WriteAck { operation, result });
     }
 
-    /// What this copy says of a key: while it has not caught up it says so.
-    pub(in crate::board) fn vote(&self, cx: &Context, record: Option<Record>) -> ReadResult {
+    /// Wraps a record as a read result, marked `Behind` if this replica has not caught up.
+    pub(in crate::board) fn read_result(&self, cx: &Context, record: Option<Record>) -> ReadResult {
         match cx.is_behind() {
             true => ReadResult::Behind(record),
             false => ReadResult::Found(record),
         }
     }
 
-    pub(in crate::board) fn read_for(
+    pub(in crate::board) fn handle_read(
         &mut self,
         cx: &mut Context,
         from: Id,
         operation: u64,
-        agreement: Agreement,
+        agreement: PlacementDigest,
         key: Key,
         whole: bool,
     ) {
@@ -138,8 +139,8 @@ impl Bucket {
         result: Result<Loaded, StoreError>,
     ) {
         let result = match result {
-            Ok(Loaded::Item(record)) => self.vote(cx, record),
-            Ok(Loaded::Head(head)) => self.vote(cx, head.map(Head::into_bare)),
+            Ok(Loaded::Item(record)) => self.read_result(cx, record),
+            Ok(Loaded::Head(head)) => self.read_result(cx, head.map(Head::into_bare)),
             Ok(_) => ReadResult::Failed("the store did not answer an item".into()),
             Err(StoreError::Corrupt(_)) => ReadResult::Corrupt,
             Err(error) => ReadResult::Failed(error.to_string()),
@@ -147,14 +148,15 @@ impl Bucket {
         cx.send(&from, &Message::ReadReply { operation, result });
     }
 
-    /// A holder lists what should be here; the answer names what is not, or with `exact` under
-    /// which keys there is something else.
-    pub(in crate::board) fn compare(
+    /// Compares another board's list of versions with the local store. The reply lists the
+    /// positions that are missing or older here or, with `exact`, those stored with a different
+    /// version.
+    pub(in crate::board) fn check_versions(
         &mut self,
         cx: &mut Context,
         from: Id,
         operation: u64,
-        agreement: Agreement,
+        agreement: PlacementDigest,
         exact: bool,
         items: Vec<(Key, Version)>,
     ) {
@@ -162,79 +164,79 @@ impl Bucket {
         let agreed = match exact {
             true => cx.may_confirm(agreement, &items),
             false => {
-                let known = items.iter().all(|(key, _)| cx.knows_copies(key));
+                let known = items.iter().all(|(key, _)| cx.knows_replicas(key));
                 known && agreement == cx.agreement(keys)
             }
         };
-        let mine = cx.phase == Phase::Joined && agreed;
-        if !mine || items.is_empty() {
-            let positions = mine.then(Vec::new);
+        let is_valid = cx.phase == Phase::Joined && agreed;
+        if !is_valid || items.is_empty() {
+            let positions = is_valid.then(Vec::new);
             let message = Message::RangePage(RangePage::Missing {
                 operation,
                 positions,
             });
             cx.send(&from, &message);
-            if !mine {
+            if !is_valid {
                 cx.compare_rosters(&from);
             }
             return;
         }
-        let task = cx.out.draw();
+        let task = cx.out.next_id();
         for (position, (key, _)) in items.iter().enumerate() {
             let position = position as u32;
             let purpose = LoadPurpose::Compare { task, position };
             cx.load(Load::Head(key.clone()), purpose);
         }
-        let left = items.len();
-        let compare = Compare {
+        let remaining = items.len();
+        let compare = VersionCheck {
             from,
             operation,
             exact,
             items,
             missing: vec![],
-            left,
+            remaining,
             failed: false,
         };
-        self.compares.tasks.insert(task, compare);
+        self.version_checks.tasks.insert(task, compare);
     }
 
-    pub(in crate::board) fn compared(
+    pub(in crate::board) fn on_version_loaded(
         &mut self,
         cx: &mut Context,
         task: u64,
         position: u32,
         result: Result<Loaded, StoreError>,
     ) {
-        let Some(compare) = self.compares.tasks.get_mut(&task) else {
+        let Some(compare) = self.version_checks.tasks.get_mut(&task) else {
             return;
         };
-        compare.left -= 1;
+        compare.remaining -= 1;
         let (key, wanted) = compare.items[position as usize].clone();
-        let held = match result {
+        let stored = match result {
             Ok(Loaded::Head(head)) => Ok(head.map(|head| head.version)),
             Ok(_) => Err(StoreError::Closed("it answered something else".into())),
             Err(error) => Err(error),
         };
-        if let Ok(Some(held)) = held
-            && held != wanted
+        if let Ok(Some(stored)) = stored
+            && stored != wanted
         {
-            cx.notify(Notice::VersionsMet {
+            cx.notify(Notice::VersionsDiffer {
                 key,
-                one: held,
+                one: stored,
                 other: wanted,
             });
         }
-        match held {
+        match stored {
             Ok(None) if compare.exact => {}
-            Ok(Some(held)) if held == wanted => {}
-            Ok(Some(held)) if !compare.exact && held > wanted => {}
+            Ok(Some(stored)) if stored == wanted => {}
+            Ok(Some(stored)) if !compare.exact && stored > wanted => {}
             Ok(_) | Err(StoreError::Corrupt(_)) => compare.missing.push(position),
             Err(_) => compare.failed = true,
         }
-        if compare.left > 0 {
+        if compare.remaining > 0 {
             return;
         }
-        let Some(mut compare) = self.compares.tasks.remove(&task) else {
+        let Some(mut compare) = self.version_checks.tasks.remove(&task) else {
             return;
         };
         compare.missing.sort_unstable();

@@ -1,29 +1,29 @@
-//! Restamping: a write that the copies refuse, because its stamp is too far ahead, is written
-//! again.
+//! Restamping: rewrites an item that the replicas refuse because its timestamp is too far in the
+//! future.
 //!
-//! A board that was alone with a clock years ahead stamps its writes accordingly. It reads the key
-//! where the others hold it. If they have nothing that it did not know when it wrote, it writes its
-//! item (or tombstone) again with a stamp from between then and now. Otherwise theirs stands, and
-//! the loss is told as a conflict. In its own store the old version goes in the commit that brings
-//! what takes its place.
+//! A board that ran alone with a clock years ahead has stamped its writes accordingly. It reads the
+//! key from the replicas. If they hold nothing that it did not know at the time of the write, it
+//! rewrites its item (or tombstone) with a timestamp between then and now. Otherwise their version
+//! wins, and the loss is reported as a conflict. Locally, the old version is dropped in the same
+//! commit that stores its replacement.
 
-use super::errand::Kind;
+use super::background::BackgroundKind;
 use super::*;
 use roundel_base::call::Event;
 
-/// An item to be stamped anew.
+/// An item that is being restamped.
 #[derive(Clone, Debug)]
-pub(super) struct Renewal {
-    /// As it is here.
+pub(super) struct Restamp {
+    /// The local record with the future timestamp.
     pub(super) old: Record,
-    /// Older than what clients write while the copies are asked.
+    /// The new version. It is older than client writes that happen while the replicas are queried.
     fresh: Version,
-    /// What the copies hold up to this stamp was known when it was written.
+    /// This board knew all versions up to this timestamp when it wrote the item.
     known: Stamp,
 }
 
-impl Renewal {
-    /// The answer of a copy, to which the old version is nothing.
+impl Restamp {
+    /// Removes the old version from a replica's reply.
     pub(super) fn without_old(&self, result: ReadResult) -> ReadResult {
         let is_other = |record: &Record| record.version != self.old.version;
         match result {
@@ -34,8 +34,8 @@ impl Renewal {
     }
 }
 
-/// A stamp above what was known. Clients that write in this moment, perhaps at a board whose clock
-/// is behind this one's, draw a later one.
+/// Returns a timestamp above `known` and somewhat below `drawn`. Concurrent client writes get a
+/// later one, even on a board whose clock is behind this one's.
 fn between(known: Stamp, drawn: Stamp) -> Stamp {
     let drift = Stamp::new(limit::CLOCK_DRIFT_MAX.as_millis() as u64, 0);
     let past = drawn.0.saturating_sub(known.0) / 2;
@@ -43,8 +43,8 @@ fn between(known: Stamp, drawn: Stamp) -> Stamp {
 }
 
 impl Bucket {
-    /// A write was refused by something newer here: perhaps that is stamped too far ahead.
-    pub(in crate::board) fn look_for_ahead(
+    /// Starts restamping if a write lost against a local version with a future timestamp.
+    pub(in crate::board) fn check_future_stamp(
         &mut self,
         cx: &mut Context,
         purpose: &StorePurpose,
@@ -58,28 +58,28 @@ impl Bucket {
         if let Ok(Outcome::Newer(version)) = outcome
             && cx.is_future(version.stamp)
         {
-            self.renew(cx, &accepted.key);
+            self.start_restamp(cx, &accepted.key);
         }
     }
 
-    /// What is here under the key is stamped too far ahead for the others.
-    pub(in crate::board) fn renew(&mut self, cx: &mut Context, key: &Key) {
-        let errands = &self.operations.errands;
-        if errands.is_full() || errands.is_about(key) || !cx.knows_copies(key) {
+    /// Starts restamping the local item under `key`, whose timestamp the other boards refuse.
+    pub(in crate::board) fn start_restamp(&mut self, cx: &mut Context, key: &Key) {
+        let background = &self.operations.background;
+        if background.is_full() || background.has_key(key) || !cx.knows_replicas(key) {
             return;
         }
-        self.operations.errands.loading.insert(key.clone());
-        cx.load(Load::Item(key.clone()), LoadPurpose::Renewal(key.clone()));
+        self.operations.background.loading.insert(key.clone());
+        cx.load(Load::Item(key.clone()), LoadPurpose::Restamp(key.clone()));
     }
 
-    /// The item to be stamped anew is read.
-    pub(in crate::board) fn renewal_loaded(
+    /// Queries the replicas once the item to restamp is loaded.
+    pub(in crate::board) fn on_restamp_loaded(
         &mut self,
         cx: &mut Context,
         key: Key,
         result: Result<Loaded, StoreError>,
     ) {
-        self.operations.errands.loading.remove(&key);
+        self.operations.background.loading.remove(&key);
         let Ok(Loaded::Item(Some(old))) = result else {
             return;
         };
@@ -87,15 +87,15 @@ impl Bucket {
         if !cx.is_future(old.version.stamp) || unsure {
             return;
         }
-        let fresh = cx.draw_version();
+        let fresh = cx.next_version();
         if cx.is_future(fresh.stamp) {
-            // This board's clock is as far ahead, and nobody has set it right yet.
+            // This board's clock is just as far ahead, and has not been corrected yet.
             return;
         }
         let known = Some(cx.known_until()).filter(|known| !cx.is_future(*known));
         let known = known.unwrap_or_default();
         let version = old.version;
-        let renewal = Renewal {
+        let restamp = Restamp {
             old,
             fresh: Version {
                 stamp: between(known, fresh.stamp),
@@ -103,26 +103,26 @@ impl Bucket {
             },
             known,
         };
-        self.run_errand(
+        self.start_background(
             cx,
-            Kind::Renewal,
-            Goal::Renew(Box::new(renewal)),
+            BackgroundKind::Restamp,
+            OperationKind::Restamp(Box::new(restamp)),
             key,
             version,
         );
     }
 
-    /// The copies have said what they hold under the key of a renewal.
-    pub(super) fn renew_over(&mut self, cx: &mut Context, id: u64, theirs: Option<Record>) {
+    /// Writes the winning record after the replicas have reported their versions.
+    pub(super) fn finish_restamp(&mut self, cx: &mut Context, id: u64, theirs: Option<Record>) {
         let Some(operation) = self.operations.running.get(&id) else {
             return;
         };
-        let Goal::Renew(renewal) = &operation.goal else {
+        let OperationKind::Restamp(restamp) = &operation.kind else {
             return;
         };
-        let (key, renewal) = (operation.key.clone(), renewal.clone());
-        let (old, fresh) = (renewal.old, renewal.fresh);
-        let unknown = |it: &Record| it.version.stamp > renewal.known || it.version >= fresh;
+        let (key, restamp) = (operation.key.clone(), restamp.clone());
+        let (old, fresh) = (restamp.old, restamp.fresh);
+        let unknown = |it: &Record| it.version.stamp > restamp.known || it.version >= fresh;
         let record = match theirs.filter(unknown) {
             Some(theirs) => {
                 if theirs.value != old.value {

@@ -1,10 +1,10 @@
-//! Listing the own bucket, and scanning the whole ring.
+//! Lists this board's items, and scans the whole ring.
 //!
-//! A scan asks every live board that keeps copies for its next page in key order and merges them:
-//! of several versions of a key the newest counts, tombstones hide what they removed, and the page
-//! ends where the shortest complete answer ends, so that no key is passed over. A board that is
-//! absent makes the page `degraded`; with N copies of each item that loses nothing while fewer
-//! than N are.
+//! A scan requests the next page, in key order, from every online storage member and merges the
+//! pages. The newest version of a key wins, and tombstones hide the values that they removed. The
+//! merged page ends where the shortest reply ends, so that no key is skipped. An offline board
+//! makes the page `degraded`. With N replicas of each item, nothing is missed while fewer than N
+//! boards are offline.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,9 +14,9 @@ use roundel_base::call::{CallError, CallId, PageRequest, Reply};
 use roundel_base::id::Id;
 use roundel_base::item::{Item, Key};
 use roundel_base::limit;
-use roundel_base::store::{Load, Loaded, StoreError, Which};
+use roundel_base::store::{ItemFilter, Load, Loaded, StoreError};
 use roundel_base::strong::is_strong;
-use roundel_base::strong::request::Tenure;
+use roundel_base::strong::request::LeaseInfo;
 use roundel_wire::peer::{RingCall, RingReply};
 
 #[derive(Debug)]
@@ -24,34 +24,34 @@ struct Scan {
     call: CallId,
     request: PageRequest,
     waiting: BTreeSet<Id>,
-    /// Boards that are asked once it is known what this one holds.
+    /// Boards to query once the local page is loaded.
     others: Vec<Id>,
     newest: BTreeMap<Key, Item>,
-    /// Up to here every answer is complete; none: to the end.
+    /// Every reply is complete up to this key. `None` means to the end.
     horizon: Option<Key>,
     degraded: bool,
-    /// Strong keys come from those who decide on them. What boards hold under such names is old,
-    /// unless those say that it counts.
+    /// Strong keys come from the voters. Ordinary items under such names are stale, unless the
+    /// voters list them as ordinary.
     has_strong: bool,
     old: BTreeMap<Key, Item>,
     ordinary: Vec<Key>,
-    leased: BTreeMap<Key, Tenure>,
+    leased: BTreeMap<Key, LeaseInfo>,
 }
 
-/// Stands for those who decide on strong keys among the boards of a scan.
+/// Placeholder for the voters among the boards that a scan waits for.
 const VOTERS: Id = Id::ZERO;
 
-/// Scans under way.
+/// Scans in progress.
 #[derive(Debug, Default)]
 pub(in crate::board) struct Scans {
     running: BTreeMap<u64, Scan>,
 }
 
-pub(super) fn page_of(request: &PageRequest) -> Load {
+pub(super) fn page_load(request: &PageRequest) -> Load {
     Load::Page {
         after: request.after.clone(),
         prefix: request.prefix.clone(),
-        which: Which::All,
+        which: ItemFilter::All,
         items_max: request.limit.clamp(1, limit::PAGE_ITEMS_MAX),
         bytes_max: limit::PAGE_BYTES_MAX,
     }
@@ -65,11 +65,11 @@ impl Bucket {
         page: PageRequest,
     ) -> Result<Option<Reply>, CallError> {
         cx.check_store()?;
-        cx.load(page_of(&page), LoadPurpose::List(call));
+        cx.load(page_load(&page), LoadPurpose::List(call));
         Ok(None)
     }
 
-    pub(in crate::board) fn listed(
+    pub(in crate::board) fn on_list_loaded(
         &mut self,
         cx: &mut Context,
         call: CallId,
@@ -94,8 +94,8 @@ impl Bucket {
         cx.out.answer(call, result);
     }
 
-    /// Asks all of these boards, and this one, for their page.
-    pub(in crate::board) fn scan_of(
+    /// Starts a scan of this board and `others`.
+    pub(in crate::board) fn start_scan(
         &mut self,
         cx: &mut Context,
         id: u64,
@@ -124,10 +124,10 @@ impl Bucket {
             leased: BTreeMap::new(),
         };
         self.scans.running.insert(id, scan);
-        cx.load(page_of(page), LoadPurpose::ScanLocal(id));
+        cx.load(page_load(page), LoadPurpose::ScanLocal(id));
     }
 
-    pub(in crate::board) fn scanned_here(
+    pub(in crate::board) fn on_local_page(
         &mut self,
         cx: &mut Context,
         scan: u64,
@@ -141,7 +141,10 @@ impl Bucket {
         let Some(running) = self.scans.running.get_mut(&scan) else {
             return;
         };
-        let held = page.iter().flat_map(|(items, _)| items).map(listing::mark);
+        let held = page
+            .iter()
+            .flat_map(|(items, _)| items)
+            .map(listing::short_digest);
         let held: Vec<[u8; 8]> = held.collect();
         let until = page.as_ref().and_then(|(_, next)| next.clone());
         let PageRequest {
@@ -152,7 +155,7 @@ impl Bucket {
         let limit = limit.clamp(1, limit::PAGE_ITEMS_MAX) as u32;
         for other in std::mem::take(&mut running.others) {
             let (prefix, after) = (prefix.clone(), after.clone());
-            let body = match cx.knows_heads(&other) {
+            let body = match cx.supports_heads(&other) {
                 true => RingCall::Differing {
                     prefix,
                     after,
@@ -168,10 +171,10 @@ impl Bucket {
             };
             cx.call(&other, body, CallPurpose::List { scan });
         }
-        self.scanned(cx, scan, me, page);
+        self.merge_page(cx, scan, me, page);
     }
 
-    pub(in crate::board) fn scanned_there(
+    pub(in crate::board) fn on_remote_page(
         &mut self,
         cx: &mut Context,
         from: Id,
@@ -181,17 +184,17 @@ impl Bucket {
         match reply {
             Some(RingReply::Items { items, more }) => {
                 let next = items.last().map(|item| item.key.clone()).filter(|_| more);
-                self.scanned(cx, scan, from, Some((items, next)))
+                self.merge_page(cx, scan, from, Some((items, next)))
             }
             Some(RingReply::Differing { items, next }) => {
-                self.scanned(cx, scan, from, Some((items, next)))
+                self.merge_page(cx, scan, from, Some((items, next)))
             }
-            _ => self.scanned(cx, scan, from, None),
+            _ => self.merge_page(cx, scan, from, None),
         }
     }
 
-    /// The page of strong keys, or none: nobody could say.
-    pub(in crate::board) fn scanned_strong(
+    /// Handles the page of strong keys, which is `None` if no voter could provide it.
+    pub(in crate::board) fn on_strong_page(
         &mut self,
         cx: &mut Context,
         scan: u64,
@@ -204,10 +207,10 @@ impl Bucket {
             }
             (page.items, page.next)
         });
-        self.scanned(cx, scan, VOTERS, page);
+        self.merge_page(cx, scan, VOTERS, page);
     }
 
-    fn scanned(
+    fn merge_page(
         &mut self,
         cx: &mut Context,
         id: u64,
@@ -230,13 +233,13 @@ impl Bucket {
                 }
                 for item in items {
                     let is_old = scan.has_strong && from != VOTERS && is_strong(&item.key);
-                    let among = match is_old {
+                    let merged = match is_old {
                         true => &mut scan.old,
                         false => &mut scan.newest,
                     };
-                    let held = among.get(&item.key);
+                    let held = merged.get(&item.key);
                     if held.is_none_or(|held| held.record.version < item.record.version) {
-                        among.insert(item.key.clone(), item);
+                        merged.insert(item.key.clone(), item);
                     }
                 }
             }

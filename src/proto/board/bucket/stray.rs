@@ -1,30 +1,30 @@
-//! Strays: items whose copies this board does not know.
+//! Strays: local items whose replicas this board does not know.
 //!
-//! In mode `partial` so many boards may join at once that one holds items whose copies it does not
-//! know any longer. It asks the ring for each. It drops the item once the ring holds that version
-//! or a newer one, or nothing although it once had it: then the item was removed, and must not come
-//! back when the boards between leave again.
+//! In mode `partial`, so many boards may join at once that a board no longer knows the replicas of
+//! some of its items. It then reads each of these keys from the ring. It drops the item if the ring
+//! holds the same or a newer version. It also drops the item if the ring once had it and now has
+//! nothing. That item was removed, and must not reappear when the boards in between leave again.
 
-use super::errand::Kind;
+use super::background::BackgroundKind;
 use super::*;
 
 impl Bucket {
-    /// Items whose copies this board does not know: the ring is asked for them.
-    pub(in crate::board) fn look_after_strays(
+    /// Starts a background read for each stray.
+    pub(in crate::board) fn resolve_strays(
         &mut self,
         cx: &mut Context,
         strays: Vec<(Key, Version)>,
     ) {
-        if cx.is_returning() {
+        if cx.is_rejoining() {
             return;
         }
         for (key, version) in strays {
-            let errands = &self.operations.errands;
-            if errands.is_full() {
+            let background = &self.operations.background;
+            if background.is_full() {
                 return;
             }
-            if !errands.is_about(&key) {
-                self.run_errand(cx, Kind::Stray, Goal::Get, key, version);
+            if !background.has_key(&key) {
+                self.start_background(cx, BackgroundKind::Stray, OperationKind::Get, key, version);
             }
         }
     }

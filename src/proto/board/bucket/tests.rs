@@ -1,20 +1,20 @@
-//! Attempts of one operation: an answer counts for the attempt it answers and for no other.
+//! Tests of an operation's attempts: a reply counts only for the attempt that it answers.
 
 use super::*;
 use crate::board::world::World;
 use roundel_base::call::Call;
 
-/// Attempts after which the number of an attempt once came round again.
-const ROUND: u32 = 256;
+/// Number of attempts after which an 8-bit attempt number would wrap around.
+const WRAP_AROUND: u32 = 256;
 
-/// A ring of three in which board 0 hears no copy, and a put under way there.
-fn put_nobody_answers() -> (World, CallId, u64) {
+/// Starts a put on board 0 of a ring of three, in which replies to board 0 are delayed.
+fn start_unanswered_put() -> (World, CallId, u64) {
     let mut world = World::new(3);
     world.start_all();
     world.converge(&[0, 1, 2], Duration::from_secs(4));
     world.run_for(Duration::from_secs(1));
-    for copy in [1, 2] {
-        world.lag.insert((copy, 0), Duration::from_secs(10));
+    for replica in [1, 2] {
+        world.lag.insert((replica, 0), Duration::from_secs(10));
     }
     let put = Call::Put {
         key: Key::new("k").unwrap(),
@@ -31,52 +31,57 @@ fn attempt(world: &World, id: u64) -> u32 {
     world.board(0).bucket.operations.running[&id].attempt
 }
 
-/// A copy's answer to one attempt reaches board 0.
-fn answer(world: &mut World, copy: usize, tag: u64, result: WriteResult) {
-    let from = world.nodes[copy].id;
+/// Delivers a replica's reply to one attempt to board 0.
+fn answer(world: &mut World, replica: usize, tag: u64, result: WriteResult) {
+    let from = world.nodes[replica].id;
     world.with_board(0, |board, now| {
         board.cx.now = now;
         let bucket = &mut board.bucket;
-        bucket.write_answered(&mut board.cx, from, tag, result);
+        bucket.on_write_reply(&mut board.cx, from, tag, result);
     });
 }
 
-/// Rosters differ at a copy, are exchanged, and the put begins anew.
-fn begin_anew(world: &mut World, id: u64) {
+/// Restarts the put by simulating a roster mismatch and a completed exchange.
+fn restart_put(world: &mut World, id: u64) {
     let last = tag(id, attempt(world, id));
     answer(world, 2, last, WriteResult::OtherView);
     world.with_board(0, |board, now| {
         board.cx.now = now;
         let operation = board.bucket.operations.running.get_mut(&id);
-        operation.expect("the put runs").waits = 0;
-        board.bucket.operation_again(&mut board.cx, id);
+        operation.expect("the put runs").retries = 0;
+        board.bucket.retry_operation(&mut board.cx, id);
     });
 }
 
 #[test]
-fn answer_to_an_attempt_of_long_ago_acknowledges_nothing() {
-    let (mut world, call, id) = put_nobody_answers();
+fn reply_to_old_attempt_is_ignored() {
+    let (mut world, call, id) = start_unanswered_put();
     let first = attempt(&world, id);
-    for _ in 0..ROUND {
-        begin_anew(&mut world, id);
+    for _ in 0..WRAP_AROUND {
+        restart_put(&mut world, id);
     }
-    assert_eq!(attempt(&world, id), first + ROUND);
+    assert_eq!(attempt(&world, id), first + WRAP_AROUND);
     answer(&mut world, 1, tag(id, first), WriteResult::Stored);
     world.run_for(Duration::from_millis(5));
     assert!(world.reply(call).is_none(), "no copy has the last attempt");
-    answer(&mut world, 1, tag(id, first + ROUND), WriteResult::Stored);
+    answer(
+        &mut world,
+        1,
+        tag(id, first + WRAP_AROUND),
+        WriteResult::Stored,
+    );
     world.run_for(Duration::from_millis(5));
     assert!(matches!(world.reply(call), Some(Ok(Reply::Written { .. }))));
 }
 
 #[test]
-fn put_out_of_attempts_is_unknown_at_the_end_of_its_time() {
-    let (mut world, call, id) = put_nobody_answers();
+fn put_out_of_attempts_is_unknown_at_its_deadline() {
+    let (mut world, call, id) = start_unanswered_put();
     world.with_board(0, |board, _| {
         let operation = board.bucket.operations.running.get_mut(&id);
         operation.expect("the put runs").attempt = ATTEMPTS_MAX;
     });
-    begin_anew(&mut world, id);
+    restart_put(&mut world, id);
     assert_eq!(attempt(&world, id), ATTEMPTS_MAX);
     world.run_for(limit::OPERATION_TIME_MAX);
     assert!(matches!(
@@ -89,8 +94,8 @@ fn put_out_of_attempts_is_unknown_at_the_end_of_its_time() {
 }
 
 #[test]
-fn put_that_goes_on_meeting_another_roster_is_written_ever_less_often() {
-    let (mut world, _, id) = put_nobody_answers();
+fn put_backs_off_while_rosters_differ() {
+    let (mut world, _, id) = start_unanswered_put();
     let first = attempt(&world, id);
     let until = world.now + (limit::OPERATION_TIME_MAX - Duration::from_millis(100));
     let mut refused = 0;
@@ -102,7 +107,7 @@ fn put_that_goes_on_meeting_another_roster_is_written_ever_less_often() {
             // The rosters are exchanged at once, and still differ.
             world.with_board(0, |board, now| {
                 board.cx.now = now;
-                board.bucket.operation_again(&mut board.cx, id)
+                board.bucket.retry_operation(&mut board.cx, id)
             });
         }
         world.run_for(Duration::from_millis(1));

@@ -1,4 +1,4 @@
-//! Stamps: which a write gets, and which are too far ahead to be believed.
+//! Timestamps: issues them for writes, and detects those that are too far in the future.
 
 use super::Context;
 use roundel_base::call::Consistency;
@@ -6,19 +6,19 @@ use roundel_base::limit;
 use roundel_base::version::{Stamp, Version};
 
 impl Context {
-    /// The stamp is further ahead than a clock that is right can be.
+    /// Returns whether a timestamp is further ahead than a correct clock can be.
     pub(in crate::board) fn is_future(&self, stamp: Stamp) -> bool {
         self.clock.is_future(stamp, self.now, &self.peer_clocks)
     }
 
-    /// Another board than the one that drew it has taken a version as late as this.
-    pub(in crate::board) fn is_taken(&self, version: &Version) -> bool {
+    /// Returns whether a board other than its writer has accepted a version at least this recent.
+    pub(in crate::board) fn is_accepted_elsewhere(&self, version: &Version) -> bool {
         version.node != self.me || !self.clock.is_untested(version.stamp)
     }
 
-    /// A version for what this board writes, by a clock that the others have set right.
-    pub(in crate::board) fn draw_version(&mut self) -> Version {
-        let enough = self.clocks_that_correct();
+    /// Issues a version for a local write, after aligning the clock with the other boards.
+    pub(in crate::board) fn next_version(&mut self) -> Version {
+        let enough = self.clock_quorum();
         if self.clock.align(self.now, &self.peer_clocks, enough) {
             self.counters.count("clock_corrections");
         }
@@ -28,8 +28,8 @@ impl Context {
         }
     }
 
-    /// So many other clocks together set this board's clock back.
-    pub(in crate::board) fn clocks_that_correct(&self) -> usize {
+    /// Returns the number of other clocks that must agree to set this board's clock back.
+    pub(in crate::board) fn clock_quorum(&self) -> usize {
         let needed = crate::replication::needed(limit::COPIES_MAX, Consistency::Quorum);
         let boards = self.view.as_ref().map(|view| view.new_boards().len());
         needed

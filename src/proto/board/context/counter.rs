@@ -1,4 +1,4 @@
-//! Counters, and since when each board is there or not.
+//! Event counters, and the time at which each board last went online or offline.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -11,20 +11,19 @@ use roundel_base::store::StoreError;
 use roundel_base::table::Table;
 use roundel_base::time::Time;
 
-/// Counters and moments that nothing but people depends on.
+/// Counters and state for status reports, and the time of each board's last liveness change.
 #[derive(Debug, Default)]
 pub(in crate::board) struct Counters {
     pub(in crate::board) counters: BTreeMap<&'static str, u64>,
     pub(in crate::board) since: Table<Id, Time>,
     pub(in crate::board) alive: BTreeSet<Id>,
     pub(in crate::board) roster_problem: Option<String>,
-    /// Where a clone of this board's card was seen last, and when.
+    /// The address and time at which a clone of this board's SD card was last seen.
     pub(in crate::board) clone: Option<(SocketAddr, Time)>,
 }
 
-/// A clone that was seen is told of for so long: it ends by itself, and its owner has to do
-/// something.
-const CLONE_TOLD_TIME: Duration = Duration::from_secs(3_600);
+/// A clone is reported for this long. It stops by itself, but the owner still has to act.
+const CLONE_REPORT_TIME: Duration = Duration::from_secs(3_600);
 
 impl Counters {
     pub(in crate::board) fn clone_seen(&mut self, now: Time, at: SocketAddr) {
@@ -34,7 +33,7 @@ impl Counters {
     pub(in crate::board) fn clone_at(&self, now: Time) -> Option<SocketAddr> {
         let clone = self
             .clone
-            .filter(|(_, at)| now.since(*at) < CLONE_TOLD_TIME);
+            .filter(|(_, at)| now.since(*at) < CLONE_REPORT_TIME);
         clone.map(|(endpoint, _)| endpoint)
     }
 
@@ -46,7 +45,7 @@ impl Counters {
         *self.counters.entry(name).or_default() += by;
     }
 
-    /// A frame did not verify.
+    /// Counts a frame that failed verification.
     pub(in crate::board) fn frame_refused(&mut self, error: SessionError) {
         self.count(match error {
             SessionError::Key => "frames_of_unknown_key",
@@ -56,7 +55,7 @@ impl Counters {
         });
     }
 
-    /// The board is not alive, and has not been for this long (or since this board's start).
+    /// Returns whether a board has been offline for at least `time`, or since this board started.
     pub(in crate::board) fn is_down_for(&self, now: Time, id: &Id, time: Duration) -> bool {
         let since = self.since.get(id).copied().unwrap_or_default();
         !self.alive.contains(id) && now.since(since) >= time
@@ -76,11 +75,11 @@ impl Counters {
         self.count("members_down");
     }
 
-    pub(in crate::board) fn problem_with_roster(&mut self, error: &StoreError) {
+    pub(in crate::board) fn set_roster_problem(&mut self, error: &StoreError) {
         self.roster_problem = Some(error.to_string());
     }
 
-    pub(in crate::board) fn roster_is_stored(&mut self) {
+    pub(in crate::board) fn clear_roster_problem(&mut self) {
         self.roster_problem = None;
     }
 }

@@ -1,10 +1,10 @@
-//! Who is in the ring, who of them is there, and what that makes of the placement.
+//! Queries about membership, liveness and placement.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::{Context, Linked, Phase};
+use super::{Context, LinkedPeer, Phase};
 use crate::board::outbox::LinkId;
 use crate::placement::View;
 use crate::replication::needed;
@@ -18,21 +18,23 @@ use roundel_base::item::{Item, Key};
 use roundel_base::member::{ClusterId, Contact, Entry, RingMode, Standing};
 use roundel_base::store::{Batch, Change};
 use roundel_base::version::Version;
-use roundel_wire::peer::{Agreement, Knowledge};
+use roundel_wire::peer::{PlacementDigest, RosterDigest};
 
-/// Of a ring of two the board that is left takes writes by itself after this: the other may just
-/// have been started anew.
+/// In a ring of two, the remaining board accepts writes alone after this time. Until then the other
+/// board may just be restarting.
 const ALONE_TIME: Duration = Duration::from_secs(3);
 
 impl Context {
-    /// A link to the board is up.
+    /// Returns whether a link to the board is up.
     pub(in crate::board) fn is_linked(&self, id: &Id) -> bool {
         self.linked.contains_key(id)
     }
 
-    /// A link to the board is up, and it compares without sending values.
-    pub(in crate::board) fn knows_heads(&self, id: &Id) -> bool {
-        self.linked.get(id).is_some_and(|linked| linked.knows_heads)
+    /// Returns whether a board is linked and can compare items without sending values.
+    pub(in crate::board) fn supports_heads(&self, id: &Id) -> bool {
+        self.linked
+            .get(id)
+            .is_some_and(|linked| linked.supports_heads)
     }
 
     /// Returns whether this board takes part in strong keys. It does not if it lists only the
@@ -45,7 +47,7 @@ impl Context {
     pub(in crate::board) fn lacks_strong_keys(&self, id: &Id) -> bool {
         self.linked
             .get(id)
-            .is_some_and(|linked| !linked.knows_heads)
+            .is_some_and(|linked| !linked.supports_heads)
     }
 
     /// Returns whether a board lists protocol 5. Its hello is more recent than the roster.
@@ -58,79 +60,81 @@ impl Context {
         contact.is_some_and(|contact| contact.lists_protocol(VERSION_ENCRYPTED))
     }
 
-    /// The link that frames for a board go by.
+    /// Returns the link that carries frames to a board.
     pub(in crate::board) fn link_to(&self, id: &Id) -> Option<LinkId> {
         self.linked.get(id).map(|linked| linked.link)
     }
 
-    /// How a linked board introduced itself.
-    pub(in crate::board) fn introduced(&self, id: &Id) -> Option<Contact> {
+    /// Returns the contact from a linked board's hello.
+    pub(in crate::board) fn linked_contact(&self, id: &Id) -> Option<Contact> {
         self.linked.get(id).map(|linked| linked.contact.clone())
     }
 
-    /// A link to that address is up.
+    /// Returns whether a link to this address is up.
     pub(in crate::board) fn is_linked_at(&self, remote: &SocketAddr) -> bool {
         self.linked.values().any(|linked| linked.remote == *remote)
     }
 
-    /// The board that answers at an address.
+    /// Returns the id of the linked board at an address.
     pub(in crate::board) fn peer_at(&self, address: &SocketAddr) -> Option<Id> {
-        let is_there = |linked: &Linked| [linked.remote, linked.contact.endpoint].contains(address);
+        let is_there =
+            |linked: &LinkedPeer| [linked.remote, linked.contact.endpoint].contains(address);
         let mut linked = self.linked.iter();
         let there = linked.find(|(_, linked)| is_there(linked));
         there.map(|(id, _)| *id)
     }
 
-    /// The board took a link of this one's making.
+    /// Returns whether the board has accepted an outgoing link from this one.
     pub(in crate::board) fn has_reached(&self, id: &Id) -> bool {
         self.reached.contains(id)
     }
 
-    /// The board has its place among the pointers; always in mode `full`.
+    /// Returns whether this board has entered the pointer ring. Always true in mode `full`.
     pub(in crate::board) fn is_in_ring(&self) -> bool {
-        !self.is_partial() || self.has_place
+        !self.is_partial() || self.in_pointer_ring
     }
 
-    /// The boards to which links are up.
+    /// Returns the boards to which a link is up.
     pub(in crate::board) fn linked_peers(&self) -> Vec<Id> {
         self.linked.keys().copied().collect()
     }
 
-    /// The owner of these keys lays them out as this board does, as far as this board knows.
+    /// Returns whether the primary of these keys places them as this board does, as far as this
+    /// board can tell.
     pub(in crate::board) fn may_confirm(
         &mut self,
-        theirs: Agreement,
+        theirs: PlacementDigest,
         items: &[(Key, Version)],
     ) -> bool {
         let points: Vec<Id> = items.iter().map(|(key, _)| key.point()).collect();
         let Some(mine) = self.view() else {
             return false;
         };
-        // At the far end of the owner's neighbourhood the keys' copies are not known.
+        // At the far end of the primary's neighbourhood, the replicas of the keys are not known.
         !points.iter().all(|point| mine.reaches(point)) || mine.agreement(&points) == theirs
     }
 
-    /// The batch every write of an item becomes, here and for others.
-    pub(in crate::board) fn item_batch(&self, item: Item, patient: bool) -> Batch {
+    /// Builds the batch that stores an item, for both local and remote coordinators.
+    pub(in crate::board) fn item_batch(&self, item: Item, defer_sync: bool) -> Batch {
         Batch {
             changes: vec![Change::Merge(item)],
             high_water: Some(self.clock.high_water()),
-            patient,
+            patient: defer_sync,
         }
     }
 
-    /// It is in a ring of others.
+    /// Returns whether this board is in no ring, or is the only member of its ring.
     pub(in crate::board) fn is_alone(&self) -> bool {
         let roster = self.roster.as_ref().filter(|_| self.phase == Phase::Joined);
         roster.is_none_or(|roster| roster.members().count() <= 1)
     }
 
-    /// It is in this ring.
+    /// Returns whether this board is in the ring with this id.
     pub(in crate::board) fn is_ring(&self, id: &ClusterId) -> bool {
         self.ring() == Some(*id)
     }
 
-    /// The ring that it is in.
+    /// Returns the id of the ring that this board is in.
     pub(in crate::board) fn ring(&self) -> Option<ClusterId> {
         let roster = self.roster.as_ref().filter(|_| self.phase == Phase::Joined);
         roster.map(|roster| roster.cluster().id)
@@ -140,7 +144,7 @@ impl Context {
         self.roster.as_ref().is_some_and(|roster| roster.has(id))
     }
 
-    /// The placement of the roster as it is, laid out when first asked for.
+    /// Returns the placement for the current roster, computed on first use.
     pub(in crate::board) fn view(&mut self) -> Option<Arc<View>> {
         let roster = self.roster.as_ref()?;
         if self
@@ -153,11 +157,11 @@ impl Context {
         self.view.clone()
     }
 
-    /// What the boards that operate on these keys together must agree on.
+    /// Returns the placement digest that boards must agree on to operate on these keys together.
     pub(in crate::board) fn agreement<'a>(
         &mut self,
         keys: impl IntoIterator<Item = &'a Key>,
-    ) -> Agreement {
+    ) -> PlacementDigest {
         let points: Vec<Id> = keys.into_iter().map(Key::point).collect();
         match self.view() {
             Some(view) => view.agreement(&points),
@@ -165,17 +169,17 @@ impl Context {
         }
     }
 
-    pub(in crate::board) fn roster_digest(&self) -> Agreement {
+    pub(in crate::board) fn roster_digest(&self) -> PlacementDigest {
         self.roster
             .as_ref()
-            .map_or_else(Agreement::default, Roster::digest)
+            .map_or_else(PlacementDigest::default, Roster::digest)
     }
 
-    /// What [`Roster::knowledge`] says; 0 without a roster.
-    pub(in crate::board) fn knowledge(&self) -> Knowledge {
+    /// Returns [`Roster::knowledge`], or 0 without a roster.
+    pub(in crate::board) fn knowledge(&self) -> RosterDigest {
         self.roster
             .as_ref()
-            .map_or_else(Knowledge::default, Roster::knowledge)
+            .map_or_else(RosterDigest::default, Roster::knowledge)
     }
 
     pub(in crate::board) fn my_contact(&self) -> Contact {
@@ -194,12 +198,12 @@ impl Context {
         }
     }
 
-    /// Belongs to the roster and is alive.
-    pub(in crate::board) fn is_present(&self, id: &Id) -> bool {
+    /// Returns whether a board is a member and online.
+    pub(in crate::board) fn is_online(&self, id: &Id) -> bool {
         let belongs = self.roster.as_ref().is_some_and(|roster| roster.has(id));
-        // Members answer no probes of a board that was struck off, but speak with it on links.
-        let speaks = self.is_returning() && self.is_linked(id);
-        belongs && (self.detector.is_alive(id) || speaks)
+        // Members ignore the probes of a removed board, but still talk to it over links.
+        let is_reachable = self.is_rejoining() && self.is_linked(id);
+        belongs && (self.detector.is_alive(id) || is_reachable)
     }
 
     pub(in crate::board) fn member_ids(&self) -> Vec<Id> {
@@ -210,28 +214,29 @@ impl Context {
             .collect()
     }
 
-    /// Every other member that is alive.
-    pub(in crate::board) fn present_others(&self) -> Vec<Id> {
+    /// Returns all other members that are online.
+    pub(in crate::board) fn online_peers(&self) -> Vec<Id> {
         let others = self.member_ids();
         others
             .into_iter()
-            .filter(|id| *id != self.me && self.is_present(id))
+            .filter(|id| *id != self.me && self.is_online(id))
             .collect()
     }
 
-    pub(in crate::board) fn absent_members(&self) -> BTreeSet<Id> {
+    pub(in crate::board) fn offline_members(&self) -> BTreeSet<Id> {
         self.member_ids()
             .into_iter()
-            .filter(|id| !self.is_present(id))
+            .filter(|id| !self.is_online(id))
             .collect()
     }
 
-    /// The board holds copies, or is about to: it counts in quorums and majorities.
-    pub(in crate::board) fn is_holder(&self, id: &Id) -> bool {
+    /// Returns whether a board stores replicas or is about to. Only such boards count in quorums
+    /// and majorities.
+    pub(in crate::board) fn is_storage_member(&self, id: &Id) -> bool {
         self.roster.as_ref().is_some_and(|r| r.is_holder(id))
     }
 
-    pub(in crate::board) fn holder_ids(&self) -> Vec<Id> {
+    pub(in crate::board) fn storage_member_ids(&self) -> Vec<Id> {
         self.roster
             .iter()
             .flat_map(Roster::holders)
@@ -239,36 +244,41 @@ impl Context {
             .collect()
     }
 
-    /// Every other holder that is alive.
-    pub(in crate::board) fn present_holders(&self) -> Vec<Id> {
-        let mut present = self.present_others();
-        present.retain(|id| self.is_holder(id));
-        present
+    /// Returns all other storage members that are online.
+    pub(in crate::board) fn online_storage_peers(&self) -> Vec<Id> {
+        let mut online = self.online_peers();
+        online.retain(|id| self.is_storage_member(id));
+        online
     }
 
-    pub(in crate::board) fn absent_holders(&self) -> BTreeSet<Id> {
-        let mut absent = self.absent_members();
-        absent.retain(|id| self.is_holder(id));
-        absent
+    pub(in crate::board) fn offline_storage_peers(&self) -> BTreeSet<Id> {
+        let mut offline = self.offline_members();
+        offline.retain(|id| self.is_storage_member(id));
+        offline
     }
 
-    /// Boards that, when absent together, may have acknowledged a write among themselves.
+    /// Returns the size of a write quorum. This many offline boards may have acknowledged a write
+    /// among themselves.
     pub(in crate::board) fn write_quorum(&self) -> usize {
         let copies = self
             .roster
             .as_ref()
             .map_or(1, |r| usize::from(r.cluster().copies));
-        needed(copies.min(self.holder_ids().len()), Consistency::Quorum)
+        needed(
+            copies.min(self.storage_member_ids().len()),
+            Consistency::Quorum,
+        )
     }
 
-    /// This board has nothing to keep copies on.
+    /// Returns whether this board has no storage for replicas.
     pub(in crate::board) fn is_diskless(&self) -> bool {
         self.settings.diskless.is_some()
     }
 
-    /// It keeps nothing, and none that does is there: it stands for no ring.
+    /// Returns whether this board is diskless and no storage member is online. Such a board does
+    /// not represent a ring.
     pub(in crate::board) fn is_stranded(&self) -> bool {
-        self.is_diskless() && self.present_holders().is_empty()
+        self.is_diskless() && self.online_storage_peers().is_empty()
     }
 
     /// The roster's entry for a board. `None` if there is no roster or no such entry.
@@ -285,33 +295,35 @@ impl Context {
         self.roster_entry(id).map(|entry| entry.standing)
     }
 
-    /// This board may lay out operations on the key: it holds a copy, or knows the whole roster.
-    pub(in crate::board) fn knows_copies(&mut self, key: &Key) -> bool {
+    /// Returns whether this board can coordinate operations on a key: it is a replica, or knows the
+    /// whole roster.
+    pub(in crate::board) fn knows_replicas(&mut self, key: &Key) -> bool {
         let me = self.me;
         self.view()
             .is_some_and(|view| view.is_known_to(&me, &key.point()))
     }
 
-    /// The other board of a ring of two is gone, and has been for a while. Both would refuse every
-    /// write otherwise, and no third is there that could have more. What each of them is given
-    /// until they are together again has one copy; of two writes of a key the later one stands.
-    pub(in crate::board) fn is_left_alone(&self) -> bool {
-        let holders = match self.settings.writes_alone && !self.is_partial() {
-            true => self.holder_ids(),
+    /// Returns whether the other board of a ring of two has been offline for a while. This board
+    /// then writes alone: otherwise both would refuse every write, and no third board can have
+    /// newer data. Until they reconnect, each write has one replica. Of two writes to a key, the
+    /// later one wins.
+    pub(in crate::board) fn may_write_alone(&self) -> bool {
+        let members = match self.settings.writes_alone && !self.is_partial() {
+            true => self.storage_member_ids(),
             false => return false,
         };
-        let is_gone =
+        let is_down =
             |id: &Id| *id != self.me && self.counters.is_down_for(self.now.time, id, ALONE_TIME);
-        holders.len() == 2 && holders.contains(&self.me) && holders.iter().any(is_gone)
+        members.len() == 2 && members.contains(&self.me) && members.iter().any(is_down)
     }
 
-    /// The live boards around this one that keep copies.
+    /// Returns the ring pointers over the online storage members.
     pub(in crate::board) fn pointers(&mut self) -> Arc<Pointers> {
         match &self.pointers {
             Some(pointers) => pointers.clone(),
             None => {
                 let alive = match self.phase {
-                    Phase::Joined => self.present_holders(),
+                    Phase::Joined => self.online_storage_peers(),
                     _ => Vec::new(),
                 };
                 let pointers = Arc::new(match self.is_diskless() {
@@ -337,7 +349,7 @@ impl Context {
                 true => Some(self.settings.endpoint),
                 false => contact.map(|contact| contact.endpoint),
             },
-            alive: mine || self.is_present(id),
+            alive: mine || self.is_online(id),
         }
     }
 
@@ -345,7 +357,7 @@ impl Context {
         ids.iter().map(|id| self.node_ref(id)).collect()
     }
 
-    /// A board's name with the start of its id, for messages to people.
+    /// Returns a board's name and short id, for messages to users.
     pub(in crate::board) fn name_of(&self, id: &Id) -> String {
         match self.node_ref(id).name {
             Some(name) => format!("{name} ({})", id.short()),
@@ -353,7 +365,7 @@ impl Context {
         }
     }
 
-    /// The board's ring runs in mode `partial`.
+    /// Returns whether the board's ring runs in mode `partial`.
     pub(in crate::board) fn is_partial(&self) -> bool {
         let mode = self.roster.as_ref().map(|roster| roster.cluster().mode);
         mode == Some(RingMode::Partial)

@@ -1,19 +1,19 @@
-//! What every part of a board is handed: who it is, who else is there, the time it keeps, and the
-//! queues of what it wants done.
+//! The context that all parts of a board share: its identity, the membership, the clock, the timers
+//! and the output queues.
 //!
-//! A part owns its own state and never calls another. It reads here what the board knows, and asks
-//! here for what is to be done.
+//! A part owns its state and never calls another part. It reads shared state from the context and
+//! queues its outputs there.
 
 mod clock;
 mod counter;
 mod member;
 mod notice;
-mod own;
 pub(in crate::board) mod pace;
+mod sync_state;
 
 pub(in crate::board) use counter::Counters;
-pub(in crate::board) use notice::{Notice, Request, StrongPage};
-pub(in crate::board) use own::{Apart, Leaving};
+pub(in crate::board) use notice::{JoinRequest, Notice, StrongPage};
+pub(in crate::board) use sync_state::{Leaving, PartitionRecord};
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -21,7 +21,7 @@ use std::time::Duration;
 
 use super::outbox::{LinkId, Outbox};
 use crate::clock::hybrid::Hybrid;
-use crate::clock::others::Others;
+use crate::clock::others::PeerClocks;
 use crate::consensus::Election;
 use crate::detector::strategy::Strategy;
 use crate::detector::{Detector, Peer};
@@ -30,128 +30,128 @@ use crate::placement::View;
 use crate::ring::Pointers;
 use crate::ring::structure::Structure;
 use crate::roster::Roster;
-use pace::Pace;
+use pace::Pacer;
 use roundel_base::call::{CallError, CallId, Unavailability};
 use roundel_base::endpoint::{Name, SocketAddr};
 use roundel_base::id::Id;
 use roundel_base::item::Key;
-use roundel_base::member::{Contact, Life, RingMode};
-use roundel_base::pointer::AskId;
+use roundel_base::member::{Contact, IncarnationId, RingMode};
+use roundel_base::pointer::QueryId;
 use roundel_base::rng::{Rng, RngExt};
 use roundel_base::store::{Batch, Load, LoadId, StoreId};
 use roundel_base::table::Table;
 use roundel_base::time::{Now, Time};
-use roundel_wire::peer::{Agreement, SyncRequest};
+use roundel_wire::peer::{PlacementDigest, SyncRequest};
 
-/// What a board is started with.
+/// The configuration that a board starts with.
 pub struct Settings {
-    /// What people call it.
+    /// The board's display name.
     pub name: Name,
-    /// Only boards of this cluster name meet.
+    /// The board only connects to boards with this cluster name.
     pub cluster_name: Name,
-    /// Its own address and port.
+    /// The board's own address and port.
     pub endpoint: SocketAddr,
-    /// Durable count of its starts.
+    /// The number of this start, counted durably.
     pub boot: u64,
-    /// Drawn for this start.
-    pub life: Life,
-    /// Its software version.
+    /// The incarnation: a random value generated for this start.
+    pub life: IncarnationId,
+    /// The software version.
     pub version: String,
-    /// How it addresses its neighbours.
+    /// The overlay structure that determines the board's neighbours.
     pub structure: Box<dyn Structure>,
-    /// How the ring is computed, if this board founds it; a joiner takes the ring's.
+    /// The ring mode if this board founds a ring. A joiner adopts the mode of the ring.
     pub ring_mode: RingMode,
-    /// When it takes another board for suspect; each detector gets a fresh one of its kind.
+    /// The strategy for suspecting other boards. Each detector gets a fresh instance.
     pub suspicion: Box<dyn Strategy>,
-    /// Members absent for this long are given up, if a majority of the roster says so.
+    /// Members that are offline for this long are removed, if a majority of the roster agrees.
     pub grace_time: Duration,
-    /// Of a ring of two, the board that is left takes writes by itself.
+    /// In a ring of two, lets the remaining board accept writes while the other is offline.
     pub writes_alone: bool,
-    /// How long every board must have confirmed a tombstone before it goes
-    /// ([`limit::TOMBSTONE_AGE`](roundel_base::limit::TOMBSTONE_AGE) unless configured).
+    /// Time for which every board must have confirmed a tombstone before it is collected. The
+    /// default is [`limit::TOMBSTONE_AGE`](roundel_base::limit::TOMBSTONE_AGE).
     pub tombstone_age: Duration,
-    /// What it does as a candidate that meets a better log of the strong keys.
+    /// The behaviour of a candidate that meets a voter with a more recent log of the strong keys.
     pub election: Election,
-    /// Why it has nothing to keep copies on, in words; none: it keeps them.
+    /// The reason why the board has no storage for replicas, or `None` if it has storage.
     pub diskless: Option<String>,
-    /// Where its keys come from.
+    /// The source of the board's cluster keys.
     pub keys: Origin,
 }
 
-/// How far the board is with belonging to a ring.
+/// The board's progress in belonging to a ring.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(in crate::board) enum Phase {
     /// The store is not open yet.
     Starting,
-    /// The store cannot be opened; the board serves nothing.
+    /// The store cannot be opened, so the board serves no requests.
     Failed(String),
-    /// It belongs to nothing and looks for a ring.
+    /// The board is in no ring and is looking for one.
     Alone,
-    /// It belongs (its standing is in the roster).
+    /// The board is in a ring. Its standing is in the roster.
     Joined,
-    /// It left and waits to be told otherwise.
+    /// The board has left, and stays out until it is told to join.
     Departed,
 }
 
-/// How far a board is that was struck off.
+/// Progress of a removed board that is rejoining its ring.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(in crate::board) enum Returning {
-    /// It was not, or is back.
+pub(in crate::board) enum Rejoin {
+    /// The board was not removed, or has rejoined.
     #[default]
     No,
-    /// It offers what the ring cannot know.
+    /// The board offers the writes that the ring cannot have seen.
     Offering,
-    /// It drops the rest, and then joins anew.
+    /// The board drops its remaining items, and then joins as a new member.
     Discarding,
 }
 
-/// What is due at a time; handlers look at the state and do nothing when it has passed.
+/// A timer. Handlers check the current state and ignore a timer that is obsolete.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(in crate::board) enum Timer {
     LinkOpen(LinkId),
     LinkIdle,
     Operation(u64),
     RingCall(u64),
-    Consider,
-    Greet(Id),
+    Bootstrap,
+    Connect(Id),
     Reconnect,
     Gossip,
     Flush,
-    Handover,
-    Ask,
+    Handoff,
+    RequestRanges,
     LeaveDeadline,
     Persist,
     Tick,
     Enter,
-    GiveUp,
+    Removal,
     Pace,
     AntiEntropy,
     Comparison(u64),
     HintReview,
     Discard,
     Keys,
-    Keep,
+    KeyringRetry,
     Rotation,
     Privacy,
-    Unknown,
+    VerifyUnknown,
     Code,
     CallBack,
     Strong,
     Program,
-    Duty,
+    Schedule,
     Sweep,
 }
 
-/// What another board holds of a page.
+/// The items of a page that the scanning board already holds.
 #[derive(Clone, Debug)]
-pub(in crate::board) struct Held {
-    /// Up to this key; none: to the end.
+pub(in crate::board) struct PeerPage {
+    /// The last key of that page. `None` means to the end.
     pub(in crate::board) until: Option<Key>,
     /// The first eight bytes of each item's digest.
-    pub(in crate::board) marks: Vec<[u8; 8]>,
+    pub(in crate::board) digests: Vec<[u8; 8]>,
 }
 
-/// What a load was for.
+/// The purpose of a pending load.
 #[derive(Clone, Debug)]
 pub(in crate::board) enum LoadPurpose {
     LocalRead(u64),
@@ -164,22 +164,22 @@ pub(in crate::board) enum LoadPurpose {
         from: Id,
         call: u64,
     },
-    /// A page for a board that holds a part of it.
+    /// A page for a board that already holds some of its items.
     PeerDiffering {
         from: Id,
         call: u64,
-        held: Held,
+        peer_page: PeerPage,
     },
     /// A large value of such a page.
-    PeerDiffers {
+    PeerValue {
         task: u64,
         position: usize,
         key: Key,
     },
     ScanLocal(u64),
-    HandoverPage,
-    /// The value that this write of a hand-over carries.
-    HandoverItem(u64),
+    HandoffPage,
+    /// The value for this write of a handoff.
+    HandoffItem(u64),
     Discard,
     Compare {
         task: u64,
@@ -193,63 +193,63 @@ pub(in crate::board) enum LoadPurpose {
     },
     TombstoneCount,
     TombstonePage,
-    /// An item whose stamp is too far ahead.
-    Renewal(Key),
+    /// An item whose timestamp is too far in the future.
+    Restamp(Key),
     StrongRows,
     /// A page of keys for triggers.
     Sweep,
 }
 
-/// How this board accepted a write: as a copy, or as a hint for an absent board.
+/// A write that this board accepted, as a replica or as a hint for an offline board.
 #[derive(Clone, Debug)]
-pub(in crate::board) struct Accepted {
-    /// Under this key.
+pub(in crate::board) struct AcceptedWrite {
+    /// The key that was written.
     pub(in crate::board) key: Key,
-    /// Kept for an absent board.
+    /// The write is a hint for an offline board.
     pub(in crate::board) hint: bool,
-    /// What the key's copies agreed on then ([`View::agreement`]).
-    pub(in crate::board) agreement: Agreement,
+    /// The placement digest of the key at the time of the write ([`View::agreement`]).
+    pub(in crate::board) agreement: PlacementDigest,
 }
 
-/// What a store was for.
+/// The purpose of a pending store.
 #[derive(Clone, Debug)]
 pub(in crate::board) enum StorePurpose {
     LocalWrite {
         operation: u64,
         attempt: u32,
-        accepted: Accepted,
+        accepted: AcceptedWrite,
     },
     PeerWrite {
         from: Id,
         operation: u64,
-        accepted: Accepted,
+        accepted: AcceptedWrite,
     },
     Roster,
     Dropped(usize),
     Discarded,
     Collected,
-    /// What the store carries about damage to it.
-    Mark,
-    /// A batch of the voters' machine.
+    /// The metas that record damage to the store.
+    DamageMark,
+    /// A batch of the consensus machine.
     Strong(u64),
     StrongNote,
-    /// This board's word for the group that this one begins.
-    StrongWord(Id),
+    /// This board's promise to join the voter group that the given board is founding.
+    StrongPromise(Id),
     StrongFounded,
     Program,
-    /// How far long timers are.
-    DutyNote,
+    /// The progress of long timers.
+    Schedule,
 }
 
-/// Why a ring call was made.
+/// The purpose of a ring call.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(in crate::board) enum CallPurpose {
     Join,
     Exchange,
-    GiveUp,
-    /// A step of counting the ring's boards.
-    Count,
-    /// A copy refused an operation because its roster differs.
+    RemovalVote,
+    /// A step of a census.
+    Census,
+    /// A roster exchange after a replica refused this operation.
     ExchangeFor(u64),
     List {
         scan: u64,
@@ -258,42 +258,42 @@ pub(in crate::board) enum CallPurpose {
     Walk {
         scan: u64,
     },
-    Relay(CallId),
-    /// A question of the machine of mode `partial`.
-    Ask(AskId),
-    /// An operation handed to the board that coordinates it.
-    Operate(u64),
+    Forward(CallId),
+    /// A pointer request in mode `partial`.
+    Pointers(QueryId),
+    /// An operation that is delegated to its coordinator.
+    Delegate(u64),
 }
 
-/// How often a board alone looks at what it has heard.
-pub(in crate::board) const CONSIDER_PERIOD: Duration = Duration::from_millis(100);
+/// Interval at which a board without a ring reviews its discovery hints.
+pub(in crate::board) const BOOTSTRAP_PERIOD: Duration = Duration::from_millis(100);
 
-/// After the last store of a leave, whoever has not heard of it is not waited for longer.
+/// Time that a leaving board waits for the others after its final store.
 pub(in crate::board) const LEAVE_CONFIRM_TIME: Duration = Duration::from_secs(1);
 
-/// A link that is up.
+/// The active link to a peer.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(in crate::board) struct Linked {
+pub(in crate::board) struct LinkedPeer {
     pub(in crate::board) link: LinkId,
-    /// Where it leads.
+    /// The remote address of the link.
     pub(in crate::board) remote: SocketAddr,
-    /// How the board introduced itself.
+    /// The contact from the peer's hello.
     pub(in crate::board) contact: Contact,
-    /// It compares what it holds without sending values ([`VERSION_HEADS`]).
+    /// The peer can compare items without sending values ([`VERSION_HEADS`]).
     ///
     /// [`VERSION_HEADS`]: crate::session::VERSION_HEADS
-    pub(in crate::board) knows_heads: bool,
-    /// When something was last sent by it.
-    pub(in crate::board) used: Time,
+    pub(in crate::board) supports_heads: bool,
+    /// Time of the last send on the link.
+    pub(in crate::board) last_used: Time,
 }
 
-/// What all parts share.
+/// The state that all parts share.
 pub(in crate::board) struct Context {
     /// The time of the input that is being handled. Every `Board::handle_*` that is given a time
     /// sets it first.
     pub(in crate::board) now: Now,
     pub(in crate::board) settings: Settings,
-    /// The numbers that this board lists in its hello.
+    /// The protocol numbers that this board lists in its hello.
     pub(in crate::board) protocols: Vec<u8>,
     pub(in crate::board) me: Id,
     pub(in crate::board) rng: Rng,
@@ -301,51 +301,51 @@ pub(in crate::board) struct Context {
     pub(in crate::board) out: Outbox,
     pub(in crate::board) timers: BTreeSet<(Time, Timer)>,
     pub(in crate::board) phase: Phase,
-    pub(in crate::board) returning: Returning,
+    pub(in crate::board) rejoin: Rejoin,
     pub(in crate::board) leaving: Leaving,
-    /// From whom it is apart; none: whatever it holds the ring holds too.
-    pub(in crate::board) apart: Option<Apart>,
-    /// Holders to ask although this board is a member: it or they were away.
-    pub(in crate::board) unheard: BTreeSet<Id>,
-    /// This board was away, or copies were lost: until enough others have been heard it may lack
-    /// acknowledged writes.
-    pub(in crate::board) resumed: bool,
-    /// So many boards were absent that they could acknowledge writes without this one.
+    /// The current partition. `None` means that the ring has every item that this board has.
+    pub(in crate::board) partition: Option<PartitionRecord>,
+    /// Storage members to request missed writes from, because they or this board were offline.
+    pub(in crate::board) unsynced: BTreeSet<Id>,
+    /// This board was offline, or replicas were lost. It may lack acknowledged writes until it has
+    /// synced with enough other boards.
+    pub(in crate::board) is_catching_up: bool,
+    /// Enough boards were offline to have acknowledged writes without this one.
     pub(in crate::board) was_split: bool,
-    /// It was emptied after damage, and has not heard of everybody.
-    pub(in crate::board) is_emptied: bool,
-    /// When it came back to its ring.
-    pub(in crate::board) back: Time,
+    /// The store was emptied after damage, and the board has not synced with enough others yet.
+    pub(in crate::board) is_resyncing: bool,
+    /// Time at which the board resumed its membership.
+    pub(in crate::board) resumed_at: Time,
     pub(in crate::board) roster: Option<Roster>,
-    /// The newest store of the roster, until it has returned: it must be on flash before anything
-    /// that follows from it leaves.
+    /// The latest pending store of the roster. Messages that depend on the roster wait until it is
+    /// durable.
     pub(in crate::board) roster_storing: Option<StoreId>,
     pub(in crate::board) view: Option<Arc<View>>,
     pub(in crate::board) pointers: Option<Arc<Pointers>>,
     pub(in crate::board) detector: Detector,
-    /// The newest link to each board that is up.
-    pub(in crate::board) linked: Table<Id, Linked>,
-    /// Boards that took a link of this one's making.
+    /// The newest established link to each peer.
+    pub(in crate::board) linked: Table<Id, LinkedPeer>,
+    /// Boards that have accepted an outgoing link from this board.
     pub(in crate::board) reached: BTreeSet<Id>,
-    /// Mode `partial`: it has its place among the pointers.
-    pub(in crate::board) has_place: bool,
-    /// All that is held here is being dropped.
+    /// Mode `partial`: this board has entered the pointer ring.
+    pub(in crate::board) in_pointer_ring: bool,
+    /// All local items are being dropped.
     pub(in crate::board) is_discarding: bool,
-    /// Items that wait for their copies.
+    /// Number of items that wait for handoff to their replicas.
     pub(in crate::board) items_waiting: u64,
     pub(in crate::board) clock: Hybrid,
-    /// What the others' clocks say.
-    pub(in crate::board) peer_clocks: Others,
+    /// The wall clocks that other boards have reported.
+    pub(in crate::board) peer_clocks: PeerClocks,
     pub(in crate::board) loads: BTreeMap<LoadId, LoadPurpose>,
     pub(in crate::board) stores: BTreeMap<StoreId, StorePurpose>,
-    pub(in crate::board) pace: Pace,
+    pub(in crate::board) pace: Pacer,
     pub(in crate::board) counters: Counters,
-    /// What parts have to tell each other.
+    /// Notices between parts that await dispatch.
     pub(in crate::board) notices: VecDeque<Notice>,
 }
 
 impl Context {
-    /// A board whose store is not open yet.
+    /// Creates the context of a board whose store is not open yet.
     pub(in crate::board) fn new(
         settings: Settings,
         me: Id,
@@ -371,28 +371,28 @@ impl Context {
             out: Outbox::default(),
             timers: BTreeSet::new(),
             phase: Phase::Starting,
-            returning: Returning::No,
+            rejoin: Rejoin::No,
             leaving: Leaving::No,
-            apart: None,
-            unheard: BTreeSet::new(),
-            resumed: false,
+            partition: None,
+            unsynced: BTreeSet::new(),
+            is_catching_up: false,
             was_split: false,
-            is_emptied: false,
-            back: Time::ZERO,
+            is_resyncing: false,
+            resumed_at: Time::ZERO,
             roster: None,
             roster_storing: None,
             view: None,
             pointers: None,
             linked: Table::new(),
             reached: BTreeSet::new(),
-            has_place: false,
+            in_pointer_ring: false,
             is_discarding: false,
             items_waiting: 0,
             clock: Hybrid::default(),
-            peer_clocks: Others::default(),
+            peer_clocks: PeerClocks::default(),
             loads: BTreeMap::new(),
             stores: BTreeMap::new(),
-            pace: Pace::default(),
+            pace: Pacer::default(),
             counters: Counters::default(),
             notices: VecDeque::new(),
         }
@@ -416,7 +416,7 @@ impl Context {
         self.timers.insert((at, timer));
     }
 
-    /// Arms a timer of which there is one.
+    /// Arms a timer, replacing any earlier instance of it.
     pub(in crate::board) fn rearm(&mut self, at: Time, timer: Timer) {
         self.timers.retain(|(_, other)| *other != timer);
         self.timers.insert((at, timer));
@@ -434,7 +434,7 @@ impl Context {
         Duration::from_millis(self.rng.random_range(low..=high))
     }
 
-    /// The board is in a ring.
+    /// Fails unless the board is in a ring.
     pub(in crate::board) fn check_ring(&self) -> Result<(), CallError> {
         self.check_store()?;
         match self.phase {

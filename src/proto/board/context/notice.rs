@@ -1,5 +1,5 @@
-//! What a part tells the others: queued here, and handed on by the board once the part has
-//! returned, so that nothing a part does can come back to it while it is at work.
+//! Notices between parts, and helpers for sending. The board dispatches a queued notice only after
+//! the part has returned, so a part is never re-entered.
 
 use std::collections::BTreeMap;
 use std::collections::BTreeSet;
@@ -14,13 +14,13 @@ use roundel_base::id::Id;
 use roundel_base::item::{Item, Key};
 use roundel_base::member::{ClusterId, Contact};
 use roundel_base::store::StoreId;
-use roundel_base::strong::request::Tenure;
+use roundel_base::strong::request::LeaseInfo;
 use roundel_base::version::{Stamp, Version};
 use roundel_wire::peer::{EncodeError, Message, Refusal, RingCall};
 
-/// A request to be admitted that waits for a way to its sender.
+/// A join request that waits until its sender is confirmed to be reachable.
 #[derive(Debug)]
-pub(in crate::board) struct Request {
+pub(in crate::board) struct JoinRequest {
     pub(in crate::board) call: u64,
     pub(in crate::board) membership: (u32, Option<ClusterId>),
     pub(in crate::board) diskless: bool,
@@ -30,143 +30,143 @@ pub(in crate::board) struct Request {
 #[derive(Debug)]
 pub(in crate::board) struct StrongPage {
     pub(in crate::board) items: Vec<Item>,
-    /// Names among them that are ordinary keys.
+    /// Keys in this range that are ordinary keys despite their names.
     pub(in crate::board) ordinary: Vec<Key>,
-    /// Those that go with a lease.
-    pub(in crate::board) leased: BTreeMap<Key, Tenure>,
-    /// There are more after this one.
+    /// Keys that are attached to a lease.
+    pub(in crate::board) leased: BTreeMap<Key, LeaseInfo>,
+    /// The key after which the next page starts, if there is one.
     pub(in crate::board) next: Option<Key>,
 }
 
-/// Something that another part is to know or to do.
+/// An event or a command for another part.
 #[derive(Debug)]
 pub(in crate::board) enum Notice {
-    /// A frame for a board to which no link is up.
+    /// Send a frame to a board to which no link is up.
     Frame {
         to: Id,
         bytes: Bytes,
         after: Option<StoreId>,
     },
-    /// A request for this board could not be encoded; `reply` stands for its error reply.
+    /// A request to this board could not be encoded. `reply` substitutes for its error reply.
     Unsent { to: Id, reply: Box<Message> },
-    /// A call to another board.
+    /// Call another board.
     Call {
         to: Id,
         body: RingCall,
         purpose: CallPurpose,
     },
-    /// Open a link to an address, unless so many are on their way.
+    /// Open a link to an address, unless `opening_max` links are already being opened.
     Open {
         remote: SocketAddr,
         wanted: Option<Id>,
         opening_max: usize,
     },
-    /// Open a link to a board that is known by one of its own.
+    /// Open an outgoing link to a board that is known only from an incoming one.
     CallBack(Id),
-    /// The same, unless it is being called.
+    /// Like `CallBack`, unless a call-back is already in progress.
     CallBackAgain(Id),
     /// The board cannot be reached.
     Unreachable(Id),
-    /// No link to this address could be had, at which nobody was expected.
-    NobodyAt(SocketAddr),
-    /// A link is gone.
-    LinkGone(LinkId),
-    /// The board that asked to be admitted has taken a link of this one's making.
-    Reached { id: Id, request: Request },
+    /// A link to this address failed, and no particular board was expected there.
+    ConnectFailed(SocketAddr),
+    /// A link was closed.
+    LinkClosed(LinkId),
+    /// The sender of a join request has accepted an outgoing link from this board.
+    Reached { id: Id, request: JoinRequest },
     /// Close every link.
     DropLinks,
     /// Close the links to this board.
     DropLinksTo(Id),
-    /// The board holds a write of this stamp on its medium, by its own word.
+    /// The board has acknowledged that it stored a write with this timestamp.
     Acknowledged { by: Id, stamp: Stamp },
-    /// Two versions of a key met.
-    VersionsMet {
+    /// Two different versions of a key were compared.
+    VersionsDiffer {
         key: Key,
         one: Version,
         other: Version,
     },
-    /// A copy missed a write that nobody keeps a hint of.
-    CopyLags { copy: Id, key: Key },
-    /// Items may lie where they do not belong.
-    HandoverWanted,
-    /// The same, and nothing that was waited for is any longer.
-    HandoverHurried,
-    /// A hand-over under way comes to nothing.
-    HandoverAbandoned,
-    /// The board is to be compared with.
+    /// A replica missed a write for which no hint is stored.
+    ReplicaLags { replica: Id, key: Key },
+    /// Items may be misplaced, so a handoff is needed.
+    HandoffWanted,
+    /// Like `HandoffWanted`, and any backoff is cancelled.
+    HandoffUrgent,
+    /// Abort the handoff in progress.
+    HandoffAborted,
+    /// The board may lack items and needs anti-entropy.
     Lagging(Id),
-    /// A board that holds copies went down: what the others hold is to be compared.
-    CopiesInDoubt,
-    /// The board is down, and hints count in its place.
-    CopyGone(Id),
-    /// Drop all that is held here.
+    /// A storage member went down, so the remaining replicas must be compared.
+    CompareReplicas,
+    /// The board is down, and hints replace it.
+    ReplicaDown(Id),
+    /// Drop all local items.
     Discard,
-    /// Look up who coordinates this operation.
+    /// Look up the coordinator of this operation.
     LookUp { operation: u64, key: Key },
-    /// The others refuse what is here under the key: it is stamped too far ahead.
-    StampAhead(Key),
-    /// Nobody that this board knows is to hold these items.
+    /// Other boards refuse the local item under this key because of its future timestamp.
+    FutureStamp(Key),
+    /// This board does not know the replicas of these items.
     Strays(Vec<(Key, Version)>),
-    /// These boards have all that they should hold of this one.
+    /// These boards have all of this board's items that they should hold.
     UpToDate(BTreeSet<Id>),
     /// Entries of the roster changed.
     EntriesChanged,
     /// Mode `partial`: the roster changed.
     NeighbourhoodChanged,
-    /// This board came into a ring that may have an owner.
-    OwnerJoined,
-    /// Tell this member the owner's credential.
-    TellOwner(Id),
-    /// The board is told of by another, or said so itself.
-    Learnt(Box<Contact>),
-    /// The board is there.
-    HeardOf(Id),
+    /// This board joined a ring that may have its own owner's credential.
+    YieldCredential,
+    /// Send the owner's credential to this member, and compare programs with it.
+    GossipWith(Id),
+    /// A contact was received, from the board itself or from another one.
+    ContactLearnt(Box<Contact>),
+    /// The board is online.
+    PeerOnline(Id),
     /// This board has founded a ring.
     RingFounded,
-    /// It is back in its ring.
+    /// This board has resumed its membership.
     RingResumed,
-    /// It was admitted by the sponsor; `anew`: it comes from another ring.
+    /// The sponsor has admitted this board. `anew` is set if it comes from another ring.
     RingEntered { sponsor: Id, anew: bool },
-    /// It leaves the ring's pointers.
+    /// This board leaves the pointer ring.
     RingLeft { orderly: bool },
-    /// A call to join ends well.
-    JoinEnds(CallId),
-    /// The board is about to leave in order.
-    LeaveBegins,
-    /// It leaves and holds nothing.
-    LeavesWithNothing,
-    /// It stays after all.
-    LeaveReverts,
-    /// It has left, and this call asked for it.
-    LeaveEnds(CallId),
-    /// What others lack is known: the board may leave.
+    /// A join call has succeeded.
+    JoinDone(CallId),
+    /// This board is about to leave in an orderly way.
+    LeaveStarted,
+    /// This board leaves and has no items to hand off.
+    DisklessLeave,
+    /// The leave was cancelled.
+    LeaveCancelled,
+    /// The leave that this call requested is complete.
+    LeaveDone(CallId),
+    /// The comparisons before a leave are complete, so the board may announce it.
     ReadyToLeave,
-    /// All that this board held is on its other copies.
-    HandedOver,
-    /// Scan the ring, for this board itself.
+    /// All of this board's items are on their other replicas.
+    HandoffDone,
+    /// Scan the ring on this board's own behalf.
     Scan { call: CallId, page: PageRequest },
-    /// The strong keys of a scan's page; none: nobody could say.
+    /// The strong keys for a scan's page, or `None` if no voter could provide them.
     StrongPage { scan: u64, page: Option<StrongPage> },
     /// A timer of this version has fired for the last time.
-    TimerOver { name: String, version: Version },
-    /// This board, as the leader, has removed strong keys whose leases ran out.
+    TimerFinished { name: String, version: Version },
+    /// This board, as the leader, has removed strong keys whose leases expired.
     KeysExpired { keys: Vec<Key>, version: Version },
-    /// A call on a key that is an ordinary one in this ring.
+    /// A call on a key that is an ordinary key in this ring.
     Ordinary { id: CallId, call: Box<Call> },
 }
 
 impl Context {
-    /// Tells the other parts.
+    /// Queues a notice for the other parts.
     pub(in crate::board) fn notify(&mut self, notice: Notice) {
         self.notices.push_back(notice);
     }
 
-    /// Sends to a board.
+    /// Sends a message to a board.
     pub(in crate::board) fn send(&mut self, to: &Id, message: &Message) {
         self.send_after(to, message, None);
     }
 
-    /// Sends once the store has returned.
+    /// Sends a message to a board once the store `after` has completed.
     pub(in crate::board) fn send_after(
         &mut self,
         to: &Id,
@@ -182,7 +182,7 @@ impl Context {
         };
         match self.linked.get_mut(to) {
             Some(linked) => {
-                linked.used = self.now.time;
+                linked.last_used = self.now.time;
                 self.out.transmits.push_back(Transmit {
                     to: Route::Link(linked.link),
                     bytes,
@@ -219,7 +219,7 @@ impl Context {
         self.call(with, RingCall::Digest(digest), CallPurpose::Exchange);
     }
 
-    /// Sends the whole roster to a board and takes its answer.
+    /// Sends the whole roster to a board and merges its reply.
     pub(in crate::board) fn push_roster(&mut self, to: &Id, purpose: CallPurpose) {
         if let Some(roster) = &self.roster {
             let body = RingCall::Roster {
@@ -230,12 +230,12 @@ impl Context {
         }
     }
 
-    /// Opens a link to an address, unless one is on its way.
+    /// Opens a link to an address, unless one is already being opened.
     pub(in crate::board) fn open_link(&mut self, remote: SocketAddr, wanted: Option<Id>) {
         self.open_link_unless_busy(remote, wanted, usize::MAX);
     }
 
-    /// The same, if fewer links than that are on their way.
+    /// Like `open_link`, but only while fewer than `opening_max` links are being opened.
     pub(in crate::board) fn open_link_unless_busy(
         &mut self,
         remote: SocketAddr,
@@ -249,20 +249,20 @@ impl Context {
         });
     }
 
-    /// Drops all that is held here; `is_discarding` says until when.
+    /// Drops all local items. `is_discarding` stays set until that is complete.
     pub(in crate::board) fn discard(&mut self) {
         self.is_discarding = true;
         self.notify(Notice::Discard);
     }
 
-    /// Remembers where a board is.
+    /// Caches a board's contact for routing.
     pub(in crate::board) fn learn(&mut self, contact: Contact) {
-        self.notify(Notice::Learnt(Box::new(contact)));
+        self.notify(Notice::ContactLearnt(Box::new(contact)));
     }
 
-    /// Takes this board's place in the ring, next to its sponsor.
+    /// Enters the pointer ring next to the sponsor.
     pub(in crate::board) fn enter_ring(&mut self, sponsor: Id, anew: bool) {
-        self.has_place &= !anew;
+        self.in_pointer_ring &= !anew;
         self.notify(Notice::RingEntered { sponsor, anew });
     }
 

@@ -1,42 +1,42 @@
-//! How fast items are handed over: as fast as they are taken while no client waits, and at a
-//! bounded rate of bytes while some do, so that restoring copies never starves clients.
+//! Rate limit for handoff. Items are sent at full speed while there are no clients, and at a
+//! bounded byte rate otherwise, so that repair never starves clients.
 //!
-//! A bucket of bytes (a leaky bucket as a meter, ITU-T I.371): sending takes from it, time fills
-//! it. An item larger than what is in it may be sent when the bucket is full, and the debt is paid
-//! by waiting, so that every item gets its turn.
+//! The limiter is a token bucket of bytes (the leaky bucket as a meter, ITU-T I.371): sending
+//! drains it and time refills it. An item larger than the bucket may be sent when the bucket is
+//! full. The debt is paid by waiting, so every item is sent eventually.
 
 use roundel_base::limit;
 use roundel_base::time::Time;
 
-/// Bytes a board sends in hand-overs.
+/// Rate limiter for the bytes that a board sends in handoffs.
 #[derive(Debug, Default)]
-pub(in crate::board) struct Pace {
-    /// What was sent ahead of the rate, as time: the bucket is empty until then.
+pub(in crate::board) struct Pacer {
+    /// The bucket is empty until this time, which accounts for bytes sent ahead of the rate.
     paid_until: Time,
-    client: Option<Time>,
+    last_client: Option<Time>,
 }
 
-impl Pace {
-    /// A client's operation touched this board.
+impl Pacer {
+    /// Records that a client operation has used this board.
     pub(in crate::board) fn note_client(&mut self, now: Time) {
-        self.client = Some(now);
+        self.last_client = Some(now);
     }
 
-    /// Clients are being served, or were a moment ago.
-    pub(in crate::board) fn is_shared(&self, now: Time) -> bool {
+    /// Returns whether clients were served recently.
+    pub(in crate::board) fn has_clients(&self, now: Time) -> bool {
         let recent = |at: Time| now.since(at) < limit::HANDOVER_CLIENT_TIME;
-        self.client.is_some_and(recent)
+        self.last_client.is_some_and(recent)
     }
 
-    /// Takes so many bytes, or says when they can be had.
+    /// Takes `bytes` from the bucket, or returns the time at which to try again.
     pub(in crate::board) fn take(&mut self, now: Time, bytes: usize) -> Result<(), Time> {
-        if !self.is_shared(now) {
+        if !self.has_clients(now) {
             self.paid_until = now;
             return Ok(());
         }
         let burst = time_of(limit::HANDOVER_BURST_BYTES);
         if self.paid_until > now + burst {
-            // It can be had once the debt is down to a burst.
+            // Sending may continue once the debt is down to one burst.
             return Err(Time(self.paid_until.0 - burst.as_micros() as u64));
         }
         self.paid_until = self.paid_until.max(now) + time_of(bytes as u64);
@@ -54,14 +54,14 @@ mod tests {
     use std::time::Duration;
 
     #[test]
-    fn without_clients_there_is_no_bound() {
-        let mut pace = Pace::default();
+    fn rate_is_unlimited_without_clients() {
+        let mut pace = Pacer::default();
         assert!((0..1_000).all(|_| pace.take(Time(5), 1_000_000).is_ok()));
     }
 
     #[test]
-    fn with_clients_bytes_are_sent_at_the_rate_after_a_burst() {
-        let mut pace = Pace::default();
+    fn rate_is_limited_after_a_burst_with_clients() {
+        let mut pace = Pacer::default();
         let (item, seconds) = (10_000, 10);
         let (mut now, mut sent) = (Time(0), 0);
         while now < Time(seconds * 1_000_000) {
@@ -81,8 +81,8 @@ mod tests {
     }
 
     #[test]
-    fn largest_item_gets_its_turn_and_the_rate_holds_after_it() {
-        let mut pace = Pace::default();
+    fn largest_item_is_sent_and_paid_for_afterwards() {
+        let mut pace = Pacer::default();
         pace.note_client(Time(0));
         assert!(pace.take(Time(0), limit::VALUE_BYTES_MAX).is_ok());
         let at = pace.take(Time(0), 1).unwrap_err();
@@ -94,10 +94,10 @@ mod tests {
     }
 
     #[test]
-    fn a_while_after_the_last_client_the_bound_ends() {
-        let mut pace = Pace::default();
+    fn limit_ends_after_clients_go_idle() {
+        let mut pace = Pacer::default();
         pace.note_client(Time(0));
-        assert!(pace.is_shared(Time(1)));
-        assert!(!pace.is_shared(Time(0) + limit::HANDOVER_CLIENT_TIME));
+        assert!(pace.has_clients(Time(1)));
+        assert!(!pace.has_clients(Time(0) + limit::HANDOVER_CLIENT_TIME));
     }
 }

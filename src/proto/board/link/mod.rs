@@ -1,21 +1,21 @@
-//! Links: streams to other boards, opened when there is something to say, believed after a hello.
+//! Links: streams to other boards, opened on demand and authenticated by a hello.
 //!
-//! Two boards that open links to each other at once keep both; each sends on the newest one that
-//! is up. Messages for a board whose link is not up yet wait in a bounded queue; when the link
-//! cannot be had, whatever waited for that board fails at once instead of running into its
-//! deadline.
+//! Two boards that connect to each other simultaneously keep both links, and each sends on the
+//! newest one that is up. Messages for a board whose link is not up yet wait in a bounded queue. If
+//! the link cannot be established, everything that waits for that board fails at once instead of
+//! timing out.
 
-pub(super) mod talk;
-mod way;
+mod route;
+pub(super) mod session;
 
-pub(super) use way::is_of_use;
+pub(super) use route::is_routable;
 
 use std::time::Duration;
 
 use bytes::Bytes;
 
-use self::talk::Talk;
-use super::context::{Context, Linked, Notice, Phase, Timer};
+use self::session::LinkSession;
+use super::context::{Context, LinkedPeer, Notice, Phase, Timer};
 use super::outbox::{LinkCommand, LinkId, Route, Transmit};
 use crate::session::{Handshake, VERSION_HEADS};
 use roundel_base::endpoint::SocketAddr;
@@ -28,22 +28,22 @@ use roundel_base::time::Time;
 use roundel_wire::frame::Frame;
 use roundel_wire::peer::{Hello, Message, MessageError, RingCall, RosterState};
 
-/// Addresses of this very process that are remembered.
-const OURSELVES_MAX: usize = 64;
-/// How often idle links are looked for.
+/// Maximum number of remembered addresses that lead to this process itself.
+const OWN_ADDRESSES_MAX: usize = 64;
+/// Interval between checks for idle links.
 pub(super) const SWEEP_PERIOD: Duration = Duration::from_secs(30);
 
-/// What the driver tells of a stream.
+/// An event on a stream, reported by the driver.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LinkEvent {
-    /// A stream this board asked for is open.
+    /// An outgoing stream is connected.
     Opened,
-    /// Another board opened one; the id is the driver's, with [`LinkId::INCOMING`] set.
+    /// Another board has connected. The driver allocates the id, with [`LinkId::INCOMING`] set.
     Accepted {
-        /// The other end.
+        /// The peer's address.
         remote: SocketAddr,
     },
-    /// A whole frame arrived.
+    /// A complete frame has arrived.
     Frame(Frame),
     /// The stream is closed, or could not be opened.
     Closed,
@@ -53,8 +53,8 @@ pub enum LinkEvent {
 pub(super) enum State {
     Opening,
     Hello(Box<Handshake>),
-    /// There is no key in common: only sealed keys and steps of a one-time code go this way, until
-    /// the boards have agreed.
+    /// The boards share no key. Until they do, the link carries only sealed keys and the steps of a
+    /// one-time code.
     Pairing(Id),
     Up(Id),
 }
@@ -62,12 +62,12 @@ pub(super) enum State {
 #[derive(Debug)]
 pub(super) struct Link {
     pub(super) remote: SocketAddr,
-    /// Opened to reach this board, if it was known.
+    /// The board that the link was opened to reach, if known.
     pub(super) wanted: Option<Id>,
     pub(super) state: State,
-    /// Since the hello is over.
-    pub(super) talk: Option<Talk>,
-    used: Time,
+    /// Set once the handshake is complete.
+    pub(super) session: Option<LinkSession>,
+    last_used: Time,
 }
 
 impl Link {
@@ -81,7 +81,7 @@ impl Link {
 }
 
 #[derive(Debug, Default)]
-struct Waiting {
+struct SendQueue {
     messages: Vec<Transmit>,
     bytes: usize,
 }
@@ -90,27 +90,27 @@ struct Waiting {
 #[derive(Debug, Default)]
 pub(super) struct Links {
     pub(super) links: Table<LinkId, Link>,
-    waiting: Table<Id, Waiting>,
-    /// Addresses at which this very process answered.
-    ourselves: Vec<SocketAddr>,
-    pub(super) ways: way::Ways,
+    waiting: Table<Id, SendQueue>,
+    /// Addresses at which this process reached itself.
+    own_addresses: Vec<SocketAddr>,
+    pub(super) routes: route::Routes,
 }
 
-/// A message, and how far the link is that it came by.
+/// A received message, classified by the state of its link.
 #[derive(Debug)]
-pub(super) enum Heard {
-    /// The hello goes on.
+pub(super) enum Received {
+    /// The handshake is in progress.
     Hello(Message),
     /// The two boards share no key yet.
-    Stranger(Message),
-    /// The board at the other end has proved who it is.
+    Pairing(Message),
+    /// The peer is authenticated.
     Peer(Id, Message),
 }
 
 impl Links {
-    /// What the hello of a link left for what comes after it.
-    pub(super) fn talk(&mut self, id: LinkId) -> Option<&mut Talk> {
-        self.links.get_mut(&id)?.talk.as_mut()
+    /// Returns the session of a link whose handshake is complete.
+    pub(super) fn session(&mut self, id: LinkId) -> Option<&mut LinkSession> {
+        self.links.get_mut(&id)?.session.as_mut()
     }
 
     pub(super) fn is_opening_to(&self, remote: &SocketAddr) -> bool {
@@ -119,18 +119,18 @@ impl Links {
             .any(|link| link.remote == *remote && !matches!(link.state, State::Up(_)))
     }
 
-    pub(super) fn opening(&self) -> usize {
+    pub(super) fn opening_count(&self) -> usize {
         self.links
             .values()
             .filter(|link| !matches!(link.state, State::Up(_)))
             .count()
     }
 
-    pub(super) fn is_ourselves(&self, remote: &SocketAddr) -> bool {
-        self.ourselves.contains(remote)
+    pub(super) fn is_own_address(&self, remote: &SocketAddr) -> bool {
+        self.own_addresses.contains(remote)
     }
 
-    pub(super) fn check_invariants(&self, linked: &Table<Id, Linked>) {
+    pub(super) fn check_invariants(&self, linked: &Table<Id, LinkedPeer>) {
         for (peer, linked) in linked {
             let state = self.links.get(&linked.link).map(|link| &link.state);
             assert!(
@@ -143,7 +143,7 @@ impl Links {
 }
 
 impl Links {
-    /// Another board opened a link. False: it is closed again.
+    /// Registers an incoming link. Returns false if the link is refused and closed.
     pub(super) fn accept(&mut self, cx: &mut Context, id: LinkId, remote: SocketAddr) -> bool {
         if self.links.len() >= limit::LINKS_MAX || cx.phase == Phase::Starting {
             cx.out.links.push_back(LinkCommand::Close(id));
@@ -153,27 +153,33 @@ impl Links {
             remote,
             wanted: None,
             state: State::Opening,
-            talk: None,
-            used: cx.now.time,
+            session: None,
+            last_used: cx.now.time,
         };
         self.links.insert(id, link);
         cx.arm(cx.now.time + limit::LINK_OPEN_TIME_MAX, Timer::LinkOpen(id));
         true
     }
 
-    /// A link is open: the hello begins.
-    pub(super) fn greet(&mut self, cx: &mut Context, id: LinkId, handshake: Handshake) {
+    /// Starts the handshake on a connected link.
+    pub(super) fn send_hello(&mut self, cx: &mut Context, id: LinkId, handshake: Handshake) {
         if let Some(link) = self.links.get_mut(&id) {
             cx.out.transmit(id, &handshake.first());
             link.state = State::Hello(Box::new(handshake));
         }
     }
 
-    /// A frame arrived: what it says, unless that ends the link.
-    pub(super) fn receive(&mut self, cx: &mut Context, id: LinkId, frame: Frame) -> Option<Heard> {
+    /// Verifies and decodes a frame. Returns `None` if the frame is rejected, which usually closes
+    /// the link.
+    pub(super) fn receive(
+        &mut self,
+        cx: &mut Context,
+        id: LinkId,
+        frame: Frame,
+    ) -> Option<Received> {
         let link = self.links.get_mut(&id)?;
-        link.used = cx.now.time;
-        let frame = match (&link.state, &mut link.talk) {
+        link.last_used = cx.now.time;
+        let frame = match (&link.state, &mut link.session) {
             (State::Up(_), Some(talk)) => match talk.open(frame) {
                 Ok(frame) => frame,
                 Err(error) => {
@@ -200,9 +206,9 @@ impl Links {
             }
         };
         match &link.state {
-            State::Up(peer) => Some(Heard::Peer(*peer, message)),
-            State::Pairing(_) => Some(Heard::Stranger(message)),
-            State::Hello(_) => Some(Heard::Hello(message)),
+            State::Up(peer) => Some(Received::Peer(*peer, message)),
+            State::Pairing(_) => Some(Received::Pairing(message)),
+            State::Hello(_) => Some(Received::Hello(message)),
             State::Opening => {
                 self.drop_link(cx, id, true);
                 None
@@ -210,19 +216,19 @@ impl Links {
         }
     }
 
-    /// This very process answers at the address that a link of its own leads to.
-    pub(super) fn note_ourselves(&mut self, id: LinkId) {
+    /// Remembers that an outgoing link led back to this process.
+    pub(super) fn note_own_address(&mut self, id: LinkId) {
         let remote = self.links.get(&id).map(|link| link.remote);
         if let Some(remote) = remote.filter(|_| id.0 & LinkId::INCOMING == 0) {
-            self.ourselves.push(remote);
-            if self.ourselves.len() > OURSELVES_MAX {
-                self.ourselves.remove(0);
+            self.own_addresses.push(remote);
+            if self.own_addresses.len() > OWN_ADDRESSES_MAX {
+                self.own_addresses.remove(0);
             }
         }
     }
 
-    /// The board at the other end is believed: what waited for it goes.
-    pub(super) fn up(&mut self, cx: &mut Context, id: LinkId, hello: &Hello) {
+    /// Marks a link as up and sends the frames that were queued for its peer.
+    pub(super) fn mark_up(&mut self, cx: &mut Context, id: LinkId, hello: &Hello) {
         let peer = hello.contact.id;
         let Some(link) = self.links.get_mut(&id) else {
             return;
@@ -230,20 +236,20 @@ impl Links {
         let remote = link.remote;
         let wanted = link.wanted.replace(peer);
         link.state = State::Up(peer);
-        let linked = Linked {
+        let linked = LinkedPeer {
             link: id,
             remote,
             contact: hello.contact.clone(),
-            knows_heads: hello.versions.contains(&VERSION_HEADS),
-            used: cx.now.time,
+            supports_heads: hello.versions.contains(&VERSION_HEADS),
+            last_used: cx.now.time,
         };
         if let Some(other) = cx.linked.insert(peer, linked) {
             if let Some(older) = self.links.get_mut(&other.link) {
-                older.used = older.used.max(other.used);
+                older.last_used = older.last_used.max(other.last_used);
             }
-            tell_of_twin(cx, &other, &hello.contact);
+            report_possible_clone(cx, &other, &hello.contact);
         }
-        self.note_way(cx, id, remote, &hello.contact);
+        self.note_route(cx, id, remote, &hello.contact);
         if let Some(waiting) = self.waiting.remove(&peer) {
             for transmit in waiting.messages {
                 cx.out.transmits.push_back(Transmit {
@@ -253,19 +259,19 @@ impl Links {
             }
         }
         if let Some(other) = wanted.filter(|other| *other != peer) {
-            // Another board answers at that address: the one looked for is elsewhere.
+            // A different board answered at this address, so the wanted one is elsewhere.
             self.waiting.remove(&other);
             cx.notify(Notice::Unreachable(other));
         }
     }
 
-    /// A link to that address is up.
+    /// Returns whether a link to this address is up.
     fn is_up_at(&self, remote: &SocketAddr) -> bool {
         let mut links = self.links.values();
         links.any(|link| link.remote == *remote && matches!(link.state, State::Up(_)))
     }
 
-    /// Sends a frame once a link to the board is up, which is opened when there is none.
+    /// Sends a frame once a link to the board is up, and opens one if necessary.
     pub(super) fn send_when_linked(
         &mut self,
         cx: &mut Context,
@@ -288,9 +294,9 @@ impl Links {
         }
         waiting.bytes += bytes.len();
         // The route is filled in when the link is up.
-        let to_be = Route::Datagram(endpoint, *to);
+        let placeholder = Route::Datagram(endpoint, *to);
         waiting.messages.push(Transmit {
-            to: to_be,
+            to: placeholder,
             bytes,
             after,
         });
@@ -299,25 +305,25 @@ impl Links {
         }
     }
 
-    /// Opens a link to an address, unless one is on its way.
+    /// Opens a link to an address, unless one is already being opened.
     pub(super) fn open_link(&mut self, cx: &mut Context, remote: SocketAddr, wanted: Option<Id>) {
         if self.is_opening_to(&remote) || self.links.len() >= limit::LINKS_MAX {
             return;
         }
-        let id = LinkId(cx.out.draw());
+        let id = LinkId(cx.out.next_id());
         let link = Link {
             remote,
             wanted,
             state: State::Opening,
-            talk: None,
-            used: cx.now.time,
+            session: None,
+            last_used: cx.now.time,
         };
         self.links.insert(id, link);
         cx.out.links.push_back(LinkCommand::Open(id, remote));
         cx.arm(cx.now.time + limit::LINK_OPEN_TIME_MAX, Timer::LinkOpen(id));
     }
 
-    pub(super) fn link_open_late(&mut self, cx: &mut Context, id: LinkId) {
+    pub(super) fn on_open_timeout(&mut self, cx: &mut Context, id: LinkId) {
         let state = self.links.get(&id).map(|link| &link.state);
         if matches!(
             state,
@@ -334,8 +340,10 @@ impl Links {
             .iter()
             .filter(|(id, link)| {
                 let sent = linked.values().find(|linked| linked.link == **id);
-                let used = sent.map_or(link.used, |linked| linked.used.max(link.used));
-                cx.now.time.since(used) >= limit::LINK_IDLE_MAX
+                let last_used = sent.map_or(link.last_used, |linked| {
+                    linked.last_used.max(link.last_used)
+                });
+                cx.now.time.since(last_used) >= limit::LINK_IDLE_MAX
             })
             .map(|(id, _)| *id)
             .collect();
@@ -347,17 +355,17 @@ impl Links {
         let (linked, roster) = (&cx.linked, cx.roster.as_ref());
         let is_member = |id: &Id| roster.is_some_and(|roster| roster.has(id));
         let is_known = |id: &Id| linked.contains_key(id) || is_member(id);
-        self.ways.retain(cx.now.time, is_known);
+        self.routes.retain(cx.now.time, is_known);
         cx.reached.retain(is_known);
         cx.arm(cx.now.time + SWEEP_PERIOD, Timer::LinkIdle);
     }
 
-    /// Forgets a link; `close` when the driver still has it.
+    /// Removes a link. Set `close` if the driver still has the stream open.
     pub(super) fn drop_link(&mut self, cx: &mut Context, id: LinkId, close: bool) {
         let Some(link) = self.links.remove(&id) else {
             return;
         };
-        cx.notify(Notice::LinkGone(id));
+        cx.notify(Notice::LinkClosed(id));
         if close {
             cx.out.links.push_back(LinkCommand::Close(id));
         }
@@ -365,29 +373,29 @@ impl Links {
             .transmits
             .retain(|transmit| transmit.to != Route::Link(id) || close);
         if let (Some(id), State::Opening) = (link.wanted, &link.state) {
-            self.ways.failed(&id, &link.remote);
+            self.routes.failed(&id, &link.remote);
         }
         let peer = match link.state {
-            // The other side has taken a key, and comes again under it.
+            // The peer has adopted a key and will reconnect with it.
             State::Pairing(_) if !close => return,
             State::Up(peer) => Some(peer),
             _ => link.wanted,
         };
         let Some(peer) = peer else {
-            return cx.notify(Notice::NobodyAt(link.remote));
+            return cx.notify(Notice::ConnectFailed(link.remote));
         };
         if cx.link_to(&peer) == Some(id) {
-            let gone = cx.linked.remove(&peer);
+            let closed = cx.linked.remove(&peer);
             let other = self
                 .links
                 .iter()
                 .find(|(_, l)| matches!(l.state, State::Up(p) if p == peer));
-            if let (Some((id, other)), Some(gone)) = (other, gone) {
-                let linked = Linked {
+            if let (Some((id, other)), Some(closed)) = (other, closed) {
+                let linked = LinkedPeer {
                     link: *id,
                     remote: other.remote,
-                    used: other.used,
-                    ..gone
+                    last_used: other.last_used,
+                    ..closed
                 };
                 cx.linked.insert(peer, linked);
             }
@@ -399,7 +407,7 @@ impl Links {
         }
     }
 
-    /// Closes the links to a board that is down: a stream that stalls would not say so itself.
+    /// Closes the links to a board that is down, because a stalled stream reports no error.
     pub(super) fn drop_link_to(&mut self, cx: &mut Context, peer: &Id) {
         let links = self.links.iter();
         let to_peer = links.filter(|(_, l)| matches!(l.state, State::Up(id) if id == *peer));
@@ -417,34 +425,40 @@ impl Links {
         }
     }
 
-    /// A store failed: what was to follow it is not sent when a link is up.
+    /// Drops the queued frames that depend on a failed store.
     pub(super) fn drop_waiting_for(&mut self, store: StoreId) {
         for waiting in self.waiting.values_mut() {
-            waiting.messages.retain(|held| held.after != Some(store));
-            waiting.bytes = waiting.messages.iter().map(|held| held.bytes.len()).sum();
+            waiting
+                .messages
+                .retain(|transmit| transmit.after != Some(store));
+            waiting.bytes = waiting
+                .messages
+                .iter()
+                .map(|transmit| transmit.bytes.len())
+                .sum();
         }
     }
 
-    /// Bytes waiting for links that are not up.
+    /// Returns the number of bytes queued for links that are not up.
     pub(super) fn waiting_bytes(&self) -> usize {
         self.waiting.values().map(|waiting| waiting.bytes).sum()
     }
 }
 
-/// A board whose link is up introduced itself once more. If that was from another address, the
-/// board at the older link may be running with a cloned card: it is told, and asks there.
-fn tell_of_twin(cx: &mut Context, older: &Linked, twin: &Contact) {
-    let moved = older.contact.endpoint != twin.endpoint;
+/// Reports a second hello from another address to the board on the older link. One of the two may
+/// run from a cloned SD card, so the older one probes the new address.
+fn report_possible_clone(cx: &mut Context, older: &LinkedPeer, newer: &Contact) {
+    let moved = older.contact.endpoint != newer.endpoint;
     let Some(roster) = cx.roster.as_ref().filter(|_| moved) else {
         return;
     };
     let state = RosterState {
         cluster: roster.cluster().clone(),
         entries: vec![],
-        contacts: vec![twin.clone()],
+        contacts: vec![newer.clone()],
     };
     let digest = roster.knowledge();
-    let call = cx.out.draw();
+    let call = cx.out.next_id();
     let body = RingCall::Roster { state, digest };
     cx.out.transmits.push_back(Transmit {
         to: Route::Link(older.link),

@@ -1,41 +1,41 @@
-//! Counting the ring, in mode `partial`, before an absent board is given up.
+//! The census: counts the ring in mode `partial` before an offline board is removed.
 //!
-//! Its neighbourhood has voted, but a minority of the ring has neighbourhoods of its own, and must
-//! give nobody up: the other side goes on with these boards. So the first board that is there
-//! behind the absent one asks its way round the ring, from neighbour to neighbour, how many boards
-//! belong and how many of them are there. Only with more than half of them there is the absent one
-//! struck off.
+//! The board's neighbourhood has voted, but the minority side of a partition has neighbourhoods
+//! too. It must not remove boards that are still working on the other side. So the first online
+//! successor of the offline board walks round the ring, from neighbour to neighbour, and counts the
+//! members and how many are online. The board is removed only if more than half are online.
 //!
-//! Distress: a board does not answer, or eight in a row are absent; then nobody is given up, and
-//! the votes that are cast again begin another count.
+//! If a board does not reply, or eight consecutive boards are offline, the census is aborted and no
+//! board is removed. The next round of votes starts another census.
 
 use super::*;
 
-/// A count goes on at this one of the boards an answer names, or at a later one: what a roster
-/// says of the outermost boards it knows is the least certain.
+/// The census continues at this position in a reply's list of boards, or at a later one. A roster
+/// is least reliable about the outermost boards that it knows.
 const STEP: usize = limit::NEIGHBOURS_PER_SIDE / 2;
 
-/// A count on its way round the ring.
+/// A census in progress.
 #[derive(Debug)]
 pub(super) struct Census {
-    /// Whom it is about.
+    /// The entry of the board to remove.
     entry: Entry,
     counted: usize,
-    present: usize,
+    online: usize,
 }
 
 impl Member {
-    /// The boards that follow this one as far as the next step of a count, and where that is.
-    fn followers(&self, cx: &Context) -> (Vec<(Id, bool)>, Option<Contact>) {
-        let mut holders = cx.holder_ids();
-        let after = holders.partition_point(|id| *id <= cx.me);
-        holders.rotate_left(after);
-        holders.retain(|id| *id != cx.me);
-        let near = holders.into_iter().take(limit::NEIGHBOURS_PER_SIDE);
-        let mut boards: Vec<(Id, bool)> = near.map(|id| (id, cx.is_present(&id))).collect();
-        let present = |at: &usize| boards[*at].1;
-        let far = (STEP - 1..boards.len()).find(present);
-        let Some(last) = far.or_else(|| (0..boards.len()).rfind(present)) else {
+    /// Returns this board's successors up to the next census step, each with its liveness, and the
+    /// contact for that step.
+    fn census_successors(&self, cx: &Context) -> (Vec<(Id, bool)>, Option<Contact>) {
+        let mut members = cx.storage_member_ids();
+        let after = members.partition_point(|id| *id <= cx.me);
+        members.rotate_left(after);
+        members.retain(|id| *id != cx.me);
+        let near = members.into_iter().take(limit::NEIGHBOURS_PER_SIDE);
+        let mut boards: Vec<(Id, bool)> = near.map(|id| (id, cx.is_online(&id))).collect();
+        let online = |at: &usize| boards[*at].1;
+        let far = (STEP - 1..boards.len()).find(online);
+        let Some(last) = far.or_else(|| (0..boards.len()).rfind(online)) else {
             return (boards, None);
         };
         boards.truncate(last + 1);
@@ -44,49 +44,55 @@ impl Member {
         (boards, next.cloned())
     }
 
-    /// Another board counts the ring.
-    pub(in crate::board) fn answer_count(&self, cx: &Context, cluster: ClusterId) -> RingReply {
+    /// Handles a census request from another board.
+    pub(in crate::board) fn handle_census_request(
+        &self,
+        cx: &Context,
+        cluster: ClusterId,
+    ) -> RingReply {
         let mine = cx.roster.as_ref().map(|roster| roster.cluster().id);
         if cx.phase != Phase::Joined || !cx.is_partial() || mine != Some(cluster) {
             return RingReply::Refused("this board is not in that ring".into());
         }
-        let (boards, next) = self.followers(cx);
+        let (boards, next) = self.census_successors(cx);
         RingReply::Counted { boards, next }
     }
 
-    /// Counts the ring if that is this board's to do: it is the first behind the absent one.
-    pub(in crate::board) fn begin_census(&mut self, cx: &mut Context, absent: &Entry) {
-        let mut holders = cx.holder_ids();
-        let after = holders.partition_point(|id| *id <= absent.id);
-        holders.rotate_left(after);
-        let first = (holders.iter()).find(|id| **id == cx.me || cx.is_present(id));
+    /// Starts a census if this board is the first online successor of the offline one.
+    pub(in crate::board) fn begin_census(&mut self, cx: &mut Context, offline: &Entry) {
+        let mut members = cx.storage_member_ids();
+        let after = members.partition_point(|id| *id <= offline.id);
+        members.rotate_left(after);
+        let first = (members.iter()).find(|id| **id == cx.me || cx.is_online(id));
         if first != Some(&cx.me) || self.membership.census.is_some() {
             return;
         }
         cx.counters.count("censuses");
         self.membership.census = Some(Census {
-            entry: absent.clone(),
+            entry: offline.clone(),
             counted: 1,
-            present: 1,
+            online: 1,
         });
-        let (boards, next) = self.followers(cx);
-        self.count_on(cx, cx.me, &boards, next);
+        let (boards, next) = self.census_successors(cx);
+        self.continue_census(cx, cx.me, &boards, next);
     }
 
-    /// The board that the count had come to answers, or does not.
-    pub(in crate::board) fn counted(
+    /// Handles the reply to a census step, or its timeout.
+    pub(in crate::board) fn on_census_reply(
         &mut self,
         cx: &mut Context,
         from: Id,
         reply: Option<RingReply>,
     ) {
         match reply {
-            Some(RingReply::Counted { boards, next }) => self.count_on(cx, from, &boards, next),
+            Some(RingReply::Counted { boards, next }) => {
+                self.continue_census(cx, from, &boards, next)
+            }
             _ => self.membership.census = None,
         }
     }
 
-    fn count_on(
+    fn continue_census(
         &mut self,
         cx: &mut Context,
         from: Id,
@@ -98,37 +104,37 @@ impl Member {
             return;
         };
         let mut last = from;
-        for (id, is_present) in boards {
+        for (id, is_online) in boards {
             if !id.is_in_open(&last, &me) {
                 return self.end_census(cx);
             }
             census.counted += 1;
-            census.present += usize::from(*is_present);
+            census.online += usize::from(*is_online);
             last = *id;
         }
         let cluster = cx.roster.as_ref().map(|roster| roster.cluster().id);
         match (next, cluster) {
             (Some(next), Some(cluster)) if next.id == last && last != from => {
                 cx.learn(next);
-                cx.call(&last, RingCall::Count { cluster }, CallPurpose::Count);
+                cx.call(&last, RingCall::Count { cluster }, CallPurpose::Census);
             }
             _ => self.membership.census = None,
         }
     }
 
-    /// The count has come round: with the majority here the absent board is given up, unless it
-    /// came back meanwhile.
+    /// Ends a census that has gone round the ring. If a majority is online, removes the offline
+    /// board unless it has returned.
     fn end_census(&mut self, cx: &mut Context) {
         let Some(census) = self.membership.census.take() else {
             return;
         };
         let entry = census.entry;
         let known = cx.roster_entry(&entry.id);
-        let (votes, needed) = self.give_up_votes(cx, &entry.id);
-        if census.present < majority(census.counted) {
+        let (votes, needed) = self.removal_votes(cx, &entry.id);
+        if census.online < majority(census.counted) {
             cx.counters.count("censuses_of_a_minority");
         } else if known == Some(&entry) && votes >= needed {
-            self.give_up(cx, entry);
+            self.remove_offline(cx, entry);
         }
     }
 }

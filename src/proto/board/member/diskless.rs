@@ -1,26 +1,30 @@
-//! Boards that keep no copies, because their data partition is missing or cannot be written.
+//! Diskless boards, which store no replicas because their data partition is missing or not
+//! writable.
 //!
-//! Such a board is a member like any other (it is gossiped, probed, listed, and coordinates for
-//! clients) but no holder: placement, quorums, majorities and comparisons leave it out, so that
-//! neither its presence nor its absence changes what the ring promises. The roster's standing
-//! [`Standing::Diskless`] says so to everybody.
+//! A diskless board is a normal member: it is gossiped, probed and listed, and it coordinates
+//! client operations. But it is not a storage member. Placement, quorums, majorities and
+//! anti-entropy ignore it, so whether it is online does not affect the ring's guarantees. The
+//! roster marks it with [`Standing::Diskless`].
 //!
-//! Start: it hears of others and asks to join; it founds nothing, and tells boards that belong to
-//! nothing so that they do not wait for it. A ring admits it at once: there is nothing to hand
-//! over. Steady state: it draws stamps for the writes it coordinates; after a restart it waits
-//! until enough holders have said in their hellos how far stamps have come. Distress: when no
-//! holder of its ring is there it is *stranded*: it sponsors nobody, and follows any other ring.
-//! End: it leaves at once; struck off, it is `Left`, since it took nothing with it.
+//! A diskless board only joins rings and never founds one. It tells boards without a ring so, and
+//! they do not wait for it. A ring admits it at once, because there is nothing to hand off. It
+//! issues timestamps for the writes that it coordinates. After a restart it therefore waits until
+//! enough storage members have reported their high-water timestamps in their hellos.
 //!
-//! In mode `partial` it is refused: pointers and neighbourhoods take every board for a holder.
+//! While no storage member of its ring is online, the board is *stranded*: it admits no boards, and
+//! joins any other ring that it meets. It leaves without a handoff. If it is removed, its standing
+//! becomes `Left`, because no replicas are lost.
+//!
+//! Mode `partial` refuses diskless boards, because pointers and neighbourhoods assume that every
+//! board stores replicas.
 
 use super::*;
-use roundel_base::call::{MemberView, Trouble, Unavailability};
+use roundel_base::call::{HealthProblem, MemberView, Unavailability};
 
 impl Member {
-    /// Tells a board that belongs to nothing that it need not wait for this one to found: asking
-    /// to join says it.
-    pub(in crate::board) fn tell_diskless(&mut self, cx: &mut Context, peer: &Id) {
+    /// Tells a board without a ring not to wait for this one to found, by sending it a diskless
+    /// join request.
+    pub(in crate::board) fn announce_diskless(&mut self, cx: &mut Context, peer: &Id) {
         if cx.is_diskless() {
             let body = RingCall::Join {
                 generation: 0,
@@ -31,18 +35,18 @@ impl Member {
         }
     }
 
-    /// A board that asks to join has said that it keeps nothing.
+    /// Records that a board that requested to join is diskless.
     pub(in crate::board) fn note_diskless(&mut self, cx: &mut Context, id: &Id) {
-        if let Some(heard) = self.membership.heard.get_mut(id) {
-            heard.diskless = true;
+        if let Some(discovered) = self.membership.discovered.get_mut(id) {
+            discovered.diskless = true;
         }
         if cx.phase == Phase::Alone {
-            cx.rearm(cx.now.time, Timer::Consider);
+            cx.rearm(cx.now.time, Timer::Bootstrap);
         }
     }
 
-    /// Why the ring cannot take a board in through this one, for all that concerns copies.
-    pub(in crate::board) fn why_not_diskless(
+    /// Returns the reason to refuse a join request because this board or the joiner is diskless.
+    pub(in crate::board) fn diskless_refusal(
         &self,
         cx: &Context,
         diskless: bool,
@@ -58,16 +62,16 @@ impl Member {
         })
     }
 
-    /// A member has said hello. A board that keeps no copies has nothing else to be told: it knows
-    /// how far that holder's stamps have come.
-    pub(in crate::board) fn hello_heard(&mut self, cx: &mut Context, peer: &Id) {
-        if cx.is_diskless() && cx.unheard.remove(peer) {
-            self.heard_enough(cx);
+    /// Counts a member's hello as a sync. A diskless board needs only the high-water timestamp,
+    /// which the hello contains.
+    pub(in crate::board) fn on_member_hello(&mut self, cx: &mut Context, peer: &Id) {
+        if cx.is_diskless() && cx.unsynced.remove(peer) {
+            self.check_caught_up(cx);
         }
     }
 
-    /// An orderly leave with nothing to hand over.
-    pub(in crate::board) fn leave_with_nothing(
+    /// Performs an orderly leave without a handoff.
+    pub(in crate::board) fn leave_diskless(
         &mut self,
         cx: &mut Context,
         call: Option<CallId>,
@@ -76,47 +80,54 @@ impl Member {
         let Some(mine) = mine.cloned() else {
             return Err(Unavailability::NoRoster.into());
         };
-        cx.leaving = Leaving::HandingOver(call);
-        cx.notify(Notice::LeavesWithNothing);
-        let gone = Entry {
+        cx.leaving = Leaving::HandingOff(call);
+        cx.notify(Notice::DisklessLeave);
+        let left = Entry {
             standing: Standing::Left,
             ..mine
         };
-        self.change_entry(cx, gone);
+        self.change_entry(cx, left);
         self.flush_changes(cx);
         cx.rearm(cx.now.time + LEAVE_CONFIRM_TIME, Timer::LeaveDeadline);
         Ok(None)
     }
 
-    /// Without this board no other has the ring's data: joiners have none yet.
-    pub(in crate::board) fn is_last_word(&self, cx: &Context, entry: &Entry) -> bool {
-        let counted = |it: &Entry| it.standing.holds() && it.standing != Standing::Joining;
+    /// Returns whether this entry's board is the only one with the ring's data. Joiners have none
+    /// yet.
+    pub(in crate::board) fn is_last_with_data(&self, cx: &Context, entry: &Entry) -> bool {
+        let has_data =
+            |it: &Entry| it.standing.is_storage_member() && it.standing != Standing::Joining;
         let others = cx.roster.iter().flat_map(Roster::holders);
-        counted(entry)
+        has_data(entry)
             && !others
                 .into_iter()
-                .any(|it| it.id != entry.id && counted(it))
+                .any(|it| it.id != entry.id && has_data(it))
     }
 
-    /// What an owner is told while no ring has admitted this board.
-    pub(in crate::board) fn why_waiting(&self) -> Vec<Trouble> {
+    /// Returns the problems to report while no ring has admitted this board.
+    pub(in crate::board) fn waiting_problems(&self) -> Vec<HealthProblem> {
         let refused = self.membership.refused.iter();
-        let refused = refused.map(|(reason, _)| Trouble::NotAdmitted(reason.clone()));
-        std::iter::once(Trouble::NoRingToFound)
+        let refused = refused.map(|(reason, _)| HealthProblem::NotAdmitted(reason.clone()));
+        std::iter::once(HealthProblem::NoRingToFound)
             .chain(refused)
             .collect()
     }
 
-    /// What an owner is told of boards without a data partition, this one and the others.
-    pub(in crate::board) fn diskless_troubles(
+    /// Returns a problem for each diskless board that is online, including this one.
+    pub(in crate::board) fn diskless_problems(
         &self,
         cx: &Context,
         members: &[MemberView],
-    ) -> Vec<Trouble> {
-        let own = cx.settings.diskless.iter().cloned().map(Trouble::Diskless);
+    ) -> Vec<HealthProblem> {
+        let own = cx
+            .settings
+            .diskless
+            .iter()
+            .cloned()
+            .map(HealthProblem::Diskless);
         let others = members.iter().filter(|m| m.id != cx.me && m.alive);
         let others = others.filter(|m| m.standing == Standing::Diskless);
-        own.chain(others.map(|m| Trouble::DisklessMember(cx.name_of(&m.id))))
+        own.chain(others.map(|m| HealthProblem::DisklessMember(cx.name_of(&m.id))))
             .collect()
     }
 }

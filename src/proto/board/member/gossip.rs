@@ -1,14 +1,13 @@
-//! How rosters travel: pushed when they change, compared by digest when two boards meet, and
-//! compared with a random member now and then.
+//! Roster gossip. Changes are pushed at once, and digests are compared when two boards connect and
+//! periodically with a random member.
 //!
-//! Whoever makes a change sends it to every live member. Whoever is told something merges it; if
-//! the two rosters still differ the answer is its whole state, so a pair of boards converges in
-//! one exchange. Each probe carries the sender's digest, so that a board that missed a change
-//! finds out within a probe or two. A change is on this board's flash before any message that
-//! follows from it leaves (`after` of a transmit).
+//! The board that makes a change sends it to every online member. The receiver merges it and, if
+//! the rosters still differ, replies with its whole state, so two boards converge in one exchange.
+//! Each probe carries the sender's digest, so a board that missed a change notices within a probe
+//! or two. A change is durable before any message that depends on it is sent (`Transmit::after`).
 //!
-//! In mode `partial` neighbours' rosters differ by design: digests in probes say nothing there, and
-//! a board is told only what its own neighbourhood lacks.
+//! In mode `partial` the rosters of neighbours differ by design. Digests in probes are ignored
+//! there, and a board is sent only what its own neighbourhood lacks.
 
 use std::time::Duration;
 
@@ -24,22 +23,22 @@ use roundel_base::member::{Cluster, Entry, RingMode, Standing};
 use roundel_base::rng::RngExt;
 use roundel_base::store::{Batch, Change, META_ROSTER, StoreError, StoreId};
 use roundel_base::time::Time;
-use roundel_wire::peer::{Knowledge, RingCall, RingReply, RosterState};
+use roundel_wire::peer::{RingCall, RingReply, RosterDigest, RosterState};
 
-/// Changes made within this time travel together.
+/// Changes within this time are sent together.
 const FLUSH_DELAY: Duration = Duration::from_millis(5);
-/// A random member's digest is compared this often when all is quiet.
+/// Range of the interval between digest comparisons with a random member, in milliseconds.
 const QUIET_PERIOD_MS: (u64, u64) = (8_000, 12_000);
-/// And this often while boards are joining or leaving.
+/// The same range while boards are joining or leaving.
 const BUSY_PERIOD_MS: (u64, u64) = (300, 600);
-/// A probe that shows another roster makes the two be exchanged, when this board's has not changed
-/// for so long (news may be on its way) and no more often.
-const HEARD_DELAY: Duration = Duration::from_millis(150);
-/// A roster that could not be stored is stored again after this.
+/// A probe with a different digest causes an exchange at most this often, and only if the local
+/// roster has been stable for this long. An update may still be in flight.
+const EXCHANGE_DELAY: Duration = Duration::from_millis(150);
+/// Delay before a failed store of the roster is retried.
 const PERSIST_RETRY_TIME: Duration = Duration::from_secs(1);
 
-/// Boards that enter this ring from another: they have been members before, and not here.
-fn strangers(roster: &Roster, state: &RosterState) -> Vec<Id> {
+/// Returns the boards that arrive from another ring: they were members before, but not here.
+fn merged_boards(roster: &Roster, state: &RosterState) -> Vec<Id> {
     let enters = |entry: &&Entry| {
         matches!(entry.standing, Standing::Joining | Standing::Diskless)
             && entry.generation > 1
@@ -49,23 +48,24 @@ fn strangers(roster: &Roster, state: &RosterState) -> Vec<Id> {
     entries.map(|entry| entry.id).collect()
 }
 
-/// Roster traffic of a board.
+/// The state of roster gossip.
 #[derive(Debug, Default)]
 pub(in crate::board) struct Gossip {
     unsent: Changes,
-    /// When the roster last changed, or was last exchanged because a probe showed another.
-    moved: Time,
+    /// Time of the last roster change, or of the last exchange that a probe caused.
+    last_change: Time,
 }
 
 impl Member {
-    pub(in crate::board) fn state_unless(
+    pub(in crate::board) fn roster_if_different(
         &self,
         cx: &Context,
-        digest: Knowledge,
+        digest: RosterDigest,
         theirs: Option<&Cluster>,
     ) -> RingReply {
         match &cx.roster {
-            // The lower cluster survives: a board of the higher one is about to ask to join.
+            // The lower ring id survives, so this board, in the higher ring, is about to join the
+            // other.
             Some(roster) if theirs.is_some_and(|it| it.id < roster.cluster().id) => RingReply::Same,
             Some(roster) if cx.phase == Phase::Joined && roster.knowledge() != digest => {
                 RingReply::Roster(roster.state())
@@ -74,43 +74,43 @@ impl Member {
         }
     }
 
-    /// A probe says which roster its sender has.
-    pub(in crate::board) fn knowledge_heard(
+    /// Handles the roster digest in a probe.
+    pub(in crate::board) fn handle_probe_digest(
         &mut self,
         cx: &mut Context,
         from: &Id,
-        theirs: Knowledge,
+        theirs: RosterDigest,
     ) {
         if cx.is_partial() {
-            // Neighbours' rosters differ by design.
+            // The rosters of neighbours differ by design.
             return;
         }
-        let due = cx.now.time.since(self.gossip.moved) >= HEARD_DELAY;
+        let due = cx.now.time.since(self.gossip.last_change) >= EXCHANGE_DELAY;
         if due && theirs != cx.knowledge() {
-            self.gossip.moved = cx.now.time;
+            self.gossip.last_change = cx.now.time;
             cx.counters.count("views_heard");
             cx.compare_rosters(from);
         }
     }
 
-    pub(in crate::board) fn roster_answered(
+    pub(in crate::board) fn on_roster_reply(
         &mut self,
         cx: &mut Context,
         from: &Id,
         state: RosterState,
     ) {
         let digest = Roster::from_state(state.clone()).knowledge();
-        self.roster_heard(cx, from, &state, digest, true);
+        self.handle_roster(cx, from, &state, digest, true);
     }
 
-    /// Another board's roster (whose digest is given), or changes to it. `push` when it is to be
-    /// told what it lacks.
-    pub(in crate::board) fn roster_heard(
+    /// Merges another board's roster, or changes to it. `digest` covers its whole roster. With
+    /// `push`, the sender is sent what it lacks.
+    pub(in crate::board) fn handle_roster(
         &mut self,
         cx: &mut Context,
         from: &Id,
         state: &RosterState,
-        digest: Knowledge,
+        digest: RosterDigest,
         push: bool,
     ) {
         if cx.phase == Phase::Departed || state.cluster.name != cx.settings.cluster_name {
@@ -118,55 +118,55 @@ impl Member {
         }
         match cx.roster.as_ref().filter(|_| cx.phase == Phase::Joined) {
             None => {
-                self.rise_in_doubt(cx, state);
-                self.ask_to_join(cx, from);
+                self.raise_boot_in_quarantine(cx, state);
+                self.request_join(cx, from);
             }
             Some(roster) if roster.cluster().id == state.cluster.id => {
                 let seen = state.contacts.iter().find(|c| c.id == cx.me);
                 if let Some(seen) = seen {
-                    if seen.endpoint == cx.settings.endpoint && self.is_of_the_past(cx, seen) {
-                        self.doubt_itself(cx, seen);
+                    if seen.endpoint == cx.settings.endpoint && self.is_forgotten_start(cx, seen) {
+                        self.enter_quarantine(cx, seen);
                         return;
                     }
-                    self.note_seen(cx, seen);
+                    self.note_own_contact(cx, seen);
                 }
                 let Some(roster) = cx.roster.as_mut() else {
                     return;
                 };
-                let strangers = strangers(roster, state);
+                let merged_boards = merged_boards(roster, state);
                 let changes = roster.merge(state);
-                self.note_strangers(cx, &strangers);
+                self.note_merged_boards(cx, &merged_boards);
                 if let Some(contact) = state.contacts.iter().find(|c| c.id == cx.me) {
                     if contact.endpoint == cx.settings.endpoint {
-                        // A start here that this board does not remember: its counters were
-                        // lost, or it had counted on from a clone's in memory only.
-                        self.outlast_clone(cx, contact);
+                        // This board does not remember that start at its address. Its counters were
+                        // lost, or it had raised its boot count above a clone's only in memory.
+                        self.supersede_clone(cx, contact);
                     }
-                    self.look_for_clone(cx, contact.endpoint);
+                    self.probe_for_clone(cx, contact.endpoint);
                 }
                 let Some(roster) = &cx.roster else {
                     return;
                 };
-                // Neighbours' rosters differ at the far ends in mode `partial`.
+                // In mode `partial`, the rosters of neighbours differ at the far ends.
                 let differs = match roster.cluster().mode {
                     RingMode::Full => roster.knowledge() != digest,
                     RingMode::Partial => push && roster.has_news_for(from, state),
                 };
                 self.roster_changed(cx, changes, false);
-                self.met_in_ring(cx, from);
+                self.on_member_reply(cx, from);
                 if differs && push {
                     cx.push_roster(from, CallPurpose::Exchange);
                 }
             }
             Some(roster) => {
                 let (mine, theirs) = (roster.cluster().clone(), state.cluster.clone());
-                self.meet_other_cluster(cx, from, &mine, &theirs);
+                self.handle_other_ring(cx, from, &mine, &theirs);
             }
         }
     }
 
-    /// This board belongs to one cluster, the other board to another of the same name.
-    pub(in crate::board) fn meet_other_cluster(
+    /// Handles a board from another ring with the same cluster name, which may lead to a merge.
+    pub(in crate::board) fn handle_other_ring(
         &mut self,
         cx: &mut Context,
         from: &Id,
@@ -176,13 +176,14 @@ impl Member {
         if theirs.mode != mine.mode || theirs.name != mine.name {
             cx.counters.count("merges_refused");
         } else if theirs.id < mine.id || cx.is_stranded() {
-            self.ask_to_join(cx, from);
+            self.request_join(cx, from);
         } else if !cx.is_diskless() {
             cx.push_roster(from, CallPurpose::Exchange);
         }
     }
 
-    /// Everything that follows from a change of the roster. `own` changes are sent to everybody.
+    /// Applies the consequences of a roster change. Changes that are this board's `own` are
+    /// broadcast.
     pub(in crate::board) fn roster_changed(
         &mut self,
         cx: &mut Context,
@@ -195,7 +196,7 @@ impl Member {
         for entry in &changes.entries {
             self.entry_changed(cx, entry);
         }
-        // Its entry and its contact may come separately, in either order.
+        // A board's entry and contact may arrive separately, in either order.
         let entries = changes.entries.iter().map(|entry| entry.id);
         for id in entries.chain(changes.contacts.iter().map(|contact| contact.id)) {
             self.watch_member(cx, &id);
@@ -218,17 +219,17 @@ impl Member {
             }
         }
         if !changes.entries.is_empty() {
-            self.gossip.moved = cx.now.time;
+            self.gossip.last_change = cx.now.time;
             cx.pointers = None;
             cx.notify(Notice::EntriesChanged);
-            cx.notify(Notice::HandoverHurried);
+            cx.notify(Notice::HandoffUrgent);
             self.hurry_gossip(cx);
-            self.count_absence(cx);
-            self.own_standing(cx);
+            self.update_offline(cx);
+            self.apply_own_standing(cx);
         }
     }
 
-    /// Has the detector probe a member whose address is known.
+    /// Adds a member to the failure detector if its address is known.
     pub(in crate::board) fn watch_member(&mut self, cx: &mut Context, id: &Id) {
         let roster = cx.roster.as_ref().filter(|roster| roster.has(id));
         let contact = roster.and_then(|roster| roster.contact(id));
@@ -237,9 +238,9 @@ impl Member {
         }
     }
 
-    /// Asks who is there when the others know this board at another address: it was there before,
-    /// or a clone of its card is there.
-    fn look_for_clone(&mut self, cx: &mut Context, known_at: SocketAddr) {
+    /// Probes the address at which other boards know this one, if it differs. It is either a former
+    /// address or that of a clone.
+    fn probe_for_clone(&mut self, cx: &mut Context, known_at: SocketAddr) {
         if known_at != cx.settings.endpoint {
             cx.open_link(known_at, None);
         }
@@ -256,16 +257,17 @@ impl Member {
         cx.out.events.extend(event);
         if !entry.standing.belongs() && entry.id != cx.me {
             cx.detector.remove(cx.now.time, &entry.id);
-            self.heard_enough(cx);
+            self.check_caught_up(cx);
         }
         if entry.standing == Standing::Forgotten && cx.phase == Phase::Joined {
-            // It took copies with it: each board asks the others for what it is to hold now.
-            self.catch_up(cx);
-            cx.rearm(cx.now.time, Timer::Ask);
+            // Replicas were lost with the board, so each board requests the items that it must now
+            // hold.
+            self.begin_catch_up(cx);
+            cx.rearm(cx.now.time, Timer::RequestRanges);
         }
     }
 
-    /// Makes a change of this board's own and tells everybody.
+    /// Changes an entry and broadcasts the change. Returns whether the roster changed.
     pub(in crate::board) fn change_entry(&mut self, cx: &mut Context, entry: Entry) -> bool {
         let Some(roster) = cx.roster.as_mut() else {
             return false;
@@ -282,7 +284,7 @@ impl Member {
         true
     }
 
-    /// This board's address or renewal changed.
+    /// Publishes a change of this board's address or renewal count.
     pub(in crate::board) fn contact_changed(&mut self, cx: &mut Context) {
         let contact = cx.my_contact();
         let newer = cx
@@ -307,7 +309,7 @@ impl Member {
             return;
         };
         let mut delta = roster.delta(&changes);
-        // A new entry is of use only to those who know where the board is.
+        // A new entry is useless without the board's address.
         for entry in &changes.entries {
             let known = delta.contacts.iter().any(|contact| contact.id == entry.id);
             if !known && let Some(contact) = roster.contact(&entry.id) {
@@ -315,7 +317,7 @@ impl Member {
             }
         }
         let digest = roster.knowledge();
-        for member in cx.present_others() {
+        for member in cx.online_peers() {
             let body = RingCall::Roster {
                 state: delta.clone(),
                 digest,
@@ -325,18 +327,18 @@ impl Member {
     }
 
     pub(in crate::board) fn gossip_round(&mut self, cx: &mut Context) {
-        self.own_standing(cx);
+        self.apply_own_standing(cx);
         let known = cx.roster_contact(&cx.me);
         if let Some(endpoint) = known.map(|contact| contact.endpoint) {
-            self.look_for_clone(cx, endpoint);
+            self.probe_for_clone(cx, endpoint);
         }
-        let others = cx.present_others();
+        let others = cx.online_peers();
         if cx.phase == Phase::Joined && !others.is_empty() {
             let pick = cx.rng.random_range(0..others.len());
             cx.compare_rosters(&others[pick]);
-            cx.notify(Notice::TellOwner(others[pick]));
+            cx.notify(Notice::GossipWith(others[pick]));
         }
-        self.ask_a_stranger(cx);
+        self.gossip_with_non_member(cx);
         let settled = cx.roster.as_ref().is_none_or(Roster::is_settled);
         let (low, high) = if settled {
             QUIET_PERIOD_MS
@@ -347,9 +349,9 @@ impl Member {
         cx.rearm(cx.now.time + wait, Timer::Gossip);
     }
 
-    /// A board that this one has a link with and does not count: it may have joined another ring
-    /// since the link was made, or not have been able to merge then.
-    fn ask_a_stranger(&mut self, cx: &mut Context) {
+    /// Compares rosters with a random linked non-member. It may have joined another ring since the
+    /// link came up, or a merge may have been impossible then.
+    fn gossip_with_non_member(&mut self, cx: &mut Context) {
         if cx.phase != Phase::Joined {
             return;
         }
@@ -366,20 +368,20 @@ impl Member {
         cx.rearm(cx.now.time + wait, Timer::Gossip);
     }
 
-    /// Puts the roster on flash. What is told of it from here on waits for this store, so one that
-    /// is on its way already is not waited for; the medium makes them durable together.
+    /// Stores the roster. Later messages about it wait for this store. It does not wait for a store
+    /// that is already pending; both are made durable together.
     pub(in crate::board) fn persist_roster(&mut self, cx: &mut Context) {
         let Some(roster) = &cx.roster else {
             return;
         };
         let mut bytes = roster.to_bytes();
-        bytes.extend(cx.apart_bytes());
+        bytes.extend(cx.partition_bytes());
         let value = Some(Bytes::from(bytes));
         let mut changes = vec![Change::Meta {
             name: META_ROSTER,
             value,
         }];
-        changes.extend(self.note_others(cx));
+        changes.extend(self.others_meta(cx));
         let batch = Batch {
             changes,
             high_water: Some(cx.clock.high_water()),
@@ -389,27 +391,27 @@ impl Member {
         cx.roster_storing = Some(id);
     }
 
-    pub(in crate::board) fn roster_stored(
+    pub(in crate::board) fn on_roster_stored(
         &mut self,
         cx: &mut Context,
         store: StoreId,
         result: Result<(), StoreError>,
     ) {
         if cx.roster_storing != Some(store) {
-            // A newer one follows, which has everything.
+            // A newer store is pending and includes these changes.
             return;
         }
         cx.roster_storing = None;
         if let Err(error) = result {
-            cx.counters.problem_with_roster(&error);
-            if self.founding_failed(cx) {
-                cx.rearm(cx.now.time + PERSIST_RETRY_TIME, Timer::Consider);
+            cx.counters.set_roster_problem(&error);
+            if self.abort_founding(cx) {
+                cx.rearm(cx.now.time + PERSIST_RETRY_TIME, Timer::Bootstrap);
             } else {
                 cx.rearm(cx.now.time + PERSIST_RETRY_TIME, Timer::Persist);
             }
             return;
         }
-        cx.counters.roster_is_stored();
-        self.roster_is_durable(cx);
+        cx.counters.clear_roster_problem();
+        self.on_roster_durable(cx);
     }
 }

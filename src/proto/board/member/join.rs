@@ -1,23 +1,25 @@
-//! Joining: asking a member, being admitted, adopting its roster, and catching up until counted on.
+//! Joining: requesting admission from a member, adopting its roster, and catching up to become a
+//! full member.
 
 use super::*;
 use roundel_base::call::{JoinFailure, Unavailability};
 
-/// A board whose place was taken asks there again after this, milliseconds.
-const ASK_AGAIN_MS: (u64, u64) = (200, 500);
+/// Range of the delay before a retry when another board is joining at the same position, in
+/// milliseconds.
+const JOIN_RETRY_MS: (u64, u64) = (200, 500);
 
 impl Member {
-    /// Asks a member to be admitted, unless another is being asked.
-    pub(in crate::board) fn ask_to_join(&mut self, cx: &mut Context, sponsor: &Id) {
+    /// Sends a join request to a member, unless another request is pending.
+    pub(in crate::board) fn request_join(&mut self, cx: &mut Context, sponsor: &Id) {
         let busy = self
             .membership
             .joining
-            .is_some_and(|(_, at)| cx.now.time.since(at) < JOIN_PATIENCE);
+            .is_some_and(|(_, at)| cx.now.time.since(at) < JOIN_REQUEST_TIMEOUT);
         let settling = self.membership.founding || cx.is_leaving() || cx.is_discarding;
         if cx.is_discarding && cx.phase == Phase::Alone {
-            self.membership.again = Some((*sponsor, cx.now.time));
+            self.membership.join_retry = Some((*sponsor, cx.now.time));
         }
-        if self.meets_ring_in_doubt()
+        if self.note_ring_found()
             || busy
             || settling
             || !matches!(cx.phase, Phase::Alone | Phase::Joined)
@@ -25,7 +27,8 @@ impl Member {
             return;
         }
         if cx.is_linked(sponsor) && !cx.has_reached(sponsor) {
-            // Its ring would be of no use: once it has taken a link, this comes up again.
+            // A ring that this board cannot reach is useless. The join is retried once the sponsor
+            // accepts a link.
             return cx.notify(Notice::CallBack(*sponsor));
         }
         self.membership.joining = Some((*sponsor, cx.now.time));
@@ -40,8 +43,8 @@ impl Member {
         cx.call(sponsor, body, CallPurpose::Join);
     }
 
-    /// A board asks to be admitted, whose last membership was of this generation; in the ring of
-    /// that id, if it belongs to one.
+    /// Handles a join request. `generation` is that of the joiner's last membership, and `cluster`
+    /// is its current ring, if any.
     pub(in crate::board) fn admit(
         &mut self,
         cx: &mut Context,
@@ -60,7 +63,7 @@ impl Member {
             let reason = format!("the ring has {} boards, more do not fit", limit::ROSTER_MAX);
             return RingReply::Refused(reason);
         }
-        if let Some(reason) = self.why_not_diskless(cx, diskless) {
+        if let Some(reason) = self.diskless_refusal(cx, diskless) {
             return RingReply::Refused(reason);
         }
         if let Some(nearer) = nearer {
@@ -69,23 +72,25 @@ impl Member {
         let known = roster.entry(&from);
         let is_ours = known.is_some_and(|e| e.standing.belongs() && e.generation == generation);
         if is_ours && cluster == Some(roster.cluster().id) {
-            // It asked while this board was in another ring, which the asker was about to join.
+            // The request was sent while this board was in another ring, which the sender was about
+            // to join.
             return RingReply::Same;
         }
-        if self.is_place_taken(cx, &from) {
+        if self.is_position_busy(cx, &from) {
             return RingReply::Same;
         }
         let standing = match diskless {
             true => Standing::Diskless,
             false => Standing::Joining,
         };
-        // It asked before and has not heard the answer. A member that asks has lost what made it
-        // one: it is admitted anew, and holds nothing until it has been told everything.
-        let again = known.is_some_and(|e| e.standing == standing && e.generation > generation);
-        if !again {
+        // The joiner is repeating a request whose reply it missed. In contrast, a member that
+        // requests to join has lost its state. It is admitted anew, and counts as empty until it
+        // has received all its items.
+        let is_repeat = known.is_some_and(|e| e.standing == standing && e.generation > generation);
+        if !is_repeat {
             let last = known.map_or(0, |entry| entry.generation);
             if known.is_none() && generation > 0 {
-                self.note_strangers(cx, &[from]);
+                self.note_merged_boards(cx, &[from]);
             }
             let generation = last.max(generation) + 1;
             self.change_entry(
@@ -97,7 +102,7 @@ impl Member {
                 },
             );
         }
-        let contact = cx.introduced(&from);
+        let contact = cx.linked_contact(&from);
         if let (Some(roster), Some(contact)) = (cx.roster.as_mut(), contact) {
             roster.note_contact(contact);
         }
@@ -108,11 +113,11 @@ impl Member {
         }
     }
 
-    /// Mode `partial`: another board is joining where this one wants to, which is to ask again.
-    /// A joiner takes its ranges from those that held them before, and knows its neighbourhood
-    /// only: between any two members there is at most one joiner at a time, or so many could come
-    /// at once that one knows nobody who holds what it is to have.
-    fn is_place_taken(&self, cx: &Context, joiner: &Id) -> bool {
+    /// Mode `partial`: returns whether another board is joining at this position, so that `joiner`
+    /// must retry. A joiner takes its ranges from their previous replicas, but knows only its
+    /// neighbourhood. Only one board may therefore join between two members at a time. Otherwise a
+    /// joiner might know none of the boards that hold its items.
+    fn is_position_busy(&self, cx: &Context, joiner: &Id) -> bool {
         let Some(roster) = cx.roster.as_ref().filter(|_| cx.is_partial()) else {
             return false;
         };
@@ -120,15 +125,15 @@ impl Member {
             let entry = roster.entry(id);
             entry.is_some_and(|entry| entry.standing == Standing::Joining)
         };
-        let mut others = cx.holder_ids();
+        let mut others = cx.storage_member_ids();
         let after = others.partition_point(|id| *id <= cx.me);
         others.rotate_left(after);
         let next = others.iter().find(|id| *id != joiner && **id != cx.me);
         !is_joining(joiner)
-            && (is_joining(&cx.me) || next.is_some_and(|id| is_joining(id) && cx.is_present(id)))
+            && (is_joining(&cx.me) || next.is_some_and(|id| is_joining(id) && cx.is_online(id)))
     }
 
-    pub(in crate::board) fn join_answered(
+    pub(in crate::board) fn on_join_reply(
         &mut self,
         cx: &mut Context,
         from: Id,
@@ -146,35 +151,36 @@ impl Member {
             self.membership.join_hops = 0;
         }
         match reply {
-            Some(RingReply::Roster(state)) => self.adopt(cx, from, state),
-            Some(RingReply::Nearer(contact)) => self.ask_nearer(cx, contact),
+            Some(RingReply::Roster(state)) => self.adopt_roster(cx, from, state),
+            Some(RingReply::Nearer(contact)) => self.follow_redirect(cx, contact),
             Some(RingReply::Refused(reason)) => {
                 self.membership.refused = Some((reason.clone(), cx.now.time));
                 if let Some(call) = self.membership.join_call.take() {
                     cx.out.answer(call, Err(CallError::unavailable(reason)));
                 }
             }
-            // Another is joining at this board's place.
+            // Another board is joining at this board's position.
             Some(RingReply::Same) if cx.phase == Phase::Alone => {
-                let wait = cx.jitter_ms(ASK_AGAIN_MS.0, ASK_AGAIN_MS.1);
-                self.membership.again = Some((from, cx.now.time + wait));
+                let wait = cx.jitter_ms(JOIN_RETRY_MS.0, JOIN_RETRY_MS.1);
+                self.membership.join_retry = Some((from, cx.now.time + wait));
             }
-            // Of another ring: it asks again when it next hears of this one.
+            // This board is in another ring. It retries after the next gossip with the sponsor's
+            // ring.
             Some(RingReply::Same) if cx.is_partial() => self.hurry_gossip(cx),
             _ => {}
         }
     }
 
-    /// Asks the board again at whose place another was joining. True: there is such a board, and
-    /// this one need not look for another ring or found its own.
-    pub(in crate::board) fn asks_again(&mut self, cx: &mut Context) -> bool {
-        match self.membership.again {
+    /// Retries the join at a sponsor that was busy with another joiner. Returns true if there is
+    /// such a sponsor, so that this board need not find or found another ring.
+    pub(in crate::board) fn retry_join(&mut self, cx: &mut Context) -> bool {
+        match self.membership.join_retry {
             Some((_, at)) if cx.now.time < at => true,
             Some((sponsor, _)) => {
-                self.membership.again = None;
+                self.membership.join_retry = None;
                 let is_up = cx.is_linked(&sponsor);
                 if is_up {
-                    self.ask_to_join(cx, &sponsor);
+                    self.request_join(cx, &sponsor);
                 }
                 is_up
             }
@@ -182,25 +188,30 @@ impl Member {
         }
     }
 
-    /// Sent on to a board nearer to this one's place.
-    fn ask_nearer(&mut self, cx: &mut Context, contact: Contact) {
+    /// Follows a redirect to a board nearer to this board's position.
+    fn follow_redirect(&mut self, cx: &mut Context, contact: Contact) {
         self.membership.join_hops += 1;
         if contact.id != cx.me && self.membership.join_hops <= limit::JOIN_HOPS_MAX {
             let sponsor = contact.id;
             cx.learn(contact);
-            self.ask_to_join(cx, &sponsor);
+            self.request_join(cx, &sponsor);
         } else {
             self.membership.join_hops = 0;
         }
     }
 
-    /// Admitted: the sponsor's roster is this board's from here on.
-    pub(in crate::board) fn adopt(&mut self, cx: &mut Context, sponsor: Id, state: RosterState) {
+    /// Adopts the sponsor's roster after admission.
+    pub(in crate::board) fn adopt_roster(
+        &mut self,
+        cx: &mut Context,
+        sponsor: Id,
+        state: RosterState,
+    ) {
         let admitted = Roster::from_state(state).around(cx.me);
         if !admitted.has(&cx.me) || admitted.cluster().name != cx.settings.cluster_name {
             return;
         }
-        self.rise_above(cx, admitted.contact(&cx.me));
+        self.raise_boot_above(cx, admitted.contact(&cx.me));
         let former = cx.roster.take().filter(|_| cx.phase == Phase::Joined);
         let cluster = admitted.cluster().id;
         let ended = former
@@ -218,8 +229,8 @@ impl Member {
         self.membership.join_address = None;
         self.membership.refused = None;
         cx.enter_ring(sponsor, ended.is_some());
-        self.membership.answered.clear();
-        self.membership.asked.clear();
+        self.membership.confirmed.clear();
+        self.membership.requested.clear();
         cx.out.events.push_back(match ended {
             Some(ended) => Event::Merged {
                 survivor: cluster,
@@ -227,19 +238,19 @@ impl Member {
             },
             None => Event::Joined(cluster),
         });
-        cx.notify(Notice::OwnerJoined);
+        cx.notify(Notice::YieldCredential);
         self.roster_changed(cx, changes, false);
-        self.contact_joined(cx);
+        self.publish_contact(cx);
         if let (Some(_), Some(former)) = (ended, former) {
-            let strangers = cx.member_ids().into_iter().filter(|id| !former.has(id));
-            let strangers: Vec<Id> = strangers.collect();
-            self.note_strangers(cx, &strangers);
-            self.apart_from_ring(cx, strangers);
+            let new_members = cx.member_ids().into_iter().filter(|id| !former.has(id));
+            let new_members: Vec<Id> = new_members.collect();
+            self.note_merged_boards(cx, &new_members);
+            self.partition_from_ring(cx, new_members);
             if cx.is_diskless() {
-                // A ring follows a board that holds its data.
+                // Other boards follow only a board that holds their ring's data.
                 return self.answer_join_call(cx);
             }
-            // The others of the ring that ended follow.
+            // The other members of the ended ring follow.
             let others: Vec<Id> = former
                 .members()
                 .map(|e| e.id)
@@ -254,11 +265,11 @@ impl Member {
 
     fn answer_join_call(&mut self, cx: &mut Context) {
         if let Some(call) = self.membership.join_call.take() {
-            cx.notify(Notice::JoinEnds(call));
+            cx.notify(Notice::JoinDone(call));
         }
     }
 
-    pub(in crate::board) fn contact_joined(&mut self, cx: &mut Context) {
+    pub(in crate::board) fn publish_contact(&mut self, cx: &mut Context) {
         let contact = cx.my_contact();
         if let Some(roster) = cx.roster.as_mut() {
             roster.note_contact(contact.clone());
@@ -271,85 +282,87 @@ impl Member {
                 true,
             );
         }
-        cx.rearm(cx.now.time, Timer::Ask);
+        cx.rearm(cx.now.time, Timer::RequestRanges);
     }
 
-    /// What this board's own entry in the roster asks of it.
-    pub(in crate::board) fn own_standing(&mut self, cx: &mut Context) {
+    /// Acts on this board's own standing in the roster.
+    pub(in crate::board) fn apply_own_standing(&mut self, cx: &mut Context) {
         let standing = cx.standing_of(&cx.me);
         if standing.is_some_and(Standing::belongs) {
-            self.is_back(cx);
+            self.end_rejoin(cx);
         }
         match standing {
             Some(Standing::Joining) => {
-                // The roster changed, perhaps whom to ask as well.
-                let soon = cx.now.time + ASK_DELAY;
-                let is_soon = |(at, timer): &(Time, Timer)| *timer == Timer::Ask && *at <= soon;
+                // The roster has changed, and perhaps also the boards to request ranges from.
+                let soon = cx.now.time + RANGE_REQUEST_DELAY;
+                let is_soon =
+                    |(at, timer): &(Time, Timer)| *timer == Timer::RequestRanges && *at <= soon;
                 if !cx.timers.iter().any(is_soon) {
-                    cx.rearm(soon, Timer::Ask);
+                    cx.rearm(soon, Timer::RequestRanges);
                 }
             }
             Some(Standing::Forgotten | Standing::Left) | None
                 if cx.phase == Phase::Joined && cx.leaving == Leaving::No =>
             {
-                self.come_back(cx);
+                self.advance_rejoin(cx);
             }
             Some(Standing::Leaving) if cx.phase == Phase::Joined && cx.leaving == Leaving::No => {
-                self.take_back_leave(cx);
+                self.cancel_leave(cx);
             }
             _ => {}
         }
     }
 
-    /// Asks those who held this board's ranges so far for what it should have.
-    pub(in crate::board) fn ask_holders(&mut self, cx: &mut Context) {
+    /// Requests this board's items from the previous replicas of its ranges.
+    pub(in crate::board) fn request_ranges(&mut self, cx: &mut Context) {
         if cx.phase != Phase::Joined || cx.is_diskless() {
             return;
         }
         let Some(view) = cx.view() else { return };
         let standing = cx.standing_of(&cx.me);
         let joining = standing == Some(Standing::Joining);
-        let mut open = false;
-        for holder in view.old_boards().to_vec() {
-            let heard = match joining {
-                true => self.membership.answered.contains(&holder),
-                false => !cx.unheard.contains(&holder),
+        let mut is_pending = false;
+        for member in view.old_boards().to_vec() {
+            let synced = match joining {
+                true => self.membership.confirmed.contains(&member),
+                false => !cx.unsynced.contains(&member),
             };
-            if holder == cx.me || heard || !cx.is_present(&holder) {
+            if member == cx.me || synced || !cx.is_online(&member) {
                 continue;
             }
-            if self.membership.ask == 0 {
-                self.membership.ask = cx.out.draw();
+            if self.membership.range_request == 0 {
+                self.membership.range_request = cx.out.next_id();
             }
-            open = true;
-            let last = self.membership.asked.insert(holder, cx.now.time);
+            is_pending = true;
+            let last = self.membership.requested.insert(member, cx.now.time);
             match last {
-                // A holder that knows of this board refuses writers that do not.
-                None => cx.push_roster(&holder, CallPurpose::Exchange),
-                Some(last) if cx.now.time.since(last) < ASK_PERIOD => {
-                    self.membership.asked.insert(holder, last);
+                // Once a replica knows of this board, it refuses coordinators that do not.
+                None => cx.push_roster(&member, CallPurpose::Exchange),
+                Some(last) if cx.now.time.since(last) < RANGE_REQUEST_PERIOD => {
+                    self.membership.requested.insert(member, last);
                     continue;
                 }
                 Some(_) => {}
             }
             let ask = RangePage::Ask {
-                operation: self.membership.ask,
+                operation: self.membership.range_request,
             };
-            cx.send(&holder, &Message::RangePage(ask));
+            cx.send(&member, &Message::RangePage(ask));
         }
         self.check_coverage(cx);
-        if open {
-            cx.rearm(cx.now.time + ASK_PERIOD, Timer::Ask);
+        if is_pending {
+            cx.rearm(cx.now.time + RANGE_REQUEST_PERIOD, Timer::RequestRanges);
         }
     }
 
-    /// A holder has confirmed everything this board should have of it.
-    pub(in crate::board) fn holder_done(&mut self, cx: &mut Context, from: Id, operation: u64) {
-        if operation == self.membership.ask {
-            self.membership.answered.insert(from);
-            cx.unheard.remove(&from);
-            self.heard_enough(cx);
-            self.end_apart(cx);
+    /// Handles a storage member's confirmation that it has sent everything that this board should
+    /// hold.
+    pub(in crate::board) fn on_ranges_done(&mut self, cx: &mut Context, from: Id, operation: u64) {
+        if operation == self.membership.range_request {
+            self.membership.confirmed.insert(from);
+            cx.unsynced.remove(&from);
+            self.check_caught_up(cx);
+            self.clear_partition(cx);
             self.check_coverage(cx);
         }
     }
@@ -360,9 +373,9 @@ impl Member {
         let Some(mine) = mine.filter(|mine| mine.standing == Standing::Joining) else {
             return;
         };
-        let mut heard = self.membership.answered.clone();
-        heard.insert(cx.me);
-        if view.is_covered_for(&cx.me, &heard) && cx.is_in_ring() {
+        let mut synced = self.membership.confirmed.clone();
+        synced.insert(cx.me);
+        if view.is_covered_for(&cx.me, &synced) && cx.is_in_ring() {
             self.change_entry(
                 cx,
                 Entry {
@@ -373,9 +386,9 @@ impl Member {
         }
     }
 
-    /// A link to an address that nobody was expected at could not be had.
-    pub(in crate::board) fn probe_failed(&mut self, cx: &mut Context, remote: SocketAddr) {
-        if self.nobody_is_elsewhere(cx, remote) {
+    /// Handles a failed link to an address at which no particular board was expected.
+    pub(in crate::board) fn on_connect_failed(&mut self, cx: &mut Context, remote: SocketAddr) {
+        if self.confirm_rollback(cx, remote) {
             return;
         }
         if self.membership.clone_probe == Some(remote) {
@@ -387,13 +400,14 @@ impl Member {
         let known = cx.roster_contact(&cx.me);
         let elsewhere = known.filter(|it| it.endpoint != cx.settings.endpoint);
         if let Some(clone) = elsewhere.filter(|it| it.endpoint == remote).cloned() {
-            // It has ended, and the others would go on looking for this board there.
-            self.outlast_clone(cx, &clone);
+            // The clone has stopped, and the others would keep looking for this board at its
+            // address.
+            self.supersede_clone(cx, &clone);
         }
         self.hint_failed(cx, None);
     }
 
-    /// A call to join comes to nothing.
+    /// Fails the pending join call.
     pub(in crate::board) fn join_failed(&mut self, cx: &mut Context, cause: JoinFailure) {
         let address = self.membership.join_address.take();
         if let (Some(address), Some(call)) = (address, self.membership.join_call.take()) {
@@ -407,7 +421,7 @@ impl Member {
         }
     }
 
-    /// The call to join.
+    /// Handles a client's call to join the ring at `sponsor`.
     pub(in crate::board) fn join(
         &mut self,
         cx: &mut Context,
@@ -417,20 +431,20 @@ impl Member {
         cx.check_store()?;
         if cx.phase == Phase::Departed {
             self.membership.since = cx.now.time;
-            self.renew_detector(cx, cx.detector.me().renewal + 1);
+            self.reset_detector(cx, cx.detector.me().renewal + 1);
             match std::mem::replace(&mut cx.leaving, Leaving::No) {
                 Leaving::Done => {
                     cx.phase = Phase::Alone;
                     cx.discard();
-                    self.catch_up(cx);
+                    self.begin_catch_up(cx);
                 }
-                // It left at once and nobody was told: as after a new start, its ring says whether
-                // it was given up meanwhile, and what it holds is then its past.
+                // The board left immediately, without notice. As after a restart, its ring reports
+                // whether it was removed meanwhile, in which case its items are outdated.
                 _ => self.resume(cx),
             }
         }
-        if sponsor == cx.settings.endpoint || self.is_with(cx, &sponsor) {
-            cx.notify(Notice::JoinEnds(call));
+        if sponsor == cx.settings.endpoint || self.is_member_at(cx, &sponsor) {
+            cx.notify(Notice::JoinDone(call));
             return Ok(None);
         }
         if self.membership.join_call.is_some() {
@@ -438,49 +452,49 @@ impl Member {
         }
         self.membership.join_call = Some(call);
         self.membership.join_address = Some(sponsor);
-        self.membership.join_until = cx.now.time + JOIN_TIME_MAX;
+        self.membership.join_deadline = cx.now.time + JOIN_TIME_MAX;
         cx.open_link(sponsor, None);
-        cx.rearm(cx.now.time + CONSIDER_PERIOD, Timer::Consider);
+        cx.rearm(cx.now.time + BOOTSTRAP_PERIOD, Timer::Bootstrap);
         Ok(None)
     }
 
-    /// The board there is in this one's ring, and present.
-    fn is_with(&self, cx: &Context, address: &SocketAddr) -> bool {
-        let belongs = cx.phase == Phase::Joined && !cx.is_returning();
+    /// Returns whether the board at an address is an online member of this board's ring.
+    fn is_member_at(&self, cx: &Context, address: &SocketAddr) -> bool {
+        let belongs = cx.phase == Phase::Joined && !cx.is_rejoining();
         let contacts = cx.roster.iter().flat_map(|r| r.state().contacts);
         let mut there = contacts.filter(|contact| contact.endpoint == *address);
-        belongs && there.any(|contact| cx.is_present(&contact.id))
+        belongs && there.any(|contact| cx.is_online(&contact.id))
     }
 
-    /// A call to join ends in time, whatever this board belongs to.
-    pub(in crate::board) fn look_after_join(&mut self, cx: &mut Context) {
+    /// Advances the pending join call and enforces its deadline, in any phase.
+    pub(in crate::board) fn advance_join_call(&mut self, cx: &mut Context) {
         let Some(address) = self.membership.join_address else {
             return;
         };
-        if self.is_with(cx, &address) {
+        if self.is_member_at(cx, &address) {
             self.membership.join_address = None;
             self.answer_join_call(cx);
-        } else if cx.is_discarding || cx.is_returning() {
-            // What it held is dropped first, which takes as long as it takes.
-            self.membership.join_until = cx.now.time + JOIN_TIME_MAX;
-            cx.rearm(cx.now.time + CONSIDER_PERIOD, Timer::Consider);
-        } else if cx.now.time >= self.membership.join_until {
+        } else if cx.is_discarding || cx.is_rejoining() {
+            // The old items are dropped first, and that time does not count towards the deadline.
+            self.membership.join_deadline = cx.now.time + JOIN_TIME_MAX;
+            cx.rearm(cx.now.time + BOOTSTRAP_PERIOD, Timer::Bootstrap);
+        } else if cx.now.time >= self.membership.join_deadline {
             self.join_failed(cx, JoinFailure::NoRing);
         } else {
             if let Some(there) = cx.peer_at(&address).filter(|_| cx.is_partial()) {
-                // Its place may be far from here, so that no roster has both.
+                // The board's position may be so distant that no roster contains both.
                 cx.compare_rosters(&there);
             }
-            cx.rearm(cx.now.time + CONSIDER_PERIOD, Timer::Consider);
+            cx.rearm(cx.now.time + BOOTSTRAP_PERIOD, Timer::Bootstrap);
         }
     }
 
-    /// A board of this one's ring has answered, perhaps the one that the call to join names.
-    pub(in crate::board) fn met_in_ring(&mut self, cx: &mut Context, board: &Id) {
+    /// Completes the join call if this member of the same ring is the board that the call names.
+    pub(in crate::board) fn on_member_reply(&mut self, cx: &mut Context, board: &Id) {
         let Some(address) = self.membership.join_address else {
             return;
         };
-        let belongs = cx.phase == Phase::Joined && !cx.is_returning();
+        let belongs = cx.phase == Phase::Joined && !cx.is_rejoining();
         if belongs && cx.peer_at(&address) == Some(*board) {
             self.membership.join_address = None;
             self.answer_join_call(cx);

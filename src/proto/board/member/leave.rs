@@ -1,15 +1,15 @@
-//! Leaving in order or at once, and striking an absent board from the roster.
+//! Orderly and immediate leave, and manual removal of an offline board from the roster.
 
 use super::*;
 use roundel_base::call::{Rejection, Unavailability};
 
 impl Member {
-    /// The board is told to stop: it leaves in order, until then at most.
+    /// Starts an orderly leave for a shutdown, which takes at most `time_max`.
     pub(in crate::board) fn stop(&mut self, cx: &mut Context, time_max: Duration) {
-        self.membership.leave_until = cx.now.time + time_max;
+        self.membership.leave_deadline = cx.now.time + time_max;
         self.membership.stopping = true;
         if cx.is_leaving() {
-            cx.rearm(self.membership.leave_until, Timer::LeaveDeadline);
+            cx.rearm(self.membership.leave_deadline, Timer::LeaveDeadline);
         } else if self.leave(cx, None).is_err() {
             cx.out.events.push_back(Event::Departed);
         }
@@ -25,22 +25,23 @@ impl Member {
             return Err(Unavailability::LeaveInProgress.into());
         }
         if cx.is_diskless() {
-            return self.leave_with_nothing(cx, call);
+            return self.leave_diskless(cx, call);
         }
-        if !cx.has_takers() {
+        if !cx.has_handoff_target() {
             return Err(Unavailability::NoBoardToTakeOver.into());
         }
-        cx.leaving = Leaving::HandingOver(call);
+        cx.leaving = Leaving::HandingOff(call);
         if call.is_some() {
-            self.membership.leave_until = cx.now.time + limit::LEAVE_TIME_MAX;
+            self.membership.leave_deadline = cx.now.time + limit::LEAVE_TIME_MAX;
         }
-        cx.rearm(self.membership.leave_until, Timer::LeaveDeadline);
-        cx.notify(Notice::LeaveBegins);
+        cx.rearm(self.membership.leave_deadline, Timer::LeaveDeadline);
+        cx.notify(Notice::LeaveStarted);
         Ok(None)
     }
 
-    /// What others lack is known: from here on the ring knows that this board leaves.
-    pub(in crate::board) fn begin_to_leave(&mut self, cx: &mut Context) {
+    /// Announces the leave to the ring, now that the comparisons have shown what the other boards
+    /// lack.
+    pub(in crate::board) fn announce_leave(&mut self, cx: &mut Context) {
         let roster = cx.roster.as_ref();
         let mine = roster.and_then(|roster| roster.entry(&cx.me)).cloned();
         if let Some(mine) = mine.filter(|_| cx.is_leaving()) {
@@ -51,13 +52,13 @@ impl Member {
                     ..mine
                 },
             );
-            cx.notify(Notice::HandoverWanted);
+            cx.notify(Notice::HandoffWanted);
         }
     }
 
-    /// Everything was handed over: this board's entry says so, and when that is on flash and sent
-    /// it is gone.
-    pub(in crate::board) fn handed_over(&mut self, cx: &mut Context) {
+    /// Marks this board as `Left` after the handoff. It departs once that entry is durable and
+    /// sent.
+    pub(in crate::board) fn on_handoff_done(&mut self, cx: &mut Context) {
         let mine = cx.roster_entry(&cx.me).cloned();
         let Some(mine) = mine.filter(|mine| mine.standing == Standing::Leaving) else {
             return;
@@ -73,11 +74,11 @@ impl Member {
         cx.rearm(cx.now.time + LEAVE_CONFIRM_TIME, Timer::LeaveDeadline);
     }
 
-    /// After a store of the roster: a leave that is complete ends here.
+    /// Completes a leave once the roster with the `Left` entry is durable.
     pub(in crate::board) fn finish_leave(&mut self, cx: &mut Context) {
         let left = cx.standing_of(&cx.me);
-        if let (Leaving::HandingOver(call), Some(Standing::Left)) = (cx.leaving, left) {
-            // Its entry tells the others; a farewell by datagram would overtake it.
+        if let (Leaving::HandingOff(call), Some(Standing::Left)) = (cx.leaving, left) {
+            // The roster entry informs the others. A goodbye datagram would overtake it.
             self.depart(cx, call);
         }
     }
@@ -87,26 +88,27 @@ impl Member {
         cx.notify(Notice::RingLeft { orderly: true });
         self.membership.established = None;
         cx.phase = Phase::Departed;
-        cx.notify(Notice::HandoverAbandoned);
+        cx.notify(Notice::HandoffAborted);
         cx.pointers = None;
         cx.out.events.push_back(Event::Departed);
         if let Some(call) = call {
-            cx.notify(Notice::LeaveEnds(call));
+            cx.notify(Notice::LeaveDone(call));
         }
     }
 
-    /// The hand-over took too long: the board stays in the roster, and is absent when it stops.
-    pub(in crate::board) fn leave_late(&mut self, cx: &mut Context) {
-        let Leaving::HandingOver(call) = cx.leaving else {
+    /// Handles the leave deadline. If the handoff is incomplete, the board stays in the roster and
+    /// counts as offline once it stops.
+    pub(in crate::board) fn on_leave_deadline(&mut self, cx: &mut Context) {
+        let Leaving::HandingOff(call) = cx.leaving else {
             return;
         };
-        cx.notify(Notice::LeaveReverts);
+        cx.notify(Notice::LeaveCancelled);
         let mine = cx.roster_entry(&cx.me).cloned();
         match mine {
             Some(mine) if mine.standing == Standing::Left => {
-                // The others are told once it is on flash.
-                if cx.roster_storing.is_some() && cx.now.time < self.membership.leave_until {
-                    cx.rearm(self.membership.leave_until, Timer::LeaveDeadline);
+                // The others are informed once the entry is durable.
+                if cx.roster_storing.is_some() && cx.now.time < self.membership.leave_deadline {
+                    cx.rearm(self.membership.leave_deadline, Timer::LeaveDeadline);
                     return;
                 }
                 self.depart(cx, call);
@@ -114,12 +116,12 @@ impl Member {
             }
             Some(mine) if mine.standing == Standing::Leaving => {
                 cx.leaving = Leaving::No;
-                self.take_back_leave(cx);
+                self.cancel_leave(cx);
                 self.flush_changes(cx);
             }
             _ => cx.leaving = Leaving::No,
         }
-        let reason = self.why_not_left(cx);
+        let reason = self.leave_failure_reason(cx);
         match call {
             Some(call) => cx.out.answer(call, Err(reason.into())),
             None => tracing::debug!(reason = reason.to_string(), "stopping without having left"),
@@ -129,30 +131,30 @@ impl Member {
         }
     }
 
-    /// The others say that this board leaves, and it does not: a power cut ended the leave and took
-    /// from flash what it said of it.
-    pub(in crate::board) fn take_back_leave(&mut self, cx: &mut Context) {
+    /// Makes this board a member again when the roster lists it as leaving but it is not. This also
+    /// happens if a power cut ended the leave and lost the local record of it.
+    pub(in crate::board) fn cancel_leave(&mut self, cx: &mut Context) {
         let roster = cx.roster.as_ref();
         let Some(mine) = roster.and_then(|roster| roster.entry(&cx.me)).cloned() else {
             return;
         };
-        let back = Entry {
+        let member = Entry {
             generation: mine.generation + 1,
             standing: Standing::Member,
             ..mine
         };
-        self.change_entry(cx, back);
+        self.change_entry(cx, member);
     }
 
-    fn why_not_left(&self, cx: &Context) -> Unavailability {
-        let absent: Vec<String> = cx
-            .absent_holders()
+    fn leave_failure_reason(&self, cx: &Context) -> Unavailability {
+        let offline: Vec<String> = cx
+            .offline_storage_peers()
             .iter()
             .map(|id| cx.name_of(id))
             .collect();
-        match absent.is_empty() {
+        match offline.is_empty() {
             true => Unavailability::HandoverTimedOut,
-            false => Unavailability::HandoverBlocked(absent),
+            false => Unavailability::HandoverBlocked(offline),
         }
     }
 
@@ -161,7 +163,7 @@ impl Member {
         cx: &mut Context,
     ) -> Result<Reply, CallError> {
         cx.check_ring()?;
-        if let Leaving::HandingOver(Some(call)) = cx.leaving {
+        if let Leaving::HandingOff(Some(call)) = cx.leaving {
             cx.out
                 .answer(call, Err(Unavailability::LeftImmediately.into()));
         }
@@ -171,7 +173,7 @@ impl Member {
         }
         cx.phase = Phase::Departed;
         cx.notify(Notice::RingLeft { orderly: false });
-        cx.notify(Notice::HandoverAbandoned);
+        cx.notify(Notice::HandoffAborted);
         self.membership.established = None;
         cx.pointers = None;
         cx.notify(Notice::DropLinks);
@@ -181,7 +183,7 @@ impl Member {
         })
     }
 
-    pub(in crate::board) fn forget(
+    pub(in crate::board) fn remove_board(
         &mut self,
         cx: &mut Context,
         id: &Id,
@@ -191,16 +193,16 @@ impl Member {
         let Some(entry) = entry.filter(|entry| entry.standing.belongs()) else {
             return Err(CallError::UnknownNode(*id));
         };
-        if cx.is_present(id) {
+        if cx.is_online(id) {
             return Err(Rejection::BoardOnline(*id).into());
         }
-        if self.is_last_word(cx, &entry) {
+        if self.is_last_with_data(cx, &entry) {
             return Err(Rejection::LastReplica(*id).into());
         }
         self.change_entry(
             cx,
             Entry {
-                standing: entry.standing.struck_off(),
+                standing: entry.standing.after_removal(),
                 ..entry
             },
         );

@@ -1,29 +1,29 @@
-//! Belonging: founding, joining, merging, leaving, forgetting.
+//! Membership: founding, joining, merging, leaving and removing boards.
 //!
 //! ```text
-//! Alone ──hint of a lower id──▶ waits for it to found ──▶ asks to join
-//!   │ ──a member answers──────▶ asks to join ──admitted──▶ Joining ──has its ranges──▶ Member
-//!   ╰──nobody lower within FOUND_DELAY──▶ founds ──durable──▶ Member
-//! Member ──leave──▶ Leaving ──everything handed over──▶ Left
-//! Member of the higher cluster ──meets the lower──▶ asks to join there (merge)
+//! Alone ──hint of a lower id──▶ waits for it to found ──▶ join request
+//!   │ ──a member replies──────▶ join request ──admitted──▶ Joining ──has its ranges──▶ Member
+//!   ╰──no lower id within FOUND_DELAY──▶ founds ──durable──▶ Member
+//! Member ──leave──▶ Leaving ──everything handed off──▶ Left
+//! Member of the higher ring id ──meets the lower──▶ join request there (merge)
 //! ```
 //!
-//! A joiner asks every holder for what it should have (`repair` answers) and becomes a member
-//! once a read quorum of each of its ranges has said that was all. A board that comes back from
-//! flash is in its ring at once and asks the same, without losing its vote: what it holds was
-//! acknowledged.
+//! A joiner requests its items from every storage member, whose `repair` part sends them. It
+//! becomes a member once a read quorum of each of its ranges has reported completion. A restarted
+//! board resumes its membership at once and sends the same request. It keeps its vote meanwhile,
+//! because the writes that it holds were acknowledged.
 
-mod absent;
-mod alone;
-mod apart;
-mod behind;
+mod bootstrap;
+mod catch_up;
 mod census;
 mod diskless;
-mod doubt;
 mod gossip;
 mod join;
 mod leave;
-mod past;
+mod partition;
+mod quarantine;
+mod removal;
+mod rollback;
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -31,7 +31,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::context::{
-    CONSIDER_PERIOD, CallPurpose, Context, LEAVE_CONFIRM_TIME, Leaving, Notice, Phase,
+    BOOTSTRAP_PERIOD, CallPurpose, Context, LEAVE_CONFIRM_TIME, Leaving, Notice, Phase,
     StorePurpose, Timer,
 };
 use crate::detector::{Detector, Finding, Peer};
@@ -49,81 +49,83 @@ use roundel_base::time::{Now, Time};
 use roundel_base::version::Stamp;
 use roundel_wire::peer::{Hello, Message, RangePage, RingCall, RingReply, RosterState, Suspicion};
 
-/// Links opened at once by a board alone.
+/// Maximum number of links that a board without a ring opens at once.
 const PROBES_MAX: usize = 4;
-/// Absent members are tried again after this, doubling up to the second figure.
+/// Initial and maximum delay before reconnecting to offline members, in milliseconds. The delay
+/// doubles.
 const RECONNECT_MS: (u64, u64) = (500, 8_000);
-/// A request to join is answered within this, or another is made.
-const JOIN_PATIENCE: Duration = Duration::from_millis(1_500);
-/// A refusal is told for so long; as long as it stands it is heard again sooner.
+/// Time after which an unanswered join request may be repeated.
+const JOIN_REQUEST_TIMEOUT: Duration = Duration::from_millis(1_500);
+/// A refusal is reported for this long. While its cause persists, it is renewed more often.
 const REFUSED_TIME: Duration = Duration::from_secs(60);
-/// A call to join is answered within this.
+/// Timeout of a client's join call.
 const JOIN_TIME_MAX: Duration = Duration::from_secs(5);
-/// Changes of the roster within this time make one round of asking.
-const ASK_DELAY: Duration = Duration::from_millis(20);
-/// Holders that have not answered are asked again after this.
-const ASK_PERIOD: Duration = Duration::from_millis(1_000);
+/// Roster changes within this time are combined into one round of range requests.
+const RANGE_REQUEST_DELAY: Duration = Duration::from_millis(20);
+/// Interval at which range requests are repeated to storage members that have not completed them.
+const RANGE_REQUEST_PERIOD: Duration = Duration::from_millis(1_000);
 
 #[derive(Debug, Clone)]
-struct Heard {
+struct DiscoveredBoard {
     endpoint: SocketAddr,
-    at: Time,
-    first: Time,
-    /// It said that it has nothing to keep copies on, so it founds nothing.
+    last_seen: Time,
+    first_seen: Time,
+    /// The board is diskless, so it will not found a ring.
     diskless: bool,
 }
 
-/// Where the board is with belonging.
+/// The board's membership state.
 #[derive(Debug)]
 pub(in crate::board) struct Membership {
-    heard: Table<Id, Heard>,
+    discovered: Table<Id, DiscoveredBoard>,
     since: Time,
-    /// In a ring without a break since then.
+    /// The board has been in a ring continuously since this time.
     established: Option<Time>,
     joining: Option<(Id, Time)>,
-    /// Times this board was sent on to another since it began to ask.
+    /// Number of redirects during the current join.
     join_hops: u32,
     join_call: Option<CallId>,
-    /// Why the ring that was asked last did not admit this board, and when it said so.
+    /// The reason and time of the last refusal of a join request.
     refused: Option<(String, Time)>,
     join_address: Option<SocketAddr>,
     founding: bool,
     reconnect_ms: u64,
-    /// Holders that have been asked, and when last.
-    asked: Table<Id, Time>,
-    /// Holders that have confirmed everything this board should have of them.
-    answered: BTreeSet<Id>,
-    /// Told to stop: the event says when it is done, whoever asked first.
+    /// Storage members that were sent a range request, with the time of the latest one.
+    requested: Table<Id, Time>,
+    /// Storage members that have confirmed sending everything that this board should hold.
+    confirmed: BTreeSet<Id>,
+    /// The driver requested a stop, so the leave ends with an event even if a call started it.
     stopping: bool,
-    /// A call to join is given up then.
-    join_until: Time,
-    ask: u64,
-    leave_until: Time,
-    /// The own address to be asked for a clone before anything else.
+    /// Deadline of the join call.
+    join_deadline: Time,
+    range_request: u64,
+    leave_deadline: Time,
+    /// This board's previous address, which is probed for a clone first.
     clone_probe: Option<SocketAddr>,
     absence: Absence,
     census: Option<census::Census>,
-    /// Mode `partial`: another board was joining at this one's place; whom to ask again, and when.
-    again: Option<(Id, Time)>,
-    apart: apart::Apartness,
-    doubt: doubt::Doubt,
-    /// Others keep copies too, whatever the roster of a damaged store says.
+    /// The sponsor to retry and when. In mode `partial` this is set if another board was joining at
+    /// the same position.
+    join_retry: Option<(Id, Time)>,
+    partition: partition::PartitionState,
+    quarantine: quarantine::Quarantine,
+    /// The ring has other storage members, even if the roster in a damaged store lists none.
     pub(super) had_others: bool,
-    /// The number of this start, by all that this board remembers.
-    counted: u64,
-    /// Another board was seen with this one's card, at an address where nobody may be any more.
+    /// The number of this start according to this board's own records.
+    own_boot: u64,
+    /// A later start of this board that was seen at another address, which may now be unused.
     seen_elsewhere: Option<Contact>,
-    /// Another board's roster has had this start in it.
+    /// Another board's roster has listed this incarnation.
     is_known: bool,
-    /// How often members that nobody knows were asked for the key of today.
-    pub(super) questions: u32,
-    /// The latest stamp of what each board has acknowledged to this one.
+    /// Number of attempts so far to make unknown members prove the current key.
+    pub(super) verify_attempts: u32,
+    /// The latest timestamp that each board has acknowledged to this one.
     acknowledged: Table<Id, Stamp>,
-    /// Others that were in doubt, until they have been found to hold all they should.
-    doubted: BTreeSet<Id>,
+    /// Boards that were in quarantine and are not yet confirmed to hold all their items.
+    resyncing: BTreeSet<Id>,
 }
 
-/// Belonging to a ring, and how rosters travel.
+/// The membership part of a board, including roster gossip.
 #[derive(Debug, Default)]
 pub(super) struct Member {
     pub(super) membership: Membership,
@@ -133,7 +135,7 @@ pub(super) struct Member {
 impl Default for Membership {
     fn default() -> Self {
         Membership {
-            heard: Table::new(),
+            discovered: Table::new(),
             since: Time::ZERO,
             established: None,
             joining: None,
@@ -143,31 +145,31 @@ impl Default for Membership {
             join_address: None,
             founding: false,
             reconnect_ms: RECONNECT_MS.0,
-            asked: Table::new(),
-            answered: BTreeSet::new(),
+            requested: Table::new(),
+            confirmed: BTreeSet::new(),
             stopping: false,
-            join_until: Time::ZERO,
-            ask: 0,
-            leave_until: Time::ZERO,
+            join_deadline: Time::ZERO,
+            range_request: 0,
+            leave_deadline: Time::ZERO,
             clone_probe: None,
             absence: Absence::default(),
             census: None,
-            again: None,
-            apart: apart::Apartness::default(),
-            doubt: doubt::Doubt::default(),
+            join_retry: None,
+            partition: partition::PartitionState::default(),
+            quarantine: quarantine::Quarantine::default(),
             had_others: false,
-            counted: 0,
+            own_boot: 0,
             seen_elsewhere: None,
             is_known: false,
-            questions: 0,
+            verify_attempts: 0,
             acknowledged: Table::new(),
-            doubted: BTreeSet::new(),
+            resyncing: BTreeSet::new(),
         }
     }
 }
 
 impl Membership {
-    /// How long this board has been in a ring since it started.
+    /// Returns how long this board has been in a ring since it started, or 0 if it is in none.
     pub(in crate::board) fn established_ms(&self, now: Time) -> u64 {
         let since = self.established.map(|at| now.since(at));
         since.map_or(0, |time| (time.as_millis() as u64).max(1))
@@ -177,29 +179,31 @@ impl Membership {
         self.established.get_or_insert(now.time);
     }
 
-    /// Why another ring has just refused to admit this board.
-    pub(in crate::board) fn refused_lately(&self, now: Time) -> Option<&str> {
+    /// Returns the reason if a join request was refused recently.
+    pub(in crate::board) fn recent_refusal(&self, now: Time) -> Option<&str> {
         let refused = self.refused.as_ref();
         let recent = refused.filter(|(_, at)| now.since(*at) < REFUSED_TIME);
         recent.map(|(reason, _)| reason.as_str())
     }
 
     pub(in crate::board) fn hinted(&self, id: &Id) -> Option<SocketAddr> {
-        self.heard.get(id).map(|heard| heard.endpoint)
+        self.discovered
+            .get(id)
+            .map(|discovered| discovered.endpoint)
     }
 
-    pub(in crate::board) fn is_in_doubt(&self) -> bool {
-        self.doubt.is_deep()
+    pub(in crate::board) fn is_quarantined(&self) -> bool {
+        self.quarantine.is_active()
     }
 
-    /// It was in doubt, and may hold nothing yet.
-    pub(in crate::board) fn is_doubted(&self, id: &Id) -> bool {
-        self.doubted.contains(id)
+    /// Returns whether a board was in quarantine and may still be empty.
+    pub(in crate::board) fn is_resyncing(&self, id: &Id) -> bool {
+        self.resyncing.contains(id)
     }
 }
 
 impl Member {
-    /// The store is open and held this roster.
+    /// Starts membership from the stored roster and damage mark.
     pub(in crate::board) fn begin(
         &mut self,
         cx: &mut Context,
@@ -212,8 +216,8 @@ impl Member {
         if let Some(mut roster) = known {
             let last = roster.contact(&cx.me).map(|contact| contact.endpoint);
             self.membership.clone_probe = last.filter(|at| *at != cx.settings.endpoint);
-            self.rise_above(cx, roster.contact(&cx.me));
-            self.membership.counted = cx.settings.boot;
+            self.raise_boot_above(cx, roster.contact(&cx.me));
+            self.membership.own_boot = cx.settings.boot;
             roster.note_contact(cx.my_contact());
             for contact in roster.state().contacts {
                 if contact.id != cx.me {
@@ -226,30 +230,30 @@ impl Member {
                 (Some(standing), Some(mark)) if standing.belongs() => {
                     self.resume_after_damage(cx, mark);
                 }
-                (Some(_), Some(mark)) if mark != DAMAGE_EMPTIED => self.damaged_while_gone(cx),
+                (Some(_), Some(mark)) if mark != DAMAGE_EMPTIED => self.discard_damaged(cx),
                 (Some(standing), None) if standing.belongs() => self.resume(cx),
-                // It lacks something and has nothing that is out of date.
+                // The store lacks some items, but holds nothing out of date.
                 (Some(Standing::Left), _) => cx.discard(),
-                (Some(_), _) => self.struck_off_at_start(cx),
+                (Some(_), _) => self.start_as_removed(cx),
                 (None, _) => {}
             }
         }
         let mine = cx.roster_entry(&cx.me);
         if damage.is_some() && !mine.is_some_and(|mine| mine.standing.belongs()) {
-            // Nothing is left to doubt.
-            self.doubt_ends(cx);
+            // A non-member needs no quarantine.
+            self.end_quarantine(cx);
         }
         if let Some(endpoint) = self.membership.clone_probe {
             cx.open_link(endpoint, None);
         }
-        cx.arm(cx.now.time + Duration::from_millis(1), Timer::Consider);
+        cx.arm(cx.now.time + Duration::from_millis(1), Timer::Bootstrap);
         cx.arm(cx.now.time + Duration::from_millis(1), Timer::Reconnect);
-        cx.arm(cx.now.time + CONSIDER_PERIOD, Timer::Gossip);
+        cx.arm(cx.now.time + BOOTSTRAP_PERIOD, Timer::Gossip);
     }
 
-    /// Others have seen a start of this board that it does not remember (its counters were lost):
-    /// it counts on from there, or they would take it for an old rumour of itself.
-    pub(in crate::board) fn rise_above(&mut self, cx: &mut Context, seen: Option<&Contact>) {
+    /// Raises the boot count above a start that other boards have seen and this board does not
+    /// remember, because its counters were lost. Otherwise they would ignore its contact as stale.
+    pub(in crate::board) fn raise_boot_above(&mut self, cx: &mut Context, seen: Option<&Contact>) {
         let Some(seen) = seen.filter(|seen| seen.boot >= cx.settings.boot) else {
             return;
         };
@@ -259,12 +263,13 @@ impl Member {
             return;
         }
         cx.settings.boot = seen.boot + 1;
-        self.renew_detector(cx, 0);
+        self.reset_detector(cx, 0);
         cx.counters.count("boots_raised");
     }
 
-    /// A clone of this board's card yields: what it told the others about this board gives way.
-    pub(in crate::board) fn outlast_clone(&mut self, cx: &mut Context, clone: &Contact) {
+    /// Raises the boot count above that of a clone that yields, so that this board's contact
+    /// supersedes the clone's.
+    pub(in crate::board) fn supersede_clone(&mut self, cx: &mut Context, clone: &Contact) {
         let mine = (cx.settings.boot, cx.detector.me().renewal);
         let other = clone.life != cx.settings.life;
         if (mine.0, mine.1, false) < (clone.boot, clone.renewal, other) {
@@ -274,8 +279,8 @@ impl Member {
         }
     }
 
-    /// A detector that knows nobody, under this start's identity.
-    pub(in crate::board) fn renew_detector(&mut self, cx: &mut Context, renewal: u32) {
+    /// Replaces the failure detector with an empty one for this start's identity.
+    pub(in crate::board) fn reset_detector(&mut self, cx: &mut Context, renewal: u32) {
         let me = Peer {
             id: cx.me,
             boot: cx.settings.boot,
@@ -287,8 +292,8 @@ impl Member {
         cx.detector = Detector::new(me, rng, cx.settings.suspicion.fresh());
     }
 
-    /// The roster is on flash.
-    pub(in crate::board) fn roster_is_durable(&mut self, cx: &mut Context) {
+    /// Completes a founding or a leave once the roster is durable.
+    pub(in crate::board) fn on_roster_durable(&mut self, cx: &mut Context) {
         if std::mem::take(&mut self.membership.founding) {
             let Some(roster) = &cx.roster else {
                 return;
@@ -306,8 +311,13 @@ impl Member {
         self.finish_leave(cx);
     }
 
-    /// A link is up: this is who is at the other end.
-    pub(in crate::board) fn peer_up(&mut self, cx: &mut Context, remote: SocketAddr, hello: Hello) {
+    /// Handles the hello of a peer whose link has come up.
+    pub(in crate::board) fn on_peer_up(
+        &mut self,
+        cx: &mut Context,
+        remote: SocketAddr,
+        hello: Hello,
+    ) {
         let peer = hello.contact.id;
         cx.learn(hello.contact.clone());
         self.note_hint(
@@ -316,44 +326,44 @@ impl Member {
             SocketAddr::new(remote.ip(), hello.contact.endpoint.port()),
         );
         match (cx.phase.clone(), &hello.cluster) {
-            (Phase::Alone, Some(_)) => self.ask_to_join(cx, &peer),
+            (Phase::Alone, Some(_)) => self.request_join(cx, &peer),
             (Phase::Alone, None) => {
                 if hello.doubtful {
-                    self.meet_doubtful(cx, &peer);
+                    self.on_quarantined_peer(cx, &peer);
                 }
-                self.tell_diskless(cx, &peer);
-                cx.rearm(cx.now.time, Timer::Consider);
+                self.announce_diskless(cx, &peer);
+                cx.rearm(cx.now.time, Timer::Bootstrap);
             }
             (Phase::Joined, theirs) => {
-                let has_forgotten = self.has_forgotten_a_write(cx, &hello)
-                    || self.has_forgotten_a_start(cx, &hello.contact);
+                let has_forgotten =
+                    self.detect_lost_write(cx, &hello) || self.has_lost_start(cx, &hello.contact);
                 let Some(roster) = cx.roster.as_ref() else {
                     return;
                 };
                 let mine = roster.cluster().clone();
                 if has_forgotten || hello.doubtful {
-                    self.membership.doubted.insert(peer);
+                    self.membership.resyncing.insert(peer);
                 }
                 if has_forgotten {
-                    // Before anything is asked of it.
+                    // The peer must learn of its rollback before it receives any request.
                     cx.push_roster(&peer, CallPurpose::Exchange);
                     return;
                 }
                 if roster.has(&peer) {
-                    self.member_up(cx, &hello.contact);
-                    self.hello_heard(cx, &peer);
-                    if cx.is_returning() {
-                        cx.notify(Notice::HandoverHurried);
+                    self.on_member_up(cx, &hello.contact);
+                    self.on_member_hello(cx, &peer);
+                    if cx.is_rejoining() {
+                        cx.notify(Notice::HandoffUrgent);
                     }
                 }
                 match theirs {
                     Some(theirs) if theirs.id != mine.id => {
-                        self.meet_other_cluster(cx, &peer, &mine, theirs);
+                        self.handle_other_ring(cx, &peer, &mine, theirs);
                     }
                     Some(_) if hello.knowledge != cx.knowledge() => cx.compare_rosters(&peer),
                     Some(_) => {}
-                    None if cx.is_stranded() => self.tell_diskless(cx, &peer),
-                    // It belongs to nothing: this is where it can join.
+                    None if cx.is_stranded() => self.announce_diskless(cx, &peer),
+                    // The peer is in no ring, so offer it this one.
                     None => cx.push_roster(&peer, CallPurpose::Exchange),
                 }
             }
@@ -361,8 +371,8 @@ impl Member {
         }
     }
 
-    fn member_up(&mut self, cx: &mut Context, contact: &Contact) {
-        let was_present = cx.is_present(&contact.id);
+    fn on_member_up(&mut self, cx: &mut Context, contact: &Contact) {
+        let was_present = cx.is_online(&contact.id);
         let newer = cx
             .roster
             .as_mut()
@@ -378,26 +388,30 @@ impl Member {
         self.membership.establish(cx.now);
     }
 
-    /// A member came back or was declared down: its answers are asked for again.
+    /// Handles a finding of the failure detector. A member that went down or came back must be
+    /// synced with again.
     pub(in crate::board) fn handle_finding(&mut self, cx: &mut Context, finding: Finding) {
         if matches!(finding, Finding::Up(_) | Finding::Down(_)) {
-            self.count_absence(cx);
+            self.update_offline(cx);
         }
         match finding {
             Finding::Up(id) => {
                 cx.pointers = None;
                 cx.counters.up(cx.now.time, id);
-                self.together_with(cx, &id);
+                self.end_partition_span(cx, &id);
                 if cx.roster.as_ref().is_some_and(|roster| roster.has(&id)) {
-                    cx.notify(Notice::HeardOf(id));
+                    cx.notify(Notice::PeerOnline(id));
                     cx.out.events.push_back(Event::NodeUp(id));
-                    if self.membership.apart.is_unconfirmed(&id) {
+                    if self.membership.partition.is_unconfirmed(&id) {
                         cx.notify(Notice::Lagging(id));
                     }
-                    if cx.is_holder(&id) {
-                        cx.notify(Notice::HandoverHurried);
+                    if cx.is_storage_member(&id) {
+                        cx.notify(Notice::HandoffUrgent);
                     }
-                    cx.rearm(cx.now.time + Duration::from_millis(20), Timer::Ask);
+                    cx.rearm(
+                        cx.now.time + Duration::from_millis(20),
+                        Timer::RequestRanges,
+                    );
                 }
             }
             Finding::Down(id) if cx.is_partial() && !cx.is_member(&id) => {
@@ -409,14 +423,14 @@ impl Member {
                 cx.notify(Notice::DropLinksTo(id));
                 let standing = cx.standing_of(&id);
                 if standing != Some(Standing::Diskless) {
-                    self.holder_down(cx, id);
+                    self.on_storage_member_down(cx, id);
                 }
                 if standing.is_some_and(Standing::belongs) {
                     cx.out.events.push_back(Event::NodeDown(id));
-                    self.apart_from(cx, id);
-                    cx.notify(Notice::CopyGone(id));
-                    if cx.is_holder(&id) {
-                        cx.notify(Notice::HandoverWanted);
+                    self.partition_from(cx, id);
+                    cx.notify(Notice::ReplicaDown(id));
+                    if cx.is_storage_member(&id) {
+                        cx.notify(Notice::HandoffWanted);
                     }
                     self.membership.reconnect_ms = RECONNECT_MS.0;
                     cx.rearm(cx.now.time + Duration::from_millis(500), Timer::Reconnect);
@@ -428,30 +442,32 @@ impl Member {
                     cx.out.events.push_back(Event::NodeSuspected(id));
                 }
             }
-            Finding::Voted(suspicion) => self.tell_of_suspicion(cx, &suspicion),
+            Finding::Voted(suspicion) => self.send_suspicion(cx, &suspicion),
         }
     }
 
-    /// A board that holds copies (or did, or may) went down: what it had and heard is in doubt.
-    fn holder_down(&mut self, cx: &mut Context, id: Id) {
-        self.membership.answered.remove(&id);
-        self.membership.asked.remove(&id);
-        cx.unheard.insert(id);
+    /// Handles the failure of a past, present or future storage member. Its earlier confirmations
+    /// are void.
+    fn on_storage_member_down(&mut self, cx: &mut Context, id: Id) {
+        self.membership.confirmed.remove(&id);
+        self.membership.requested.remove(&id);
+        cx.unsynced.insert(id);
         if !cx.is_diskless() {
-            let split = cx.absent_holders().len() >= cx.write_quorum();
+            let split = cx.offline_storage_peers().len() >= cx.write_quorum();
             cx.was_split |= split;
         }
-        cx.notify(Notice::CopiesInDoubt);
+        cx.notify(Notice::CompareReplicas);
     }
 
-    fn tell_of_suspicion(&mut self, cx: &mut Context, suspicion: &Suspicion) {
+    fn send_suspicion(&mut self, cx: &mut Context, suspicion: &Suspicion) {
         use super::outbox::{Route, Transmit};
         let bytes = Message::Suspect(suspicion.clone()).encode();
-        // Every voter tells the same members, those from the suspect on, so that the votes meet.
-        let mut members = cx.present_others();
+        // Every voter notifies the same members, starting at the suspect, so that the votes
+        // accumulate there.
+        let mut members = cx.online_peers();
         let first = members.partition_point(|id| *id < suspicion.board.id);
         members.rotate_left(first);
-        members.truncate(limit::SUSPECT_TOLD_MAX);
+        members.truncate(limit::SUSPECT_FANOUT_MAX);
         for member in members {
             let contact = cx.roster_contact(&member);
             if let Some(contact) = contact {
@@ -465,21 +481,22 @@ impl Member {
         }
     }
 
-    /// A member is linked and counts as down: the word that it is back went by datagram, and may
-    /// have come under a key that was not known there yet. In a ring of two nobody else tells it.
-    fn greet_again(&mut self, cx: &mut Context, id: &Id) {
+    /// Announces again a member that is linked but still counts as down. Its own announcement was a
+    /// datagram, and may have used a key that the receiver did not know yet. In a ring of two no
+    /// other board would repeat it.
+    fn reannounce_member(&mut self, cx: &mut Context, id: &Id) {
         let contact = cx.roster_contact(id);
         if let Some(contact) = contact.cloned() {
-            self.member_up(cx, &contact);
+            self.on_member_up(cx, &contact);
         }
     }
 
-    /// Tries absent members again, ever less often.
+    /// Reconnects to offline members, with exponential backoff.
     pub(in crate::board) fn reconnect(&mut self, cx: &mut Context) {
         if cx.phase != Phase::Joined {
             return;
         }
-        let mut absent: Vec<Id> = cx.absent_members().into_iter().collect();
+        let mut absent: Vec<Id> = cx.offline_members().into_iter().collect();
         if absent.is_empty() {
             return;
         }
@@ -495,7 +512,7 @@ impl Member {
                     cx.open_link(endpoint, Some(id));
                 } else {
                     cx.compare_rosters(&id);
-                    self.greet_again(cx, &id);
+                    self.reannounce_member(cx, &id);
                 }
             }
         }

@@ -1,19 +1,20 @@
-//! The ring's program on this board: kept on flash, changed by owners, and the same on every board.
+//! This board's replica of the ring's program: persisted, changed by the owner, and identical on
+//! every board.
 //!
 //! ```text
-//! define ─▶ do all boards know of programs? ─▶ the medium ─▶ in force, told to all, answered
-//! a link comes up, a round of gossip ─▶ compare digests ─▶ each sends what the other lacks
+//! define ─▶ do all boards support programs? ─▶ store ─▶ applied, broadcast, answered
+//! a link comes up, or a gossip round ─▶ compare digests ─▶ each sends what the other lacks
 //! ```
 //!
-//! A change is durable here before anybody else hears of it. What another board tells is in force
-//! at once, for it is durable there. Where nothing was ever defined, nobody sends, writes or waits
-//! for anything.
+//! A local change is durable before any other board receives it. A change from another board
+//! applies at once, because it is durable there. A ring that never had a program sends, writes and
+//! waits for nothing.
 //!
-//! Boards of an older release answer such messages with an error. They are passed over, and nothing
-//! new is defined while one of them is there. A board that takes over the key of another ring drops
-//! what it held: whoever is let in plants no code there.
+//! Boards with an older release reply to program messages with an error. They are skipped, and
+//! nothing can be defined while one of them is online. A board that adopts another ring's key drops
+//! its program, so that an admitted board cannot inject code.
 
-mod spread;
+mod gossip;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -22,81 +23,81 @@ use bytes::Bytes;
 
 use super::context::{Context, Phase, StorePurpose, Timer};
 use crate::program::Definitions;
-use roundel_base::call::{CallError, CallId, Rejection, Reply, Trouble, Unavailability};
+use roundel_base::call::{CallError, CallId, HealthProblem, Rejection, Reply, Unavailability};
 use roundel_base::id::Id;
 use roundel_base::limit;
-use roundel_base::program::{Definition, Program, Shelf, Slot};
+use roundel_base::program::{Definition, Namespace, Program, Slot};
 use roundel_base::store::{Batch, Change, META_PROGRAM, StoreId};
 use roundel_base::time::Time;
 use roundel_base::version::Version;
 use roundel_wire::peer::program::Entry;
 
-/// Boards that are there say within this whether they know of programs.
-const ANSWER_TIME: Duration = Duration::from_secs(2);
-/// A program that could not be written is written again after this.
-const AGAIN_TIME: Duration = Duration::from_secs(10);
+/// Time that online boards have to report whether they support programs.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
+/// Delay before a failed store of the program is retried.
+const RETRY_TIME: Duration = Duration::from_secs(10);
 
-/// Changes that are wanted.
+/// A requested change of the program.
 #[derive(Debug)]
-enum Want {
-    /// By an owner.
+enum PendingChange {
+    /// A change by the owner.
     Define(CallId, Vec<(Slot, Option<Definition>)>),
-    /// By a timer that has fired for the last time: only what has this version goes.
+    /// Removal of a timer that has fired for the last time, if it still has this version.
     Expire(Slot, Version),
 }
 
-/// Changes on their way to the medium.
+/// Changes that are being stored.
 #[derive(Debug)]
-struct Storing {
+struct PendingStore {
     id: StoreId,
     entries: Vec<Entry>,
     calls: Vec<CallId>,
 }
 
-/// See the module.
+/// The local replica of the program, with its pending changes and gossip state.
 #[derive(Debug, Default)]
-pub(super) struct Keeper {
-    /// What is in force.
-    held: Definitions,
-    storing: Option<Storing>,
-    /// Wait for what is being stored, or for the word of others.
-    wants: VecDeque<Want>,
-    /// Others are waited for until then.
-    asking_until: Option<Time>,
-    /// The medium has something else than is in force.
-    is_unkept: bool,
-    /// The medium refused it, and is tried again then.
-    again: Option<Time>,
-    /// The driver is to hear of it.
-    is_news: bool,
-    /// What another board told came of a comparison: others may lack it as well.
-    has_to_pass_on: bool,
-    /// Boards that know of programs, and boards that do not.
-    speaks: BTreeSet<Id>,
+pub(super) struct ProgramReplica {
+    /// The definitions in effect.
+    definitions: Definitions,
+    storing: Option<PendingStore>,
+    /// Changes that wait for the pending store, or for other boards to report their support.
+    pending: VecDeque<PendingChange>,
+    /// Deadline for other boards to report their support.
+    probe_deadline: Option<Time>,
+    /// The stored program differs from the one in effect.
+    is_dirty: bool,
+    /// Time at which to retry a failed store.
+    retry_at: Option<Time>,
+    /// The program has changed since the driver last polled it.
+    has_changed: bool,
+    /// The last changes were received through a comparison, so other boards may lack them too.
+    should_gossip: bool,
+    /// Boards that support programs. `older` lists those that do not.
+    supporting: BTreeSet<Id>,
     older: BTreeSet<Id>,
-    /// Members when they were last looked at; empty while nothing is defined.
+    /// The members at the last check. Empty while nothing is defined.
     members: BTreeSet<Id>,
-    /// What others lack is being sorted out with this board, since then.
+    /// The board with which a comparison is in progress, and its start time.
     comparing: Option<(Id, Time)>,
 }
 
 /// Inputs.
-impl Keeper {
-    /// The store is open, and held this.
-    pub(super) fn begin(&mut self, cx: &mut Context, kept: Option<&Bytes>) {
-        match kept.map(|bytes| Definitions::from_bytes(bytes)) {
-            Some(Ok(held)) => self.held = held,
-            // Others have it as well, and what they tell is written over this.
+impl ProgramReplica {
+    /// Restores the stored program.
+    pub(super) fn restore(&mut self, cx: &mut Context, stored: Option<&Bytes>) {
+        match stored.map(|bytes| Definitions::from_bytes(bytes)) {
+            Some(Ok(definitions)) => self.definitions = definitions,
+            // Other boards have the program too, and their copy will overwrite this one.
             Some(Err(error)) => {
                 tracing::debug!(%error, "program not read");
                 cx.counters.count("programs_unreadable");
             }
             None => {}
         }
-        self.is_news = !self.held.is_empty();
+        self.has_changed = !self.definitions.is_empty();
     }
 
-    /// An owner changes the program.
+    /// Queues a change of the program by the owner.
     pub(super) fn define(
         &mut self,
         cx: &mut Context,
@@ -107,40 +108,41 @@ impl Keeper {
         if cx.is_partial() {
             return Err(Rejection::ProgramNeedsFullMode.into());
         }
-        if self.wants.len() >= limit::DEFINES_WAITING_MAX {
+        if self.pending.len() >= limit::DEFINES_WAITING_MAX {
             return Err(Unavailability::ProgramBusy.into());
         }
-        self.wants.push_back(Want::Define(call, changes));
-        self.ask_unknown(cx);
+        self.pending.push_back(PendingChange::Define(call, changes));
+        self.probe_support(cx);
         self.work(cx);
         Ok(())
     }
 
-    /// A timer of this version has fired for the last time.
+    /// Queues the removal of a timer of this version that has fired for the last time.
     pub(super) fn expire(&mut self, cx: &mut Context, name: String, version: Version) {
-        let shelf = Shelf::Named;
+        let shelf = Namespace::Named;
         let slot = Slot { shelf, name };
-        let is_known = |want: &Want| matches!(want, Want::Expire(it, _) if *it == slot);
-        if self.held.version(&slot) == Some(version) && !self.wants.iter().any(is_known) {
-            self.wants.push_back(Want::Expire(slot, version));
+        let is_known =
+            |change: &PendingChange| matches!(change, PendingChange::Expire(it, _) if *it == slot);
+        if self.definitions.version(&slot) == Some(version) && !self.pending.iter().any(is_known) {
+            self.pending.push_back(PendingChange::Expire(slot, version));
             self.work(cx);
         }
     }
 
-    /// The medium has answered.
-    pub(super) fn stored(&mut self, cx: &mut Context, id: StoreId, is_durable: bool) {
+    /// Handles the result of storing the program.
+    pub(super) fn on_stored(&mut self, cx: &mut Context, id: StoreId, is_durable: bool) {
         let Some(storing) = self.storing.take_if(|storing| storing.id == id) else {
             return;
         };
         if is_durable {
-            let news = self.held.merge(storing.entries);
-            if !news.is_empty() {
-                self.changed_here(cx, &news);
+            let changed = self.definitions.merge(storing.entries);
+            if !changed.is_empty() {
+                self.broadcast_change(cx, &changed);
             }
         } else {
-            self.is_unkept = true;
-            self.again = Some(cx.now.time + AGAIN_TIME);
-            cx.arm(cx.now.time + AGAIN_TIME, Timer::Program);
+            self.is_dirty = true;
+            self.retry_at = Some(cx.now.time + RETRY_TIME);
+            cx.arm(cx.now.time + RETRY_TIME, Timer::Program);
         }
         for call in storing.calls {
             let result = match is_durable {
@@ -152,21 +154,21 @@ impl Keeper {
         self.work(cx);
     }
 
-    /// This board takes over the key of others: what it held is of another ring.
+    /// Drops the program, which belongs to the old ring, when this board adopts another ring's key.
     pub(super) fn drop_all(&mut self, cx: &mut Context) {
         let is_storing = self
             .storing
             .as_ref()
             .is_some_and(|it| !it.entries.is_empty());
-        if self.held.is_empty() && !is_storing {
+        if self.definitions.is_empty() && !is_storing {
             return;
         }
-        self.held = Definitions::default();
+        self.definitions = Definitions::default();
         self.members.clear();
         if let Some(storing) = &mut self.storing {
             storing.entries.clear();
         }
-        (self.is_unkept, self.is_news) = (true, true);
+        (self.is_dirty, self.has_changed) = (true, true);
         self.work(cx);
     }
 
@@ -174,39 +176,42 @@ impl Keeper {
         self.work(cx);
     }
 
-    /// Boards that pass over the program that there is.
-    pub(super) fn trouble(&self, cx: &Context) -> Option<Trouble> {
-        let older = self.older.iter().filter(|id| cx.is_present(id));
+    /// Returns a problem that names the online boards that ignore the program.
+    pub(super) fn problem(&self, cx: &Context) -> Option<HealthProblem> {
+        let older = self.older.iter().filter(|id| cx.is_online(id));
         let names: Vec<String> = older.map(|id| cx.name_of(id)).collect();
-        let is_missed = !self.held.is_empty() && !names.is_empty();
-        is_missed.then_some(Trouble::ProgramPassedOver(names))
+        let is_missed = !self.definitions.is_empty() && !names.is_empty();
+        is_missed.then_some(HealthProblem::ProgramPassedOver(names))
     }
 
-    /// The program, if it has changed since this was last asked.
+    /// Returns the program if it has changed since the last poll.
     pub(super) fn poll(&mut self) -> Option<Program> {
-        let is_news = std::mem::take(&mut self.is_news);
-        is_news.then(|| self.held.program(self.older.iter().copied().collect()))
+        let has_changed = std::mem::take(&mut self.has_changed);
+        has_changed.then(|| {
+            self.definitions
+                .program(self.older.iter().copied().collect())
+        })
     }
 }
 
-/// What the inputs share.
-impl Keeper {
-    /// Writes what is to be written, one batch at a time.
+/// Helpers for the inputs.
+impl ProgramReplica {
+    /// Stores pending changes, one batch at a time.
     fn work(&mut self, cx: &mut Context) {
-        let is_due = self.is_unkept && self.again.is_none_or(|again| again <= cx.now.time);
-        let is_wanted = !self.wants.is_empty() && !self.is_waiting(cx);
+        let is_due = self.is_dirty && self.retry_at.is_none_or(|retry_at| retry_at <= cx.now.time);
+        let is_wanted = !self.pending.is_empty() && !self.is_waiting(cx);
         if self.storing.is_some() || !(is_due || is_wanted) {
             return;
         }
-        let mut next = self.held.clone();
+        let mut next = self.definitions.clone();
         let (entries, calls) = match is_wanted {
-            true => self.take_wants(cx, &mut next),
+            true => self.apply_pending(cx, &mut next),
             false => (vec![], vec![]),
         };
         if entries.is_empty() && !is_due {
             return;
         }
-        (self.is_unkept, self.again) = (false, None);
+        (self.is_dirty, self.retry_at) = (false, None);
         let value = (!next.is_empty()).then(|| next.to_bytes());
         let batch = Batch {
             changes: vec![Change::Meta {
@@ -217,52 +222,53 @@ impl Keeper {
             patient: false,
         };
         let id = cx.store(batch, StorePurpose::Program);
-        self.storing = Some(Storing { id, entries, calls });
+        self.storing = Some(PendingStore { id, entries, calls });
     }
 
-    /// What owners want, made into entries; what cannot be is answered.
-    fn take_wants(
+    /// Applies the pending changes to `next`. Returns the new entries and the calls that wait for
+    /// them, and answers all other calls at once.
+    fn apply_pending(
         &mut self,
         cx: &mut Context,
         next: &mut Definitions,
     ) -> (Vec<Entry>, Vec<CallId>) {
         let refusal = self.refusal(cx);
-        let mut made = BTreeMap::new();
+        let mut new_entries = BTreeMap::new();
         let mut calls = Vec::new();
-        for want in std::mem::take(&mut self.wants) {
-            let version = cx.draw_version();
-            let (call, defined) = match want {
-                Want::Define(call, changes) => match &refusal {
+        for change in std::mem::take(&mut self.pending) {
+            let version = cx.next_version();
+            let (call, defined) = match change {
+                PendingChange::Define(call, changes) => match &refusal {
                     Some(refusal) => (Some(call), Err(refusal.clone())),
                     None => (Some(call), next.define(&changes, version)),
                 },
-                Want::Expire(slot, fired) if next.version(&slot) == Some(fired) => {
+                PendingChange::Expire(slot, fired) if next.version(&slot) == Some(fired) => {
                     (None, next.define(&[(slot, None)], version))
                 }
-                Want::Expire(..) => continue,
+                PendingChange::Expire(..) => continue,
             };
             match (call, defined) {
                 (Some(call), Ok(entries)) if entries.is_empty() => {
                     cx.out.answer(call, Ok(Reply::Done));
                 }
                 (call, Ok(entries)) => {
-                    made.extend(entries.into_iter().map(|it| (it.place.clone(), it)));
+                    new_entries.extend(entries.into_iter().map(|it| (it.place.clone(), it)));
                     calls.extend(call);
                 }
                 (Some(call), Err(error)) => cx.out.answer(call, Err(error)),
                 (None, Err(_)) => {}
             }
         }
-        (made.into_values().collect(), calls)
+        (new_entries.into_values().collect(), calls)
     }
 
-    /// Why nothing can be defined at this moment.
+    /// Returns the reason why nothing can be defined now, if any.
     fn refusal(&self, cx: &Context) -> Option<CallError> {
         if cx.phase != Phase::Joined {
             return cx.check_ring().err();
         }
-        let mut there = self.older.iter().filter(|id| cx.is_present(id));
-        let name = cx.name_of(there.next()?);
+        let mut online = self.older.iter().filter(|id| cx.is_online(id));
+        let name = cx.name_of(online.next()?);
         Some(Rejection::ProgramNeedsUpdate(name).into())
     }
 }

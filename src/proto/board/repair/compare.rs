@@ -1,19 +1,19 @@
-//! Comparing copies: anti-entropy by hash tree (`base/tree.rs`).
+//! Anti-entropy: compares replicas by hash tree (`base/tree.rs`).
 //!
-//! Two boards compare what both should hold: first one root, then the blocks, then the cells of
-//! those blocks that differ. What comes out is a set of cells; each side then offers what it holds
-//! in them, and only that (`pass.rs`). Equal copies cost two small frames, whatever they hold.
+//! Two boards compare the items that both should hold: first the root, then the blocks, then the
+//! cells of the differing blocks. The result is a set of cells, and each side offers only its items
+//! in those cells (`pass.rs`). Equal replicas cost two small frames, regardless of their size.
 //!
-//! Start: a board that is back or lags is compared at once ([`Aim::Repair`]). Steady state: each
-//! other board is compared in passing once in [`ROUND_TIME`]; writes on their way make cells differ
-//! for a moment, so only what differs twice in a row is repaired. This touches no flash. Distress:
-//! another roster, a silent board or an unreadable store ends a comparison without a finding; it
-//! is made again.
+//! A board that returns or lags is compared at once ([`ComparePurpose::Repair`]). In addition,
+//! every other board is compared once per [`ROUND_TIME`]. Writes in flight make cells differ
+//! briefly, so this periodic comparison repairs only cells that differ twice in a row. Comparing
+//! needs no disk access. A roster mismatch, a timeout or a store error ends a comparison without a
+//! result, and it is repeated later.
 //!
-//! While boards join or leave nothing is compared: the hand-over offers everything then. In mode
-//! `partial`, where two neighbours' rosters differ at the far ends, a board compares in passing
-//! with those it shares keys with, when both place the shared cells alike; a board that differs is
-//! offered everything it should hold.
+//! Nothing is compared while boards join or leave, because the handoff then offers everything. In
+//! mode `partial` the rosters of neighbours differ at the far ends. There, a board periodically
+//! compares with the boards that it shares keys with, provided that both place the shared cells
+//! alike. A board that differs is offered everything that it should hold.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -28,73 +28,73 @@ use roundel_base::store::{Load, Loaded, StoreError};
 use roundel_base::table::Table;
 use roundel_base::time::Time;
 use roundel_base::tree::{NodeDigest, Tree};
-use roundel_wire::peer::{Agreement, BlockCells, Message, SyncRequest, SyncResponse};
+use roundel_wire::peer::{BlockCells, Message, PlacementDigest, SyncRequest, SyncResponse};
 
-/// Every other board is compared in passing within this, in rings up to a few dozen boards.
+/// Time within which every other board is compared once, in rings of up to a few dozen boards.
 const ROUND_TIME: Duration = Duration::from_secs(50);
-/// Between two comparisons in passing lies at least this.
+/// Minimum interval between periodic comparisons.
 const INTERVAL_MIN: Duration = Duration::from_secs(1);
-/// And at most this, so that tombstones are looked after.
+/// Maximum interval between timer runs, so that tombstone collection makes progress.
 const INTERVAL_MAX: Duration = Duration::from_secs(10);
-/// What differed in passing is looked at again after this.
+/// Delay before a difference from a periodic comparison is checked again.
 const RECHECK_TIME: Duration = Duration::from_secs(1);
-/// One step of a comparison is answered within this.
-const STEP_TIME: Duration = Duration::from_secs(2);
+/// Timeout for one step of a comparison.
+const STEP_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Why two boards are compared.
+/// The reason for a comparison.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::board) enum Aim {
-    /// The other lags or asked: whatever differs is repaired.
+pub(in crate::board) enum ComparePurpose {
+    /// The peer lags or has requested its ranges. Every difference is repaired.
     Repair,
-    /// To be sure.
-    Passing,
+    /// A periodic check.
+    Periodic,
     /// This board is about to leave.
     Leave,
 }
 
-/// Why a comparison ended without a finding.
+/// The reason why a comparison ended without a result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::board) enum NoFinding {
+pub(in crate::board) enum CompareError {
     /// The rosters differ, or boards are joining or leaving.
     OtherView,
-    /// No answer, or a store that cannot be read.
+    /// The peer did not reply, or a store could not be read.
     Failed,
 }
 
-/// What two boards both hold.
+/// The cells of which two boards are both replicas.
 #[derive(Debug)]
-pub(in crate::board) struct Shared {
+pub(in crate::board) struct SharedCells {
     pub(super) cells: CellSet,
-    /// Both boards find these cells when they agree on this.
-    agreement: Agreement,
+    /// Both boards compute the same cells if they agree on this digest.
+    agreement: PlacementDigest,
 }
 
 #[derive(Debug)]
 struct Comparison {
     peer: Id,
-    aim: Aim,
-    /// What both should hold.
-    shared: Arc<Shared>,
+    purpose: ComparePurpose,
+    /// The cells that both boards should hold.
+    shared: Arc<SharedCells>,
     tree: Tree,
     /// Blocks whose cells have not been compared yet.
-    left: Vec<u8>,
+    blocks_left: Vec<u8>,
     differing: CellSet,
-    moved: Time,
+    last_progress: Time,
 }
 
-/// Comparisons of a board.
+/// The anti-entropy state of a board.
 #[derive(Debug, Default)]
-pub(in crate::board) struct Sync {
+pub(in crate::board) struct AntiEntropy {
     running: BTreeMap<u64, Comparison>,
-    /// What differed in passing, to be looked at again.
+    /// The peer and cells that differed in a periodic comparison and await a recheck.
     suspected: Option<(Id, CellSet)>,
-    /// What this board shares with others by the roster of this digest, as far as it was asked.
-    shared: (Agreement, Table<Id, Arc<Shared>>),
-    /// Who was compared in passing last, and when: the next in id order follows.
+    /// Cache of the cells shared with each peer, valid for the roster with this digest.
+    shared: (PlacementDigest, Table<Id, Arc<SharedCells>>),
+    /// The peer and time of the last periodic comparison. The next peer follows in id order.
     last: Option<(Id, Time)>,
 }
 
-impl Sync {
+impl AntiEntropy {
     pub(in crate::board) fn check_invariants(&self) {
         assert!(
             self.running.len() <= limit::ROSTER_MAX,
@@ -104,29 +104,34 @@ impl Sync {
 }
 
 impl Repair {
-    /// Begins to compare with a board; ends in `compared_with` or `compared_in_passing`.
-    pub(in crate::board) fn compare_with(&mut self, cx: &mut Context, peer: Id, aim: Aim) {
+    /// Starts a comparison with a board. The result goes to the handler for its purpose.
+    pub(in crate::board) fn compare_with(
+        &mut self,
+        cx: &mut Context,
+        peer: Id,
+        purpose: ComparePurpose,
+    ) {
         let Some(view) = cx.view() else { return };
-        let operation = cx.out.draw();
+        let operation = cx.out.next_id();
         let shared = self.shared_with(cx, &view, &peer);
         let comparison = Comparison {
             peer,
-            aim,
+            purpose,
             shared,
             tree: Tree::default(),
-            left: Vec::new(),
+            blocks_left: Vec::new(),
             differing: CellSet::empty(),
-            moved: cx.now.time,
+            last_progress: cx.now.time,
         };
-        self.sync.running.insert(operation, comparison);
+        self.anti_entropy.running.insert(operation, comparison);
         cx.counters.count("syncs");
         cx.load(Load::Tree, LoadPurpose::SyncBegin(operation));
-        cx.arm(cx.now.time + STEP_TIME, Timer::Comparison(operation));
+        cx.arm(cx.now.time + STEP_TIMEOUT, Timer::Comparison(operation));
     }
 
-    /// The cells that both boards hold copies of.
-    fn shared_with(&mut self, cx: &mut Context, view: &View, peer: &Id) -> Arc<Shared> {
-        let (digest, known) = &mut self.sync.shared;
+    /// Returns the cells of which both boards are replicas.
+    fn shared_with(&mut self, cx: &mut Context, view: &View, peer: &Id) -> Arc<SharedCells> {
+        let (digest, known) = &mut self.anti_entropy.shared;
         if *digest != view.digest() || known.len() >= limit::SHARED_CELLS_KEPT_MAX {
             *digest = view.digest();
             known.clear();
@@ -134,23 +139,23 @@ impl Repair {
         let me = cx.me;
         let shared = known.entry(*peer).or_insert_with(|| {
             let (cells, agreement) = view.shared_cells(&me, peer);
-            Arc::new(Shared { cells, agreement })
+            Arc::new(SharedCells { cells, agreement })
         });
         shared.clone()
     }
 
-    /// The tree is here: the root goes out.
-    pub(in crate::board) fn sync_begins(
+    /// Sends the root hash once the tree is loaded.
+    pub(in crate::board) fn on_tree_loaded(
         &mut self,
         cx: &mut Context,
         operation: u64,
         result: Result<Loaded, StoreError>,
     ) {
-        let Some(comparison) = self.sync.running.get_mut(&operation) else {
+        let Some(comparison) = self.anti_entropy.running.get_mut(&operation) else {
             return;
         };
         let Ok(Loaded::Tree { tree, .. }) = result else {
-            self.end_comparison(cx, operation, Err(NoFinding::Failed));
+            self.end_comparison(cx, operation, Err(CompareError::Failed));
             return;
         };
         comparison.tree = tree;
@@ -163,8 +168,8 @@ impl Repair {
         cx.send(&peer, &Message::SyncRequest { operation, body });
     }
 
-    /// Another board compares itself with this one: its answer needs the tree.
-    pub(in crate::board) fn sync_asked(
+    /// Loads the tree to answer another board's comparison request.
+    pub(in crate::board) fn handle_sync_request(
         &mut self,
         cx: &mut Context,
         from: Id,
@@ -215,20 +220,20 @@ impl Repair {
         cx.send(&from, &Message::SyncResponse { operation, body });
     }
 
-    pub(in crate::board) fn sync_answered(
+    pub(in crate::board) fn on_sync_response(
         &mut self,
         cx: &mut Context,
         from: Id,
         operation: u64,
         body: SyncResponse,
     ) {
-        let Some(comparison) = self.sync.running.get_mut(&operation) else {
+        let Some(comparison) = self.anti_entropy.running.get_mut(&operation) else {
             return;
         };
         if comparison.peer != from {
             return;
         }
-        comparison.moved = cx.now.time;
+        comparison.last_progress = cx.now.time;
         match body {
             SyncResponse::Same => {
                 cx.counters.count("syncs_equal");
@@ -236,7 +241,7 @@ impl Repair {
             }
             SyncResponse::Blocks(theirs) => {
                 let mine = comparison.tree.blocks(&comparison.shared.cells);
-                comparison.left = differing_blocks(&mine, &theirs);
+                comparison.blocks_left = differing_blocks(&mine, &theirs);
                 self.compare_more(cx, operation);
             }
             SyncResponse::Differ(cells) => {
@@ -247,23 +252,26 @@ impl Repair {
                 if !cx.is_partial() {
                     cx.compare_rosters(&from);
                 }
-                self.end_comparison(cx, operation, Err(NoFinding::OtherView));
+                self.end_comparison(cx, operation, Err(CompareError::OtherView));
             }
             SyncResponse::Failed(reason) => {
                 tracing::debug!(peer = %from.short(), reason, "not compared");
-                self.end_comparison(cx, operation, Err(NoFinding::Failed));
+                self.end_comparison(cx, operation, Err(CompareError::Failed));
             }
         }
     }
 
-    /// Sends the cells of the next blocks, or ends.
+    /// Sends the cells of the next differing blocks, or ends the comparison.
     fn compare_more(&mut self, cx: &mut Context, operation: u64) {
-        let suspected = self.sync.suspected.as_ref().map(|(peer, _)| *peer);
-        let Some(comparison) = self.sync.running.get_mut(&operation) else {
+        let suspected = self.anti_entropy.suspected.as_ref().map(|(peer, _)| *peer);
+        let Some(comparison) = self.anti_entropy.running.get_mut(&operation) else {
             return;
         };
-        let rest = comparison.left.len().saturating_sub(limit::SYNC_BLOCKS_MAX);
-        let blocks = comparison.left.split_off(rest);
+        let rest = comparison
+            .blocks_left
+            .len()
+            .saturating_sub(limit::SYNC_BLOCKS_MAX);
+        let blocks = comparison.blocks_left.split_off(rest);
         if blocks.is_empty() {
             let differing = std::mem::replace(&mut comparison.differing, CellSet::empty());
             self.end_comparison(cx, operation, Ok(differing));
@@ -274,7 +282,7 @@ impl Repair {
         let peer = comparison.peer;
         let body = SyncRequest::Cells {
             agreement: comparison.shared.agreement,
-            repair: comparison.aim == Aim::Repair || suspected == Some(peer),
+            repair: comparison.purpose == ComparePurpose::Repair || suspected == Some(peer),
             blocks: blocks
                 .into_iter()
                 .map(|block| (block, cells(block).into_iter().map(low).collect()))
@@ -287,32 +295,32 @@ impl Repair {
         &mut self,
         cx: &mut Context,
         operation: u64,
-        finding: Result<CellSet, NoFinding>,
+        result: Result<CellSet, CompareError>,
     ) {
-        let Some(comparison) = self.sync.running.remove(&operation) else {
+        let Some(comparison) = self.anti_entropy.running.remove(&operation) else {
             return;
         };
-        if let Ok(cells) = &finding {
+        if let Ok(cells) = &result {
             cx.counters
                 .count_many("cells_differing", cells.len() as u64);
         }
-        match comparison.aim {
-            Aim::Repair => self.compared_with(cx, comparison.peer, finding),
-            Aim::Passing => self.compared_in_passing(cx, comparison.peer, finding),
-            Aim::Leave => {
-                self.compared_to_leave(cx, comparison.peer, &comparison.shared, finding);
+        match comparison.purpose {
+            ComparePurpose::Repair => self.on_repair_compared(cx, comparison.peer, result),
+            ComparePurpose::Periodic => self.on_periodic_compared(cx, comparison.peer, result),
+            ComparePurpose::Leave => {
+                self.on_leave_compared(cx, comparison.peer, &comparison.shared, result);
             }
         }
     }
 
-    fn compared_in_passing(
+    fn on_periodic_compared(
         &mut self,
         cx: &mut Context,
         peer: Id,
-        finding: Result<CellSet, NoFinding>,
+        result: Result<CellSet, CompareError>,
     ) {
-        let before = self.sync.suspected.take();
-        let Ok(cells) = finding else { return };
+        let before = self.anti_entropy.suspected.take();
+        let Ok(cells) = result else { return };
         if cells.is_empty() {
             return;
         }
@@ -324,37 +332,37 @@ impl Repair {
                 }
             }
             None => {
-                self.sync.suspected = Some((peer, cells));
+                self.anti_entropy.suspected = Some((peer, cells));
                 cx.rearm(cx.now.time + RECHECK_TIME, Timer::AntiEntropy);
             }
         }
     }
 
-    /// A step was not answered in time.
-    pub(in crate::board) fn comparison_late(&mut self, cx: &mut Context, operation: u64) {
-        let Some(comparison) = self.sync.running.get(&operation) else {
+    /// Fails a comparison whose current step has timed out.
+    pub(in crate::board) fn on_comparison_timer(&mut self, cx: &mut Context, operation: u64) {
+        let Some(comparison) = self.anti_entropy.running.get(&operation) else {
             return;
         };
-        let due = comparison.moved + STEP_TIME;
+        let due = comparison.last_progress + STEP_TIMEOUT;
         if due <= cx.now.time {
-            self.end_comparison(cx, operation, Err(NoFinding::Failed));
+            self.end_comparison(cx, operation, Err(CompareError::Failed));
         } else {
             cx.arm(due, Timer::Comparison(operation));
         }
     }
 
-    /// The board cannot be reached: nothing is found out about it.
+    /// Fails all comparisons with an unreachable board.
     pub(in crate::board) fn fail_comparisons(&mut self, cx: &mut Context, peer: &Id) {
-        let running = self.sync.running.iter();
-        let with_it = running.filter(|(_, comparison)| comparison.peer == *peer);
-        for operation in with_it.map(|(id, _)| *id).collect::<Vec<_>>() {
-            self.end_comparison(cx, operation, Err(NoFinding::Failed));
+        let running = self.anti_entropy.running.iter();
+        let with_peer = running.filter(|(_, comparison)| comparison.peer == *peer);
+        for operation in with_peer.map(|(id, _)| *id).collect::<Vec<_>>() {
+            self.end_comparison(cx, operation, Err(CompareError::Failed));
         }
     }
 
-    /// Compares with the next board in passing, when that is due.
-    pub(in crate::board) fn sync_round(&mut self, cx: &mut Context) {
-        let mut others = cx.present_holders();
+    /// Runs tombstone collection, and starts the next periodic comparison if it is due.
+    pub(in crate::board) fn anti_entropy_round(&mut self, cx: &mut Context) {
+        let mut others = cx.online_storage_peers();
         let view = cx.view().filter(|view| view.is_settled());
         if cx.is_partial()
             && let Some(view) = &view
@@ -368,17 +376,17 @@ impl Repair {
         cx.rearm(cx.now.time + wait, Timer::AntiEntropy);
         let active = cx.phase == Phase::Joined && !cx.is_diskless();
         if view.is_none() || !active {
-            self.sync.suspected = None;
+            self.anti_entropy.suspected = None;
             return;
         }
         self.collect_round(cx);
-        let again = self.sync.suspected.as_ref().map(|(peer, _)| *peer);
+        let again = self.anti_entropy.suspected.as_ref().map(|(peer, _)| *peer);
         if let Some(peer) = again.filter(|peer| others.contains(peer)) {
-            self.compare_with(cx, peer, Aim::Passing);
+            self.compare_with(cx, peer, ComparePurpose::Periodic);
             return;
         }
-        self.sync.suspected = None;
-        let last = self.sync.last;
+        self.anti_entropy.suspected = None;
+        let last = self.anti_entropy.last;
         if last.is_some_and(|(_, at)| cx.now.time.since(at) < share * 4 / 5) {
             return;
         }
@@ -386,27 +394,27 @@ impl Repair {
             .iter()
             .find(|id| last.is_none_or(|(last, _)| **id > last));
         if let Some(peer) = after.or(others.first()).copied() {
-            self.sync.last = Some((peer, cx.now.time));
-            self.compare_with(cx, peer, Aim::Passing);
+            self.anti_entropy.last = Some((peer, cx.now.time));
+            self.compare_with(cx, peer, ComparePurpose::Periodic);
         }
     }
 }
 
-/// The share of a round that one board has, in equal parts no longer than [`INTERVAL_MAX`].
+/// Divides one board's share of a round into equal intervals of at most [`INTERVAL_MAX`].
 fn interval(share: Duration) -> Duration {
     let parts = share.as_millis().div_ceil(INTERVAL_MAX.as_millis());
     share / parts as u32
 }
 
-/// What travels of a digest below the root: should two differ in what does not, the roots go on
-/// differing, and a later write finds it out.
-type Short = [u8; 8];
+/// A truncated digest, sent for the levels below the root. If two digests differ only in the
+/// omitted part, the roots keep differing until a later write reveals the cell.
+type ShortDigest = [u8; 8];
 
-fn short(digest: &[u8]) -> Short {
+fn short(digest: &[u8]) -> ShortDigest {
     *digest.first_chunk().expect("a digest has eight bytes")
 }
 
-fn short_blocks(blocks: &[(u8, NodeDigest)]) -> Vec<(u8, Short)> {
+fn short_blocks(blocks: &[(u8, NodeDigest)]) -> Vec<(u8, ShortDigest)> {
     let shorten = |(block, digest): &(u8, NodeDigest)| (*block, short(digest));
     blocks.iter().map(shorten).collect()
 }
@@ -419,12 +427,12 @@ fn compare_roots(tree: &Tree, shared: &CellSet, root: &NodeDigest) -> SyncRespon
     }
 }
 
-/// Cells of these blocks that are not the same here.
+/// Returns the cells of these blocks that differ locally.
 fn compare_cells(tree: &Tree, shared: &CellSet, theirs: &[BlockCells]) -> Vec<Cell> {
     let mut differing = Vec::new();
     for (block, cells) in theirs.iter().take(limit::SYNC_BLOCKS_MAX) {
         let cell = |low: u8| Cell(u16::from(*block) << 8 | u16::from(low));
-        let theirs: Table<Cell, Short> =
+        let theirs: Table<Cell, ShortDigest> =
             cells.iter().map(|(low, sum)| (cell(*low), *sum)).collect();
         let numbers = (0..=u8::MAX).map(cell);
         differing.extend(numbers.filter(|cell| {
@@ -435,10 +443,10 @@ fn compare_cells(tree: &Tree, shared: &CellSet, theirs: &[BlockCells]) -> Vec<Ce
     differing
 }
 
-/// Blocks that one side lacks or has another digest of.
-fn differing_blocks(mine: &[(u8, NodeDigest)], theirs: &[(u8, Short)]) -> Vec<u8> {
-    let mine: Table<u8, Short> = short_blocks(mine).into_iter().collect();
-    let theirs: Table<u8, Short> = theirs.iter().copied().collect();
+/// Returns the blocks that one side lacks or whose digests differ.
+fn differing_blocks(mine: &[(u8, NodeDigest)], theirs: &[(u8, ShortDigest)]) -> Vec<u8> {
+    let mine: Table<u8, ShortDigest> = short_blocks(mine).into_iter().collect();
+    let theirs: Table<u8, ShortDigest> = theirs.iter().copied().collect();
     let all = 0..=u8::MAX;
     all.filter(|block| mine.get(block) != theirs.get(block))
         .collect()

@@ -1,36 +1,36 @@
-//! Dropping all that is held here, before a board that left its ring or was struck off joins again:
-//! what was removed meanwhile must not come back with it.
+//! Drops all local items before a board that left or was removed joins again. Keys that were
+//! removed meanwhile must not reappear with it.
 //!
-//! A page is read, dropped, and the next one read when the drop is durable. It ends once a walk
-//! from the first key to the last has found nothing.
+//! Each page is loaded and dropped, and the next is loaded once the drop is durable. The discard
+//! ends when a walk from the first key to the last finds nothing.
 
 use super::*;
 
-/// How far the store has been emptied.
+/// Progress of emptying the store.
 #[derive(Debug, Default)]
 pub(in crate::board) struct Discard {
     after: Option<Key>,
-    /// This walk has found something.
+    /// The current walk has found an item.
     found: bool,
 }
 
 impl Repair {
-    /// Begins, or goes on; [`Context::is_discarding`] says until when.
+    /// Starts the discard unless it is running. [`Context::is_discarding`] is cleared when it ends.
     pub(in crate::board) fn discard_items(&mut self, cx: &mut Context) {
-        if self.handover.discard.is_none() {
-            self.handover.discard = Some(Discard::default());
-            self.load_to_discard(cx);
+        if self.handoff.discard.is_none() {
+            self.handoff.discard = Some(Discard::default());
+            self.load_discard_page(cx);
         }
     }
 
-    pub(in crate::board) fn load_to_discard(&mut self, cx: &mut Context) {
-        let Some(discard) = &self.handover.discard else {
+    pub(in crate::board) fn load_discard_page(&mut self, cx: &mut Context) {
+        let Some(discard) = &self.handoff.discard else {
             return;
         };
         let load = Load::Heads {
             after: discard.after.clone(),
             prefix: String::new(),
-            which: Which::All,
+            which: ItemFilter::All,
             items_max: PAGE_ITEMS,
             whole_max: 0,
         };
@@ -42,7 +42,7 @@ impl Repair {
         cx: &mut Context,
         result: Result<Loaded, StoreError>,
     ) {
-        let Some(discard) = &mut self.handover.discard else {
+        let Some(discard) = &mut self.handoff.discard else {
             return;
         };
         let Ok(Loaded::Heads { heads, next }) = result else {
@@ -51,7 +51,7 @@ impl Repair {
         };
         discard.after = next;
         if heads.is_empty() {
-            self.page_discarded(cx, true);
+            self.on_page_discarded(cx, true);
             return;
         }
         discard.found = true;
@@ -67,20 +67,20 @@ impl Repair {
         cx.store(batch, StorePurpose::Discarded);
     }
 
-    /// A page is gone from flash; or not, then all is looked at again.
-    pub(in crate::board) fn page_discarded(&mut self, cx: &mut Context, is_done: bool) {
-        let Some(discard) = &mut self.handover.discard else {
+    /// Continues after a page was dropped. If the drop failed, restarts from the first key.
+    pub(in crate::board) fn on_page_discarded(&mut self, cx: &mut Context, is_done: bool) {
+        let Some(discard) = &mut self.handoff.discard else {
             return;
         };
         if !is_done {
             *discard = Discard::default();
             cx.rearm(cx.now.time + STALL_TIME, Timer::Discard);
         } else if discard.after.is_some() || std::mem::take(&mut discard.found) {
-            self.load_to_discard(cx);
+            self.load_discard_page(cx);
         } else {
-            self.handover.discard = None;
+            self.handoff.discard = None;
             cx.is_discarding = false;
-            cx.rearm(cx.now.time, Timer::Consider);
+            cx.rearm(cx.now.time, Timer::Bootstrap);
         }
     }
 }

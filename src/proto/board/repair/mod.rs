@@ -1,32 +1,33 @@
-//! Handing over: every item ends up on its copies and nowhere else.
+//! Handoff: moves every item to its replicas and removes it from all other boards.
 //!
-//! One pass walks the board's own items in key order, a page at a time. An item that does not
-//! belong here (a hint for an absent board, a range that moved, everything when leaving) is
-//! offered to all of its copies; an item that does is offered to those copies that asked or are
-//! known to lag. An offer is a list of keys and versions; the other names what it lacks; only
-//! that is sent. What does not belong here is dropped once **every** copy has confirmed it; a hint
-//! that is old also when a write quorum has (the absent copy is compared when it is back).
+//! A pass walks the local items in key order, one page at a time. A displaced item (a hint for an
+//! offline board, a range that has moved, or any item during a leave) is offered to all its
+//! replicas. Any other item is offered to the replicas that requested it or are known to lag. An
+//! offer lists keys and versions, the peer replies with those that it lacks, and only these are
+//! sent. A displaced item is dropped once **every** replica has confirmed it. An old hint is
+//! dropped once a write quorum has, and anti-entropy repairs the offline replica when it returns.
 //!
-//! A copy that lags or asks is first compared by hash tree (`compare.rs`), and then offered what
-//! lies in cells that differ. A *survey* looks at every item; any other pass reads those cells
-//! only. Where each board is a copy of everything, as in a home of two or three, a survey finds
-//! nothing and none is made, however much is held. Where copies cannot be compared so (boards join
-//! or leave, or the ring's mode is `partial`) it is offered everything it should hold.
+//! A replica that lags or requests items is first compared by hash tree (`compare.rs`), and is then
+//! offered the items in the cells that differ. A *survey* is a pass over every item; other passes
+//! read only those cells. If every board is a replica of every key, as in a ring of two or three, a
+//! survey could find nothing and is skipped, however many items there are. If hash trees cannot be
+//! compared (boards are joining or leaving, or the mode is `partial`), the replica is offered
+//! everything that it should hold.
 //!
-//! A board that leaves compares first and offers only what differs (`farewell.rs`).
+//! A leaving board compares first and offers only the differences (`pre_leave.rs`).
 //!
-//! Start: a change of the roster, a board that is back, an ask, cells found to differ. Steady
-//! state: no pass, no timer, no disk. Distress: a copy does not answer, its items stay, and the
-//! pass is made again when it is back. End: the asker is told that this was all
-//! ([`RangePage::Done`]), or the leave is complete.
+//! A pass is triggered by a roster change, a returning board, a range request or differing cells.
+//! Otherwise there is no pass, timer or disk access. If a replica does not reply, its items stay,
+//! and the pass is repeated when it returns. At the end, the requester receives
+//! [`RangePage::Done`], or the leave completes.
 //!
 //! [`RangePage::Done`]: roundel_wire::peer::RangePage::Done
 
 mod compare;
 mod discard;
-mod farewell;
 mod offer;
 mod pass;
+mod pre_leave;
 #[cfg(test)]
 mod tests;
 mod tombstone;
@@ -35,9 +36,10 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use self::compare::{Aim, NoFinding};
+use self::compare::{CompareError, ComparePurpose};
 use super::context::{
-    Accepted, CONSIDER_PERIOD, Context, LoadPurpose, Notice, Phase, Returning, StorePurpose, Timer,
+    AcceptedWrite, BOOTSTRAP_PERIOD, Context, LoadPurpose, Notice, Phase, Rejoin, StorePurpose,
+    Timer,
 };
 use crate::placement::View;
 use crate::replication::needed;
@@ -47,72 +49,75 @@ use roundel_base::id::Id;
 use roundel_base::item::{Head, Item, Key, Record};
 use roundel_base::limit;
 use roundel_base::member::Standing;
-use roundel_base::store::{Batch, Change, Load, Loaded, StoreError, Which};
+use roundel_base::store::{Batch, Change, ItemFilter, Load, Loaded, StoreError};
 use roundel_base::table::Table;
 use roundel_base::time::Time;
 use roundel_base::version::Version;
 use roundel_wire::peer::{Message, RangePage, ReplicaWrite, WriteResult};
 
-/// Causes within this time make one pass.
-const GATHER_TIME: Duration = Duration::from_millis(30);
-/// A pass in which nothing moves for so long goes on without the silent boards.
+/// Triggers within this time are combined into one pass.
+const DEBOUNCE_TIME: Duration = Duration::from_millis(30);
+/// A pass without progress for this long continues without the unresponsive boards.
 const STALL_TIME: Duration = Duration::from_secs(2);
-/// A pass that left something undone with boards that are there is made again after this.
+/// Initial delay before a pass is repeated that left work undone with online boards.
 const RETRY_TIME: Duration = Duration::from_millis(500);
-/// A pass that met another roster is made again after this: rosters are exchanged meanwhile. Should
-/// they go on differing, the wait doubles.
+/// Delay before a pass is repeated after a roster mismatch, while the rosters are exchanged. It
+/// doubles if they still differ.
 const OTHER_VIEW_TIME: Duration = Duration::from_millis(100);
-/// It does so up to this often: three seconds.
+/// Maximum number of doublings of that delay, which caps it at three seconds.
 const OTHER_VIEW_DOUBLINGS_MAX: u32 = 5;
-/// The wait doubles up to this often: half a minute.
-const FUTILE_MAX: u32 = 7;
-/// Items kept for absent boards are looked at again after this: some may have become too old.
+/// Maximum count of failed passes for the backoff, which caps the retry delay at half a minute.
+const FAILED_PASSES_MAX: u32 = 7;
+/// Interval at which hints are reviewed, because some may have become old enough to drop.
 const HINT_REVIEW_TIME: Duration = Duration::from_secs(600);
-/// Causes for a repair within this time make one pass: a copy that is slow once often is again.
-const REPAIR_GATHER_TIME: Duration = Duration::from_millis(200);
-/// Items of one page: their offers fit a frame.
+/// Repair triggers within this time are combined into one pass. A replica that is slow once is
+/// often slow again.
+const REPAIR_DEBOUNCE_TIME: Duration = Duration::from_millis(200);
+/// Items per page, chosen so that an offer fits in a frame.
 const PAGE_ITEMS: usize = 512;
-/// A value of up to so many bytes is read with its version, one of more once a copy lacks it.
-const WHOLE_MAX: usize = 2_048;
+/// Values up to this size in bytes are loaded with their versions. Larger ones are loaded when a
+/// replica lacks them.
+const INLINE_BYTES_MAX: usize = 2_048;
 
 #[derive(Debug)]
-struct Offered {
+struct OfferedItem {
     key: Key,
     head: Head,
     displaced: bool,
-    /// Nobody known here is to hold it.
+    /// This board does not know the item's replicas.
     stray: bool,
-    /// How many copies it is to have.
-    copies: usize,
+    /// Number of replicas that the item should have.
+    replicas: usize,
     unconfirmed: BTreeSet<Id>,
 }
 
-impl Offered {
-    /// Bytes of the key and the value.
+impl OfferedItem {
+    /// Returns the size of the key and the value in bytes.
     fn bytes(&self) -> usize {
         self.key.as_str().len() + self.head.size.unwrap_or(0)
     }
 
-    /// It does not belong here and may be dropped, also when some copies are absent if it is `old`.
+    /// Returns whether a displaced item may be dropped. If it is `old`, a quorum of confirmations
+    /// suffices.
     fn may_drop(&self, old: bool) -> bool {
-        let confirmed = self.copies - self.unconfirmed.len();
+        let confirmed = self.replicas - self.unconfirmed.len();
         self.unconfirmed.is_empty()
-            || (old && confirmed >= needed(self.copies, Consistency::Quorum))
+            || (old && confirmed >= needed(self.replicas, Consistency::Quorum))
     }
 }
 
-/// What a board is offered of the items it should hold.
+/// The subset of its items that a board is offered.
 #[derive(Debug)]
-enum Scope {
+enum OfferScope {
     All,
     Cells(CellSet),
 }
 
-impl Scope {
+impl OfferScope {
     fn covers(&self, key: &Key) -> bool {
         match self {
-            Scope::All => true,
-            Scope::Cells(cells) => cells.contains(key.cell()),
+            OfferScope::All => true,
+            OfferScope::Cells(cells) => cells.contains(key.cell()),
         }
     }
 }
@@ -122,230 +127,232 @@ struct Pass {
     view: Arc<View>,
     after: Option<Key>,
     more: bool,
-    /// Every item is looked at, and the figures are made anew.
+    /// The pass visits every item and recomputes the statistics.
     survey: bool,
-    /// The figures are known without that: every board of the ring is to hold every item.
+    /// Every board is a replica of every item, so the statistics are known without a survey.
     holds_all: bool,
-    targets: Table<Id, Scope>,
-    /// Targets that have everything they should of this board once the pass has ended.
-    whole: BTreeSet<Id>,
+    targets: Table<Id, OfferScope>,
+    /// Targets that will have all their items from this board when the pass ends.
+    complete: BTreeSet<Id>,
     failed: BTreeSet<Id>,
-    /// Some board's roster differed: that passes soon.
+    /// A peer had a different roster, which is a temporary condition.
     other_view: bool,
-    /// Boards that refused a stamp as far in the future: they lack what this board holds.
+    /// Boards that refused a future timestamp, and so lack an item of this board.
     refusing: BTreeSet<Id>,
-    page: Vec<Offered>,
+    page: Vec<OfferedItem>,
     offers: BTreeMap<u64, (Id, Vec<usize>)>,
     queue: VecDeque<(Id, usize)>,
     pushes: BTreeMap<u64, (Id, usize)>,
     dropping: bool,
     displaced_left: u64,
     under_replicated: u64,
-    moved: Time,
+    last_progress: Time,
 }
 
-/// Hand-over of a board.
+/// The handoff state of a board.
 #[derive(Debug, Default)]
-pub(in crate::board) struct Handover {
+pub(in crate::board) struct Handoff {
     wanted: bool,
     pass: Option<Pass>,
     discard: Option<discard::Discard>,
-    askers: Table<Id, u64>,
-    /// Boards to be compared with.
+    requesters: Table<Id, u64>,
+    /// Boards that need a comparison.
     lagging: BTreeSet<Id>,
-    /// Those that are being compared.
+    /// Boards whose comparison is in progress.
     comparing: BTreeSet<Id>,
-    /// Those that could not be compared this time.
-    not_compared: Table<Id, NoFinding>,
-    /// Those that were compared, all cells of them, for the next pass.
+    /// Boards whose comparison failed in this round.
+    not_compared: Table<Id, CompareError>,
+    /// Boards that were compared in all cells, for the next pass.
     compared: BTreeSet<Id>,
-    /// What boards were found to differ in.
+    /// The cells in which each board differs.
     differing: Table<Id, CellSet>,
     /// The next pass is a survey.
     survey: bool,
-    /// Items kept for absent boards since the last survey.
-    hints_kept: u64,
+    /// Number of hints stored since the last survey.
+    new_hints: u64,
     displaced_left: u64,
     under_replicated: u64,
     transferred: u64,
-    takers: BTreeSet<Id>,
-    /// Passes in a row that left something undone.
-    futile: u32,
-    /// Passes in a row that met another roster.
+    recipients: BTreeSet<Id>,
+    /// Number of consecutive passes that left work undone.
+    failed_passes: u32,
+    /// Number of consecutive passes with a roster mismatch.
     differing_views: u32,
-    /// It is leaving.
-    farewell: Option<farewell::Farewell>,
+    /// The comparisons before a leave, while the board is leaving.
+    pre_leave: Option<pre_leave::PreLeave>,
 }
 
-/// What keeps every item on its copies: hand-over, comparison, and the collection of tombstones.
+/// The repair part of a board: handoff, anti-entropy and tombstone collection.
 #[derive(Debug, Default)]
 pub(in crate::board) struct Repair {
-    pub(super) handover: Handover,
-    sync: compare::Sync,
-    collect: tombstone::Collect,
+    pub(super) handoff: Handoff,
+    anti_entropy: compare::AntiEntropy,
+    collector: tombstone::Collector,
 }
 
 impl Repair {
     pub(in crate::board) fn check_invariants(&self) {
-        self.sync.check_invariants();
+        self.anti_entropy.check_invariants();
     }
 }
 
-impl Handover {
+impl Handoff {
     pub(super) fn transferred(&self) -> (u64, Vec<Id>) {
-        (self.transferred, self.takers.iter().copied().collect())
+        (self.transferred, self.recipients.iter().copied().collect())
     }
 
-    /// Counts what is handed over from here on.
+    /// Resets the statistics of transferred items.
     pub(super) fn begin_counting(&mut self) {
         self.transferred = 0;
-        self.takers.clear();
+        self.recipients.clear();
     }
 
     pub(super) fn is_full_of_hints(&self) -> bool {
-        self.displaced_left + self.hints_kept >= limit::HINTS_KEPT_MAX
+        self.displaced_left + self.new_hints >= limit::HINTS_KEPT_MAX
     }
 
-    /// Items that wait for their copies, and items one of whose copies is not known to hold them.
+    /// Returns the number of items that await handoff, and the number that some replica is not
+    /// known to hold.
     pub(super) fn pending(&self) -> (u64, u64) {
-        (self.displaced_left + self.hints_kept, self.under_replicated)
+        (self.displaced_left + self.new_hints, self.under_replicated)
     }
 
-    /// A pass is under way or asked for, so that the figures are about to change.
+    /// Returns whether a pass is running or requested, so that the statistics are about to change.
     pub(super) fn is_busy(&self) -> bool {
         self.wanted || self.pass.is_some() || !self.comparing.is_empty()
     }
 
-    /// It asked for all that it should hold, and was not told yet that it has that.
-    pub(super) fn is_asked_by(&self, board: &Id) -> bool {
-        self.askers.contains_key(board)
+    /// Returns whether a board has requested its ranges and has not yet been sent `Done`.
+    pub(super) fn is_requested_by(&self, board: &Id) -> bool {
+        self.requesters.contains_key(board)
     }
 
     pub(super) fn is_discarding(&self) -> bool {
         self.discard.is_some()
     }
 
-    /// The board is compared with in the next pass.
+    /// Schedules a comparison with the board for the next pass.
     pub(super) fn note_lagging(&mut self, board: Id) {
         self.lagging.insert(board);
     }
 }
 
 impl Repair {
-    /// A board that went down may have left writes on some copies only: every copy is compared.
-    pub(super) fn suspect_copies(&mut self, cx: &mut Context) {
-        let others = cx.present_holders();
-        self.handover.lagging.extend(others);
+    /// Schedules a comparison with every replica. A failed coordinator may have left writes on only
+    /// some of them.
+    pub(super) fn compare_all_replicas(&mut self, cx: &mut Context) {
+        let others = cx.online_storage_peers();
+        self.handoff.lagging.extend(others);
     }
 
-    /// The others are to know how many items wait for their copies.
-    fn tell_waiting(&self, cx: &mut Context) {
-        cx.items_waiting = self.handover.pending().0;
+    /// Publishes the number of items that await handoff to the other parts.
+    fn publish_pending(&self, cx: &mut Context) {
+        cx.items_waiting = self.handoff.pending().0;
     }
 
-    /// Asks for a survey soon.
-    pub(super) fn want_handover(&mut self, cx: &mut Context) {
-        self.handover.wanted = true;
-        self.handover.survey = true;
-        if self.handover.pass.is_none() && !cx.is_armed(Timer::Handover) {
-            cx.arm(cx.now.time + GATHER_TIME, Timer::Handover);
+    /// Schedules a survey.
+    pub(super) fn request_handoff(&mut self, cx: &mut Context) {
+        self.handoff.wanted = true;
+        self.handoff.survey = true;
+        if self.handoff.pass.is_none() && !cx.is_armed(Timer::Handoff) {
+            cx.arm(cx.now.time + DEBOUNCE_TIME, Timer::Handoff);
         }
     }
 
-    /// Asks for a pass as soon as may be: something changed that ends any waiting.
-    pub(super) fn hurry_handover(&mut self, cx: &mut Context) {
-        self.handover.wanted = true;
-        self.handover.survey = true;
-        self.handover.futile = 0;
-        let soon = cx.now.time + GATHER_TIME;
-        // Changes that keep coming must not put the pass off for ever.
-        let is_soon = |(at, timer): &(Time, Timer)| *timer == Timer::Handover && *at <= soon;
-        if self.handover.pass.is_none() && !cx.timers.iter().any(is_soon) {
-            cx.rearm(soon, Timer::Handover);
+    /// Schedules a survey and resets the backoff, after a change that makes waiting pointless.
+    pub(super) fn hurry_handoff(&mut self, cx: &mut Context) {
+        self.handoff.wanted = true;
+        self.handoff.survey = true;
+        self.handoff.failed_passes = 0;
+        let soon = cx.now.time + DEBOUNCE_TIME;
+        // A stream of changes must not postpone the pass forever.
+        let is_soon = |(at, timer): &(Time, Timer)| *timer == Timer::Handoff && *at <= soon;
+        if self.handoff.pass.is_none() && !cx.timers.iter().any(is_soon) {
+            cx.rearm(soon, Timer::Handoff);
         }
     }
 
-    /// A copy missed a write that nobody keeps a hint of: it is offered that key's cell.
-    pub(super) fn copy_lags(&mut self, cx: &mut Context, copy: Id, key: &Key) {
-        self.repair_cells(cx, copy, &CellSet::from_iter([key.cell()]));
+    /// Offers a key's cell to a replica that missed a write for which no hint is stored.
+    pub(super) fn on_replica_lag(&mut self, cx: &mut Context, replica: Id, key: &Key) {
+        self.repair_cells(cx, replica, &CellSet::from_iter([key.cell()]));
     }
 
-    /// These cells differ from another board's: it is offered what is in them.
+    /// Schedules a pass that offers the items in these cells to a peer that differs in them.
     pub(super) fn repair_cells(&mut self, cx: &mut Context, peer: Id, cells: &CellSet) {
-        let differing = &mut self.handover.differing;
+        let differing = &mut self.handoff.differing;
         let known = differing.entry(peer).or_insert_with(CellSet::empty);
         known.extend(cells);
-        self.handover.wanted = true;
-        if self.handover.pass.is_none() && !cx.is_armed(Timer::Handover) {
-            cx.arm(cx.now.time + REPAIR_GATHER_TIME, Timer::Handover);
+        self.handoff.wanted = true;
+        if self.handoff.pass.is_none() && !cx.is_armed(Timer::Handoff) {
+            cx.arm(cx.now.time + REPAIR_DEBOUNCE_TIME, Timer::Handoff);
         }
     }
 
-    /// A write is on flash: a hint, or an item whose place moved meanwhile, is to be handed over.
-    /// A pass made before would not have seen it.
-    pub(super) fn item_stored(&mut self, cx: &mut Context, accepted: Accepted) {
-        self.handover.note_touched(&accepted.key);
+    /// Schedules a handoff if a stored write is a hint or its placement has changed meanwhile. An
+    /// earlier pass would have missed it.
+    pub(super) fn on_item_stored(&mut self, cx: &mut Context, accepted: AcceptedWrite) {
+        self.handoff.note_touched(&accepted.key);
         if accepted.agreement != cx.agreement([&accepted.key]) {
-            self.want_handover(cx);
+            self.request_handoff(cx);
         }
         if accepted.hint {
-            self.hint_kept(cx, &accepted.key);
+            self.on_hint_stored(cx, &accepted.key);
         }
     }
 
-    /// An item is kept here for an absent board. There is nothing to do until that is back, unless
-    /// it is not absent to this board.
-    pub(super) fn hint_kept(&mut self, cx: &mut Context, key: &Key) {
+    /// Counts a stored hint. Its handoff waits until the replica returns, unless this board sees
+    /// all replicas online.
+    pub(super) fn on_hint_stored(&mut self, cx: &mut Context, key: &Key) {
         cx.counters.count("hints_kept");
-        self.handover.hints_kept += 1;
-        self.tell_waiting(cx);
+        self.handoff.new_hints += 1;
+        self.publish_pending(cx);
         let Some(view) = cx.view() else { return };
-        let copies = view.target(&key.point());
-        if copies.iter().all(|id| cx.is_present(id)) {
-            self.want_handover(cx);
+        let replicas = view.target(&key.point());
+        if replicas.iter().all(|id| cx.is_online(id)) {
+            self.request_handoff(cx);
         }
     }
 
-    /// What comparing with a board came to: it is offered what differs, or is up to date.
-    pub(super) fn compared_with(
+    /// Records the result of a repair comparison. The next pass offers the differing cells, if any.
+    pub(super) fn on_repair_compared(
         &mut self,
         cx: &mut Context,
         peer: Id,
-        finding: Result<CellSet, NoFinding>,
+        result: Result<CellSet, CompareError>,
     ) {
-        if !self.handover.comparing.remove(&peer) {
+        if !self.handoff.comparing.remove(&peer) {
             return;
         }
-        match finding {
+        match result {
             Ok(cells) => {
-                self.handover.lagging.remove(&peer);
-                self.handover.compared.insert(peer);
-                let known = self.handover.differing.entry(peer);
+                self.handoff.lagging.remove(&peer);
+                self.handoff.compared.insert(peer);
+                let known = self.handoff.differing.entry(peer);
                 known.or_insert_with(CellSet::empty).extend(&cells);
             }
             Err(why) => {
-                self.handover.not_compared.insert(peer, why);
+                self.handoff.not_compared.insert(peer, why);
             }
         }
-        if self.handover.comparing.is_empty() && self.handover.pass.is_none() {
-            self.handover.wanted = true;
-            cx.rearm(cx.now.time, Timer::Handover);
+        if self.handoff.comparing.is_empty() && self.handoff.pass.is_none() {
+            self.handoff.wanted = true;
+            cx.rearm(cx.now.time, Timer::Handoff);
         }
     }
 
-    /// A copy asks for everything it should have.
-    pub(super) fn asked(&mut self, cx: &mut Context, from: Id, operation: u64) {
-        self.handover.askers.insert(from, operation);
-        self.handover.lagging.insert(from);
-        self.hurry_handover(cx);
+    /// Handles a replica's request for all items that it should hold.
+    pub(super) fn handle_range_request(&mut self, cx: &mut Context, from: Id, operation: u64) {
+        self.handoff.requesters.insert(from, operation);
+        self.handoff.lagging.insert(from);
+        self.hurry_handoff(cx);
     }
 
-    pub(super) fn start_handover(&mut self, cx: &mut Context) {
-        if self.handover.is_discarding() || cx.phase != Phase::Joined {
+    pub(super) fn start_handoff(&mut self, cx: &mut Context) {
+        if self.handoff.is_discarding() || cx.phase != Phase::Joined {
             return;
         }
-        if let Some(pass) = &self.handover.pass {
-            if cx.now.time.since(pass.moved) >= STALL_TIME {
+        if let Some(pass) = &self.handoff.pass {
+            if cx.now.time.since(pass.last_progress) >= STALL_TIME {
                 let silent: BTreeSet<Id> = pass
                     .offers
                     .values()
@@ -353,46 +360,47 @@ impl Repair {
                     .chain(pass.pushes.values().map(|(peer, _)| *peer))
                     .collect();
                 for peer in silent {
-                    self.handover_failed(cx, &peer);
+                    self.on_handoff_peer_failed(cx, &peer);
                 }
             }
-            cx.rearm(cx.now.time + STALL_TIME, Timer::Handover);
+            cx.rearm(cx.now.time + STALL_TIME, Timer::Handoff);
             return;
         }
-        if !self.handover.wanted || !self.handover.comparing.is_empty() {
+        if !self.handoff.wanted || !self.handoff.comparing.is_empty() {
             return;
         }
-        if cx.waits_for_a_word() {
-            cx.rearm(cx.now.time + GATHER_TIME, Timer::Handover);
+        if cx.awaits_rollback_check() {
+            cx.rearm(cx.now.time + DEBOUNCE_TIME, Timer::Handoff);
             return;
         }
         let Some(view) = cx.view() else { return };
         let boards = view.new_boards();
-        self.handover.lagging.retain(|id| boards.contains(id));
-        self.handover.differing.retain(|id, _| boards.contains(id));
-        if cx.is_returning() {
+        self.handoff.lagging.retain(|id| boards.contains(id));
+        self.handoff.differing.retain(|id, _| boards.contains(id));
+        if cx.is_rejoining() {
             // It is no copy of anything, so there is nobody to be compared with.
-            self.handover.lagging.clear();
-            self.handover.differing.clear();
-            self.handover.not_compared.clear();
+            self.handoff.lagging.clear();
+            self.handoff.differing.clear();
+            self.handoff.not_compared.clear();
         }
         if view.is_comparable() && self.compare_lagging(cx) {
             return;
         }
-        self.handover.wanted = false;
+        self.handoff.wanted = false;
         self.begin_pass(cx, view);
     }
 
-    /// Compares with the boards that lag and have not been compared; false when there are none.
+    /// Starts comparisons with lagging boards that have not been compared. Returns false if there
+    /// are none.
     fn compare_lagging(&mut self, cx: &mut Context) -> bool {
-        let lagging = self.handover.lagging.iter();
+        let lagging = self.handoff.lagging.iter();
         let open = lagging.filter(|id| {
-            cx.is_present(id) && **id != cx.me && !self.handover.not_compared.contains_key(id)
+            cx.is_online(id) && **id != cx.me && !self.handoff.not_compared.contains_key(id)
         });
         let open: Vec<Id> = open.copied().collect();
-        self.handover.comparing.extend(open.iter().copied());
+        self.handoff.comparing.extend(open.iter().copied());
         for peer in &open {
-            self.compare_with(cx, *peer, Aim::Repair);
+            self.compare_with(cx, *peer, ComparePurpose::Repair);
         }
         !open.is_empty()
     }

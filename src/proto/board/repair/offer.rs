@@ -1,25 +1,25 @@
-//! Offering the items of a page: versions are compared first, what a board lacks is sent at a pace
-//! that leaves clients theirs, and what it took is noted.
+//! Offers the items of a page. Versions are compared first, missing items are sent at a rate that
+//! leaves room for clients, and confirmations are recorded.
 
 use super::*;
 
 impl Repair {
     pub(super) fn offer_page(&mut self, cx: &mut Context) {
-        let Some(pass) = self.handover.pass.as_ref() else {
+        let Some(pass) = self.handoff.pass.as_ref() else {
             return;
         };
         let view = pass.view.clone();
         let mut lists: Table<Id, Vec<usize>> = Table::new();
         for (position, offered) in pass.page.iter().enumerate() {
             for peer in &offered.unconfirmed {
-                if cx.is_present(peer) && !pass.failed.contains(peer) {
+                if cx.is_online(peer) && !pass.failed.contains(peer) {
                     lists.entry(*peer).or_default().push(position);
                 }
             }
         }
         for (peer, positions) in lists {
-            let operation = cx.out.draw();
-            let Some(pass) = self.handover.pass.as_mut() else {
+            let operation = cx.out.next_id();
+            let Some(pass) = self.handoff.pass.as_mut() else {
                 return;
             };
             let items = positions
@@ -38,15 +38,16 @@ impl Repair {
         }
     }
 
-    /// The other has compared: what it does not lack is confirmed, the rest is sent.
-    pub(in crate::board) fn compared_there(
+    /// Handles the reply to an offer. Missing items are queued for sending, and the others count as
+    /// confirmed.
+    pub(in crate::board) fn on_offer_reply(
         &mut self,
         cx: &mut Context,
         from: Id,
         operation: u64,
         missing: Option<Vec<u32>>,
     ) {
-        let Some(pass) = self.handover.pass.as_mut() else {
+        let Some(pass) = self.handoff.pass.as_mut() else {
             return;
         };
         if pass
@@ -59,7 +60,7 @@ impl Repair {
         let Some((_, positions)) = pass.offers.remove(&operation) else {
             return;
         };
-        pass.moved = cx.now.time;
+        pass.last_progress = cx.now.time;
         match missing {
             None => {
                 pass.failed.insert(from);
@@ -73,21 +74,21 @@ impl Repair {
                         pass.page[position].unconfirmed.remove(&from);
                     }
                 }
-                self.handover.takers.insert(from);
+                self.handoff.recipients.insert(from);
             }
         }
         self.advance_pass(cx);
     }
 
-    /// A write of this pass was answered. False: the answer is not for a hand-over.
-    pub(in crate::board) fn handover_written(
+    /// Handles the reply to a handoff write. Returns false if the reply belongs to no handoff.
+    pub(in crate::board) fn on_handoff_ack(
         &mut self,
         cx: &mut Context,
         from: Id,
         operation: u64,
         result: &WriteResult,
     ) -> bool {
-        let Some(pass) = self.handover.pass.as_mut() else {
+        let Some(pass) = self.handoff.pass.as_mut() else {
             return false;
         };
         let Some((peer, position)) = pass.pushes.remove(&operation) else {
@@ -96,7 +97,7 @@ impl Repair {
         if peer != from {
             return true;
         }
-        pass.moved = cx.now.time;
+        pass.last_progress = cx.now.time;
         match result {
             WriteResult::Stored | WriteResult::Newer(_) => {
                 pass.page[position].unconfirmed.remove(&from);
@@ -107,12 +108,12 @@ impl Repair {
                 pass.other_view = true;
             }
             WriteResult::Future { .. } => {
-                // Stamped by a clock that ran ahead: it stays here until it is stamped anew, and
-                // everything else goes on.
+                // The timestamp comes from a clock that ran ahead. The item stays here until it is
+                // restamped, and the pass continues.
                 pass.refusing.insert(from);
                 let key = pass.page[position].key.clone();
                 cx.counters.count("stamps_quarantined");
-                cx.notify(Notice::StampAhead(key));
+                cx.notify(Notice::FutureStamp(key));
             }
             _ => {
                 pass.failed.insert(from);
@@ -122,22 +123,22 @@ impl Repair {
         true
     }
 
-    /// The board cannot be reached: the pass goes on without it.
-    pub(in crate::board) fn handover_failed(&mut self, cx: &mut Context, peer: &Id) {
-        let Some(pass) = self.handover.pass.as_mut() else {
+    /// Continues the pass without an unreachable board.
+    pub(in crate::board) fn on_handoff_peer_failed(&mut self, cx: &mut Context, peer: &Id) {
+        let Some(pass) = self.handoff.pass.as_mut() else {
             return;
         };
         pass.offers.retain(|_, (other, _)| other != peer);
         pass.pushes.retain(|_, (other, _)| other != peer);
         pass.queue.retain(|(other, _)| other != peer);
         pass.failed.insert(*peer);
-        pass.moved = cx.now.time;
+        pass.last_progress = cx.now.time;
         self.advance_pass(cx);
     }
 
-    /// Sends the item that this write is about.
+    /// Sends the item of a pending handoff write.
     fn push_item(&self, cx: &mut Context, operation: u64, record: Record) {
-        let Some(pass) = &self.handover.pass else {
+        let Some(pass) = &self.handoff.pass else {
             return;
         };
         let Some((peer, position)) = pass.pushes.get(&operation) else {
@@ -148,21 +149,21 @@ impl Repair {
             operation,
             agreement: pass.view.agreement([&key.point()]),
             hint: false,
-            taken: cx.is_taken(&record.version),
+            taken: cx.is_accepted_elsewhere(&record.version),
             patient: false,
             item: Item { key, record },
         };
         cx.send(peer, &Message::ReplicaWrite(write));
     }
 
-    /// A value that a copy lacks is read, in the version that is here now.
-    pub(in crate::board) fn handover_item(
+    /// Sends a value that was loaded for a replica that lacks it, in its current version.
+    pub(in crate::board) fn on_handoff_item(
         &mut self,
         cx: &mut Context,
         operation: u64,
         result: Result<Loaded, StoreError>,
     ) {
-        let Some(pass) = &mut self.handover.pass else {
+        let Some(pass) = &mut self.handoff.pass else {
             return;
         };
         let Some((peer, position)) = pass.pushes.get(&operation).copied() else {
@@ -170,7 +171,7 @@ impl Repair {
         };
         match result {
             Ok(Loaded::Item(Some(record))) => {
-                pass.moved = cx.now.time;
+                pass.last_progress = cx.now.time;
                 self.push_item(cx, operation, record);
                 return;
             }
@@ -178,12 +179,12 @@ impl Repair {
                 pass.page[position].unconfirmed.remove(&peer);
             }
             Err(StoreError::Corrupt(_)) => {
-                // Nobody can be given it; it keeps no board from leaving.
+                // A corrupt item cannot be sent, and must not block a leave.
                 pass.page[position].unconfirmed.clear();
                 pass.page[position].displaced = false;
             }
             Ok(_) | Err(_) => {
-                self.pass_unreadable(cx);
+                self.on_pass_load_failed(cx);
                 return;
             }
         }
@@ -191,10 +192,10 @@ impl Repair {
         self.advance_pass(cx);
     }
 
-    /// Sends what may be sent; when the page is dealt with, drops, and goes on to the next.
+    /// Sends queued items within the window and rate limit. Ends the page once all are dealt with.
     pub(in crate::board) fn advance_pass(&mut self, cx: &mut Context) {
         loop {
-            let Some(pass) = self.handover.pass.as_mut() else {
+            let Some(pass) = self.handoff.pass.as_mut() else {
                 return;
             };
             let unconfirmed = pass.pushes.values().map(|(_, at)| pass.page[*at].bytes());
@@ -211,17 +212,17 @@ impl Repair {
             }
             let bytes = pass.page[position].bytes();
             if let Err(at) = cx.pace.take(cx.now.time, bytes) {
-                // Clients come first: the rest follows at its share.
+                // Clients have priority. The remaining items follow at the limited rate.
                 pass.queue.push_front((peer, position));
-                pass.moved = cx.now.time;
+                pass.last_progress = cx.now.time;
                 cx.rearm(at, Timer::Pace);
                 return;
             }
-            let operation = cx.out.draw() << 8;
+            let operation = cx.out.next_id() << 8;
             pass.pushes.insert(operation, (peer, position));
-            let Offered { key, head, .. } = &pass.page[position];
+            let OfferedItem { key, head, .. } = &pass.page[position];
             if head.value.is_none() && head.size.is_some() {
-                let purpose = LoadPurpose::HandoverItem(operation);
+                let purpose = LoadPurpose::HandoffItem(operation);
                 cx.load(Load::Item(key.clone()), purpose);
                 continue;
             }
@@ -232,20 +233,20 @@ impl Repair {
             self.push_item(cx, operation, record);
         }
         let digest = cx.roster_digest();
-        let Some(pass) = self.handover.pass.as_ref() else {
+        let Some(pass) = self.handoff.pass.as_ref() else {
             return;
         };
-        let asked = cx
+        let is_loading = cx
             .loads
             .values()
-            .any(|purpose| matches!(purpose, LoadPurpose::HandoverPage));
-        if pass.offers.is_empty() && pass.pushes.is_empty() && !pass.dropping && !asked {
+            .any(|purpose| matches!(purpose, LoadPurpose::HandoffPage));
+        if pass.offers.is_empty() && pass.pushes.is_empty() && !pass.dropping && !is_loading {
             match pass.view.digest() == digest {
                 true => self.end_page(cx),
                 false => {
                     self.abandon_pass();
-                    self.handover.wanted = true;
-                    cx.rearm(cx.now.time + GATHER_TIME, Timer::Handover);
+                    self.handoff.wanted = true;
+                    cx.rearm(cx.now.time + DEBOUNCE_TIME, Timer::Handoff);
                 }
             }
         }

@@ -1,5 +1,5 @@
-//! One pass over what is held here: page by page, each item sorted, offered, and dropped when it is
-//! somebody else's and safe there.
+//! One handoff pass over the local items. Page by page, each item is classified and offered. A
+//! displaced item is dropped once it is safe on its replicas.
 
 use super::*;
 use roundel_base::call::EVERY_ITEM;
@@ -7,42 +7,42 @@ use roundel_base::table::Table;
 
 impl Repair {
     pub(super) fn begin_pass(&mut self, cx: &mut Context, view: Arc<View>) {
-        let survey = std::mem::take(&mut self.handover.survey) || !view.is_comparable();
+        let survey = std::mem::take(&mut self.handoff.survey) || !view.is_comparable();
         let holds_all = survey && self.holds_all(cx, &view);
         let survey = survey && !holds_all;
         let mut targets = Table::new();
-        let not_compared = std::mem::take(&mut self.handover.not_compared);
+        let not_compared = std::mem::take(&mut self.handoff.not_compared);
         if view.is_comparable() {
             for peer in not_compared.keys() {
-                targets.insert(*peer, Scope::Cells(CellSet::empty()));
+                targets.insert(*peer, OfferScope::Cells(CellSet::empty()));
             }
-            for (peer, cells) in std::mem::take(&mut self.handover.differing) {
-                targets.insert(peer, Scope::Cells(cells));
+            for (peer, cells) in std::mem::take(&mut self.handoff.differing) {
+                targets.insert(peer, OfferScope::Cells(cells));
             }
         } else {
-            let lagging = self.handover.lagging.iter().copied();
-            let all = lagging.chain(self.handover.differing.keys().copied());
-            let present = all.filter(|id| cx.is_present(id));
-            targets.extend(present.map(|id| (id, Scope::All)));
-            self.handover.differing.clear();
+            let lagging = self.handoff.lagging.iter().copied();
+            let all = lagging.chain(self.handoff.differing.keys().copied());
+            let online = all.filter(|id| cx.is_online(id));
+            targets.extend(online.map(|id| (id, OfferScope::All)));
+            self.handoff.differing.clear();
         }
-        // Whoever lags again while the pass is under way lags for the next one.
-        let lagging = &mut self.handover.lagging;
+        // A board that lags again during this pass is handled by the next one.
+        let lagging = &mut self.handoff.lagging;
         lagging.retain(|id| !targets.contains_key(id));
-        let compared = std::mem::take(&mut self.handover.compared);
-        let whole = match view.is_comparable() {
+        let compared = std::mem::take(&mut self.handoff.compared);
+        let complete = match view.is_comparable() {
             true => compared,
             false => targets.keys().copied().collect(),
         };
-        let other_view = not_compared.values().any(|w| *w == NoFinding::OtherView);
-        self.handover.pass = Some(Pass {
+        let other_view = not_compared.values().any(|w| *w == CompareError::OtherView);
+        self.handoff.pass = Some(Pass {
             view,
             after: None,
             more: true,
             survey,
             holds_all,
             targets,
-            whole,
+            complete,
             failed: not_compared.into_keys().collect(),
             other_view,
             refusing: BTreeSet::new(),
@@ -53,174 +53,176 @@ impl Repair {
             dropping: false,
             displaced_left: 0,
             under_replicated: 0,
-            moved: cx.now.time,
+            last_progress: cx.now.time,
         });
-        cx.rearm(cx.now.time + STALL_TIME, Timer::Handover);
+        cx.rearm(cx.now.time + STALL_TIME, Timer::Handoff);
         if self.pass_cells().is_some_and(|cells| cells.is_empty()) {
             self.end_pass(cx);
             return;
         }
         if survey {
-            self.handover.hints_kept = 0;
-            self.tell_waiting(cx);
+            self.handoff.new_hints = 0;
+            self.publish_pending(cx);
         }
-        self.load_handover_page(cx, None);
+        self.load_handoff_page(cx, None);
     }
 
-    /// Every board of the ring is a copy of everything, so that nothing here is somebody else's.
+    /// Returns whether every board is a replica of every key, so that no local item is displaced.
     fn holds_all(&self, cx: &Context, view: &View) -> bool {
         let boards = view.new_boards();
-        let copies = cx
+        let replicas = cx
             .roster
             .as_ref()
             .map_or(0, |it| usize::from(it.cluster().copies));
         view.is_comparable()
-            && boards.len() <= copies
+            && boards.len() <= replicas
             && boards.contains(&cx.me)
-            && !cx.is_returning()
+            && !cx.is_rejoining()
     }
 
-    /// The cells the pass is about; none when it is about every item.
+    /// Returns the cells that the pass covers, or `None` if it covers every item.
     pub(super) fn pass_cells(&self) -> Option<CellSet> {
-        let pass = self.handover.pass.as_ref().filter(|pass| !pass.survey)?;
+        let pass = self.handoff.pass.as_ref().filter(|pass| !pass.survey)?;
         let mut all = CellSet::empty();
         for scope in pass.targets.values() {
             match scope {
-                Scope::All => return None,
-                Scope::Cells(cells) => all.extend(cells),
+                OfferScope::All => return None,
+                OfferScope::Cells(cells) => all.extend(cells),
             }
         }
         Some(all)
     }
 
-    /// The pass comes to nothing; whom it was for still lags.
+    /// Aborts the pass. Its targets remain marked as lagging.
     pub(in crate::board) fn abandon_pass(&mut self) {
-        if let Some(pass) = self.handover.pass.take() {
-            self.handover.lagging.extend(pass.targets.into_keys());
-            self.handover.survey |= pass.survey || pass.holds_all;
+        if let Some(pass) = self.handoff.pass.take() {
+            self.handoff.lagging.extend(pass.targets.into_keys());
+            self.handoff.survey |= pass.survey || pass.holds_all;
         }
     }
 
-    pub(super) fn load_handover_page(&mut self, cx: &mut Context, after: Option<Key>) {
-        let which = self.pass_cells().map_or(Which::All, Which::Cells);
+    pub(super) fn load_handoff_page(&mut self, cx: &mut Context, after: Option<Key>) {
+        let which = self.pass_cells().map_or(ItemFilter::All, ItemFilter::Cells);
         let load = Load::Heads {
             after,
             prefix: String::new(),
             which,
             items_max: PAGE_ITEMS,
-            whole_max: WHOLE_MAX,
+            whole_max: INLINE_BYTES_MAX,
         };
-        cx.load(load, LoadPurpose::HandoverPage);
+        cx.load(load, LoadPurpose::HandoffPage);
     }
 
-    pub(in crate::board) fn handover_page(
+    pub(in crate::board) fn on_handoff_page(
         &mut self,
         cx: &mut Context,
         result: Result<Loaded, StoreError>,
     ) {
         let Ok(Loaded::Heads { heads, next }) = result else {
-            self.pass_unreadable(cx);
+            self.on_pass_load_failed(cx);
             return;
         };
         let digest = cx.roster_digest();
         let stale = self
-            .handover
+            .handoff
             .pass
             .as_ref()
             .is_some_and(|p| p.view.digest() != digest);
         if stale {
             self.abandon_pass();
-            self.handover.wanted = true;
-            cx.rearm(cx.now.time + GATHER_TIME, Timer::Handover);
+            self.handoff.wanted = true;
+            cx.rearm(cx.now.time + DEBOUNCE_TIME, Timer::Handoff);
             return;
         }
-        let Some(mut pass) = self.handover.pass.take() else {
+        let Some(mut pass) = self.handoff.pass.take() else {
             return;
         };
-        pass.moved = cx.now.time;
+        pass.last_progress = cx.now.time;
         pass.more = next.is_some();
         pass.after = next;
         pass.page = heads
             .into_iter()
-            .map(|(key, head)| self.sort_item(cx, &mut pass, key, head))
+            .map(|(key, head)| self.classify_item(cx, &mut pass, key, head))
             .collect();
-        self.handover.pass = Some(pass);
+        self.handoff.pass = Some(pass);
         self.offer_page(cx);
         self.advance_pass(cx);
     }
 
-    /// The store cannot be read now: another pass tries.
-    pub(super) fn pass_unreadable(&mut self, cx: &mut Context) {
+    /// Aborts the pass after a store error and schedules another.
+    pub(super) fn on_pass_load_failed(&mut self, cx: &mut Context) {
         self.abandon_pass();
-        self.handover.wanted = true;
-        cx.rearm(cx.now.time + STALL_TIME, Timer::Handover);
+        self.handoff.wanted = true;
+        cx.rearm(cx.now.time + STALL_TIME, Timer::Handoff);
     }
 
-    /// Decides to whom an item of this board is to be offered.
-    fn sort_item(&self, cx: &Context, pass: &mut Pass, key: Key, head: Head) -> Offered {
+    /// Decides which boards an item is offered to.
+    fn classify_item(&self, cx: &Context, pass: &mut Pass, key: Key, head: Head) -> OfferedItem {
         if !cx.may_offer(&head.version) {
-            return Offered {
+            return OfferedItem {
                 key,
                 head,
                 displaced: false,
                 stray: false,
-                copies: 0,
+                replicas: 0,
                 unconfirmed: BTreeSet::new(),
             };
         }
-        let copies = pass.view.target(&key.point());
-        // What nobody known here is to hold stays until the neighbourhood says otherwise.
+        let replicas = pass.view.target(&key.point());
+        // An item whose replicas are unknown stays until it is resolved as a stray.
         let reached = pass.view.reaches(&key.point());
-        let displaced = reached && !copies.contains(&cx.me);
+        let displaced = reached && !replicas.contains(&cx.me);
         pass.displaced_left += u64::from(!reached);
-        let present = |id: &Id| cx.is_present(id);
-        let whole = copies
+        let online = |id: &Id| cx.is_online(id);
+        let complete = replicas
             .iter()
-            .all(|id| present(id) && !pass.failed.contains(id));
-        if !whole && head.size.is_some() {
+            .all(|id| online(id) && !pass.failed.contains(id));
+        if !complete && head.size.is_some() {
             pass.under_replicated += 1;
         }
-        let count = copies.len();
-        let mut unconfirmed: BTreeSet<Id> = copies.into_iter().filter(|id| *id != cx.me).collect();
+        let count = replicas.len();
+        let mut unconfirmed: BTreeSet<Id> =
+            replicas.into_iter().filter(|id| *id != cx.me).collect();
         if !reached {
             unconfirmed.clear();
         } else if !displaced {
             let wanted = |id: &Id| pass.targets.get(id).is_some_and(|s| s.covers(&key));
             unconfirmed.retain(wanted);
         } else {
-            unconfirmed.retain(|id| !self.handover.is_equal_at(id, &key));
+            unconfirmed.retain(|id| !self.handoff.is_equal_at(id, &key));
         }
-        Offered {
+        OfferedItem {
             key,
             head,
             displaced,
             stray: !reached,
-            copies: count,
+            replicas: count,
             unconfirmed,
         }
     }
 
     pub(super) fn end_page(&mut self, cx: &mut Context) {
         let standing = cx.standing_of(&cx.me);
-        let may_lack = cx.may_lack();
-        let Some(pass) = self.handover.pass.as_mut() else {
+        let unconfirmed_max = cx.unconfirmed_max();
+        let Some(pass) = self.handoff.pass.as_mut() else {
             return;
         };
         let may_drop = pass.view.is_settled() && standing == Some(Standing::Member);
         let page = std::mem::take(&mut pass.page);
         let newest_ms = cx.clock.high_water().wall_ms();
-        let is_old = |offered: &Offered| {
+        let is_old = |offered: &OfferedItem| {
             let age_ms = newest_ms.saturating_sub(offered.head.version.stamp.wall_ms());
             age_ms >= limit::HINT_AGE_MAX.as_millis() as u64
         };
         let displaced = page.iter().filter(|offered| offered.displaced);
-        let (confirmed, left): (Vec<&Offered>, Vec<&Offered>) = displaced.partition(|offered| {
-            let old = may_drop && is_old(offered);
-            offered.unconfirmed.len() <= may_lack || offered.may_drop(old)
-        });
+        let (confirmed, left): (Vec<&OfferedItem>, Vec<&OfferedItem>) =
+            displaced.partition(|offered| {
+                let old = may_drop && is_old(offered);
+                offered.unconfirmed.len() <= unconfirmed_max || offered.may_drop(old)
+            });
         pass.displaced_left += left.len() as u64;
         if standing == Some(Standing::Leaving) {
-            self.handover.transferred += confirmed.len() as u64;
+            self.handoff.transferred += confirmed.len() as u64;
         }
         let strays = page.iter().filter(|offered| offered.stray && may_drop);
         let strays: Vec<(Key, Version)> = strays
@@ -237,15 +239,15 @@ impl Repair {
         pass.dropping = !changes.is_empty();
         cx.notify(Notice::Strays(strays));
         let view = cx.view();
-        let is_copy = |key: &Key| {
+        let is_replica = |key: &Key| {
             let mine = view.as_ref().map(|view| view.target(&key.point()));
-            mine.is_some_and(|copies| copies.contains(&cx.me))
+            mine.is_some_and(|replicas| replicas.contains(&cx.me))
         };
         for change in &changes {
             let Change::Drop { key, .. } = change else {
                 continue;
             };
-            assert!(!is_copy(key), "a copy drops nothing of its own");
+            assert!(!is_replica(key), "a copy drops nothing of its own");
         }
         if changes.is_empty() {
             self.next_page(cx);
@@ -261,97 +263,104 @@ impl Repair {
         }
     }
 
-    pub(in crate::board) fn dropped(&mut self, cx: &mut Context, stored: bool, count: usize) {
+    pub(in crate::board) fn on_items_dropped(
+        &mut self,
+        cx: &mut Context,
+        stored: bool,
+        count: usize,
+    ) {
         if stored {
             cx.counters.count_many("items_dropped", count as u64);
         } else {
-            // Whether they are gone is not known: another pass looks.
-            self.handover.wanted = true;
-            self.handover.survey = true;
-            if self.handover.pass.is_none() && !cx.is_armed(Timer::Handover) {
-                cx.rearm(cx.now.time + STALL_TIME, Timer::Handover);
+            // The items may or may not have been dropped, so another pass checks.
+            self.handoff.wanted = true;
+            self.handoff.survey = true;
+            if self.handoff.pass.is_none() && !cx.is_armed(Timer::Handoff) {
+                cx.rearm(cx.now.time + STALL_TIME, Timer::Handoff);
             }
         }
-        if let Some(pass) = self.handover.pass.as_mut() {
+        if let Some(pass) = self.handoff.pass.as_mut() {
             pass.dropping = false;
         }
     }
 
     pub(super) fn next_page(&mut self, cx: &mut Context) {
-        let Some(pass) = self.handover.pass.as_mut() else {
+        let Some(pass) = self.handoff.pass.as_mut() else {
             return;
         };
         pass.dropping = false;
         if pass.more {
             let after = pass.after.clone();
-            self.load_handover_page(cx, after);
+            self.load_handoff_page(cx, after);
         } else {
             self.end_pass(cx);
         }
     }
 
-    /// How long after a pass the next is made.
-    pub(super) fn wait_for_next(
+    /// Returns the delay before the next pass, and updates the backoff.
+    pub(super) fn next_pass_delay(
         &mut self,
         cx: &mut Context,
         other_view: bool,
         undone: bool,
     ) -> Duration {
         if other_view {
-            let doublings = self.handover.differing_views.min(OTHER_VIEW_DOUBLINGS_MAX);
-            self.handover.differing_views += 1;
+            let doublings = self.handoff.differing_views.min(OTHER_VIEW_DOUBLINGS_MAX);
+            self.handoff.differing_views += 1;
             let wait_ms = (OTHER_VIEW_TIME * (1 << doublings)).as_millis() as u64;
             return cx.jitter_ms(wait_ms * 3 / 4, wait_ms * 5 / 4);
         }
-        self.handover.differing_views = 0;
+        self.handoff.differing_views = 0;
         if cx.is_leaving() {
             RETRY_TIME
         } else if undone {
-            // A board that is there and refuses (its medium is full, say) is asked ever less.
-            self.handover.futile = (self.handover.futile + 1).min(FUTILE_MAX);
-            RETRY_TIME * (1 << (self.handover.futile - 1))
+            // Back off from a board that is online but refuses, for example because its disk is
+            // full.
+            self.handoff.failed_passes = (self.handoff.failed_passes + 1).min(FAILED_PASSES_MAX);
+            RETRY_TIME * (1 << (self.handoff.failed_passes - 1))
         } else {
-            GATHER_TIME
+            DEBOUNCE_TIME
         }
     }
 
-    /// What a pass found out of items that wait for copies, and of copies that items lack.
-    fn note_figures(&mut self, cx: &mut Context, pass: &Pass) {
+    /// Updates the counts of displaced and under-replicated items from a finished pass.
+    fn update_stats(&mut self, cx: &mut Context, pass: &Pass) {
         if pass.survey {
-            self.handover.displaced_left = pass.displaced_left;
-            self.handover.under_replicated = pass.under_replicated;
+            self.handoff.displaced_left = pass.displaced_left;
+            self.handoff.under_replicated = pass.under_replicated;
         }
         if pass.holds_all {
-            let is_there = |id: &Id| *id == cx.me || cx.is_present(id);
-            let are_whole = pass.failed.is_empty() && pass.view.new_boards().iter().all(is_there);
-            self.handover.displaced_left = 0;
-            self.handover.hints_kept = 0;
-            self.handover.under_replicated = if are_whole { 0 } else { EVERY_ITEM };
+            let is_online = |id: &Id| *id == cx.me || cx.is_online(id);
+            let all_complete =
+                pass.failed.is_empty() && pass.view.new_boards().iter().all(is_online);
+            self.handoff.displaced_left = 0;
+            self.handoff.new_hints = 0;
+            self.handoff.under_replicated = if all_complete { 0 } else { EVERY_ITEM };
         }
-        self.tell_waiting(cx);
+        self.publish_pending(cx);
     }
 
-    /// A pass of a board on its way back has ended; `clean` when enough copies confirmed what it
-    /// offered. Whether there is nothing more to do for it.
-    fn has_offered(&mut self, cx: &mut Context, clean: bool) -> bool {
-        if cx.returning == Returning::Offering && clean {
-            cx.returning = Returning::Discarding;
+    /// Advances a rejoining board after a pass. `clean` means that enough replicas confirmed all
+    /// offers. Returns whether no further pass is needed.
+    fn finish_offering(&mut self, cx: &mut Context, clean: bool) -> bool {
+        if cx.rejoin == Rejoin::Offering && clean {
+            cx.rejoin = Rejoin::Discarding;
             cx.discard();
-            cx.rearm(cx.now.time + CONSIDER_PERIOD, Timer::Consider);
+            cx.rearm(cx.now.time + BOOTSTRAP_PERIOD, Timer::Bootstrap);
         }
-        cx.returning == Returning::Discarding
+        cx.rejoin == Rejoin::Discarding
     }
 
     pub(super) fn end_pass(&mut self, cx: &mut Context) {
-        let Some(pass) = self.handover.pass.take() else {
+        let Some(pass) = self.handoff.pass.take() else {
             return;
         };
-        self.note_figures(cx, &pass);
+        self.update_stats(cx, &pass);
         for target in pass.targets.keys() {
             if pass.failed.contains(target) {
-                self.handover.lagging.insert(*target);
-            } else if pass.whole.contains(target)
-                && let Some(operation) = self.handover.askers.remove(target)
+                self.handoff.lagging.insert(*target);
+            } else if pass.complete.contains(target)
+                && let Some(operation) = self.handoff.requesters.remove(target)
             {
                 let done = RangePage::Done { operation };
                 cx.send(target, &Message::RangePage(done));
@@ -359,45 +368,45 @@ impl Repair {
         }
         let roster = cx.roster.as_ref();
         let stays = |id: &Id| roster.is_some_and(|roster| roster.has(id));
-        self.handover.askers.retain(|id, _| stays(id));
-        let undone = pass.failed.iter().any(|id| cx.is_present(id))
-            || self.handover.askers.keys().any(|id| cx.is_present(id));
+        self.handoff.requesters.retain(|id, _| stays(id));
+        let undone = pass.failed.iter().any(|id| cx.is_online(id))
+            || self.handoff.requesters.keys().any(|id| cx.is_online(id));
         let lacking = |id: &&Id| pass.failed.contains(*id) || pass.refusing.contains(*id);
-        let confirmed = pass.whole.iter().filter(|id| !lacking(id)).copied();
+        let confirmed = pass.complete.iter().filter(|id| !lacking(id)).copied();
         cx.notify(Notice::UpToDate(confirmed.collect()));
-        if self.has_offered(cx, pass.survey && pass.displaced_left == 0) {
+        if self.finish_offering(cx, pass.survey && pass.displaced_left == 0) {
             return;
         }
         let leaving = cx.is_leaving();
         let standing = cx.standing_of(&cx.me);
         if leaving && standing == Some(Standing::Leaving) {
-            if !cx.has_takers() {
-                // Whoever was to take over is leaving as well, or is gone.
-                cx.leave_is_hopeless();
+            if !cx.has_handoff_target() {
+                // The boards that were to take over are leaving too, or are offline.
+                cx.expire_leave();
                 return;
             }
-            if pass.displaced_left == 0 && !self.handover.wanted {
-                cx.notify(Notice::HandedOver);
+            if pass.displaced_left == 0 && !self.handoff.wanted {
+                cx.notify(Notice::HandoffDone);
                 return;
             }
-            if !undone && !self.handover.wanted {
-                // Only absent boards have not confirmed, and nobody knows when they will be back.
-                cx.leave_is_hopeless();
+            if !undone && !self.handoff.wanted {
+                // Only offline boards have not confirmed, and their return cannot be predicted.
+                cx.expire_leave();
                 return;
             }
         }
-        let waits = leaving || cx.is_returning();
-        let again = self.handover.wanted || undone || (waits && pass.displaced_left > 0);
+        let waits = leaving || cx.is_rejoining();
+        let again = self.handoff.wanted || undone || (waits && pass.displaced_left > 0);
         if again {
-            self.handover.wanted = true;
-            self.handover.survey |= pass.survey || pass.holds_all;
-            let wait = self.wait_for_next(cx, pass.other_view, undone || waits);
-            cx.rearm(cx.now.time + wait, Timer::Handover);
+            self.handoff.wanted = true;
+            self.handoff.survey |= pass.survey || pass.holds_all;
+            let wait = self.next_pass_delay(cx, pass.other_view, undone || waits);
+            cx.rearm(cx.now.time + wait, Timer::Handoff);
         } else {
-            self.handover.futile = 0;
-            self.handover.differing_views = 0;
-            cx.timers.retain(|(_, timer)| *timer != Timer::Handover);
-            if self.handover.displaced_left + self.handover.hints_kept > 0 {
+            self.handoff.failed_passes = 0;
+            self.handoff.differing_views = 0;
+            cx.timers.retain(|(_, timer)| *timer != Timer::Handoff);
+            if self.handoff.displaced_left + self.handoff.new_hints > 0 {
                 cx.rearm(cx.now.time + HINT_REVIEW_TIME, Timer::HintReview);
             }
         }

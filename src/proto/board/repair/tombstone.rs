@@ -1,21 +1,23 @@
-//! Collecting tombstones: a removed key leaves one on each copy, and one day these go too.
+//! Tombstone collection. A removed key leaves a tombstone on each replica, which is eventually
+//! dropped too.
 //!
-//! A tombstone may go when nothing older can come back from anywhere: every board of the roster
-//! that keeps copies, absent ones included, holds this tombstone or nothing under the key, all
-//! copies of the key among them; and again so after the collection age, so that nothing older was
-//! on its way. The owner of the key asks ([`RangePage::Tombstones`]), waits, asks again and tells
-//! all ([`RangePage::Collect`]). Any change of those boards' roster and any of them that goes down
-//! meanwhile begins it anew, so with one absent nothing is collected.
+//! A tombstone may be dropped when no older version can come back. Every storage member, offline
+//! ones included, must confirm that it holds this tombstone or nothing under the key. That includes
+//! all replicas of the key. The check is repeated after the collection age, to rule out an older
+//! version in flight. The key's primary queries the boards ([`RangePage::Tombstones`]), waits,
+//! queries again, and then tells all of them to collect ([`RangePage::Collect`]). The process
+//! restarts if the roster changes or a storage member goes down, so nothing is collected while one
+//! is offline.
 //!
-//! In mode `partial`, where no board knows the whole roster, the owner asks its neighbourhood.
-//! Copies and hints of a key lie no further from it than that (`View::substitutes`), and boards
-//! that end up further away give up what they still hold (`bucket/stray.rs`). A board that is
-//! pushed out of the neighbourhood while it is absent is given up after the grace time, so the
-//! collection age is no shorter than that there.
+//! In mode `partial` no board knows the whole roster, and the primary queries its neighbourhood.
+//! The replicas and hints of a key lie within it (`View::substitutes`), and boards that end up
+//! further away drop their leftover items (`bucket/stray.rs`). A board that is pushed out of the
+//! neighbourhood while offline is removed after the grace time, so the collection age is at least
+//! the grace time in this mode.
 //!
-//! A copy that misses the last message keeps its tombstone, offers it to the others when they are
-//! next compared, and it is collected again: untidy, never wrong. A board that was given up and
-//! returns must not offer what it held (`member`).
+//! A replica that misses the final message keeps its tombstone and offers it in the next
+//! comparison. The tombstone is then collected again, which is wasteful but safe. A removed board
+//! that returns must not offer its old items (`member`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -24,122 +26,123 @@ use super::*;
 use roundel_base::id::Id;
 use roundel_base::item::{Head, Key};
 use roundel_base::limit;
-use roundel_base::store::{Batch, Change, Load, Loaded, StoreError, Which};
+use roundel_base::store::{Batch, Change, ItemFilter, Load, Loaded, StoreError};
 use roundel_base::time::Time;
 use roundel_base::version::Version;
-use roundel_wire::peer::{Agreement, Message, RangePage};
+use roundel_wire::peer::{Message, PlacementDigest, RangePage};
 
-/// Tombstones of one question: their list fits a frame.
+/// Tombstones per query, chosen so that the list fits in a frame.
 const PAGE_ITEMS: usize = 512;
-/// Tombstones are looked at no more often than this.
-const LOOK_INTERVAL: Duration = Duration::from_secs(8);
-/// A question that nobody has answered for so long is given up.
-const ANSWER_TIME: Duration = Duration::from_secs(10);
+/// Minimum interval between checks for tombstones.
+const CHECK_INTERVAL: Duration = Duration::from_secs(8);
+/// Time after which an incomplete query is abandoned.
+const QUERY_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Debug)]
-struct Question {
+struct TombstoneQuery {
     items: Vec<(Key, Version)>,
-    /// Boards that have not answered.
+    /// Boards that have not replied.
     waiting: BTreeSet<Id>,
-    /// Positions that some board holds something else under.
-    held: BTreeSet<u32>,
-    asked: Time,
+    /// Positions at which some board holds a different version.
+    conflicting: BTreeSet<u32>,
+    sent_at: Time,
 }
 
-/// Collection on one board.
+/// The tombstone collection state of a board.
 #[derive(Debug, Default)]
-pub(in crate::board) struct Collect {
-    /// The roster all that is below was asked over.
-    agreed: Agreement,
-    /// Tombstones that every board confirmed, and when first.
+pub(in crate::board) struct Collector {
+    /// The digest of the roster for which the other fields are valid.
+    agreed: PlacementDigest,
+    /// Tombstones that every board has confirmed, with the time of the first confirmation.
     confirmed: BTreeMap<Key, (Version, Time)>,
-    question: Option<(u64, Question)>,
-    /// Where the next page of tombstones begins.
+    query: Option<(u64, TombstoneQuery)>,
+    /// The key after which the next page of tombstones begins.
     after: Option<Key>,
     loading: bool,
-    looked: Option<Time>,
+    last_check: Option<Time>,
 }
 
 impl Repair {
-    /// A board went down or the roster changed: what was confirmed is not any longer.
-    pub(in crate::board) fn collect_anew(&mut self) {
-        self.collect = Collect::default();
+    /// Discards all confirmations, after a board went down or the roster changed.
+    pub(in crate::board) fn reset_collection(&mut self) {
+        self.collector = Collector::default();
     }
 
-    /// Asks about the next tombstones, when the roster is settled and everybody is there.
+    /// Starts a query for the next tombstones, if the roster is settled and all storage members are
+    /// online.
     pub(in crate::board) fn collect_round(&mut self, cx: &mut Context) {
         let digest = cx.roster_digest();
-        if self.collect.agreed != digest || !cx.absent_holders().is_empty() {
-            self.collect_anew();
-            self.collect.agreed = digest;
+        if self.collector.agreed != digest || !cx.offline_storage_peers().is_empty() {
+            self.reset_collection();
+            self.collector.agreed = digest;
         }
         let late =
-            |(_, question): &(u64, Question)| cx.now.time.since(question.asked) >= ANSWER_TIME;
-        self.collect.question.take_if(|question| late(question));
+            |(_, query): &(u64, TombstoneQuery)| cx.now.time.since(query.sent_at) >= QUERY_TIMEOUT;
+        self.collector.query.take_if(|query| late(query));
         let early = self
-            .collect
-            .looked
-            .is_some_and(|at| cx.now.time.since(at) < LOOK_INTERVAL);
-        let busy = self.collect.question.is_some() || self.collect.loading || early;
-        if busy || !cx.absent_holders().is_empty() || !self.is_settled_member(cx) {
+            .collector
+            .last_check
+            .is_some_and(|at| cx.now.time.since(at) < CHECK_INTERVAL);
+        let busy = self.collector.query.is_some() || self.collector.loading || early;
+        if busy || !cx.offline_storage_peers().is_empty() || !self.is_settled_member(cx) {
             return;
         }
-        self.collect.looked = Some(cx.now.time);
+        self.collector.last_check = Some(cx.now.time);
         cx.load(Load::Tree, LoadPurpose::TombstoneCount);
-        self.collect.loading = true;
+        self.collector.loading = true;
     }
 
     fn is_settled_member(&self, cx: &Context) -> bool {
-        cx.phase == Phase::Joined && !cx.is_behind() && !self.handover.is_busy()
+        cx.phase == Phase::Joined && !cx.is_behind() && !self.handoff.is_busy()
     }
 
-    /// How many tombstones there are: with none there is nothing to read.
-    pub(in crate::board) fn tombstones_counted(
+    /// Loads a page of tombstones, unless the tree shows that there are none.
+    pub(in crate::board) fn on_tombstone_count(
         &mut self,
         cx: &mut Context,
         result: Result<Loaded, StoreError>,
     ) {
-        self.collect.loading = false;
+        self.collector.loading = false;
         if let Ok(Loaded::Tree { tombstones, .. }) = result
             && tombstones > 0
         {
             let load = Load::Heads {
-                after: self.collect.after.take(),
+                after: self.collector.after.take(),
                 prefix: String::new(),
-                which: Which::Tombstones,
+                which: ItemFilter::Tombstones,
                 items_max: PAGE_ITEMS,
                 whole_max: 0,
             };
             cx.load(load, LoadPurpose::TombstonePage);
-            self.collect.loading = true;
+            self.collector.loading = true;
         }
     }
 
-    /// A page of tombstones: those this board owns are asked about.
-    pub(in crate::board) fn tombstones_loaded(
+    /// Queries the other boards about the loaded tombstones of which this board is the primary.
+    pub(in crate::board) fn on_tombstone_page(
         &mut self,
         cx: &mut Context,
         result: Result<Loaded, StoreError>,
     ) {
-        self.collect.loading = false;
+        self.collector.loading = false;
         let Ok(Loaded::Heads { heads, next }) = result else {
             return;
         };
-        self.collect.after = next;
+        self.collector.after = next;
         let Some(view) = cx
             .view()
-            .filter(|view| view.digest() == self.collect.agreed)
+            .filter(|view| view.digest() == self.collector.agreed)
         else {
             return;
         };
         let age = self.collection_age(cx);
-        let due = |key: &Key, version: &Version| match self.collect.confirmed.get(key) {
+        let due = |key: &Key, version: &Version| match self.collector.confirmed.get(key) {
             Some((held, since)) => held != version || cx.now.time.since(*since) >= age,
-            None => self.collect.confirmed.len() < limit::COLLECTED_MAX,
+            None => self.collector.confirmed.len() < limit::COLLECTED_MAX,
         };
         let mine = |(key, head): &(Key, Head)| {
-            let owner = view.target(&key.point()).first().copied();
-            head.size.is_none() && owner == Some(cx.me)
+            let primary = view.target(&key.point()).first().copied();
+            head.size.is_none() && primary == Some(cx.me)
         };
         let items: Vec<(Key, Version)> = heads
             .into_iter()
@@ -150,15 +153,15 @@ impl Repair {
         if items.is_empty() {
             return;
         }
-        let operation = cx.out.draw();
-        let others = cx.present_holders();
-        let question = Question {
+        let operation = cx.out.next_id();
+        let others = cx.online_storage_peers();
+        let query = TombstoneQuery {
             items: items.clone(),
             waiting: others.iter().copied().collect(),
-            held: BTreeSet::new(),
-            asked: cx.now.time,
+            conflicting: BTreeSet::new(),
+            sent_at: cx.now.time,
         };
-        self.collect.question = Some((operation, question));
+        self.collector.query = Some((operation, query));
         let points: Vec<Id> = items.iter().map(|(key, _)| key.point()).collect();
         let message = Message::RangePage(RangePage::Tombstones {
             operation,
@@ -168,75 +171,77 @@ impl Repair {
         for other in others {
             cx.send(&other, &message);
         }
-        self.settle_question(cx);
+        self.finish_query(cx);
     }
 
-    /// Another board holds something else at these positions. False: no question of this kind.
-    pub(in crate::board) fn tombstones_answered(
+    /// Handles a reply that lists the positions with a different version. Returns false if it
+    /// belongs to no tombstone query.
+    pub(in crate::board) fn on_tombstone_reply(
         &mut self,
         cx: &mut Context,
         from: Id,
         operation: u64,
         held: Option<&[u32]>,
     ) -> bool {
-        let Some((asked, question)) = self.collect.question.as_mut() else {
+        let Some((asked, query)) = self.collector.query.as_mut() else {
             return false;
         };
         if *asked != operation {
             return false;
         }
         match held {
-            Some(held) if question.waiting.remove(&from) => question.held.extend(held),
+            Some(held) if query.waiting.remove(&from) => query.conflicting.extend(held),
             Some(_) => {}
-            None => self.collect.question = None,
+            None => self.collector.query = None,
         }
-        self.settle_question(cx);
+        self.finish_query(cx);
         true
     }
 
-    /// Everybody has answered: what is old enough goes, the rest waits.
-    fn settle_question(&mut self, cx: &mut Context) {
-        let answered = |(_, question): &mut (u64, Question)| question.waiting.is_empty();
-        let Some((_, question)) = self.collect.question.take_if(|q| answered(q)) else {
+    /// Once all boards have replied, collects the tombstones that were confirmed long enough ago
+    /// and records the others.
+    fn finish_query(&mut self, cx: &mut Context) {
+        let answered = |(_, query): &mut (u64, TombstoneQuery)| query.waiting.is_empty();
+        let Some((_, query)) = self.collector.query.take_if(|q| answered(q)) else {
             return;
         };
-        // A board may have gone offline while a slow card was loading the question's page.
-        if self.collect.agreed != cx.roster_digest() || !cx.absent_holders().is_empty() {
+        // A board may have gone offline while a slow SD card was loading the query's page.
+        if self.collector.agreed != cx.roster_digest() || !cx.offline_storage_peers().is_empty() {
             return;
         }
         let age = self.collection_age(cx);
-        let mut ripe = Vec::new();
-        for (position, (key, version)) in question.items.into_iter().enumerate() {
-            if question.held.contains(&(position as u32)) {
-                self.collect.confirmed.remove(&key);
+        let mut expired = Vec::new();
+        for (position, (key, version)) in query.items.into_iter().enumerate() {
+            if query.conflicting.contains(&(position as u32)) {
+                self.collector.confirmed.remove(&key);
                 continue;
             }
-            match self.collect.confirmed.get(&key) {
+            match self.collector.confirmed.get(&key) {
                 Some((held, since)) if *held == version => {
                     if cx.now.time.since(*since) >= age {
-                        self.collect.confirmed.remove(&key);
-                        ripe.push((key, version));
+                        self.collector.confirmed.remove(&key);
+                        expired.push((key, version));
                     }
                 }
                 _ => {
-                    self.collect.confirmed.insert(key, (version, cx.now.time));
+                    self.collector.confirmed.insert(key, (version, cx.now.time));
                 }
             }
         }
-        if ripe.is_empty() {
+        if expired.is_empty() {
             return;
         }
         let message = Message::RangePage(RangePage::Collect {
-            agreement: cx.agreement(ripe.iter().map(|(key, _)| key)),
-            items: ripe.clone(),
+            agreement: cx.agreement(expired.iter().map(|(key, _)| key)),
+            items: expired.clone(),
         });
-        for other in cx.present_holders() {
+        for other in cx.online_storage_peers() {
             cx.send(&other, &message);
         }
-        self.drop_tombstones(cx, ripe);
+        self.drop_tombstones(cx, expired);
     }
 
-    /// How long tombstones must have been confirmed.
+    /// Returns how long a tombstone must have been confirmed before it is collected.
     fn collection_age(&self, cx: &Context) -> Duration {
         let age = cx.settings.tombstone_age;
         match cx.is_partial() {
@@ -245,12 +250,12 @@ impl Repair {
         }
     }
 
-    /// The owner of these keys says that their tombstones may go.
-    pub(in crate::board) fn collect_told(
+    /// Handles the primary's instruction to collect these tombstones.
+    pub(in crate::board) fn handle_collect(
         &mut self,
         cx: &mut Context,
         from: &Id,
-        agreement: Agreement,
+        agreement: PlacementDigest,
         items: Vec<(Key, Version)>,
     ) {
         if !cx.may_confirm(agreement, &items) {
@@ -259,8 +264,11 @@ impl Repair {
         let Some(mine) = cx.view() else {
             return;
         };
-        let owned = |key: &Key| mine.target(&key.point()).first() == Some(from);
-        let items = items.into_iter().filter(|(key, _)| owned(key)).collect();
+        let is_primary = |key: &Key| mine.target(&key.point()).first() == Some(from);
+        let items = items
+            .into_iter()
+            .filter(|(key, _)| is_primary(key))
+            .collect();
         self.drop_tombstones(cx, items);
     }
 

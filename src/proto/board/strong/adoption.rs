@@ -7,7 +7,7 @@ use roundel_base::call::{CallError, Reply};
 use roundel_base::item::Key;
 use roundel_base::limit;
 use roundel_base::strong::request::Request;
-use roundel_wire::peer::strong::Wish;
+use roundel_wire::peer::strong::ClientOp;
 
 use super::Strong;
 use super::client::{ReplyKind, Submission};
@@ -51,7 +51,7 @@ impl Strong {
         }
     }
 
-    pub(super) fn submit_stray_op(&mut self, cx: &mut Context, op: Option<Wish>) {
+    pub(super) fn submit_stray_op(&mut self, cx: &mut Context, op: Option<ClientOp>) {
         let Some(op) = op else {
             return;
         };

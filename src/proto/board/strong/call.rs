@@ -6,7 +6,7 @@ use roundel_base::call::{
     Call, CallError, CallId, PageRequest, Rejection, StrongCall, Unavailability,
 };
 use roundel_base::strong::PREFIX;
-use roundel_wire::peer::strong::Wish;
+use roundel_wire::peer::strong::ClientOp;
 
 use super::Strong;
 use super::client::{ReplyKind, Submission};
@@ -79,7 +79,7 @@ impl Strong {
     /// Requests the strong keys for a page of a scan. They arrive as [`Notice::StrongPage`].
     pub(in crate::board) fn scan_page(&mut self, cx: &mut Context, scan: u64, page: PageRequest) {
         let is_below = page.prefix.starts_with(PREFIX);
-        let op = Wish::Watch {
+        let op = ClientOp::Watch {
             prefix: if is_below { page.prefix } else { PREFIX.into() },
             since: None,
             after: page.after,

@@ -3,9 +3,11 @@
 use roundel_base::id::Id;
 use roundel_base::store::StoreId;
 use roundel_base::strong::request::Answer;
-use roundel_base::strong::{self as base, Ballot, End};
+use roundel_base::strong::{self as base, Ballot, LogPosition};
 use roundel_wire::peer::Message;
-use roundel_wire::peer::strong::{Body, Consensus, Part, Strong as Envelope, Told, Wish};
+use roundel_wire::peer::strong::{
+    Body, ClientOp, ClientReply, Consensus, Part, Strong as Envelope,
+};
 
 use super::Strong;
 use super::request::{PendingRequest, RequestId};
@@ -40,7 +42,7 @@ impl Strong {
         }
         self.handle_log_report(cx, from, None);
         // A starting voter need not wait for that board to answer its check-in.
-        if let Some(voter) = self.voter.as_ref().filter(|it| it.group.is_asking()) {
+        if let Some(voter) = self.voter.as_ref().filter(|it| it.group.is_checking_in()) {
             let reply = empty_check_in_reply(voter.group.voter());
             self.dispatch(cx, from, self.storage.meta.epoch, reply);
         }
@@ -106,7 +108,7 @@ impl Strong {
         let Some(voter) = self.voter.as_ref().filter(|_| has_vote) else {
             return self.send_known_voters(cx, pending.from);
         };
-        if let Wish::Read {
+        if let ClientOp::Read {
             key,
             may_be_old: true,
         } = &pending.request.wish
@@ -130,7 +132,7 @@ impl Strong {
     }
 
     /// Passes a reply one hop towards the client.
-    fn handle_reply(&mut self, cx: &mut Context, id: RequestId, reply: Told) {
+    fn handle_reply(&mut self, cx: &mut Context, id: RequestId, reply: ClientReply) {
         match self.forwarder.handle_reply(id).filter(|hop| *hop != cx.me) {
             Some(hop) => self.reply(cx, hop, id, reply),
             None if id.board == cx.me => {
@@ -210,14 +212,20 @@ impl Strong {
     }
 
     /// Sends a reply in a form that the receiver's release can decode.
-    pub(super) fn send_reply(&mut self, cx: &mut Context, to: Id, id: RequestId, reply: Told) {
+    pub(super) fn send_reply(
+        &mut self,
+        cx: &mut Context,
+        to: Id,
+        id: RequestId,
+        reply: ClientReply,
+    ) {
         let reply = match reply {
-            Told::NoRoom(_) if !cx.lists_current_protocol(&to) => Told::Done {
+            ClientReply::NoRoom(_) if !cx.lists_current_protocol(&to) => ClientReply::Done {
                 answer: Answer::Full,
                 copies: 0,
             },
             // The board was rolled back after it forwarded the request. The client will retry.
-            Told::Turn if !cx.lists_current_protocol(&to) => return,
+            ClientReply::Turn if !cx.lists_current_protocol(&to) => return,
             reply => reply,
         };
         let body = Body::Told {
@@ -229,7 +237,7 @@ impl Strong {
     }
 
     /// Sends a reply that does not come from this board's [`Leader`](super::Leader).
-    fn reply(&mut self, cx: &mut Context, to: Id, id: RequestId, reply: Told) {
+    fn reply(&mut self, cx: &mut Context, to: Id, id: RequestId, reply: ClientReply) {
         if let Some(leader) = &mut self.leader {
             leader.cancel_ack(id, to);
         }
@@ -242,7 +250,7 @@ fn empty_check_in_reply(voter: base::Voter) -> Body {
     Body::Consensus(Box::new(Consensus::Known {
         voter,
         promised: Ballot::default(),
-        acked: End::default(),
-        end: End::default(),
+        acked: LogPosition::default(),
+        end: LogPosition::default(),
     }))
 }

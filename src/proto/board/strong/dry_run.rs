@@ -13,11 +13,13 @@ use roundel_base::call::{Call, CallError, Coverage, PageRequest, Reply, StrongCa
 use roundel_base::id::Id;
 use roundel_base::item::{Item, Key, Record, Value};
 use roundel_base::limit;
-use roundel_base::strong::request::{Condition, Request, Revision, Step, Tenure, Tie, Transaction};
+use roundel_base::strong::request::{
+    Condition, LeaseBinding, LeaseInfo, Request, Revision, Step, Transaction,
+};
 use roundel_base::strong::{LOCKS, is_strong};
 use roundel_base::time::Now;
 use roundel_base::version::Version;
-use roundel_wire::peer::strong::Wish;
+use roundel_wire::peer::strong::ClientOp;
 
 use super::client::{self, ReplyKind};
 use super::size;
@@ -97,8 +99,8 @@ impl DryRun {
             _ => return None,
         };
         let request = match op {
-            Wish::Act(request) => request,
-            Wish::Renew(lease) => return Some(self.renew(lease)),
+            ClientOp::Act(request) => request,
+            ClientOp::Renew(lease) => return Some(self.renew(lease)),
             _ => return None,
         };
         if let Err(error) = size::check(&request) {
@@ -107,8 +109,9 @@ impl DryRun {
         for lease in leases_of(&request) {
             self.assume_lease(lease);
         }
-        self.state.pass(Revision(self.state.revision().0 + 1));
-        let reply = client::write_reply(me, &kind, self.state.act(request), Coverage::default());
+        self.state.skip_entry(Revision(self.state.revision().0 + 1));
+        let reply =
+            client::write_reply(me, &kind, self.state.execute(request), Coverage::default());
         if let (Call::Put { key, .. }, Ok(_)) = (call, &reply) {
             self.keys.insert(key.clone());
         }
@@ -151,11 +154,11 @@ impl DryRun {
     }
 
     /// Replaces the leases of the items that the dry run has written by the simulated ones.
-    pub fn overlay_leases(&self, items: &[Item], leased: &mut BTreeMap<Key, Tenure>) {
+    pub fn overlay_leases(&self, items: &[Item], leased: &mut BTreeMap<Key, LeaseInfo>) {
         for Item { key, .. } in items {
             if self.state.get(key).is_some_and(|(_, at)| is_simulated(at)) {
                 leased.remove(key);
-                leased.extend(self.state.tenure(key).map(|it| (key.clone(), it)));
+                leased.extend(self.state.lease_info(key).map(|it| (key.clone(), it)));
             }
         }
     }
@@ -210,7 +213,7 @@ impl DryRun {
         self.overlay_page(page, items, next);
     }
 
-    pub fn amend_leases(&self, items: &[Item], leased: &mut BTreeMap<Key, Tenure>) {
+    pub fn amend_leases(&self, items: &[Item], leased: &mut BTreeMap<Key, LeaseInfo>) {
         self.overlay_leases(items, leased);
     }
 }
@@ -247,7 +250,7 @@ fn leases_of(request: &Request) -> Vec<Revision> {
         Condition::Version(..) => None,
     });
     let attached = then.iter().chain(otherwise).filter_map(|step| match step {
-        Step::Put(_, _, Tie::Lease(lease)) => Some(*lease),
+        Step::Put(_, _, LeaseBinding::Lease(lease)) => Some(*lease),
         _ => None,
     });
     checked.chain(attached).collect()

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use roundel_base::id::Id;
 use roundel_base::time::Time;
-use roundel_wire::peer::strong::{Ask, Body, Wish};
+use roundel_wire::peer::strong::{Body, ClientOp, ClientRequest};
 
 use super::request::{PendingRequest, RequestId};
 use crate::board::context::Context;
@@ -76,7 +76,7 @@ impl Forwarder {
             let (to, body) = (pending.from, id.ack());
             return Some(Output::Send { to, body });
         }
-        let to = leader.filter(|id| *id != cx.me && cx.is_present(id));
+        let to = leader.filter(|id| *id != cx.me && cx.is_online(id));
         let output = match to {
             None => Output::Campaign,
             // A leader that forwarded the request itself still has it, and the client retries one
@@ -85,13 +85,13 @@ impl Forwarder {
             Some(to) if to == pending.from || pending.request.hops >= HOPS_MAX => return None,
             // The client retries with an operation that a leader of the older release knows.
             Some(to)
-                if matches!(pending.request.wish, Wish::Queue { .. })
+                if matches!(pending.request.wish, ClientOp::Queue { .. })
                     && !cx.lists_current_protocol(&to) =>
             {
                 return None;
             }
             Some(to) => {
-                let request = Ask {
+                let request = ClientRequest {
                     hops: pending.request.hops + 1,
                     ..pending.request.clone()
                 };

@@ -81,7 +81,7 @@ use roundel_base::call::CallId;
 use roundel_base::id::Id;
 use roundel_base::limit;
 use roundel_base::time::{Now, Time};
-use roundel_wire::peer::strong::{Body, Wish};
+use roundel_wire::peer::strong::{Body, ClientOp};
 
 use self::client::{Client, ReplyKind, Submission};
 pub use self::dry_run::DryRun;
@@ -178,8 +178,8 @@ impl Strong {
         self.schedule_leader_check(cx);
         if let Some(voter) = &mut self.voter {
             // The check-in at startup did not reach boards that were offline.
-            voter.group.ask([]);
-            voter.group.send_again();
+            voter.group.send_check_in([]);
+            voter.group.retransmit();
         }
         self.process(cx);
     }
@@ -243,24 +243,25 @@ impl Strong {
             return;
         };
         if is_resend_due {
-            if voter.group.is_asking() {
+            if voter.group.is_checking_in() {
                 let is_late = now.since(voter.started) >= CHECK_IN_OFFLINE_TIMEOUT;
-                match is_late && !voter.group.unheard().any(|id| cx.is_present(&id)) {
-                    true => voter.group.end_asking(),
-                    false => voter.group.ask([]),
+                match is_late && !voter.group.awaited_boards().any(|id| cx.is_online(&id)) {
+                    true => voter.group.stop_waiting_for_offline(),
+                    false => voter.group.send_check_in([]),
                 }
             }
-            voter.group.send_again();
+            voter.group.retransmit();
         }
         if is_check_in_over {
-            voter.group.stop_asking();
+            voter.group.end_check_in();
         }
     }
 
     /// Causes an election if there is no leader, by sending a read as a client would. Only a
     /// leader expires leases and changes the voters.
     fn ensure_leader(&mut self, cx: &mut Context) {
-        let read = Submission::internal(ReplyKind::Raw, Wish::Figures, limit::OPERATION_TIME_MAX);
+        let read =
+            Submission::internal(ReplyKind::Raw, ClientOp::Figures, limit::OPERATION_TIME_MAX);
         // If the client is busy, its other requests cause the election.
         let _ = self.submit(cx, read);
     }

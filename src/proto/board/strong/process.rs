@@ -32,7 +32,7 @@ impl Strong {
         self.handle_consensus_events(cx);
         let sends = self.voter.as_mut().map(|voter| voter.take_sends());
         for (send, after) in sends.into_iter().flatten() {
-            if cx.is_present(&send.to) {
+            if cx.is_online(&send.to) {
                 let body = self.snapshots.send(cx, send.to, send.message);
                 self.send_after(cx, send.to, body, after);
             }
@@ -79,7 +79,7 @@ impl Strong {
         }
         if let Some(voter) = &self.voter {
             self.unflushed = Some(cx.now);
-            self.resend_at = match voter.group.waits() {
+            self.resend_at = match voter.group.is_waiting() {
                 true => self.resend_at.or(Some(cx.now.time + RESEND_INTERVAL)),
                 false => None,
             };

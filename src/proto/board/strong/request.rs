@@ -2,7 +2,7 @@
 
 use roundel_base::id::Id;
 use roundel_base::item::Value;
-use roundel_wire::peer::strong::{Ask, Body};
+use roundel_wire::peer::strong::{Body, ClientRequest};
 
 /// Identifies a request in the whole ring. A retry has the same id, so a write is applied once.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -26,7 +26,7 @@ impl RequestId {
 pub(in crate::board) struct PendingRequest {
     /// The previous hop, which gets the reply: the client's board, or a voter that forwarded it.
     pub(in crate::board) from: Id,
-    pub(in crate::board) request: Ask,
+    pub(in crate::board) request: ClientRequest,
 }
 
 impl PendingRequest {

@@ -12,7 +12,7 @@ const INTERNAL_CALL_BIT: u64 = 1 << 63;
 
 /// Requests the page that follows `after`. Returns the id for [`take_page`].
 pub(super) fn request_page(cx: &mut Context, after: Option<Key>) -> CallId {
-    let call = CallId(INTERNAL_CALL_BIT | cx.out.draw());
+    let call = CallId(INTERNAL_CALL_BIT | cx.out.next_id());
     let page = PageRequest {
         prefix: PREFIX.into(),
         after,

@@ -85,7 +85,7 @@ impl SnapshotTransfer {
         }
         let bytes = postcard::to_allocvec(&message).expect("a message can be serialized");
         let outgoing = Outgoing {
-            number: cx.out.draw(),
+            number: cx.out.next_id(),
             bytes: bytes.into(),
             progressed_at: cx.now.time,
         };

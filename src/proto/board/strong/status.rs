@@ -1,13 +1,13 @@
 //! The status of the strong keys as users see it: the voters, problems, and why a call timed out.
 
 use roundel_base::call::{
-    CallError, QuorumTimeout, QuorumTimeoutCause, Reply, StrongReply, StrongView, Trouble,
+    CallError, HealthProblem, QuorumTimeout, QuorumTimeoutCause, Reply, StrongReply, StrongView,
     Unavailability, VotersView, WriteOutcome,
 };
 use roundel_base::id::Id;
 use roundel_base::item::Key;
 use roundel_base::strong::capacity::Limit;
-use roundel_wire::peer::strong::Figures;
+use roundel_wire::peer::strong::Stats;
 
 use super::Strong;
 use crate::board::context::Context;
@@ -20,7 +20,7 @@ impl Strong {
     /// Returns the voters, and whether enough of them are online to commit.
     pub(in crate::board) fn voters_view(&self, cx: &Context) -> VotersView {
         let voters = self.known_voters();
-        let is_offline = |id: &&Id| **id != cx.me && !cx.is_present(id);
+        let is_offline = |id: &&Id| **id != cx.me && !cx.is_online(id);
         let offline: Vec<Id> = voters.boards.iter().filter(is_offline).copied().collect();
         let online = voters.boards.len() - offline.len();
         // Of two voters the first has the casting vote.
@@ -38,7 +38,7 @@ impl Strong {
             can_decide: has_quorum && !lacks_logs,
             lacks_logs,
             needed,
-            leader: voters.leader.filter(|id| *id == cx.me || cx.is_present(id)),
+            leader: voters.leader.filter(|id| *id == cx.me || cx.is_online(id)),
             epoch: self.storage.meta.epoch,
             voters: voters.boards,
             absent: if lacks_logs {
@@ -55,23 +55,26 @@ impl Strong {
     }
 
     /// Returns the problems of the strong keys, for the board's status.
-    pub(in crate::board) fn troubles(&self, cx: &Context) -> impl Iterator<Item = Trouble> {
+    pub(in crate::board) fn troubles(&self, cx: &Context) -> impl Iterator<Item = HealthProblem> {
         let offline = self.voters_view(cx).trouble(|id| cx.name_of(id));
-        let blocked = self.retirement.blocked_keys().map(Trouble::StrongKeysWait);
+        let blocked = self
+            .retirement
+            .blocked_keys()
+            .map(HealthProblem::StrongKeysWait);
         let ordinary = self.voter.as_ref().and_then(|voter| {
             let keys = voter.state.ordinary();
             let count = keys.len();
             let names = keys.take(NAMED_KEYS_MAX).map(Key::to_string).collect();
-            (count > 0).then_some(Trouble::StrongKeysOrdinary { names, count })
+            (count > 0).then_some(HealthProblem::StrongKeysOrdinary { names, count })
         });
         let legacy = names_of(cx, &legacy_boards(cx));
         let has_legacy = self.storage.meta.is_founded && !legacy.is_empty();
-        let legacy = has_legacy.then_some(Trouble::StrongKeysPassedOver(legacy));
+        let legacy = has_legacy.then_some(HealthProblem::StrongKeysPassedOver(legacy));
         let voter = self.voter.as_ref().filter(|_| self.has_vote(cx));
         let usage = voter.map_or(self.bootstrap.usage(), |voter| voter.state.usage());
         let near_limits = Limit::ALL.into_iter().filter_map(move |limit| {
             let percent = usage.warning(limit)?;
-            Some(Trouble::StrongKeysNearLimit { limit, percent })
+            Some(HealthProblem::StrongKeysNearLimit { limit, percent })
         });
         offline
             .into_iter()
@@ -83,7 +86,7 @@ impl Strong {
     }
 
     /// Returns the reply to a call for the state of the strong keys.
-    pub(super) fn state_reply(&self, cx: &Context, stats: Figures) -> Reply {
+    pub(super) fn state_reply(&self, cx: &Context, stats: Stats) -> Reply {
         Reply::Strong(StrongReply::State(Box::new(StrongView {
             voters: self.voters_view(cx),
             election: cx.settings.election.as_str(),
@@ -105,8 +108,8 @@ pub(super) fn timeout_error(
     let (needed, absent, online) = match view.voters.is_empty() {
         _ if view.lacks_logs => (view.needed, view.absent, 0),
         true => {
-            let holders = cx.holder_ids();
-            let absent: Vec<Id> = cx.absent_holders().into_iter().collect();
+            let holders = cx.storage_member_ids();
+            let absent: Vec<Id> = cx.offline_storage_peers().into_iter().collect();
             let online = holders.len() - absent.len();
             (majority(holders.len()), absent, online)
         }
@@ -141,7 +144,7 @@ pub(super) fn timeout_error(
 
 /// Returns the online boards that run a release without strong keys.
 fn legacy_boards(cx: &Context) -> Vec<Id> {
-    let mut boards = cx.present_others();
+    let mut boards = cx.online_peers();
     boards.retain(|id| cx.lacks_strong_keys(id));
     boards
 }

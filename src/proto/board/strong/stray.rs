@@ -20,15 +20,17 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use roundel_base::call::{CallError, CallId, Event, Reply, Trouble};
+use roundel_base::call::{CallError, CallId, Event, HealthProblem, Reply};
 use roundel_base::item::{Item, Key};
 use roundel_base::member::ClusterId;
 use roundel_base::store::{Batch, Change, META_RECONCILED};
 use roundel_base::strong::LOCKS;
-use roundel_base::strong::request::{Answer, Condition, Request, Revision, Step, Tie, Transaction};
+use roundel_base::strong::request::{
+    Answer, Condition, LeaseBinding, Request, Revision, Step, Transaction,
+};
 use roundel_base::time::Time;
 use roundel_base::version::Stamp;
-use roundel_wire::peer::strong::{Told, Wish};
+use roundel_wire::peer::strong::{ClientOp, ClientReply};
 
 use super::scan;
 use crate::board::context::{Context, StorePurpose};
@@ -112,14 +114,14 @@ impl StrayPuts {
         self.stage = Stage::Due(now + RETRY_DELAY);
     }
 
-    pub(super) fn trouble(&self, now: Time) -> Option<Trouble> {
+    pub(super) fn trouble(&self, now: Time) -> Option<HealthProblem> {
         (now < self.report_until).then(|| {
             let names = self
                 .rejected
                 .iter()
                 .take(NAMED_KEYS_MAX)
                 .map(Key::to_string);
-            Trouble::StrongPutsNotAdopted {
+            HealthProblem::StrongPutsNotAdopted {
                 names: names.collect(),
                 count: self.rejected.len(),
             }
@@ -153,7 +155,7 @@ impl StrayPuts {
         }
         if cx.ring().is_none() || !is_founded {
             self.stage = Stage::Idle;
-        } else if cx.absent_holders().is_empty() {
+        } else if cx.offline_storage_peers().is_empty() {
             self.stage = Stage::Scanning(scan::request_page(cx, None));
         } else {
             self.retry_later(cx.now.time);
@@ -166,7 +168,7 @@ impl StrayPuts {
         cx: &mut Context,
         result: Result<Reply, CallError>,
         is_founded: bool,
-    ) -> Option<Wish> {
+    ) -> Option<ClientOp> {
         match result {
             Ok(Reply::Page {
                 mut items,
@@ -192,7 +194,11 @@ impl StrayPuts {
 
     /// Handles the voters' reply to the read or the adoption of the current item. Returns the next
     /// operation to submit.
-    pub(super) fn handle_reply(&mut self, cx: &mut Context, reply: Told) -> Option<Wish> {
+    pub(super) fn handle_reply(
+        &mut self,
+        cx: &mut Context,
+        reply: ClientReply,
+    ) -> Option<ClientOp> {
         let has_mark = self.marked_stamp(cx).is_some();
         let Stage::Comparing { items, .. } = &mut self.stage else {
             return None;
@@ -201,23 +207,23 @@ impl StrayPuts {
         // The key of a lock would never expire.
         let may_adopt = has_mark && !item.key.as_str().starts_with(LOCKS);
         match (reply, item.record.value.clone()) {
-            (Told::Value { found: None, .. }, Some(value)) if may_adopt => {
+            (ClientReply::Value { found: None, .. }, Some(value)) if may_adopt => {
                 let key = item.key.clone();
                 items.push(item);
                 let request = Request::Transact(Transaction {
                     conditions: vec![Condition::Version(key.clone(), None)],
-                    then: vec![Step::Put(key, value, Tie::Free)],
+                    then: vec![Step::Put(key, value, LeaseBinding::Free)],
                     ..Transaction::default()
                 });
-                return Some(Wish::Act(request));
+                return Some(ClientOp::Act(request));
             }
-            (Told::Value { found, .. }, value) => {
+            (ClientReply::Value { found, .. }, value) => {
                 let (found, kept) = found.unzip();
                 if found != value {
                     self.reject(cx, item, kept);
                 }
             }
-            (Told::Done { answer, .. }, _) => match answer {
+            (ClientReply::Done { answer, .. }, _) => match answer {
                 Answer::Done { unmet: None, .. } => {}
                 Answer::Done {
                     unmet: Some((_, kept)),
@@ -225,9 +231,9 @@ impl StrayPuts {
                 } => self.reject(cx, item, kept),
                 _ => self.reject(cx, item, None),
             },
-            (Told::NoRoom(_), _) => self.reject(cx, item, None),
+            (ClientReply::NoRoom(_), _) => self.reject(cx, item, None),
             // The key had no room among the strong keys, so the put is in effect.
-            (Told::Ordinary, _) => {}
+            (ClientReply::Ordinary, _) => {}
             _ => {
                 self.retry_later(cx.now.time);
                 return None;
@@ -237,13 +243,13 @@ impl StrayPuts {
     }
 
     /// Returns the read of the next item's strong key. At the end of a page it continues the scan.
-    fn compare_next(&mut self, cx: &mut Context) -> Option<Wish> {
+    fn compare_next(&mut self, cx: &mut Context) -> Option<ClientOp> {
         let Stage::Comparing { items, next } = &mut self.stage else {
             return None;
         };
         if let Some(item) = items.last() {
             let (key, may_be_old) = (item.key.clone(), false);
-            return Some(Wish::Read { key, may_be_old });
+            return Some(ClientOp::Read { key, may_be_old });
         }
         if let Some(after) = next.take() {
             self.stage = Stage::Scanning(scan::request_page(cx, Some(after)));

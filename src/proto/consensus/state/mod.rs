@@ -1,13 +1,13 @@
-//! The strong keys: a pure function of the entries that are decided.
+//! The state machine of the strong keys: a pure function of the committed entries.
 //!
-//! Every voter applies the same entries in the same order and so has the same keys, leases and
-//! answers. No clock is asked: a lease ends by an entry of the leader.
+//! Every voter applies the same entries in the same order, and so has the same keys, leases and
+//! results. No clock is read: a lease ends through an entry that the leader proposes.
 
-mod answer;
-mod assumption;
-mod change;
-mod legacy;
+mod dry_run;
+mod history;
+mod merge;
 mod ordinary;
+mod result_cache;
 mod row;
 #[cfg(test)]
 mod tests;
@@ -25,27 +25,31 @@ use roundel_base::limit;
 use roundel_base::strong::LOCKS;
 use roundel_base::strong::capacity::Limit;
 use roundel_base::strong::request::{
-    Answer, Call, Condition, Outcome, Request, Revision, Seen, Step, Tenure, Tie, Transaction,
+    Answer, Call, Condition, LeaseBinding, LeaseInfo, Outcome, Request, Revision, Step,
+    Transaction, WatchPage,
 };
 
-use answer::Answers;
-use change::Changes;
-use legacy::Legacies;
-use row::{Name, Unsaved};
+use history::Changes;
+use merge::Merges;
+use result_cache::ResultCache;
+use row::{DirtyRows, RowName};
 
 pub use row::{Damaged, Row};
 
-/// Strong keys: each voter has all of them in memory.
+/// The maximum number of strong keys. Each voter holds all of them in memory.
 const ITEMS_MAX: usize = Limit::Keys.max() as usize;
-/// Bytes of their names and values.
+/// The maximum bytes of all keys and values.
 const BYTES_MAX: usize = Limit::Bytes.max() as usize;
-/// Bytes of the values that a transaction reads: its answer is kept until it was heard.
+/// The maximum bytes that a transaction reads. Its result is cached until the caller has received
+/// it.
 pub(crate) const READ_BYTES_MAX: usize = 512 * 1_024;
-/// Bytes of the changes of one entry that a watcher is sent: they fit a frame with its envelope.
+/// The maximum bytes of one entry's changes that are sent to a watcher: they fit a frame with its
+/// envelope.
 const ENTRY_CHANGES_BYTES_MAX: usize = limit::MESSAGE_BYTES_MAX - 1_024;
-/// Bytes that a change takes in a message beside its key and value: lengths, tags and revision.
+/// The bytes that a change takes in a message besides its key and value: lengths, tags and
+/// revision.
 const CHANGE_OVERHEAD_BYTES: usize = 16;
-/// Leases, keys with a time to live among them.
+/// The maximum number of leases, including those of keys with a time to live.
 const LEASES_MAX: usize = Limit::Leases.max() as usize;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -65,26 +69,26 @@ fn size(key: &Key, value: &Value) -> usize {
     key.as_str().len() + value.bytes().len()
 }
 
-/// Of leases of more seconds it is kept how many quarters have passed: a leader that has just begun
-/// knows no more than that.
+/// For leases longer than this many seconds, the elapsed quarters are replicated. A new leader
+/// knows no more than that about their age.
 const SHORT_LEASE_S: u32 = 300;
 
-/// How a lease stands.
+/// The replicated age of a lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Term {
-    /// The seconds that it was granted for.
+pub struct LeaseAge {
+    /// The time to live in seconds, as granted.
     pub ttl_s: u32,
-    /// Quarters of that which have passed since it was renewed last.
+    /// The quarters of the time to live that have elapsed since the last renewal.
     pub passed: u8,
 }
 
-impl Term {
-    /// A lease that has just been granted, or renewed.
+impl LeaseAge {
+    /// Creates the age of a lease that has just been granted or renewed.
     pub fn new(ttl_s: u32) -> Self {
-        Term { ttl_s, passed: 0 }
+        LeaseAge { ttl_s, passed: 0 }
     }
 
-    /// The time after which it is to be looked at: another quarter has passed then, or all of it.
+    /// Returns the time until the next check: a quarter of a long lease, or all of a short one.
     pub fn step(&self) -> Duration {
         let whole = Duration::from_secs(self.ttl_s.into());
         match self.ttl_s > SHORT_LEASE_S {
@@ -93,132 +97,132 @@ impl Term {
         }
     }
 
-    /// The term after that time; none: the lease is over.
+    /// Returns the age after one step, or `None` if the lease has then expired.
     pub fn next(self) -> Option<Self> {
         let passed = self.passed + 1;
         let goes_on = self.ttl_s > SHORT_LEASE_S && passed < 4;
-        goes_on.then_some(Term { passed, ..self })
+        goes_on.then_some(LeaseAge { passed, ..self })
     }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Lease {
-    term: Term,
-    /// The key that it was granted with. The lease is over when that is removed.
+    age: LeaseAge,
+    /// The key that the lease was granted with. Removing it ends the lease.
     key: Key,
-    /// All that goes with it.
+    /// All keys attached to the lease.
     keys: BTreeSet<Key>,
 }
 
 impl Lease {
     fn new(ttl_s: u32, key: Key) -> Self {
         Lease {
-            term: Term::new(ttl_s),
+            age: LeaseAge::new(ttl_s),
             key,
             keys: BTreeSet::new(),
         }
     }
 }
 
-/// An entry of a later release. Whoever cannot read it must not pass over it.
+/// The entry was written by a later release. A voter that cannot read it must not skip it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "another voter runs a later release, whose entries this one cannot read; update this board"
 )]
 pub struct Unreadable;
 
-/// The keys.
+/// The strong keys, their leases and the cached results of calls.
 #[derive(Clone, Debug)]
 pub struct State {
     revision: Revision,
     items: BTreeMap<Key, Item>,
     leases: BTreeMap<Revision, Lease>,
-    answers: Answers,
+    results: ResultCache,
     changes: Changes,
-    legacies: Legacies,
-    /// Keys that had no room, and when that was found.
+    merges: Merges,
+    /// Ordinary keys that could not be adopted for lack of room, with the revision of the attempt.
     ordinary: BTreeMap<Key, Revision>,
     bytes: usize,
-    /// Ordinary items of such names were looked for, and are here.
+    /// The ordinary items with the names of strong keys have been searched for and adopted.
     has_adopted: bool,
-    /// Rows that differ from those on the card.
-    unsaved: Unsaved,
+    /// Rows that differ from the stored ones.
+    unsaved: DirtyRows,
 }
 
 impl State {
-    /// No keys, as of a revision.
+    /// Creates an empty state at a revision.
     pub fn new(revision: Revision) -> Self {
         State {
             revision,
             items: BTreeMap::new(),
             leases: BTreeMap::new(),
-            answers: Answers::default(),
+            results: ResultCache::default(),
             changes: Changes::new(revision),
-            legacies: Legacies::default(),
+            merges: Merges::default(),
             ordinary: BTreeMap::new(),
             bytes: 0,
             has_adopted: false,
-            unsaved: Unsaved::default(),
+            unsaved: DirtyRows::default(),
         }
     }
 
-    /// The last entry that is applied.
+    /// The revision of the last applied entry.
     pub fn revision(&self) -> Revision {
         self.revision
     }
 
-    /// What is under a key.
+    /// Returns a key's value and revision.
     pub fn get(&self, key: &Key) -> Option<(&Value, Revision)> {
         self.items.get(key).map(|item| (&item.value, item.revision))
     }
 
-    /// The seconds that a lease was granted for; none: it is over.
+    /// Returns a lease's time to live in seconds, or `None` if it has ended.
     pub fn lease(&self, lease: Revision) -> Option<u32> {
-        self.leases.get(&lease).map(|lease| lease.term.ttl_s)
+        self.leases.get(&lease).map(|lease| lease.age.ttl_s)
     }
 
-    /// How long a key stays; none: it goes with no lease.
-    pub fn tenure(&self, key: &Key) -> Option<Tenure> {
+    /// Returns the lease of a key, or `None` if it has none.
+    pub fn lease_info(&self, key: &Key) -> Option<LeaseInfo> {
         let lease = self.leases.get(&self.items.get(key)?.lease?)?;
-        Some(Tenure {
-            ttl_s: lease.term.ttl_s,
+        Some(LeaseInfo {
+            ttl_s: lease.age.ttl_s,
             is_locked: lease.key.as_str().starts_with(LOCKS),
         })
     }
 
-    /// What became of a call, as long as its board may ask.
+    /// Returns the result of a call, for as long as its board may retry.
     pub fn answer(&self, board: Id, call: u64) -> Option<&Answer> {
-        self.answers.kept.get(&(board, call))
+        self.results.cached.get(&(board, call))
     }
 
-    /// Calls of this start of a board are not run any more: it has started again.
-    pub fn is_past(&self, board: Id, start: u64) -> bool {
-        let caller = self.answers.callers.get(&board);
-        caller.is_some_and(|caller| start < caller.start)
+    /// Whether a board has restarted since boot `start`, so that calls of that boot are no longer
+    /// applied.
+    pub fn is_earlier_boot(&self, board: Id, start: u64) -> bool {
+        let caller = self.results.callers.get(&board);
+        caller.is_some_and(|caller| start < caller.boot)
     }
 
-    /// The leases, and how each stands.
-    pub fn leases(&self) -> impl Iterator<Item = (Revision, Term)> {
-        self.leases.iter().map(|(lease, it)| (*lease, it.term))
+    /// Iterates over the leases and their ages.
+    pub fn leases(&self) -> impl Iterator<Item = (Revision, LeaseAge)> {
+        self.leases.iter().map(|(lease, it)| (*lease, it.age))
     }
 
-    /// Keys, and bytes of their names and values.
+    /// Returns the number of keys, and the bytes of all keys and values.
     pub fn size(&self) -> (usize, usize) {
         (self.items.len(), self.bytes)
     }
 
-    /// Ordinary items of such names were looked for, and are here.
+    /// Whether the ordinary items with the names of strong keys have been adopted.
     pub fn has_adopted(&self) -> bool {
         self.has_adopted
     }
 
-    /// What changed below a prefix after a revision. Whoever has seen nothing yet, or nothing for
-    /// too long, is told of all keys in their order, as many as fit a page. So is a watcher whose
-    /// revision is not part of this history.
+    /// Returns the changes below a prefix after a revision. A watcher without a revision, or with
+    /// one that is too old or not part of this history, gets the first page of all keys instead.
     ///
     /// A revision is the cursor, so the changes of one entry are never split. If they exceed a
     /// frame, as when a lease with many keys ends, the watcher gets the list of all keys instead.
-    pub fn changes(&self, prefix: &str, since: Option<Revision>, bytes_max: usize) -> Seen {
+    pub fn changes(&self, prefix: &str, since: Option<Revision>, bytes_max: usize) -> WatchPage {
         let since = since.filter(|since| *since <= self.revision);
         let Some(changes) = since.and_then(|since| self.changes.after(since, prefix)) else {
             return self.page(prefix, None, bytes_max);
@@ -246,7 +250,7 @@ impl State {
                     .map(|(key, at)| (key.clone(), value(key).cloned(), *at)),
             );
         }
-        Seen {
+        WatchPage {
             items,
             ordinary: Vec::new(),
             leased: BTreeMap::new(),
@@ -256,8 +260,8 @@ impl State {
         }
     }
 
-    /// Keys below a prefix that come after one, as many as fit a page.
-    pub fn page(&self, prefix: &str, after: Option<&Key>, bytes_max: usize) -> Seen {
+    /// Returns a page of the keys below a prefix, starting after `after`.
+    pub fn page(&self, prefix: &str, after: Option<&Key>, bytes_max: usize) -> WatchPage {
         let from = after.map_or(Bound::Unbounded, Bound::Excluded);
         let rest = self.items.range::<Key, _>((from, Bound::Unbounded));
         let mut bytes = 0;
@@ -273,9 +277,9 @@ impl State {
         }
         let leased = items
             .iter()
-            .filter_map(|(key, ..)| Some((key.clone(), self.tenure(key)?)));
+            .filter_map(|(key, ..)| Some((key.clone(), self.lease_info(key)?)));
         let leased = leased.collect();
-        let mut seen = Seen {
+        let mut page = WatchPage {
             items,
             ordinary: Vec::new(),
             leased,
@@ -283,12 +287,12 @@ impl State {
             since: self.revision,
             next,
         };
-        self.add_ordinary(&mut seen, prefix, after);
-        seen
+        self.add_ordinary(&mut page, prefix, after);
+        page
     }
 
-    /// An entry with this revision asks nothing of the keys.
-    pub fn pass(&mut self, revision: Revision) {
+    /// Advances the revision for an entry that does not affect the keys.
+    pub fn skip_entry(&mut self, revision: Revision) {
         self.revision = revision;
     }
 
@@ -299,41 +303,47 @@ impl State {
         self.changes = Changes::new(revision);
     }
 
-    /// Applies the entry with this revision. Returns whose call it was, and its number.
+    /// Applies the entry with this revision. Returns the board and the number of its call.
     ///
     /// # Errors
-    /// [`Unreadable`] when this release does not know what it asks for. Nothing has happened then.
+    /// [`Unreadable`] if this release cannot decode the entry. The state is then unchanged.
     pub fn apply(&mut self, revision: Revision, entry: &[u8]) -> Result<(Id, u64), Unreadable> {
         let (call, rest) = postcard::take_from_bytes::<Call>(entry).map_err(|_| Unreadable)?;
         if !rest.is_empty() {
             return Err(Unreadable);
         }
         self.revision = revision;
-        let (runs, answered) = self.answers.admit(&call);
+        let (is_new, answered) = self.results.admit(&call);
         for number in answered {
-            self.unsaved.end(Name::Answer(call.board, number));
+            self.unsaved
+                .mark_removed(RowName::Answer(call.board, number));
         }
-        self.unsaved.change(Name::Caller(call.board));
-        if runs {
-            let answer = self.act(call.request);
-            self.answers.kept.insert((call.board, call.number), answer);
-            self.unsaved.begin(Name::Answer(call.board, call.number));
+        self.unsaved.mark_changed(RowName::Caller(call.board));
+        if is_new {
+            let answer = self.execute(call.request);
+            self.results
+                .cached
+                .insert((call.board, call.number), answer);
+            self.unsaved
+                .mark_created(RowName::Answer(call.board, call.number));
         }
         Ok((call.board, call.number))
     }
 
-    /// Does what a request asks, as of the last revision. Nobody remembers the answer.
-    pub fn act(&mut self, request: Request) -> Answer {
+    /// Executes a request at the current revision, without caching the result.
+    pub fn execute(&mut self, request: Request) -> Answer {
         match request {
             Request::Transact(transaction) => self.transact(transaction),
             Request::End(leases) => {
-                let ended = leases.into_iter().filter(|lease| self.end(*lease, None));
+                let ended = leases
+                    .into_iter()
+                    .filter(|lease| self.end_lease(*lease, None));
                 Answer::Ended(ended.count())
             }
             Request::Adopt { items, is_last } => {
-                self.take_over(items);
+                self.adopt(items);
                 self.has_adopted |= is_last;
-                self.unsaved.change(Name::Adopted);
+                self.unsaved.mark_changed(RowName::Adopted);
                 Answer::Ended(0)
             }
             Request::Inherit(legacy) => match self.inherit(legacy) {
@@ -342,15 +352,15 @@ impl State {
             },
             Request::Pass(quarters) => {
                 for (lease, passed) in quarters {
-                    self.pass_quarters(lease, passed);
+                    self.set_elapsed_quarters(lease, passed);
                 }
                 Answer::Ended(0)
             }
         }
     }
 
-    /// Keys that go with no lease, in their order.
-    pub fn free_items(&self) -> impl Iterator<Item = (&Key, &Value, Revision)> {
+    /// Iterates in order over the keys that have no lease.
+    pub fn unleased_items(&self) -> impl Iterator<Item = (&Key, &Value, Revision)> {
         let free = self.items.iter().filter(|(_, item)| item.lease.is_none());
         free.map(|(key, item)| (key, &item.value, item.revision))
     }
@@ -365,14 +375,18 @@ impl State {
             Some(_) => transaction.otherwise,
         };
         let over = steps.iter().find_map(|step| match step {
-            Step::Put(_, _, Tie::Lease(lease)) if !self.leases.contains_key(lease) => Some(*lease),
+            Step::Put(_, _, LeaseBinding::Lease(lease)) if !self.leases.contains_key(lease) => {
+                Some(*lease)
+            }
             _ => None,
         });
         if let Some(lease) = over {
             return Answer::Over(lease);
         }
         let granted = steps.iter().find_map(|step| match step {
-            Step::Put(key, _, Tie::Granted(ttl_s)) => Some(Lease::new(*ttl_s, key.clone())),
+            Step::Put(key, _, LeaseBinding::Granted(ttl_s)) => {
+                Some(Lease::new(*ttl_s, key.clone()))
+            }
             _ => None,
         });
         let reads = steps.iter().filter_map(|step| match step {
@@ -388,12 +402,12 @@ impl State {
         }
         if let Some(lease) = granted {
             self.leases.insert(self.revision, lease);
-            self.unsaved.begin(Name::Lease(self.revision));
+            self.unsaved.mark_created(RowName::Lease(self.revision));
         }
         Answer::Done {
             revision: self.revision,
             unmet,
-            results: steps.into_iter().map(|step| self.run(step)).collect(),
+            results: steps.into_iter().map(|step| self.run_step(step)).collect(),
         }
     }
 
@@ -408,7 +422,7 @@ impl State {
         (!is_met).then_some((condition, now))
     }
 
-    /// What the steps leave fits, or takes no more than there was before.
+    /// Whether the state after these steps is within the limits, or at least no larger than before.
     fn has_room(&self, steps: &[Step]) -> bool {
         let mut after = BTreeMap::new();
         for step in steps {
@@ -429,18 +443,18 @@ impl State {
             && fits(self.items.len(), before.len(), after.len(), ITEMS_MAX)
     }
 
-    fn run(&mut self, step: Step) -> Outcome {
+    fn run_step(&mut self, step: Step) -> Outcome {
         match step {
             Step::Get(key) => {
                 let found = self.get(&key);
                 Outcome::Found(found.map(|(value, revision)| (value.clone(), revision)))
             }
             Step::Remove(key) => Outcome::Removed(self.remove(&key)),
-            Step::Put(key, value, tie) => {
-                let lease = match tie {
-                    Tie::Free => None,
-                    Tie::Granted(_) => Some(self.revision),
-                    Tie::Lease(lease) => Some(lease),
+            Step::Put(key, value, binding) => {
+                let lease = match binding {
+                    LeaseBinding::Free => None,
+                    LeaseBinding::Granted(_) => Some(self.revision),
+                    LeaseBinding::Lease(lease) => Some(lease),
                 };
                 self.put(key, value, lease);
                 Outcome::Put
@@ -449,13 +463,13 @@ impl State {
     }
 
     fn put(&mut self, key: Key, value: Value, lease: Option<Revision>) {
-        self.end_ordinary(&key);
-        let was_there = self.take(&key, lease);
+        self.remove_ordinary(&key);
+        let was_there = self.detach(&key, lease);
         if let Some(lease) = lease {
-            // An earlier step may have ended it: what would go with it is gone at once.
+            // An earlier step may have ended the lease. The key is then removed at once.
             let Some(lease) = self.leases.get_mut(&lease) else {
                 if was_there {
-                    self.changes.note(self.revision, &key);
+                    self.changes.record(self.revision, &key);
                 }
                 return;
             };
@@ -466,57 +480,59 @@ impl State {
             revision: self.revision,
             lease,
         };
-        self.changes.note(self.revision, &key);
+        self.changes.record(self.revision, &key);
         self.bytes += item.bytes(&key);
         self.items.insert(key, item);
     }
 
     fn remove(&mut self, key: &Key) -> bool {
-        let was_there = self.take(key, None);
+        let was_there = self.detach(key, None);
         if was_there {
-            self.changes.note(self.revision, key);
+            self.changes.record(self.revision, key);
         }
-        self.end_ordinary(key) || was_there
+        self.remove_ordinary(key) || was_there
     }
 
-    /// Takes a key out. A lease that was granted with it is over, unless it is the one that stays.
-    fn take(&mut self, key: &Key, stays: Option<Revision>) -> bool {
-        self.unsaved.change(Name::Item(key.clone()));
+    /// Removes a key's item. A lease that was granted with the key ends, unless it is `kept_lease`.
+    fn detach(&mut self, key: &Key, kept_lease: Option<Revision>) -> bool {
+        self.unsaved.mark_changed(RowName::Item(key.clone()));
         let Some(item) = self.items.remove(key) else {
             return false;
         };
         self.bytes -= item.bytes(key);
-        if let Some(lease) = item.lease.filter(|lease| Some(*lease) != stays) {
+        if let Some(lease) = item.lease.filter(|lease| Some(*lease) != kept_lease) {
             let is_first = self.leases.get_mut(&lease).is_some_and(|lease| {
                 lease.keys.remove(key);
                 lease.key == *key
             });
             if is_first {
-                self.end(lease, Some(key));
+                self.end_lease(lease, Some(key));
             }
         }
         true
     }
 
-    fn pass_quarters(&mut self, lease: Revision, passed: u8) {
+    fn set_elapsed_quarters(&mut self, lease: Revision, passed: u8) {
         if let Some(it) = self.leases.get_mut(&lease) {
-            it.term.passed = passed.min(3);
-            self.unsaved.change(Name::Lease(lease));
+            it.age.passed = passed.min(3);
+            self.unsaved.mark_changed(RowName::Lease(lease));
         }
     }
 
-    /// Ends a lease, with all keys that go with it but one, which is being dealt with.
-    fn end(&mut self, lease: Revision, but: Option<&Key>) -> bool {
+    /// Ends a lease and removes its keys, apart from `except`, which the caller handles.
+    fn end_lease(&mut self, lease: Revision, except: Option<&Key>) -> bool {
         let Some(ended) = self.leases.remove(&lease) else {
             return false;
         };
-        self.unsaved.end(Name::Lease(lease));
-        for key in ended.keys.iter().filter(|key| Some(*key) != but) {
+        self.unsaved.mark_removed(RowName::Lease(lease));
+        for key in ended.keys.iter().filter(|key| Some(*key) != except) {
             self.remove(key);
         }
         true
     }
 
+    /// Checks the state's invariants.
+    ///
     /// # Panics
     /// When the keys and the leases contradict each other.
     pub fn check_invariants(&self) {
@@ -540,3 +556,34 @@ impl State {
         assert_eq!(tied, listed, "a lease names keys that are gone");
     }
 }
+
+// Released names, kept for programs that use them.
+impl State {
+    #[doc(hidden)]
+    pub fn tenure(&self, key: &Key) -> Option<LeaseInfo> {
+        self.lease_info(key)
+    }
+
+    #[doc(hidden)]
+    pub fn is_past(&self, board: Id, start: u64) -> bool {
+        self.is_earlier_boot(board, start)
+    }
+
+    #[doc(hidden)]
+    pub fn pass(&mut self, revision: Revision) {
+        self.skip_entry(revision)
+    }
+
+    #[doc(hidden)]
+    pub fn act(&mut self, request: Request) -> Answer {
+        self.execute(request)
+    }
+
+    #[doc(hidden)]
+    pub fn free_items(&self) -> impl Iterator<Item = (&Key, &Value, Revision)> {
+        self.unleased_items()
+    }
+}
+
+#[doc(hidden)]
+pub use self::LeaseAge as Term;

@@ -1,67 +1,69 @@
-//! Keys of an older release for which there was no room. They stay ordinary ones, of which only the
-//! names are known here, until a client puts or removes them.
+//! Keys of an older release that did not fit into the strong keys. They stay ordinary items until a
+//! client puts or removes them, and only their names are recorded here.
 
 use std::ops::Bound;
 
 use roundel_base::item::{Key, Value};
-use roundel_base::strong::request::{Revision, Seen, Step, Tie};
+use roundel_base::strong::request::{LeaseBinding, Revision, Step, WatchPage};
 
 use super::State;
-use super::row::Name;
+use super::row::RowName;
 
-/// Names that are remembered: each voter has them in memory.
+/// The number of names recorded. Each voter holds them in memory.
 const NAMES_MAX: usize = 65_536;
-/// Names that are told with a page.
+/// The number of names sent with one page.
 const PAGE_NAMES_MAX: usize = 1_000;
-/// Bytes of those names: what a frame has left beside a full page of keys and their leases.
+/// The bytes of those names: the room in a frame besides a full page of keys and their leases.
 const PAGE_NAMES_BYTES_MAX: usize = 128 * 1_024;
 
 impl State {
-    /// Takes values of ordinary keys. Those of keys that are there already are passed over.
-    pub(super) fn take_over(&mut self, items: Vec<(Key, Value)>) {
+    /// Adopts the values of ordinary keys. Keys that already exist are skipped.
+    pub(super) fn adopt(&mut self, items: Vec<(Key, Value)>) {
         for (key, value) in items {
-            let step = Step::Put(key.clone(), value, Tie::Free);
+            let step = Step::Put(key.clone(), value, LeaseBinding::Free);
             if self.items.contains_key(&key) {
                 continue;
             }
             if self.has_room(std::slice::from_ref(&step)) {
-                self.run(step);
+                self.run_step(step);
             } else if self.ordinary.len() < NAMES_MAX {
                 self.ordinary.insert(key.clone(), self.revision);
-                self.unsaved.change(Name::Ordinary(key));
+                self.unsaved.mark_changed(RowName::Ordinary(key));
             }
         }
     }
 
-    /// Names of the keys that had no room.
+    /// The keys that could not be adopted for lack of room.
     pub fn ordinary(&self) -> impl ExactSizeIterator<Item = &Key> {
         self.ordinary.keys()
     }
 
-    /// The key had no room, and nobody has put or removed it since.
+    /// Whether the key could not be adopted, and no client has put or removed it since.
     pub fn is_ordinary(&self, key: &Key) -> bool {
         self.ordinary.contains_key(key)
     }
 
-    /// What stands under a key, strong or not.
+    /// Returns the revision of a key, whether strong or ordinary.
     pub(super) fn version(&self, key: &Key) -> Option<Revision> {
         let strong = self.items.get(key).map(|item| item.revision);
         strong.or_else(|| self.ordinary.get(key).copied())
     }
 
-    /// The key is a strong one from now on, or gone. Whether it was an ordinary one.
-    pub(super) fn end_ordinary(&mut self, key: &Key) -> bool {
+    /// Stops treating a key as ordinary, because it was put or removed. Returns whether it was
+    /// ordinary.
+    pub(super) fn remove_ordinary(&mut self, key: &Key) -> bool {
         let was_there = self.ordinary.remove(key).is_some();
         if was_there {
-            self.unsaved.change(Name::Ordinary(key.clone()));
+            self.unsaved.mark_changed(RowName::Ordinary(key.clone()));
         }
         was_there
     }
 
-    /// Adds the names that belong to a page of strong keys. One with too many of them ends early.
-    pub(super) fn add_ordinary(&self, seen: &mut Seen, prefix: &str, after: Option<&Key>) {
+    /// Adds the ordinary keys in a page's range to the page. If there are too many, the page ends
+    /// early.
+    pub(super) fn add_ordinary(&self, page: &mut WatchPage, prefix: &str, after: Option<&Key>) {
         let from = after.map_or(Bound::Unbounded, Bound::Excluded);
-        let to = seen.next.as_ref();
+        let to = page.next.as_ref();
         let to = to.map_or(Bound::Unbounded, Bound::Included);
         let names = self.ordinary.range::<Key, _>((from, to));
         let names = names.map(|(key, _)| key);
@@ -69,14 +71,14 @@ impl State {
         let mut bytes = 0;
         for name in names {
             bytes += name.as_str().len();
-            if seen.ordinary.len() == PAGE_NAMES_MAX || bytes > PAGE_NAMES_BYTES_MAX {
-                let last = seen.ordinary.last().cloned();
-                seen.items.retain(|(key, ..)| Some(key) <= last.as_ref());
-                seen.leased.retain(|key, _| Some(key) <= last.as_ref());
-                seen.next = last;
+            if page.ordinary.len() == PAGE_NAMES_MAX || bytes > PAGE_NAMES_BYTES_MAX {
+                let last = page.ordinary.last().cloned();
+                page.items.retain(|(key, ..)| Some(key) <= last.as_ref());
+                page.leased.retain(|key, _| Some(key) <= last.as_ref());
+                page.next = last;
                 return;
             }
-            seen.ordinary.push(name.clone());
+            page.ordinary.push(name.clone());
         }
     }
 }

@@ -1,4 +1,4 @@
-//! What the card has of the keys: rows of plain bytes.
+//! The persistent form of the strong keys: rows of plain bytes.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,38 +11,38 @@ use roundel_base::item::{Key, Value};
 use roundel_base::member::ClusterId;
 use roundel_base::strong::request::{Answer, Revision};
 
-use super::answer::Caller;
+use super::result_cache::Caller;
 use super::{Item, Lease, State};
 
-/// Names a row.
+/// The name of a row.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(super) enum Name {
+pub(super) enum RowName {
     Item(Key),
     Lease(Revision),
     Caller(Id),
     Answer(Id, u64),
     Adopted,
-    Ended(ClusterId),
-    Legacy(ClusterId, Key),
+    MergedRing(ClusterId),
+    MergedKey(ClusterId, Key),
     Ordinary(Key),
 }
 
-/// Rows that differ from those on the card, and whether the card may have one of that name. What
-/// came and went since it was written last costs it nothing.
+/// The rows that differ from the stored ones, each with whether storage may have a row of that
+/// name. A row that was created and removed since the last write costs no write.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Unsaved(BTreeMap<Name, bool>);
+pub(super) struct DirtyRows(BTreeMap<RowName, bool>);
 
-impl Unsaved {
-    /// It is new: while it is not here, the card has none.
-    pub(super) fn begin(&mut self, name: Name) {
+impl DirtyRows {
+    /// Marks a new row. Unless it is already marked, storage has no row of that name.
+    pub(super) fn mark_created(&mut self, name: RowName) {
         self.0.entry(name).or_insert(false);
     }
 
-    pub(super) fn change(&mut self, name: Name) {
+    pub(super) fn mark_changed(&mut self, name: RowName) {
         self.0.insert(name, true);
     }
 
-    pub(super) fn end(&mut self, name: Name) {
+    pub(super) fn mark_removed(&mut self, name: RowName) {
         match self.0.entry(name) {
             Entry::Occupied(entry) if !entry.get() => _ = entry.remove(),
             entry => _ = entry.or_insert(true),
@@ -50,15 +50,15 @@ impl Unsaved {
     }
 }
 
-/// A row that was written last when it has this name and these bytes; without bytes it is gone.
+/// A row's name and its new contents; `None` if the row was removed.
 pub type Row = (Bytes, Option<Bytes>);
 
-/// Rows that this program did not write, or that were damaged.
+/// The rows are damaged, or were not written by this program.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the rows of the strong keys are damaged")]
 pub struct Damaged;
 
-/// Every row can be written: its parts are values of ours.
+/// Encodes a row or its name. This cannot fail, since only our own types are encoded.
 fn encode(value: &impl Serialize) -> Bytes {
     postcard::to_allocvec(value)
         .map(Bytes::from)
@@ -70,59 +70,59 @@ fn decode<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<T, Damaged> {
 }
 
 impl State {
-    /// The rows that have changed since this was asked last.
+    /// Returns the rows that have changed since the last call.
     pub fn take_rows(&mut self) -> Vec<Row> {
         let names = std::mem::take(&mut self.unsaved);
         let rows = names.0.keys().map(|name| (encode(name), self.row(name)));
         rows.collect()
     }
 
-    fn row(&self, name: &Name) -> Option<Bytes> {
+    fn row(&self, name: &RowName) -> Option<Bytes> {
         match name {
-            Name::Item(key) => self
+            RowName::Item(key) => self
                 .items
                 .get(key)
                 .map(|item| encode(&(&item.value, item.revision, item.lease))),
-            Name::Lease(lease) => self
+            RowName::Lease(lease) => self
                 .leases
                 .get(lease)
-                .map(|lease| encode(&(lease.term, &lease.key))),
-            Name::Caller(board) => self.answers.callers.get(board).map(encode),
-            Name::Answer(board, call) => self.answers.kept.get(&(*board, *call)).map(encode),
-            Name::Adopted => self.has_adopted.then(Bytes::new),
-            Name::Ended(ring) => self.legacies.rings.get(ring).map(encode),
-            Name::Legacy(ring, key) => {
-                let came = self.legacies.keys.get(&(*ring, key.clone()));
-                came.map(encode)
+                .map(|lease| encode(&(lease.age, &lease.key))),
+            RowName::Caller(board) => self.results.callers.get(board).map(encode),
+            RowName::Answer(board, call) => self.results.cached.get(&(*board, *call)).map(encode),
+            RowName::Adopted => self.has_adopted.then(Bytes::new),
+            RowName::MergedRing(ring) => self.merges.rings.get(ring).map(encode),
+            RowName::MergedKey(ring, key) => {
+                let imported = self.merges.keys.get(&(*ring, key.clone()));
+                imported.map(encode)
             }
-            Name::Ordinary(key) => self.ordinary.get(key).map(encode),
+            RowName::Ordinary(key) => self.ordinary.get(key).map(encode),
         }
     }
 
-    /// All rows, for a card that has none.
+    /// Returns all rows, for storage that has none.
     pub fn rows(&self) -> Vec<(Bytes, Bytes)> {
-        let items = self.items.keys().cloned().map(Name::Item);
-        let leases = self.leases.keys().copied().map(Name::Lease);
-        let callers = self.answers.callers.keys().copied().map(Name::Caller);
-        let kept = self.answers.kept.keys();
-        let answers = kept.map(|(board, call)| Name::Answer(*board, *call));
+        let items = self.items.keys().cloned().map(RowName::Item);
+        let leases = self.leases.keys().copied().map(RowName::Lease);
+        let callers = self.results.callers.keys().copied().map(RowName::Caller);
+        let cached = self.results.cached.keys();
+        let answers = cached.map(|(board, call)| RowName::Answer(*board, *call));
         let names = items.chain(leases).chain(callers).chain(answers);
-        let rings = self.legacies.rings.keys().copied().map(Name::Ended);
-        let keys = self.legacies.keys.keys().cloned();
-        let legacies = rings.chain(keys.map(|(ring, key)| Name::Legacy(ring, key)));
-        let ordinary = self.ordinary.keys().cloned().map(Name::Ordinary);
+        let rings = self.merges.rings.keys().copied().map(RowName::MergedRing);
+        let keys = self.merges.keys.keys().cloned();
+        let legacies = rings.chain(keys.map(|(ring, key)| RowName::MergedKey(ring, key)));
+        let ordinary = self.ordinary.keys().cloned().map(RowName::Ordinary);
         let rows = names
-            .chain([Name::Adopted])
+            .chain([RowName::Adopted])
             .chain(ordinary)
             .chain(legacies)
             .filter_map(|name| Some((encode(&name), self.row(&name)?)));
         rows.collect()
     }
 
-    /// The keys as a card has them that has applied everything up to a revision.
+    /// Restores the state from rows that reflect all entries up to `revision`.
     ///
     /// # Errors
-    /// [`Damaged`] when a row cannot be read, or does not fit the others.
+    /// [`Damaged`] if a row cannot be decoded or contradicts the others.
     pub fn load(
         revision: Revision,
         rows: impl IntoIterator<Item = (Bytes, Bytes)>,
@@ -130,7 +130,7 @@ impl State {
         let mut state = State::new(revision);
         for (name, bytes) in rows {
             match decode(&name)? {
-                Name::Item(key) => {
+                RowName::Item(key) => {
                     let (value, revision, lease): (Value, _, _) = decode(&bytes)?;
                     let item = Item {
                         value,
@@ -140,29 +140,29 @@ impl State {
                     state.bytes += item.bytes(&key);
                     state.items.insert(key, item);
                 }
-                Name::Lease(lease) => {
-                    let (term, key) = decode(&bytes)?;
+                RowName::Lease(lease) => {
+                    let (age, key) = decode(&bytes)?;
                     let keys = BTreeSet::new();
-                    state.leases.insert(lease, Lease { term, key, keys });
+                    state.leases.insert(lease, Lease { age, key, keys });
                 }
-                Name::Caller(board) => {
+                RowName::Caller(board) => {
                     let caller: Caller = decode(&bytes)?;
-                    state.answers.callers.insert(board, caller);
+                    state.results.callers.insert(board, caller);
                 }
-                Name::Adopted => state.has_adopted = true,
-                Name::Ended(ring) => {
-                    state.legacies.rings.insert(ring, decode(&bytes)?);
+                RowName::Adopted => state.has_adopted = true,
+                RowName::MergedRing(ring) => {
+                    state.merges.rings.insert(ring, decode(&bytes)?);
                 }
-                Name::Legacy(ring, key) => {
-                    let came = decode(&bytes)?;
-                    state.legacies.keys.insert((ring, key), came);
+                RowName::MergedKey(ring, key) => {
+                    let imported = decode(&bytes)?;
+                    state.merges.keys.insert((ring, key), imported);
                 }
-                Name::Ordinary(key) => {
+                RowName::Ordinary(key) => {
                     state.ordinary.insert(key, decode(&bytes)?);
                 }
-                Name::Answer(board, call) => {
+                RowName::Answer(board, call) => {
                     let answer: Answer = decode(&bytes)?;
-                    state.answers.kept.insert((board, call), answer);
+                    state.results.cached.insert((board, call), answer);
                 }
             }
         }
@@ -172,11 +172,11 @@ impl State {
                 lease.keys.insert(key.clone());
             }
         }
-        let is_whole = |lease: &Lease| lease.keys.contains(&lease.key);
+        let is_consistent = |lease: &Lease| lease.keys.contains(&lease.key);
         state
             .leases
             .values()
-            .all(is_whole)
+            .all(is_consistent)
             .then_some(state)
             .ok_or(Damaged)
     }

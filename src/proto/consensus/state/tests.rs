@@ -1,4 +1,4 @@
-//! The keys, by their own rules and against a plain picture of them.
+//! Tests of the state machine, by example and against a simple model.
 
 use std::collections::BTreeMap;
 
@@ -8,10 +8,10 @@ use roundel_base::id::Id;
 use roundel_base::item::{Key, Value};
 use roundel_base::member::ClusterId;
 use roundel_base::rng::{Rng, RngExt, seeded};
-use roundel_base::strong::End;
+use roundel_base::strong::LogPosition;
 use roundel_base::strong::request::{
-    Answer, Call, Condition, Legacy, LegacyEnd, Outcome, Request, Revision, Standing, Step, Tie,
-    Transaction,
+    Answer, Call, Condition, EpochPosition, LeaseBinding, MergeChunk, MergeConflict, Outcome,
+    Request, Revision, Step, Transaction,
 };
 
 use super::{BYTES_MAX, State, Unreadable};
@@ -24,8 +24,8 @@ fn value(text: &str) -> Value {
     Value::Json(Bytes::copy_from_slice(text.as_bytes()))
 }
 
-fn put(name: &str, text: &str, tie: Tie) -> Step {
-    Step::Put(key(name), value(text), tie)
+fn put(name: &str, text: &str, binding: LeaseBinding) -> Step {
+    Step::Put(key(name), value(text), binding)
 }
 
 fn done(revision: u64, results: Vec<Outcome>) -> Answer {
@@ -36,15 +36,15 @@ fn done(revision: u64, results: Vec<Outcome>) -> Answer {
     }
 }
 
-/// A state, and the board that asks it.
-struct Asker {
+/// A state, and the board that sends it calls.
+struct Client {
     state: State,
     number: u64,
 }
 
-impl Asker {
+impl Client {
     fn new() -> Self {
-        Asker {
+        Client {
             state: State::new(Revision(0)),
             number: 0,
         }
@@ -67,7 +67,7 @@ impl Asker {
         self.state.check_invariants();
     }
 
-    fn ask(&mut self, request: Request) -> Answer {
+    fn submit(&mut self, request: Request) -> Answer {
         let call = self.call(request);
         self.apply(&call);
         self.number += 1;
@@ -78,7 +78,7 @@ impl Asker {
     }
 
     fn run(&mut self, conditions: Vec<Condition>, then: Vec<Step>) -> Answer {
-        self.ask(Request::Transact(Transaction {
+        self.submit(Request::Transact(Transaction {
             conditions,
             then,
             otherwise: vec![Step::Get(key("strong/a"))],
@@ -87,12 +87,18 @@ impl Asker {
 }
 
 #[test]
-fn a_condition_that_is_not_met_says_what_stands_there() {
-    let mut asker = Asker::new();
+fn unmet_condition_reports_the_current_revision() {
+    let mut client = Client::new();
     let is_new = Condition::Version(key("strong/a"), None);
-    let first = asker.run(vec![is_new.clone()], vec![put("strong/a", "1", Tie::Free)]);
+    let first = client.run(
+        vec![is_new.clone()],
+        vec![put("strong/a", "1", LeaseBinding::Free)],
+    );
     assert_eq!(first, done(1, vec![Outcome::Put]));
-    let second = asker.run(vec![is_new.clone()], vec![put("strong/a", "2", Tie::Free)]);
+    let second = client.run(
+        vec![is_new.clone()],
+        vec![put("strong/a", "2", LeaseBinding::Free)],
+    );
     let found = Outcome::Found(Some((value("1"), Revision(1))));
     assert_eq!(
         second,
@@ -105,96 +111,99 @@ fn a_condition_that_is_not_met_says_what_stands_there() {
 }
 
 #[test]
-fn a_call_that_is_decided_twice_runs_once() {
-    let mut asker = Asker::new();
-    let call = asker.call(Request::Transact(Transaction {
-        then: vec![put("strong/a", "1", Tie::Free)],
+fn call_committed_twice_is_applied_once() {
+    let mut client = Client::new();
+    let call = client.call(Request::Transact(Transaction {
+        then: vec![put("strong/a", "1", LeaseBinding::Free)],
         ..Transaction::default()
     }));
-    asker.apply(&call);
-    asker.apply(&call);
+    client.apply(&call);
+    client.apply(&call);
     assert_eq!(
-        asker.state.get(&key("strong/a")),
+        client.state.get(&key("strong/a")),
         Some((&value("1"), Revision(1)))
     );
-    // Once its answer was heard, too, and after the board has started again.
-    asker.number = 1;
-    asker.run(vec![], vec![Step::Remove(key("strong/a"))]);
-    let mut later = asker.call(Request::End(vec![]));
+    // The same holds after the result was acknowledged, and after the board has restarted.
+    client.number = 1;
+    client.run(vec![], vec![Step::Remove(key("strong/a"))]);
+    let mut later = client.call(Request::End(vec![]));
     (later.start, later.number, later.heard) = (2, 1, 0);
-    asker.apply(&later);
-    asker.apply(&call);
-    assert_eq!(asker.state.get(&key("strong/a")), None);
+    client.apply(&later);
+    client.apply(&call);
+    assert_eq!(client.state.get(&key("strong/a")), None);
 }
 
 #[test]
-fn a_lock_ends_with_its_key_and_what_it_held_goes_with_it() {
-    let mut asker = Asker::new();
-    let lock = |who| put("strong/lock/backup", who, Tie::Granted(15));
+fn removing_a_lock_ends_its_lease_and_attached_keys() {
+    let mut client = Client::new();
+    let lock = |who| put("strong/lock/backup", who, LeaseBinding::Granted(15));
     let is_free = Condition::Version(key("strong/lock/backup"), None);
-    asker.run(vec![is_free.clone()], vec![lock("1")]);
+    client.run(vec![is_free.clone()], vec![lock("1")]);
     let lease = Revision(1);
-    assert_eq!(asker.state.lease(lease), Some(15));
-    asker.run(
+    assert_eq!(client.state.lease(lease), Some(15));
+    client.run(
         vec![Condition::Held(lease)],
-        vec![put("strong/a", "1", Tie::Lease(lease))],
+        vec![put("strong/a", "1", LeaseBinding::Lease(lease))],
     );
-    // Whoever holds it may say something else, and it goes on.
-    asker.run(
+    // The holder may change the value without ending the lease.
+    client.run(
         vec![],
-        vec![put("strong/lock/backup", "2", Tie::Lease(lease))],
+        vec![put("strong/lock/backup", "2", LeaseBinding::Lease(lease))],
     );
-    assert_eq!(asker.state.lease(lease), Some(15));
-    asker.run(vec![], vec![Step::Remove(key("strong/lock/backup"))]);
-    assert_eq!(asker.state.lease(lease), None);
-    assert_eq!(asker.state.get(&key("strong/a")), None);
-    // The next holder has a higher number, and the last one writes no more.
+    assert_eq!(client.state.lease(lease), Some(15));
+    client.run(vec![], vec![Step::Remove(key("strong/lock/backup"))]);
+    assert_eq!(client.state.lease(lease), None);
+    assert_eq!(client.state.get(&key("strong/a")), None);
+    // The next holder has a higher lease id, and the previous one can no longer write.
     assert_eq!(
-        asker.run(vec![is_free], vec![lock("3")]),
+        client.run(vec![is_free], vec![lock("3")]),
         done(5, vec![Outcome::Put])
     );
-    let late = asker.run(
+    let late = client.run(
         vec![Condition::Held(lease)],
-        vec![put("strong/a", "1", Tie::Free)],
+        vec![put("strong/a", "1", LeaseBinding::Free)],
     );
     assert!(
         matches!(late, Answer::Done { unmet: Some(_), .. }),
         "{late:?}"
     );
-    let late = asker.run(vec![], vec![put("strong/a", "1", Tie::Lease(lease))]);
+    let late = client.run(
+        vec![],
+        vec![put("strong/a", "1", LeaseBinding::Lease(lease))],
+    );
     assert_eq!(late, Answer::Over(lease));
     assert_eq!(
-        asker.ask(Request::End(vec![Revision(5), lease])),
+        client.submit(Request::End(vec![Revision(5), lease])),
         Answer::Ended(1)
     );
-    assert_eq!(asker.state.get(&key("strong/lock/backup")), None);
+    assert_eq!(client.state.get(&key("strong/lock/backup")), None);
 }
 
 #[test]
-fn full_keys_refuse_what_puts_and_take_what_removes() {
-    let mut asker = Asker::new();
+fn full_state_refuses_puts_and_accepts_removes() {
+    let mut client = Client::new();
     let large = "1".repeat(64 * 1_024);
     let mut count = 0;
     let last = loop {
         let name = format!("strong/{count}");
-        match asker.run(vec![], vec![put(&name, &large, Tie::Free)]) {
+        match client.run(vec![], vec![put(&name, &large, LeaseBinding::Free)]) {
             Answer::Done { .. } => count += 1,
             other => break other,
         }
     };
     assert_eq!(last, Answer::Full);
     assert_eq!(count, BYTES_MAX / (large.len() + "strong/999".len()));
-    let replaced = asker.run(vec![], vec![put("strong/0", "2", Tie::Free)]);
+    let replaced = client.run(vec![], vec![put("strong/0", "2", LeaseBinding::Free)]);
     assert!(matches!(replaced, Answer::Done { .. }));
-    asker.run(vec![], vec![Step::Remove(key("strong/1"))]);
-    let after = asker.run(vec![], vec![put("strong/new", &large, Tie::Free)]);
+    client.run(vec![], vec![Step::Remove(key("strong/1"))]);
+    let after = client.run(vec![], vec![put("strong/new", &large, LeaseBinding::Free)]);
     assert!(matches!(after, Answer::Done { .. }));
 }
 
 #[test]
-fn an_entry_of_a_later_release_is_not_passed_over() {
+fn entry_of_a_later_release_is_not_skipped() {
     let mut state = State::new(Revision(4));
-    let call = Asker::new().call(Request::End(Vec::new()));
+    let call = Client::new().call(Request::End(Vec::new()));
     let mut longer = postcard::to_allocvec(&call).expect("a call");
     longer.push(1);
     for entry in [&[9; 80], &longer[..]] {
@@ -203,11 +212,11 @@ fn an_entry_of_a_later_release_is_not_passed_over() {
     assert_eq!(state.revision(), Revision(4));
 }
 
-fn random_tie(rng: &mut Rng, revision: Revision) -> Tie {
+fn random_binding(rng: &mut Rng, revision: Revision) -> LeaseBinding {
     match rng.random_range(0..4) {
-        0 => Tie::Granted(15),
-        1 => Tie::Lease(Revision(rng.random_range(0..=revision.0))),
-        _ => Tie::Free,
+        0 => LeaseBinding::Granted(15),
+        1 => LeaseBinding::Lease(Revision(rng.random_range(0..=revision.0))),
+        _ => LeaseBinding::Free,
     }
 }
 
@@ -218,7 +227,7 @@ fn random_step(rng: &mut Rng, revision: Revision) -> Step {
         1 => Step::Get(key),
         _ => {
             let text = rng.random::<u8>().to_string();
-            Step::Put(key, value(&text), random_tie(rng, revision))
+            Step::Put(key, value(&text), random_binding(rng, revision))
         }
     }
 }
@@ -235,83 +244,84 @@ fn random_request(rng: &mut Rng, revision: Revision) -> Request {
     })
 }
 
-/// A card that is written now and then, and a watcher that looks now and then, have what there is.
+/// Storage that is written occasionally, and a watcher that polls occasionally, both match the
+/// state.
 #[test]
-fn cards_and_watchers_have_what_there_is() {
+fn stored_rows_and_watchers_match_the_state() {
     for seed in 0..200 {
         let mut rng = seeded([0; 32], seed);
-        let mut asker = Asker::new();
-        let mut card = BTreeMap::new();
-        let (mut picture, mut next) = (BTreeMap::new(), None);
+        let mut client = Client::new();
+        let mut stored = BTreeMap::new();
+        let (mut mirror, mut next) = (BTreeMap::new(), None);
         for _ in 0..60 {
-            let request = random_request(&mut rng, asker.state.revision());
-            asker.ask(request);
+            let request = random_request(&mut rng, client.state.revision());
+            client.submit(request);
             if rng.random_ratio(1, 6) {
-                for (name, row) in asker.state.take_rows() {
+                for (name, row) in client.state.take_rows() {
                     match row {
-                        Some(row) => card.insert(name, row),
-                        None => card.remove(&name),
+                        Some(row) => stored.insert(name, row),
+                        None => stored.remove(&name),
                     };
                 }
-                let revision = asker.state.revision();
-                let loaded = State::load(revision, card.clone()).expect("its own rows");
+                let revision = client.state.revision();
+                let loaded = State::load(revision, stored.clone()).expect("its own rows");
                 loaded.check_invariants();
-                assert_eq!(loaded.items, asker.state.items, "seed {seed}");
-                assert_eq!(loaded.leases, asker.state.leases, "seed {seed}");
-                assert_eq!(loaded.answers, asker.state.answers, "seed {seed}");
-                let copy = State::load(revision, asker.state.rows()).expect("its own rows");
+                assert_eq!(loaded.items, client.state.items, "seed {seed}");
+                assert_eq!(loaded.leases, client.state.leases, "seed {seed}");
+                assert_eq!(loaded.results, client.state.results, "seed {seed}");
+                let copy = State::load(revision, client.state.rows()).expect("its own rows");
                 assert_eq!(copy.rows(), loaded.rows(), "seed {seed}");
-                // A board that starts again tells its watchers everything once.
+                // After a restart, a board sends its watchers all keys once.
                 if rng.random() {
-                    asker.state = loaded;
+                    client.state = loaded;
                 }
             }
             if rng.random_ratio(1, 6) {
-                // A page of one key, or of all.
+                // A page of one key, or of all keys.
                 let bytes_max = if rng.random() { 1 } else { 10_000 };
-                let mut seen = asker.state.changes("strong/c/", next, bytes_max);
-                if seen.whole {
-                    picture.clear();
+                let mut page = client.state.changes("strong/c/", next, bytes_max);
+                if page.whole {
+                    mirror.clear();
                 }
-                while !seen.whole && seen.since < asker.state.revision() {
-                    let more = asker
+                while !page.whole && page.since < client.state.revision() {
+                    let more = client
                         .state
-                        .changes("strong/c/", Some(seen.since), bytes_max);
-                    seen.since = more.since;
-                    seen.items.extend(more.items);
+                        .changes("strong/c/", Some(page.since), bytes_max);
+                    page.since = more.since;
+                    page.items.extend(more.items);
                 }
-                while let Some(after) = seen.next.take() {
-                    let more = asker.state.page("strong/c/", Some(&after), bytes_max);
-                    seen.next = more.next;
-                    seen.items.extend(more.items);
+                while let Some(after) = page.next.take() {
+                    let more = client.state.page("strong/c/", Some(&after), bytes_max);
+                    page.next = more.next;
+                    page.items.extend(more.items);
                 }
-                for (key, value, revision) in seen.items {
+                for (key, value, revision) in page.items {
                     match value {
-                        Some(value) => picture.insert(key, (value, revision)),
-                        None => picture.remove(&key),
+                        Some(value) => mirror.insert(key, (value, revision)),
+                        None => mirror.remove(&key),
                     };
                 }
-                next = Some(seen.since);
-                let items = asker.state.items.iter();
+                next = Some(page.since);
+                let items = client.state.items.iter();
                 let below = items.filter(|(key, _)| key.as_str().starts_with("strong/c/"));
                 let below =
                     below.map(|(key, item)| (key.clone(), (item.value.clone(), item.revision)));
-                assert_eq!(picture, below.collect(), "seed {seed}");
+                assert_eq!(mirror, below.collect(), "seed {seed}");
             }
         }
     }
 }
 
-/// What a voter of an ended ring hands on whose log had this many entries.
-fn legacy(place: u64, part: (Option<&str>, Option<&str>), items: &[(&str, &str)]) -> Request {
-    let end = End {
-        place,
-        ..End::default()
+/// Builds the chunk that a voter of a merged ring sends if its log has `index` entries.
+fn merge_chunk(index: u64, part: (Option<&str>, Option<&str>), items: &[(&str, &str)]) -> Request {
+    let end = LogPosition {
+        place: index,
+        ..LogPosition::default()
     };
     let items = items.iter().map(|(name, text)| (key(name), value(text)));
-    Request::Inherit(Legacy {
+    Request::Inherit(MergeChunk {
         ring: ClusterId([1; 16]),
-        end: LegacyEnd { epoch: 1, end },
+        end: EpochPosition { epoch: 1, end },
         after: part.0.map(key),
         until: part.1.map(key),
         items: items.collect(),
@@ -320,12 +330,12 @@ fn legacy(place: u64, part: (Option<&str>, Option<&str>), items: &[(&str, &str)]
 
 const ALL: (Option<&str>, Option<&str>) = (None, None);
 
-impl Asker {
-    /// The keys, as `NAME=VALUE`, also after the card was read again.
-    fn shown(&mut self) -> String {
+impl Client {
+    /// Formats the keys as `NAME=VALUE`, after reloading the state from its rows.
+    fn dump(&mut self) -> String {
         let loaded = State::load(self.state.revision(), self.state.rows());
         let loaded = loaded.expect("rows of ours");
-        assert_eq!(loaded.legacies, self.state.legacies);
+        assert_eq!(loaded.merges, self.state.merges);
         let items = loaded.items.iter();
         let shown = items.map(|(key, item)| {
             let text = String::from_utf8_lossy(item.value.bytes()).into_owned();
@@ -336,96 +346,96 @@ impl Asker {
 }
 
 #[test]
-fn of_an_ended_ring_the_later_log_wins_in_whichever_order_they_come() {
+fn later_log_of_a_merged_ring_wins_in_any_order() {
     let (old, new) = ([("a", "1"), ("b", "1")], [("a", "2"), ("c", "2")]);
     for is_old_first in [true, false] {
-        let mut asker = Asker::new();
-        let mut offers = [legacy(5, ALL, &old), legacy(7, ALL, &new)];
+        let mut client = Client::new();
+        let mut offers = [merge_chunk(5, ALL, &old), merge_chunk(7, ALL, &new)];
         if !is_old_first {
             offers.reverse();
         }
         for offer in offers.clone().into_iter().chain(offers) {
-            assert_eq!(asker.ask(offer), Answer::Inherited(Vec::new()));
+            assert_eq!(client.submit(offer), Answer::Inherited(Vec::new()));
         }
-        assert_eq!(asker.shown(), "a=2 c=2", "{is_old_first}");
+        assert_eq!(client.dump(), "a=2 c=2", "{is_old_first}");
     }
 }
 
 #[test]
-fn what_a_client_did_since_stands_whoever_offers_again() {
-    let mut asker = Asker::new();
+fn client_writes_survive_a_repeated_import() {
+    let mut client = Client::new();
     let old = [("a", "1"), ("b", "1"), ("c", "1")];
-    asker.run(vec![], vec![put("c", "own", Tie::Free)]);
-    let kept = asker.state.get(&key("c")).expect("it is there").1;
-    let standing = Standing {
+    client.run(vec![], vec![put("c", "own", LeaseBinding::Free)]);
+    let kept = client.state.get(&key("c")).expect("it is there").1;
+    let conflict = MergeConflict {
         key: key("c"),
         kept,
     };
-    let answer = asker.ask(legacy(5, ALL, &old));
-    assert_eq!(answer, Answer::Inherited(vec![standing]));
-    asker.run(
+    let answer = client.submit(merge_chunk(5, ALL, &old));
+    assert_eq!(answer, Answer::Inherited(vec![conflict]));
+    client.run(
         vec![],
-        vec![Step::Remove(key("a")), put("b", "own", Tie::Free)],
+        vec![Step::Remove(key("a")), put("b", "own", LeaseBinding::Free)],
     );
-    asker.run(vec![], vec![Step::Remove(key("c"))]);
-    for place in [5, 4, 7] {
-        let answer = asker.ask(legacy(place, ALL, &old));
+    client.run(vec![], vec![Step::Remove(key("c"))]);
+    for index in [5, 4, 7] {
+        let answer = client.submit(merge_chunk(index, ALL, &old));
         assert_eq!(answer, Answer::Inherited(Vec::new()));
-        assert_eq!(asker.shown(), "b=own", "{place}");
+        assert_eq!(client.dump(), "b=own", "{index}");
     }
 }
 
 #[test]
-fn what_does_not_fit_is_refused_whole_and_fits_later() {
-    let mut asker = Asker::new();
+fn oversized_chunk_is_refused_whole_and_fits_later() {
+    let mut client = Client::new();
     let large = "x".repeat(BYTES_MAX / 16);
     for number in 0..15 {
-        asker.run(
+        client.run(
             vec![],
-            vec![put(&format!("own{number}"), &large, Tie::Free)],
+            vec![put(&format!("own{number}"), &large, LeaseBinding::Free)],
         );
     }
-    let offer = legacy(5, ALL, &[("a", &large), ("b", "1")]);
-    assert_eq!(asker.ask(offer.clone()), Answer::Full);
-    assert_eq!(asker.state.get(&key("b")), None);
-    asker.run(vec![], vec![Step::Remove(key("own0"))]);
-    assert_eq!(asker.ask(offer), Answer::Inherited(Vec::new()));
-    assert!(asker.state.get(&key("a")).is_some() && asker.state.get(&key("b")).is_some());
+    let offer = merge_chunk(5, ALL, &[("a", &large), ("b", "1")]);
+    assert_eq!(client.submit(offer.clone()), Answer::Full);
+    assert_eq!(client.state.get(&key("b")), None);
+    client.run(vec![], vec![Step::Remove(key("own0"))]);
+    assert_eq!(client.submit(offer), Answer::Inherited(Vec::new()));
+    assert!(client.state.get(&key("a")).is_some() && client.state.get(&key("b")).is_some());
 }
 
 #[test]
-fn parts_of_several_logs_add_up_to_the_latest_of_each() {
-    let mut asker = Asker::new();
-    // The later one got no further than to its first part.
-    asker.ask(legacy(7, (None, Some("b")), &[("a", "2"), ("b", "2")]));
-    asker.ask(legacy(
+fn chunks_of_several_logs_give_the_latest_of_each_range() {
+    let mut client = Client::new();
+    // Only the first chunk of the later log arrives.
+    client.submit(merge_chunk(7, (None, Some("b")), &[("a", "2"), ("b", "2")]));
+    client.submit(merge_chunk(
         5,
         (None, Some("c")),
         &[("a", "1"), ("b", "1"), ("c", "1")],
     ));
-    asker.ask(legacy(5, (Some("c"), None), &[("d", "1"), ("e", "1")]));
-    assert_eq!(asker.shown(), "a=2 b=2 c=1 d=1 e=1");
-    asker.ask(legacy(6, (Some("b"), Some("d")), &[("d", "3")]));
-    assert_eq!(asker.shown(), "a=2 b=2 d=3 e=1");
-    asker.ask(legacy(7, (Some("b"), None), &[("c", "2"), ("e", "2")]));
-    assert_eq!(asker.shown(), "a=2 b=2 c=2 e=2");
-    let parts = &asker.state.legacies.rings[&ClusterId([1; 16])];
+    client.submit(merge_chunk(5, (Some("c"), None), &[("d", "1"), ("e", "1")]));
+    assert_eq!(client.dump(), "a=2 b=2 c=1 d=1 e=1");
+    client.submit(merge_chunk(6, (Some("b"), Some("d")), &[("d", "3")]));
+    assert_eq!(client.dump(), "a=2 b=2 d=3 e=1");
+    client.submit(merge_chunk(7, (Some("b"), None), &[("c", "2"), ("e", "2")]));
+    assert_eq!(client.dump(), "a=2 b=2 c=2 e=2");
+    let parts = &client.state.merges.rings[&ClusterId([1; 16])];
     assert_eq!(parts.count(), 1, "{parts:?}");
 }
 
 #[test]
-fn of_many_ended_rings_the_latest_are_remembered() {
-    let mut asker = Asker::new();
+fn only_the_latest_merged_rings_are_tracked() {
+    let mut client = Client::new();
     for ring in 0..20 {
-        let Request::Inherit(mut offer) = legacy(5, ALL, &[("a", "1")]) else {
+        let Request::Inherit(mut offer) = merge_chunk(5, ALL, &[("a", "1")]) else {
             panic!("an offer");
         };
         offer.ring = ClusterId([ring; 16]);
-        asker.ask(Request::Inherit(offer));
+        client.submit(Request::Inherit(offer));
     }
-    let legacies = &asker.state.legacies;
+    let legacies = &client.state.merges;
     let rings: Vec<_> = legacies.rings.keys().map(|ring| ring.0[0]).collect();
     assert_eq!(rings, (12..20).collect::<Vec<_>>());
     assert_eq!(legacies.keys.len(), 8);
-    assert_eq!(asker.shown(), "a=1");
+    assert_eq!(client.dump(), "a=1");
 }

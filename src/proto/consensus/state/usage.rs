@@ -1,9 +1,10 @@
-//! How much the keys hold, and how much a transaction would add. No entry's result depends on this.
+//! The usage of the strong keys, and how much a transaction would add. No entry's result depends on
+//! this.
 
 use std::collections::BTreeMap;
 
 use roundel_base::strong::capacity::Usage;
-use roundel_base::strong::request::{Step, Tie, Transaction};
+use roundel_base::strong::request::{LeaseBinding, Step, Transaction};
 
 use super::{State, size};
 
@@ -32,21 +33,23 @@ impl State {
         let (mut added, mut freed) = (Usage::default(), Usage::default());
         for step in steps {
             match step {
-                Step::Put(key, value, tie) => {
-                    written.insert(key, (Some(size(key, value)), *tie));
-                    added.leases |= u64::from(matches!(tie, Tie::Granted(_)));
+                Step::Put(key, value, binding) => {
+                    written.insert(key, (Some(size(key, value)), *binding));
+                    added.leases |= u64::from(matches!(binding, LeaseBinding::Granted(_)));
                 }
-                Step::Remove(key) => drop(written.insert(key, (None, Tie::Free))),
+                Step::Remove(key) => drop(written.insert(key, (None, LeaseBinding::Free))),
                 Step::Get(_) => {}
             }
         }
-        for (key, (bytes, tie)) in written {
+        for (key, (bytes, binding)) in written {
             added.keys += u64::from(bytes.is_some());
             added.bytes += bytes.unwrap_or(0) as u64;
             let Some(item) = self.items.get(key) else {
                 continue;
             };
-            let left = item.lease.filter(|lease| tie != Tie::Lease(*lease));
+            let left = item
+                .lease
+                .filter(|lease| binding != LeaseBinding::Lease(*lease));
             let ended = left.and_then(|lease| self.leases.get(&lease));
             freed.keys += 1;
             freed.bytes += item.bytes(key) as u64;

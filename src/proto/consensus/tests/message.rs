@@ -1,13 +1,13 @@
-//! One board, and the messages that it is sent.
+//! Tests that send individual messages to one board.
 
 use bytes::Bytes;
 
 use roundel_base::id::Id;
 use roundel_base::rng::seeded;
-use roundel_base::strong::{Ballot, Command, End, Entry, LogId, Snapshot, Voter, Voters};
+use roundel_base::strong::{Ballot, Command, Entry, LogId, LogPosition, Snapshot, Voter, Voters};
 use roundel_wire::peer::strong::Consensus;
 
-use crate::consensus::{Election, Event, Group, Kept, Log, Write};
+use crate::consensus::{DurableState, Election, Event, Group, Log, Write};
 
 fn id(board: u8) -> Id {
     Id::from_bytes([board; Id::BYTES])
@@ -39,19 +39,19 @@ fn entry(ballot: Ballot, command: Command) -> Entry {
     Entry { ballot, command }
 }
 
-/// Board 1 with a log, after it has heard the others.
+/// Creates board 1 with a log, after its check-in.
 fn board(election: Election, promised: Ballot, entries: Vec<Entry>) -> Group {
-    let kept = Kept {
+    let durable = DurableState {
         log: voter(1).log,
         promised,
         entries: Log::new(Snapshot::default(), entries),
     };
-    let mut group = Group::new(id(1), election, kept, [], [], seeded([0; 32], 0));
-    group.stop_asking();
+    let mut group = Group::new(id(1), election, durable, [], [], seeded([0; 32], 0));
+    group.end_check_in();
     group
 }
 
-/// Its card returns everything. What was written.
+/// Completes all pending writes and returns them.
 fn store(group: &mut Group) -> Vec<Write> {
     let mut writes = Vec::new();
     while let Some((ticket, batch)) = group.poll_store() {
@@ -67,9 +67,9 @@ fn sent(group: &mut Group) -> Vec<(Id, Consensus)> {
         .collect()
 }
 
-/// Board 1 stands for election. It has the first of three entries, board 2 has two more, of which
-/// the last has other boards vote.
-fn meet_a_better_log(election: Election, later: &[u8]) -> Group {
+/// Makes board 1 campaign. It has the first of three entries. Board 2 has two more, the last of
+/// which changes the voters.
+fn campaign_against_a_better_log(election: Election, later: &[u8]) -> Group {
     let first = ballot(1, 2);
     let log = vec![entry(first, voters(&[], &[1, 2, 3]))];
     let mut group = board(election, first, log);
@@ -80,7 +80,7 @@ fn meet_a_better_log(election: Election, later: &[u8]) -> Group {
         entry(first, Command::Begin),
         entry(first, voters(&[1, 2, 3], later)),
     ];
-    let end = End {
+    let end = LogPosition {
         ballot: first,
         place: 3,
     };
@@ -98,17 +98,17 @@ fn meet_a_better_log(election: Election, later: &[u8]) -> Group {
 }
 
 #[test]
-fn a_founder_decides_alone_and_sends_nothing() {
+fn founder_commits_alone_and_sends_nothing() {
     let mut rng = seeded([0; 32], 0);
-    let kept = Kept::founder(id(1), &mut rng);
-    let mut group = Group::new(id(1), Election::Paxos, kept, [], [], rng);
+    let durable = DurableState::founder(id(1), &mut rng);
+    let mut group = Group::new(id(1), Election::Paxos, durable, [], [], rng);
     group.campaign();
     store(&mut group);
     assert!(group.is_leading());
-    let place = group.act(Bytes::from_static(b"a")).expect("it leads");
-    assert!(group.decided() < place, "its card has not returned");
+    let index = group.propose(Bytes::from_static(b"a")).expect("it leads");
+    assert!(group.commit_index() < index, "its card has not returned");
     store(&mut group);
-    assert_eq!(group.decided(), place);
+    assert_eq!(group.commit_index(), index);
     assert!(group.read(7));
     assert_eq!(group.poll_event(), Some(Event::Read(7)));
     assert_eq!(sent(&mut group), []);
@@ -116,55 +116,55 @@ fn a_founder_decides_alone_and_sends_nothing() {
 }
 
 #[test]
-fn a_candidate_takes_a_better_log_over_or_gives_up() {
-    let group = meet_a_better_log(Election::Paxos, &[1, 2]);
+fn candidate_adopts_a_better_log_or_withdraws() {
+    let group = campaign_against_a_better_log(Election::Paxos, &[1, 2]);
     assert!(group.is_leading());
     assert_eq!(
         group.log().end().place,
         4,
         "three entries, and that it begins"
     );
-    let group = meet_a_better_log(Election::Raft, &[1, 2]);
+    let group = campaign_against_a_better_log(Election::Raft, &[1, 2]);
     assert!(!group.is_leading());
     assert_eq!(group.log().end().place, 1);
 }
 
-/// Boards 4 and 5 may have decided more than board 2 knows.
+/// Boards 4 and 5 may have committed more than board 2 knows.
 #[test]
-fn a_candidate_counts_those_who_vote_by_the_log_that_it_takes_over() {
-    let group = meet_a_better_log(Election::Paxos, &[3, 4, 5]);
+fn candidate_needs_a_quorum_of_the_adopted_log() {
+    let group = campaign_against_a_better_log(Election::Paxos, &[3, 4, 5]);
     assert!(!group.is_leading());
 }
 
 #[test]
-fn a_leader_decides_older_entries_with_one_of_its_own() {
-    let mut group = meet_a_better_log(Election::Paxos, &[1, 2, 3]);
+fn leader_commits_older_entries_with_one_of_its_own() {
+    let mut group = campaign_against_a_better_log(Election::Paxos, &[1, 2, 3]);
     store(&mut group);
-    let copied = |place| Consensus::Appended {
+    let copied = |index| Consensus::Appended {
         ballot: ballot(2, 1),
         voter: voter(2),
-        matched: Some(place),
+        matched: Some(index),
         hint: 0,
         round: 0,
     };
     group.handle(id(2), copied(3));
     assert_eq!(
-        group.decided(),
+        group.commit_index(),
         0,
         "another log can still displace what two boards have"
     );
     group.handle(id(2), copied(4));
-    assert_eq!(group.decided(), 4);
+    assert_eq!(group.commit_index(), 4);
 }
 
 #[test]
-fn of_another_log_nothing_stays_behind_a_snapshot() {
+fn snapshot_replaces_a_diverged_log() {
     let (old, new) = (ballot(1, 1), ballot(2, 2));
     let mut log = vec![entry(old, voters(&[], &[1, 2, 3]))];
     log.extend((0..5).map(|_| entry(old, Command::Act(Bytes::from_static(b"lost")))));
     let mut group = board(Election::Paxos, old, log);
     let snapshot = Snapshot {
-        end: End {
+        end: LogPosition {
             ballot: new,
             place: 3,
         },
@@ -186,10 +186,10 @@ fn of_another_log_nothing_stays_behind_a_snapshot() {
     assert_eq!(writes.last(), Some(&Write::Begin(snapshot, state)));
 }
 
-/// A message that no voter sends.
-fn senseless_messages(end: End) -> Vec<Consensus> {
+/// Builds messages that no correct voter sends.
+fn invalid_messages(end: LogPosition) -> Vec<Consensus> {
     let (ballot, voter) = (end.ballot, voter(2));
-    let far = End {
+    let far = LogPosition {
         ballot: self::ballot(u64::MAX, 9),
         place: u64::MAX,
     };
@@ -203,7 +203,7 @@ fn senseless_messages(end: End) -> Vec<Consensus> {
         decided: u64::MAX,
         round: u64::MAX,
     };
-    let start = End {
+    let start = LogPosition {
         ballot,
         place: u64::MAX,
     };
@@ -245,12 +245,12 @@ fn senseless_messages(end: End) -> Vec<Consensus> {
 }
 
 #[test]
-fn senseless_messages_change_nothing() {
+fn invalid_messages_change_nothing() {
     let first = ballot(1, 2);
     let log = vec![entry(first, voters(&[], &[1, 2, 3]))];
     let mut group = board(Election::Paxos, first, log);
     let before = group.log().clone();
-    for message in senseless_messages(before.end()) {
+    for message in invalid_messages(before.end()) {
         group.handle(id(2), message);
         store(&mut group);
         assert_eq!(group.log(), &before);

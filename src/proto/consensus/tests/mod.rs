@@ -1,6 +1,6 @@
-//! Random walks of five boards from a seed. Every step checks that nothing decided is lost.
+//! Seeded random walks of five boards. Every step checks that no committed entry is lost.
 //!
-//! `ROUNDEL_SEEDS` sets how many a run takes, `ROUNDEL_SEED` walks one.
+//! `ROUNDEL_SEEDS` sets the number of seeds, and `ROUNDEL_SEED` runs a single one.
 
 mod message;
 mod walk;
@@ -8,17 +8,17 @@ mod world;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use super::rule::{BROKEN, Rule};
+use super::safety::{BROKEN, SafetyRule};
 use world::{Fault, Stats, World};
 
-/// Each planted fault has to show within so many seeds.
+/// Each injected fault must be detected within this many seeds.
 const SEEDS_MAX: u64 = 2_000;
 
-fn number(name: &str) -> Option<u64> {
+fn env_number(name: &str) -> Option<u64> {
     std::env::var(name).ok()?.parse().ok()
 }
 
-/// Why the walk of a seed ended, if a check failed.
+/// Runs the walk of a seed. Returns the panic message if a check fails.
 fn walk(seed: u64, fault: Option<Fault>) -> Result<Stats, String> {
     let run = AssertUnwindSafe(|| World::new(seed, fault).walk());
     catch_unwind(run).map_err(|cause| {
@@ -29,10 +29,10 @@ fn walk(seed: u64, fault: Option<Fault>) -> Result<Stats, String> {
 }
 
 #[test]
-fn nothing_decided_is_lost() {
-    let seeds = match number("ROUNDEL_SEED") {
+fn no_committed_entry_is_lost() {
+    let seeds = match env_number("ROUNDEL_SEED") {
         Some(seed) => seed..=seed,
-        None => 1..=number("ROUNDEL_SEEDS").unwrap_or(500),
+        None => 1..=env_number("ROUNDEL_SEEDS").unwrap_or(500),
     };
     let mut total = Stats::default();
     for seed in seeds.clone() {
@@ -48,24 +48,24 @@ fn nothing_decided_is_lost() {
     }
 }
 
-/// The seed that shows a fault, and what it showed.
-fn find(fault: Option<Fault>) -> Option<(u64, String)> {
-    let most = number("ROUNDEL_SEEDS").unwrap_or(SEEDS_MAX);
+/// Returns the first seed that fails, with its message.
+fn find_failing_seed(fault: Option<Fault>) -> Option<(u64, String)> {
+    let most = env_number("ROUNDEL_SEEDS").unwrap_or(SEEDS_MAX);
     (1..=most).find_map(|seed| walk(seed, fault).err().map(|why| (seed, why)))
 }
 
 #[test]
-fn every_broken_rule_is_noticed() {
+fn every_disabled_safety_rule_is_detected() {
     for rule in [
-        Rule::CastingVote,
-        Rule::BothMajorities,
-        Rule::NoneAhead,
-        Rule::OwnCopyKept,
-        Rule::OwnBallotCounted,
-        Rule::ReadsConfirmed,
+        SafetyRule::CastingVote,
+        SafetyRule::BothMajorities,
+        SafetyRule::NoneAhead,
+        SafetyRule::OwnCopyDurable,
+        SafetyRule::OwnBallotCounted,
+        SafetyRule::ReadsConfirmed,
     ] {
         BROKEN.set(Some(rule));
-        let found = find(None);
+        let found = find_failing_seed(None);
         BROKEN.set(None);
         println!("{rule:?}: {found:?}");
         assert!(found.is_some(), "nobody noticed that {rule:?} was broken");
@@ -73,9 +73,9 @@ fn every_broken_rule_is_noticed() {
 }
 
 #[test]
-fn every_fault_of_a_driver_is_noticed() {
+fn every_driver_fault_is_detected() {
     for fault in [Fault::SentEarly, Fault::StartedAlone, Fault::LostLogVotes] {
-        let found = find(Some(fault));
+        let found = find_failing_seed(Some(fault));
         println!("{fault:?}: {found:?}");
         assert!(found.is_some(), "nobody noticed {fault:?}");
     }

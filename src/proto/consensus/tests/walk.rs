@@ -1,4 +1,4 @@
-//! What happens in a walk, step by step.
+//! The random steps of a walk.
 
 use roundel_base::rng::RngExt;
 use roundel_base::strong::{Voter, Voters};
@@ -8,11 +8,11 @@ use crate::consensus::voters::Quorum;
 use crate::consensus::{Election, Group};
 
 const STEPS: usize = 1_500;
-/// Entries and ballots of a walk: more of them show nothing new.
-const PLACES_MAX: u64 = 25;
+/// Bounds on the entries and ballots of a walk. More of them would show nothing new.
+const INDEX_MAX: u64 = 25;
 const ROUNDS_MAX: u64 = 40;
 
-/// What a board has, for whoever looks into a seed.
+/// Describes a board's state, for debugging a seed.
 fn summary(group: &Group) -> String {
     let (voters, since) = group.log().voters();
     let boards = |voters: &[Voter]| -> Vec<_> {
@@ -27,14 +27,14 @@ fn summary(group: &Group) -> String {
         end.place,
         end.ballot.round,
         end.ballot.board.short(),
-        group.decided(),
+        group.commit_index(),
         boards(&voters.now),
         boards(&voters.before),
     )
 }
 
 impl World {
-    /// Random steps, then rest: does it go on?
+    /// Runs random steps, then ends all faults and checks that the group makes progress.
     pub fn walk(mut self) -> Stats {
         for _ in 0..STEPS {
             self.step();
@@ -52,14 +52,14 @@ impl World {
 
     fn is_full(&self, node: usize) -> bool {
         let group = self.nodes[node].group.as_ref();
-        !self.calm && group.is_some_and(|group| group.log().end().place > PLACES_MAX)
+        !self.calm && group.is_some_and(|group| group.log().end().place > INDEX_MAX)
     }
 
-    fn act(&mut self, node: usize) {
+    fn propose(&mut self, node: usize) {
         if !self.is_full(node) {
             self.next += 1;
             let change = self.next.to_be_bytes().to_vec();
-            self.group(node, |group| group.act(change.into()));
+            self.group(node, |group| group.propose(change.into()));
         }
     }
 
@@ -76,8 +76,8 @@ impl World {
         }
     }
 
-    /// Other voters: any boards whose logs have caught up, or that vote now.
-    fn choose(&mut self, node: usize) {
+    /// Picks new voters among the boards that have caught up or that vote now.
+    fn change_voters(&mut self, node: usize) {
         let Some(group) = self.nodes[node]
             .group
             .as_ref()
@@ -85,30 +85,32 @@ impl World {
         else {
             return;
         };
-        let mut able = group.able();
+        let mut eligible = group.eligible_voters();
         let now = &group.log().voters().0.now;
-        able.extend(
+        eligible.extend(
             now.iter()
-                .filter(|voter| !able.contains(voter))
+                .filter(|voter| !eligible.contains(voter))
                 .copied()
                 .collect::<Vec<_>>(),
         );
-        // What a lying card has must be on two others.
+        // An entry on a disk that lies about syncs must also be on two others.
         let least = if self.liar.is_some() { 2 } else { 1 };
         if least == 1 && self.below(4) == 0 {
-            self.group(node, Group::drop_second);
+            self.group(node, Group::drop_second_voter);
             return;
         }
         let want = self.rng.random_range(least..=NODES);
         let mut chosen: Vec<Voter> = Vec::new();
-        while chosen.len() < want && !able.is_empty() {
-            let index = self.below(able.len());
-            let voter = able.swap_remove(index);
+        while chosen.len() < want && !eligible.is_empty() {
+            let index = self.below(eligible.len());
+            let voter = eligible.swap_remove(index);
             if chosen.iter().all(|other| other.board != voter.board) {
                 chosen.push(voter);
             }
         }
-        if chosen.len() >= least && self.group(node, |group| group.choose(chosen)) == Some(true) {
+        if chosen.len() >= least
+            && self.group(node, |group| group.change_voters(chosen)) == Some(true)
+        {
             self.stats.changes += 1;
         }
     }
@@ -116,13 +118,14 @@ impl World {
     fn compact(&mut self, node: usize) {
         let applied = self.nodes[node].applied;
         if applied > 0 {
-            let place = self.rng.random_range(1..=applied);
-            self.group(node, |group| group.compact(place));
+            let index = self.rng.random_range(1..=applied);
+            self.group(node, |group| group.compact(index));
         }
     }
 
-    /// Everything decided is on another card as well, and the group can do without this log.
-    fn may_forget(&self, node: usize) -> bool {
+    /// Whether every committed entry is also on another disk, and the group can do without this
+    /// log.
+    fn may_lose_log(&self, node: usize) -> bool {
         let end = self.decided.len() as u64;
         let ballot = self.decided.last().map(|(entry, _)| entry.ballot);
         let others = (0..NODES).filter(|other| *other != node);
@@ -138,18 +141,18 @@ impl World {
         let node = self.below(NODES);
         match self.below(1_000) {
             0..600 => self.deliver(),
-            600..790 if self.restless && self.below(12) == 0 => self.campaign(node),
+            600..790 if self.campaigns_often && self.below(12) == 0 => self.campaign(node),
             600..790 => self.sync(node),
             790..810 => self.campaign(node),
-            810..860 => self.act(node),
-            860..885 => self.choose(node),
+            810..860 => self.propose(node),
+            860..885 => self.change_voters(node),
             885..910 => self.read(node),
             910..940 => {
-                self.group(node, Group::send_again);
+                self.group(node, Group::retransmit);
             }
-            // A liar is damaged alone: the others run then.
+            // Only the lying board crashes in such a walk; the others keep running.
             940..950 if self.liar.is_none_or(|liar| liar == node) => {
-                let forgets = self.forgets && self.below(6) == 0 && self.may_forget(node);
+                let forgets = self.loses_logs && self.below(6) == 0 && self.may_lose_log(node);
                 self.crash(node, forgets);
             }
             950..975 => self.start(node),
@@ -166,17 +169,18 @@ impl World {
                 self.net.swap_remove(index);
             }
             996..998 => self.compact(node),
-            998.. => self.ask(node),
+            998.. => self.check_in(node),
             _ => {}
         }
     }
 
-    fn ask(&mut self, node: usize) {
+    fn check_in(&mut self, node: usize) {
         let voters = self.voters();
-        self.group(node, |group| group.ask(voters));
+        self.group(node, |group| group.send_check_in(voters));
     }
 
-    /// Every fault ends: writes go on, unless so many logs were lost that nobody may decide.
+    /// Ends all faults. Writes must then commit, unless so many logs were lost that there is no
+    /// quorum.
     fn settle(&mut self) {
         self.calm = true;
         self.cut.clear();
@@ -187,7 +191,7 @@ impl World {
         for round in 0..120 {
             if round == 40 {
                 (0..NODES).for_each(|node| {
-                    self.group(node, Group::stop_asking);
+                    self.group(node, Group::end_check_in);
                 });
             }
             if round == 60 {
@@ -200,10 +204,10 @@ impl World {
                     0..65 => self.deliver(),
                     65..95 => self.sync(node),
                     95..97 => {
-                        self.group(node, Group::send_again);
+                        self.group(node, Group::retransmit);
                     }
-                    97 => self.act(node),
-                    _ => self.ask(node),
+                    97 => self.propose(node),
+                    _ => self.check_in(node),
                 }
             }
             if self.acked > before + 2 {
@@ -218,14 +222,14 @@ impl World {
         let groups = self.nodes.iter().filter_map(|node| node.group.as_ref());
         let boards: Vec<_> = groups.map(summary).collect();
         assert!(
-            self.is_lost(),
+            self.has_lost_quorum(),
             "stuck although a quorum is there: {boards:#?}"
         );
         self.stats.stopped += 1;
     }
 
-    /// The logs that are left are no quorum of those who vote, or of a change under way.
-    fn is_lost(&self) -> bool {
+    /// Whether the remaining logs are no quorum of the voters, or of a change in progress.
+    fn has_lost_quorum(&self) -> bool {
         let groups: Vec<_> = self
             .nodes
             .iter()
@@ -234,7 +238,7 @@ impl World {
         let left: Vec<_> = groups.iter().map(|group| group.voter()).collect();
         let has = |voter: &Voter| left.contains(voter);
         let mut voters = groups.iter().map(|group| group.log().voters().0);
-        let decide = |voters: &Voters| voters.is_quorum(has) && voters.is_safe(has);
+        let decide = |voters: &Voters| voters.is_quorum(has) && voters.is_redundant(has);
         !voters.all(|voters| voters.now.is_empty() || decide(voters))
     }
 }

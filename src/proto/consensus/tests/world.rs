@@ -1,4 +1,4 @@
-//! Five boards, the network between them and their cards.
+//! A simulation of five boards, the network between them and their disks.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -10,24 +10,24 @@ use roundel_base::strong::{Ballot, Command, Entry, LogId, Voter, Voters};
 use roundel_wire::peer::strong::Consensus;
 
 use crate::consensus::voters::Quorum;
-use crate::consensus::{Election, Event, Group, Kept, Log, Send, Write};
+use crate::consensus::{DurableState, Election, Event, Group, Log, Send, Write};
 
 pub const NODES: usize = 5;
-/// Messages under way. What comes on top of them is lost.
+/// The maximum number of messages in flight. Further ones are dropped.
 const NET_MAX: usize = 60;
 
-/// A fault of whoever drives the machine.
+/// A fault injected into the driver of the machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
-    /// Messages do not wait for the card.
+    /// Messages are sent before the writes that they depend on are durable.
     SentEarly,
-    /// A board that starts does not ask the others.
+    /// A starting board skips its check-in.
     StartedAlone,
-    /// A log that was lost comes back under its name.
+    /// A lost log comes back under its old id.
     LostLogVotes,
 }
 
-/// What has happened.
+/// Counts of what happened in a walk.
 #[derive(Clone, Debug, Default)]
 pub struct Stats {
     pub decided: u64,
@@ -61,7 +61,7 @@ impl Stats {
         }
     }
 
-    /// Everything happened that the walks are there for.
+    /// Whether every event that the walks should cover has occurred.
     pub fn is_eventful(&self) -> bool {
         self.clone().all()[..7].iter().all(|count| **count > 0)
     }
@@ -74,18 +74,18 @@ pub struct Packet {
 }
 
 pub struct Node {
-    /// None: it is off.
+    /// `None` while the board is off.
     pub group: Option<Group>,
     pub election: Election,
-    pub disk: Kept,
-    /// What the keys of the disk's snapshot are.
+    pub disk: DurableState,
+    /// The state of the keys in the disk's snapshot.
     pub snapshot: u64,
     pub writes: VecDeque<(u64, Vec<Write>)>,
     pub held: Vec<Send>,
-    /// The keys: a sum of all entries up to this place.
+    /// The last applied index. `keys` is a hash of all entries up to it.
     pub applied: u64,
     pub keys: u64,
-    /// What was acknowledged when each read began.
+    /// The acknowledged index at the start of each read.
     pub reads: BTreeMap<u64, u64>,
     pub led: Ballot,
     pub lies: bool,
@@ -93,7 +93,7 @@ pub struct Node {
 }
 
 impl Node {
-    fn new(disk: Kept, election: Election) -> Self {
+    fn new(disk: DurableState, election: Election) -> Self {
         Node {
             group: None,
             election,
@@ -116,14 +116,14 @@ pub struct World {
     pub nodes: Vec<Node>,
     pub net: Vec<Packet>,
     pub cut: BTreeSet<(usize, usize)>,
-    /// What was decided, wherever that was seen first, and the keys after each entry.
+    /// The committed entries as first seen on any board, each with the state of the keys after it.
     pub decided: Vec<(Entry, u64)>,
     pub acked: u64,
     pub next: u64,
     pub fault: Option<Fault>,
-    pub forgets: bool,
+    pub loses_logs: bool,
     pub liar: Option<usize>,
-    pub restless: bool,
+    pub campaigns_often: bool,
     pub calm: bool,
     pub stats: Stats,
 }
@@ -136,7 +136,7 @@ fn node(id: Id) -> usize {
     usize::from(id.as_bytes()[0]) - 1
 }
 
-/// The keys after an entry: anything that depends on all entries and on their order.
+/// Returns the state after an entry: a hash that depends on all entries and on their order.
 fn apply(keys: u64, entry: &Entry) -> u64 {
     let text = format!("{entry:?}");
     text.bytes().fold(keys, |sum, byte| {
@@ -157,7 +157,7 @@ impl World {
         let mut rng = seeded([0; 32], seed);
         let has_liar = fault == Some(Fault::StartedAlone) || rng.random_ratio(1, 3);
         let liar = has_liar.then(|| rng.random_range(0..NODES));
-        // What only a lying card has nobody can keep.
+        // An entry that only a lying disk has cannot be preserved.
         let size = match liar {
             Some(_) => rng.random_range(2..4),
             None => rng.random_range(1..5),
@@ -183,7 +183,7 @@ impl World {
             let votes = node < size;
             let adopts = style == 0 || style == 2 && rng.random();
             let entries = votes.then(|| entry.clone());
-            let disk = Kept {
+            let disk = DurableState {
                 log: logs[node],
                 promised: if votes { first } else { Ballot::default() },
                 entries: Log::new(Default::default(), entries),
@@ -207,16 +207,16 @@ impl World {
             acked: 0,
             next: 0,
             fault,
-            forgets: !has_liar && rng.random(),
+            loses_logs: !has_liar && rng.random(),
             liar,
-            restless: rng.random_ratio(1, 3),
+            campaigns_often: rng.random_ratio(1, 3),
             calm: false,
             stats: Stats::default(),
             rng,
         };
         for node in 0..NODES {
             world.start(node);
-            world.group(node, Group::stop_asking);
+            world.group(node, Group::end_check_in);
         }
         world
     }
@@ -225,26 +225,26 @@ impl World {
         self.rng.random_range(0..count)
     }
 
-    /// Has a board that is on do something, and carries out what it asks.
+    /// Runs an action on a running board and processes its outputs.
     pub fn group<T>(&mut self, node: usize, act: impl FnOnce(&mut Group) -> T) -> Option<T> {
         let done = act(self.nodes[node].group.as_mut()?);
-        self.turn(node);
+        self.process_outputs(node);
         Some(done)
     }
 
-    fn turn(&mut self, node: usize) {
-        self.follow(node);
+    fn process_outputs(&mut self, node: usize) {
+        self.apply_committed(node);
         let Some(mut group) = self.nodes[node].group.take() else {
             return;
         };
         while let Some((ticket, writes)) = group.poll_store() {
             for write in &writes {
                 if let Write::Begin(snapshot, state) = write {
-                    let place = snapshot.end.place;
-                    (self.nodes[node].applied, self.nodes[node].keys) = (place, keys_from(state));
+                    let index = snapshot.end.place;
+                    (self.nodes[node].applied, self.nodes[node].keys) = (index, keys_from(state));
                     self.check_keys(node);
-                    match place {
-                        0 => self.lose(node),
+                    match index {
+                        0 => self.on_log_voided(node),
                         _ => self.stats.installed += 1,
                     }
                 }
@@ -255,7 +255,7 @@ impl World {
             match event {
                 Event::Read(number) => {
                     let acked = self.nodes[node].reads.remove(&number);
-                    let (seen, acked) = (group.decided(), acked.expect("it was asked for"));
+                    let (seen, acked) = (group.commit_index(), acked.expect("it was asked for"));
                     assert!(
                         seen >= acked,
                         "a read of {seen} after {acked} was acknowledged"
@@ -278,11 +278,11 @@ impl World {
             }
         }
         self.nodes[node].group = Some(group);
-        self.follow(node);
+        self.apply_committed(node);
     }
 
-    /// A log is void only if its card had lied.
-    fn lose(&mut self, node: usize) {
+    /// Checks that a log is voided only if its disk lied about a sync.
+    fn on_log_voided(&mut self, node: usize) {
         assert!(self.nodes[node].lied, "an honest card lost its vote");
         self.stats.void += 1;
     }
@@ -295,20 +295,20 @@ impl World {
         }
     }
 
-    /// Applies what a board knows to be decided, and compares it with what others know.
-    fn follow(&mut self, node: usize) {
+    /// Applies a board's committed entries and compares them with those of the other boards.
+    fn apply_committed(&mut self, node: usize) {
         let Some(group) = &self.nodes[node].group else {
             return;
         };
         let (mut applied, mut keys) = (self.nodes[node].applied, self.nodes[node].keys);
         if group.log().start().end.place > applied {
-            // The state of a snapshot comes with the next writes.
+            // The state of a snapshot arrives with the next writes.
             return;
         }
-        if group.decided() > self.decided.len() as u64 {
+        if group.commit_index() > self.decided.len() as u64 {
             self.check_better_logs(group);
         }
-        while applied < group.decided() {
+        while applied < group.commit_index() {
             let entry = group.log().entry(applied + 1).expect("it is not applied");
             keys = apply(keys, entry);
             match self.decided.get(applied as usize) {
@@ -332,23 +332,23 @@ impl World {
         (self.nodes[node].applied, self.nodes[node].keys) = (applied, keys);
     }
 
-    /// Whoever leads has everything that earlier ballots decided.
+    /// Checks that a leader has every entry that earlier ballots committed.
     fn check_leader(&self, group: &Group, ballot: Ballot) {
         let start = group.log().start().end.place;
-        for (place, (entry, _)) in (1..).zip(&self.decided) {
-            let has = place <= start || group.log().entry(place) == Some(entry);
+        for (index, (entry, _)) in (1..).zip(&self.decided) {
+            let has = index <= start || group.log().entry(index) == Some(entry);
             assert!(
                 has || entry.ballot >= ballot,
-                "a leader lacks {place}, which was decided"
+                "a leader lacks {index}, which was decided"
             );
         }
     }
 
-    /// A log that would beat the last decided entry in an election has that entry.
+    /// Checks that any log that would beat the last committed entry in an election has that entry.
     fn check_better_logs(&self, group: &Group) {
         let decided = group
             .log()
-            .end_at(group.decided())
+            .end_at(group.commit_index())
             .expect("it is in the log");
         for log in self.nodes.iter().map(|node| &node.disk.entries) {
             let has = log.ballot(decided.place) == Some(decided.ballot);
@@ -357,12 +357,12 @@ impl World {
     }
 
     fn check_keys(&self, node: usize) {
-        let place = self.nodes[node].applied as usize;
-        let keys = place.checked_sub(1).map_or(0, |last| self.decided[last].1);
-        assert_eq!(self.nodes[node].keys, keys, "other keys at {place}");
+        let index = self.nodes[node].applied as usize;
+        let keys = index.checked_sub(1).map_or(0, |last| self.decided[last].1);
+        assert_eq!(self.nodes[node].keys, keys, "other keys at {index}");
     }
 
-    /// The card returns some of its writes.
+    /// Completes some of a board's pending writes.
     pub fn sync(&mut self, node: usize) {
         let waiting = self.nodes[node].writes.len();
         if waiting == 0 {
@@ -371,7 +371,7 @@ impl World {
         let count = 1 + self.below(waiting);
         let done: Vec<_> = self.nodes[node].writes.drain(..count).collect();
         let last = done[count - 1].0;
-        self.keep(node, done);
+        self.persist(node, done);
         let held = std::mem::take(&mut self.nodes[node].held);
         let (free, held) = held.into_iter().partition(|send| send.after <= Some(last));
         self.nodes[node].held = held;
@@ -388,7 +388,7 @@ impl World {
         }
     }
 
-    fn keep(&mut self, node: usize, batches: Vec<(u64, Vec<Write>)>) {
+    fn persist(&mut self, node: usize, batches: Vec<(u64, Vec<Write>)>) {
         if self.nodes[node].lies {
             return;
         }
@@ -400,8 +400,8 @@ impl World {
                     disk.entries.cut(end.place);
                     assert_eq!(end, disk.entries.end(), "it ends there");
                 }
-                Write::Entry(place, entry) => {
-                    assert_eq!(place, disk.entries.end().place + 1, "no place is left out");
+                Write::Entry(index, entry) => {
+                    assert_eq!(index, disk.entries.end().place + 1, "no place is left out");
                     disk.entries.push(entry);
                 }
                 Write::Compact(snapshot) => {
@@ -417,21 +417,21 @@ impl World {
         }
     }
 
-    pub fn crash(&mut self, node: usize, forgets: bool) {
+    pub fn crash(&mut self, node: usize, loses_logs: bool) {
         if self.nodes[node].group.take().is_none() {
             return;
         }
         let waiting = self.nodes[node].writes.len();
         let count = self.below(waiting + 1);
         let done = self.nodes[node].writes.drain(..count).collect();
-        self.keep(node, done);
+        self.persist(node, done);
         let state = &mut self.nodes[node];
         state.writes.clear();
         state.held.clear();
         state.reads.clear();
-        if forgets {
+        if loses_logs {
             let log = state.disk.log;
-            state.disk = Kept::empty(&mut self.rng);
+            state.disk = DurableState::empty(&mut self.rng);
             state.snapshot = 0;
             if self.fault == Some(Fault::LostLogVotes) {
                 state.disk.log = log;
@@ -440,7 +440,7 @@ impl World {
         }
     }
 
-    /// Who votes by the newest roster.
+    /// Returns the voters of the latest committed configuration.
     pub fn voters(&self) -> Vec<Id> {
         let changes = self.decided.iter().rev();
         let mut changes = changes.filter_map(|(entry, _)| match &entry.command {
@@ -457,24 +457,24 @@ impl World {
         let voters = self.voters();
         let rng = seeded([1; 32], self.rng.random());
         let state = &mut self.nodes[node];
-        let kept = state.disk.clone();
+        let durable = state.disk.clone();
         state.lies = false;
-        state.led = kept.promised;
-        (state.applied, state.keys) = (kept.entries.start().end.place, state.snapshot);
+        state.led = durable.promised;
+        (state.applied, state.keys) = (durable.entries.start().end.place, state.snapshot);
         let boards = (0..NODES).map(id);
         state.group = Some(Group::new(
             id(node),
             state.election,
-            kept,
+            durable,
             boards,
             voters,
             rng,
         ));
         self.check_keys(node);
-        // Five seconds are over before anybody answers.
+        // The check-in times out before any board replies.
         let is_alone = self.liar.is_none() && self.rng.random();
         match is_alone || self.fault == Some(Fault::StartedAlone) {
-            true => self.group(node, Group::stop_asking),
+            true => self.group(node, Group::end_check_in),
             false => self.group(node, |_| {}),
         };
     }

@@ -1,23 +1,24 @@
-//! One-time codes: a member makes one, a person carries it to a new board, and whoever proves it is
-//! given the key.
+//! One-time join codes. A member generates a code, a person enters it on a new board, and the board
+//! that proves it receives the cluster key.
 //!
 //! ```text
 //! newcomer                                     member
-//!            ──────────── share ───────────▶   an attempt is spent
+//!            ──────────── share ───────────▶   one attempt is used
 //!            ◀─────────── share ────────────
-//!            ──────────── tag ─────────────▶   right: the code is void, the newcomer is let in
-//!            ◀────── tag, or refused ───────   wrong: the attempt stays spent
+//!            ──────────── tag ─────────────▶   right: code consumed, newcomer admitted
+//!            ◀────── tag, or refused ───────   wrong: the attempt stays used
 //! ```
 //!
-//! Start: [`Codes::make`] on the member, [`Codes::enter`] on the newcomer. The stranger commits to
-//! its guess before it learns anything, and the attempt is spent when the member's share goes out,
-//! so that whoever breaks off has tried as well: [`limit::JOIN_CODE_ATTEMPTS`] guesses over all
-//! links together. A newcomer shows its tag to as many boards at most, to each once: a false member
-//! learns whether one guess of its own was right.
+//! The exchange starts with [`Codes::make`] on the member and [`Codes::enter`] on the newcomer. The
+//! newcomer commits to its guess before it learns anything. An attempt is used up when the member
+//! sends its share, so an aborted exchange counts too. This allows [`limit::JOIN_CODE_ATTEMPTS`]
+//! guesses in total over all links. A newcomer sends its tag to at most that many boards, once
+//! each, because a fake member learns whether one guess of its own was right.
 //!
-//! End: a code is void once a board has proved it, [`limit::JOIN_CODE_TIME`] after it was made, or
-//! when another is made; used up, it is remembered as that until then. It is in memory only, and
-//! lives on the board that made it. What goes over the wire is `security/spake2`'s.
+//! A code becomes invalid when a board has proved it, [`limit::JOIN_CODE_TIME`] after it was
+//! generated, or when another is generated. A code without attempts left is reported as used up
+//! until then. Codes exist only in the memory of the board that generated them. `security/spake2`
+//! defines the values on the wire.
 
 use std::collections::BTreeSet;
 
@@ -32,170 +33,177 @@ use roundel_base::time::Time;
 use roundel_security::spake2::{Agreed, Exchange, Parties, RANDOM_BYTES, Role};
 use roundel_wire::peer::CodeStep;
 
-/// The codes of one board: the one it made, and the one that was entered here.
+/// The codes of one board: the one it generated and the one that was entered on it.
 #[derive(Debug, Default)]
 pub struct Codes {
     serial: u64,
-    made: Option<Made>,
-    entered: Option<Entered>,
+    generated: Option<GeneratedCode>,
+    entered: Option<EnteredCode>,
 }
 
 #[derive(Debug)]
-struct Made {
-    /// Exchanges under an older code end with it.
+struct GeneratedCode {
+    /// Identifies the code, so that exchanges under an older one fail.
     serial: u64,
-    /// None: every attempt is spent.
+    /// `None` once all attempts are used.
     code: Option<JoinCode>,
     until: Time,
-    left: u8,
+    attempts_left: u8,
 }
 
 #[derive(Debug)]
-struct Entered {
-    /// Exchanges under an older code end with it.
+struct EnteredCode {
+    /// Identifies the code, so that exchanges under an older one fail.
     serial: u64,
     code: JoinCode,
-    /// Boards that were shown a tag.
-    shown: BTreeSet<Id>,
+    /// The boards to which a tag was sent.
+    tried_members: BTreeSet<Id>,
     proved: Option<Id>,
     verdict: Option<Verdict>,
 }
 
-/// How far a link is with proving a code.
+/// The state of the code exchange on one link.
 #[derive(Debug)]
 pub enum Proof {
-    /// This newcomer has sent its share.
+    /// This board is the newcomer and has sent its share.
     Offered {
-        /// Of which code.
+        /// The serial number of the code.
         serial: u64,
-        /// Its side.
+        /// This board's side of the SPAKE2 exchange.
         exchange: Box<Exchange>,
     },
-    /// This newcomer has shown its tag.
+    /// This board is the newcomer and has sent its tag.
     Shown {
-        /// Of which code.
+        /// The serial number of the code.
         serial: u64,
-        /// What the member's tag is to be.
+        /// Verifies the member's tag.
         agreed: Agreed,
     },
-    /// This member has sent its share and awaits a tag.
+    /// This board is the member, has sent its share and is waiting for a tag.
     Awaiting {
-        /// Of which code.
+        /// The serial number of the code.
         serial: u64,
-        /// What the tag is to be.
+        /// Verifies the newcomer's tag.
         agreed: Agreed,
     },
-    /// This member has said its last word.
+    /// This board is the member and has sent its final message.
     Over,
 }
 
-/// What a step of the other side led to.
+/// The action to take after a message of the exchange.
 #[derive(Debug)]
 pub enum Step {
-    /// Send this and wait for more.
+    /// Store the new state, send the message and wait for the next.
     Send(Proof, CodeStep),
-    /// The newcomer has the code: send this, and let it in.
+    /// The newcomer has proved the code. Send the message and admit it.
     LetIn(CodeStep),
-    /// The member has the code that was entered: its key is to be taken.
+    /// The member has proved the entered code. Accept its key.
     Proved,
-    /// The newcomer is not let in: send this, and nothing after it.
+    /// The newcomer is refused. Send the message and nothing further.
     Refuse(CodeStep),
-    /// The link has done, and is to be closed.
+    /// The exchange is over. Close the link.
     End,
 }
 
-/// Why the code that was entered has not let this board in so far.
+/// The reason why the entered code has not admitted this board so far.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// A board has another code; it says how many attempts are left, if it says anything.
+    /// A member has a different code.
     Wrong {
-        /// Attempts.
+        /// The remaining attempts, if the member reported them.
         left: Option<u8>,
     },
-    /// A board had a code when it was asked, and has none any more.
+    /// A member had a code at the hello, but no longer has one.
     UsedUp,
 }
 
 impl Codes {
-    /// A code that this board made; it replaces the one before.
+    /// Activates a code that this board generated, replacing the previous one.
     pub fn make(&mut self, now: Time, code: JoinCode) {
         self.serial += 1;
-        self.made = Some(Made {
+        self.generated = Some(GeneratedCode {
             serial: self.serial,
             code: Some(code),
             until: now + limit::JOIN_CODE_TIME,
-            left: limit::JOIN_CODE_ATTEMPTS,
+            attempts_left: limit::JOIN_CODE_ATTEMPTS,
         });
     }
 
-    /// Voids the code that this board made.
+    /// Cancels the code that this board generated.
     pub fn cancel_made(&mut self) {
-        self.made = None;
+        self.generated = None;
     }
 
-    /// The code that this board made, in figures.
+    /// Returns the status of the code that this board generated.
     pub fn view(&self, now: Time) -> Option<CodeView> {
-        let made = self.made.as_ref().filter(|made| now < made.until)?;
+        let generated = self
+            .generated
+            .as_ref()
+            .filter(|generated| now < generated.until)?;
         Some(CodeView {
-            left: made.until.since(now),
-            attempts: made.left,
+            left: generated.until.since(now),
+            attempts: generated.attempts_left,
         })
     }
 
-    /// Newcomers may try: this board made a code that is not used up. Whether its time is over is
-    /// looked at when one does.
+    /// Returns whether this board has generated a code with attempts left. Expiry is checked only
+    /// when a newcomer tries it.
     pub fn is_open(&self) -> bool {
-        self.made.as_ref().is_some_and(|made| made.code.is_some())
+        self.generated
+            .as_ref()
+            .is_some_and(|generated| generated.code.is_some())
     }
 
-    /// A person entered a code here; it replaces the one before.
+    /// Stores a code that a person entered on this board, replacing the previous one.
     pub fn enter(&mut self, code: JoinCode) {
         self.serial += 1;
-        self.entered = Some(Entered {
+        self.entered = Some(EnteredCode {
             serial: self.serial,
             code,
-            shown: BTreeSet::new(),
+            tried_members: BTreeSet::new(),
             proved: None,
             verdict: None,
         });
     }
 
-    /// A code was entered here and is being tried, or was proved.
+    /// Returns whether a code was entered here and is being tried or has been proved.
     pub fn is_entered(&self) -> bool {
         self.entered.is_some()
     }
 
-    /// The entered code is not tried any more.
-    pub fn leave_off(&mut self) {
+    /// Stops trying the entered code.
+    pub fn cancel_entered(&mut self) {
         self.entered = None;
     }
 
-    /// The board that proved to have the code that was entered.
+    /// Returns the member that proved the entered code.
     pub fn proved(&self) -> Option<Id> {
         self.entered.as_ref()?.proved
     }
 
-    /// What came of the code that was entered, as far as a board said it.
+    /// Returns why the entered code has failed so far, if known.
     pub fn verdict(&self) -> Option<Verdict> {
         self.entered.as_ref()?.verdict
     }
 
-    /// The entered code may be tried with this board: it has not been, and few others have.
+    /// Returns whether the entered code may be tried with this member: once per member, and with a
+    /// limited number of members.
     pub fn may_try(&self, member: &Id) -> bool {
         self.entered.as_ref().is_some_and(|entered| {
             entered.proved.is_none()
-                && !entered.shown.contains(member)
-                && entered.shown.len() < usize::from(limit::JOIN_CODE_ATTEMPTS)
+                && !entered.tried_members.contains(member)
+                && entered.tried_members.len() < usize::from(limit::JOIN_CODE_ATTEMPTS)
         })
     }
 
-    /// Begins to try the entered code on a link; none: it is not to be tried there.
+    /// Starts the exchange for the entered code on a link. Returns `None` if it may not be tried
+    /// with that member.
     pub fn begin(&self, parties: Parties, rng: &mut Rng) -> Option<(Proof, CodeStep)> {
         let entered = self.entered.as_ref()?;
         if !self.may_try(&parties.member) {
             return None;
         }
-        let exchange = Exchange::new(Role::Newcomer, &entered.code, parties, &draw(rng));
+        let exchange = Exchange::new(Role::Newcomer, &entered.code, parties, &random_bytes(rng));
         let share = CodeStep::Share(exchange.share());
         let proof = Proof::Offered {
             serial: entered.serial,
@@ -204,8 +212,8 @@ impl Codes {
         Some((proof, share))
     }
 
-    /// A step of the other side, with how far the link is. `parties` have this board as the member
-    /// where there is no proof yet.
+    /// Handles a message from the peer, given the state of the link. If `proof` is `None`,
+    /// `parties` must name this board as the member.
     pub fn handle(
         &mut self,
         now: Time,
@@ -215,84 +223,101 @@ impl Codes {
         rng: &mut Rng,
     ) -> Step {
         match (proof, step) {
-            (None, CodeStep::Share(share)) => self.answer(now, parties, share, rng),
+            (None, CodeStep::Share(share)) => self.on_newcomer_share(now, parties, share, rng),
             (Some(Proof::Awaiting { serial, agreed }), CodeStep::Tag(tag)) => {
-                self.judge(now, serial, &agreed, tag)
+                self.on_newcomer_tag(now, serial, &agreed, tag)
             }
             (Some(Proof::Offered { serial, exchange }), CodeStep::Share(share)) => {
-                self.show(parties.member, serial, *exchange, share)
+                self.on_member_share(parties.member, serial, *exchange, share)
             }
             (Some(Proof::Shown { serial, agreed }), CodeStep::Tag(tag)) => {
-                self.conclude(parties.member, serial, &agreed, tag)
+                self.on_member_tag(parties.member, serial, &agreed, tag)
             }
             (Some(Proof::Shown { serial, .. }), CodeStep::Refused { left }) => {
-                self.note(serial, Verdict::Wrong { left: Some(*left) })
+                self.record_verdict(serial, Verdict::Wrong { left: Some(*left) })
             }
             (Some(Proof::Offered { serial, .. }), CodeStep::Refused { .. }) => {
-                self.note(serial, Verdict::UsedUp)
+                self.record_verdict(serial, Verdict::UsedUp)
             }
-            // Out of turn.
+            // The message is unexpected in this state.
             _ => Step::End,
         }
     }
 
-    /// The link of this proof was closed. A member that refuses says so first, but the word may be
-    /// lost.
+    /// Handles the closing of a link during an exchange. A member sends its refusal before closing,
+    /// but that message may be lost.
     pub fn closed(&mut self, proof: &Proof) {
         if let Proof::Shown { serial, .. } = proof {
-            self.note(*serial, Verdict::Wrong { left: None });
+            self.record_verdict(*serial, Verdict::Wrong { left: None });
         }
     }
 
-    /// Wipes the code whose time is over.
+    /// Wipes the generated code if it has expired.
     pub fn handle_timeout(&mut self, now: Time) {
-        self.made.take_if(|made| now >= made.until);
+        self.generated.take_if(|generated| now >= generated.until);
     }
 
-    /// When [`Codes::handle_timeout`] is due.
+    /// Returns when [`Codes::handle_timeout`] is due.
     pub fn poll_timeout(&self) -> Option<Time> {
-        self.made.as_ref().map(|made| made.until)
+        self.generated.as_ref().map(|generated| generated.until)
     }
 
-    /// The member's answer to a share: its own, for an attempt.
-    fn answer(&mut self, now: Time, parties: Parties, share: &[u8; 32], rng: &mut Rng) -> Step {
+    /// As the member, replies to the newcomer's share with its own, which uses one attempt.
+    fn on_newcomer_share(
+        &mut self,
+        now: Time,
+        parties: Parties,
+        share: &[u8; 32],
+        rng: &mut Rng,
+    ) -> Step {
         let refused = Step::Refuse(CodeStep::Refused { left: 0 });
-        let Some(made) = self.made.as_mut().filter(|made| now < made.until) else {
+        let Some(generated) = self
+            .generated
+            .as_mut()
+            .filter(|generated| now < generated.until)
+        else {
             return refused;
         };
-        let Some(code) = &made.code else {
+        let Some(code) = &generated.code else {
             return refused;
         };
-        let exchange = Exchange::new(Role::Member, code, parties, &draw(rng));
+        let exchange = Exchange::new(Role::Member, code, parties, &random_bytes(rng));
         let mine = exchange.share();
-        // What is no share tries nothing, and is told nothing.
+        // An invalid share tests no guess, so it uses no attempt and gets no reply.
         let Some(agreed) = exchange.agree(share) else {
             return Step::End;
         };
-        made.left -= 1;
-        if made.left == 0 {
-            made.code = None;
+        generated.attempts_left -= 1;
+        if generated.attempts_left == 0 {
+            generated.code = None;
         }
-        let serial = made.serial;
+        let serial = generated.serial;
         Step::Send(Proof::Awaiting { serial, agreed }, CodeStep::Share(mine))
     }
 
-    /// The member's judgement of a tag.
-    fn judge(&mut self, now: Time, serial: u64, agreed: &Agreed, tag: &[u8; 32]) -> Step {
-        let made = self.made.as_ref();
-        let made = made.filter(|made| made.serial == serial && now < made.until);
-        let Some(left) = made.map(|made| made.left) else {
+    /// As the member, verifies the newcomer's tag.
+    fn on_newcomer_tag(&mut self, now: Time, serial: u64, agreed: &Agreed, tag: &[u8; 32]) -> Step {
+        let generated = self.generated.as_ref();
+        let generated =
+            generated.filter(|generated| generated.serial == serial && now < generated.until);
+        let Some(left) = generated.map(|generated| generated.attempts_left) else {
             return Step::Refuse(CodeStep::Refused { left: 0 });
         };
         if !agreed.is_theirs(tag) {
             return Step::Refuse(CodeStep::Refused { left });
         }
-        self.made = None;
+        self.generated = None;
         Step::LetIn(CodeStep::Tag(agreed.mine()))
     }
 
-    /// The newcomer has the member's share: it shows its tag.
-    fn show(&mut self, member: Id, serial: u64, exchange: Exchange, share: &[u8; 32]) -> Step {
+    /// As the newcomer, replies to the member's share with a tag.
+    fn on_member_share(
+        &mut self,
+        member: Id,
+        serial: u64,
+        exchange: Exchange,
+        share: &[u8; 32],
+    ) -> Step {
         if !self.may_try(&member) {
             return Step::End;
         }
@@ -302,15 +327,16 @@ impl Codes {
         let Some(agreed) = exchange.agree(share) else {
             return Step::End;
         };
-        entered.shown.insert(member);
+        entered.tried_members.insert(member);
         let tag = CodeStep::Tag(agreed.mine());
         Step::Send(Proof::Shown { serial, agreed }, tag)
     }
 
-    /// The member's tag: only one that has the code lets this board in.
-    fn conclude(&mut self, member: Id, serial: u64, agreed: &Agreed, tag: &[u8; 32]) -> Step {
+    /// As the newcomer, verifies the member's tag. Only a member that knows the code may admit this
+    /// board.
+    fn on_member_tag(&mut self, member: Id, serial: u64, agreed: &Agreed, tag: &[u8; 32]) -> Step {
         if !agreed.is_theirs(tag) {
-            return self.note(serial, Verdict::Wrong { left: None });
+            return self.record_verdict(serial, Verdict::Wrong { left: None });
         }
         match &mut self.entered {
             Some(entered) if entered.serial == serial && entered.proved.is_none() => {
@@ -321,11 +347,11 @@ impl Codes {
         }
     }
 
-    fn note(&mut self, serial: u64, verdict: Verdict) -> Step {
+    fn record_verdict(&mut self, serial: u64, verdict: Verdict) -> Step {
         if let Some(entered) = self.entered.as_mut().filter(|it| it.serial == serial) {
-            // What a board said is worth more than its silence.
-            let told = |it: &Verdict| matches!(it, Verdict::Wrong { left: Some(_) });
-            if !entered.verdict.as_ref().is_some_and(told) || told(&verdict) {
+            // An explicit refusal is more informative than a closed link, so keep it.
+            let is_explicit = |it: &Verdict| matches!(it, Verdict::Wrong { left: Some(_) });
+            if !entered.verdict.as_ref().is_some_and(is_explicit) || is_explicit(&verdict) {
                 entered.verdict = Some(verdict);
             }
         }
@@ -333,8 +359,16 @@ impl Codes {
     }
 }
 
-fn draw(rng: &mut Rng) -> Zeroizing<[u8; RANDOM_BYTES]> {
+fn random_bytes(rng: &mut Rng) -> Zeroizing<[u8; RANDOM_BYTES]> {
     Zeroizing::new(rng.random())
+}
+
+// Released names, kept for programs that use them.
+impl Codes {
+    #[doc(hidden)]
+    pub fn leave_off(&mut self) {
+        self.cancel_entered()
+    }
 }
 
 #[cfg(test)]

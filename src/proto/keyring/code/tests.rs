@@ -1,4 +1,4 @@
-//! Codes by themselves: two machines and what goes between them.
+//! Tests of the code exchange between two state machines, without links.
 
 use std::time::Duration;
 
@@ -31,7 +31,7 @@ fn newcomer(text: &str) -> Codes {
     codes
 }
 
-/// A side of one link.
+/// One side of a link.
 struct Side<'a> {
     codes: &'a mut Codes,
     parties: Parties,
@@ -55,15 +55,15 @@ impl<'a> Side<'a> {
         Some(step)
     }
 
-    /// The proof is kept where the outcome holds one.
+    /// Handles a message, consuming the stored state of the exchange.
     fn handle(&mut self, now: Time, step: &CodeStep) -> Step {
         let proof = self.proof.take();
         self.codes
             .handle(now, self.parties, proof, step, &mut self.rng)
     }
 
-    /// The step to send, where there is more to come.
-    fn go_on(&mut self, now: Time, step: &CodeStep) -> CodeStep {
+    /// Handles a message that must continue the exchange, and returns the reply.
+    fn exchange(&mut self, now: Time, step: &CodeStep) -> CodeStep {
         match self.handle(now, step) {
             Step::Send(proof, step) => {
                 self.proof = Some(proof);
@@ -74,9 +74,9 @@ impl<'a> Side<'a> {
     }
 }
 
-/// The member's outcome of a newcomer's whole attempt at that time, and the newcomer's of it.
-fn attempt(member: &mut Codes, newcomer: &mut Codes, now: Time, who: &str) -> (Step, Step) {
-    let parties = parties(who);
+/// Runs a complete attempt at time `now`. Returns the member's and the newcomer's final steps.
+fn attempt(member: &mut Codes, newcomer: &mut Codes, now: Time, name: &str) -> (Step, Step) {
+    let parties = parties(name);
     let (mut a, mut b) = (
         Side::new(newcomer, parties, 1),
         Side::new(member, parties, 2),
@@ -87,16 +87,16 @@ fn attempt(member: &mut Codes, newcomer: &mut Codes, now: Time, who: &str) -> (S
             b.proof = Some(proof);
             step
         }
-        Step::Refuse(word) => {
-            let after = a.handle(now, &word);
-            return (Step::Refuse(word), after);
+        Step::Refuse(message) => {
+            let after = a.handle(now, &message);
+            return (Step::Refuse(message), after);
         }
         other => panic!("a share is answered or refused, not {other:?}"),
     };
-    let tag = a.go_on(now, &answer);
+    let tag = a.exchange(now, &answer);
     let outcome = b.handle(now, &tag);
     let after = match &outcome {
-        Step::LetIn(word) | Step::Refuse(word) => a.handle(now, word),
+        Step::LetIn(message) | Step::Refuse(message) => a.handle(now, message),
         other => panic!("a tag is judged, not {other:?}"),
     };
     (outcome, after)
@@ -110,10 +110,13 @@ fn left(step: &Step) -> u8 {
 }
 
 #[test]
-fn the_right_code_lets_one_board_in_and_is_void() {
+fn right_code_admits_one_board_only() {
     let (mut b, mut a) = (member("1234-5678"), newcomer("12345678"));
-    let (in_, proved) = attempt(&mut b, &mut a, START, "a");
-    assert!(matches!(in_, Step::LetIn(CodeStep::Tag(_))), "{in_:?}");
+    let (admitted, proved) = attempt(&mut b, &mut a, START, "a");
+    assert!(
+        matches!(admitted, Step::LetIn(CodeStep::Tag(_))),
+        "{admitted:?}"
+    );
     assert!(matches!(proved, Step::Proved), "{proved:?}");
     assert_eq!(a.proved(), Some(Id::of(b"member")));
     assert_eq!((b.view(START), b.is_open()), (None, false));
@@ -124,7 +127,7 @@ fn the_right_code_lets_one_board_in_and_is_void() {
 }
 
 #[test]
-fn of_two_boards_that_try_at_once_one_comes_in() {
+fn only_one_of_two_concurrent_attempts_succeeds() {
     let (mut b, mut one, mut two) = (
         member("1234-5678"),
         newcomer("1234-5678"),
@@ -135,17 +138,17 @@ fn of_two_boards_that_try_at_once_one_comes_in() {
     let mut proofs = Vec::new();
     let mut tags = Vec::new();
     for side in [&mut first, &mut second] {
-        let mut here = Side::new(&mut b, side.parties, 3);
+        let mut member_side = Side::new(&mut b, side.parties, 3);
         let share = side.begin().unwrap();
-        let answer = here.go_on(START, &share);
-        proofs.push(here.proof.take());
-        tags.push(side.go_on(START, &answer));
+        let answer = member_side.exchange(START, &share);
+        proofs.push(member_side.proof.take());
+        tags.push(side.exchange(START, &answer));
     }
     let mut outcomes = Vec::new();
-    for ((proof, tag), who) in proofs.into_iter().zip(&tags).zip(["one", "two"]) {
-        let mut here = Side::new(&mut b, parties(who), 3);
-        here.proof = proof;
-        outcomes.push(here.handle(START, tag));
+    for ((proof, tag), name) in proofs.into_iter().zip(&tags).zip(["one", "two"]) {
+        let mut member_side = Side::new(&mut b, parties(name), 3);
+        member_side.proof = proof;
+        outcomes.push(member_side.handle(START, tag));
     }
     assert!(matches!(outcomes[0], Step::LetIn(_)));
     assert_eq!(left(&outcomes[1]), 0);
@@ -154,16 +157,16 @@ fn of_two_boards_that_try_at_once_one_comes_in() {
 #[test]
 fn exactly_five_wrong_codes_use_it_up() {
     let mut b = member("1234-5678");
-    for (spent, who) in ["a", "b", "c", "d", "e"].iter().enumerate() {
+    for (spent, name) in ["a", "b", "c", "d", "e"].iter().enumerate() {
         assert!(b.is_open(), "after {spent}");
         let mut wrong = newcomer("0000-0000");
-        let (refused, _) = attempt(&mut b, &mut wrong, START, who);
+        let (refused, _) = attempt(&mut b, &mut wrong, START, name);
         let now_left = 4 - spent as u8;
         assert_eq!(left(&refused), now_left);
-        let said = Verdict::Wrong {
+        let expected = Verdict::Wrong {
             left: Some(now_left),
         };
-        assert_eq!(wrong.verdict(), Some(said));
+        assert_eq!(wrong.verdict(), Some(expected));
     }
     assert!(!b.is_open());
     assert_eq!(b.view(START).unwrap().attempts, 0, "the owner sees it");
@@ -175,28 +178,28 @@ fn exactly_five_wrong_codes_use_it_up() {
 #[test]
 fn the_fifth_attempt_may_be_the_right_one() {
     let mut b = member("1234-5678");
-    for who in ["a", "b", "c", "d"] {
-        attempt(&mut b, &mut newcomer("0000-0000"), START, who);
+    for name in ["a", "b", "c", "d"] {
+        attempt(&mut b, &mut newcomer("0000-0000"), START, name);
     }
-    let (in_, _) = attempt(&mut b, &mut newcomer("1234-5678"), START, "e");
-    assert!(matches!(in_, Step::LetIn(_)), "{in_:?}");
+    let (admitted, _) = attempt(&mut b, &mut newcomer("1234-5678"), START, "e");
+    assert!(matches!(admitted, Step::LetIn(_)), "{admitted:?}");
 }
 
 #[test]
-fn whoever_breaks_off_has_tried() {
+fn aborted_exchange_uses_an_attempt() {
     let mut b = member("1234-5678");
     for _ in 0..5 {
         let mut a = newcomer("0000-0000");
         let share = Side::new(&mut a, parties("a"), 1).begin().unwrap();
-        let mut here = Side::new(&mut b, parties("a"), 2);
-        here.go_on(START, &share);
+        let mut member_side = Side::new(&mut b, parties("a"), 2);
+        member_side.exchange(START, &share);
     }
     let (refused, _) = attempt(&mut b, &mut newcomer("1234-5678"), START, "c");
     assert_eq!(left(&refused), 0);
 }
 
 #[test]
-fn what_is_no_share_is_no_attempt() {
+fn invalid_share_uses_no_attempt() {
     let mut b = member("1234-5678");
     let no_point = (0..=255u8).map(|first| {
         let mut share = [0x5a; 32];
@@ -206,11 +209,14 @@ fn what_is_no_share_is_no_attempt() {
     let mut ended = 0;
     for share in no_point {
         let mut fresh = member("1234-5678");
-        let mut here = Side::new(&mut fresh, parties("a"), 2);
-        if matches!(here.handle(START, &CodeStep::Share(share)), Step::End) {
+        let mut member_side = Side::new(&mut fresh, parties("a"), 2);
+        if matches!(
+            member_side.handle(START, &CodeStep::Share(share)),
+            Step::End
+        ) {
             ended += 1;
-            let mut here = Side::new(&mut b, parties("a"), 2);
-            here.handle(START, &CodeStep::Share(share));
+            let mut member_side = Side::new(&mut b, parties("a"), 2);
+            member_side.handle(START, &CodeStep::Share(share));
         }
     }
     assert!(ended > 50, "{ended}");
@@ -218,7 +224,7 @@ fn what_is_no_share_is_no_attempt() {
 }
 
 #[test]
-fn it_holds_for_exactly_ten_minutes() {
+fn code_expires_after_exactly_ten_minutes() {
     let end = START + limit::JOIN_CODE_TIME;
     let before = Time(end.0 - 1);
     let mut b = member("1234-5678");
@@ -227,58 +233,59 @@ fn it_holds_for_exactly_ten_minutes() {
     assert_eq!(b.view(before).unwrap().left, Duration::from_micros(1));
     let (refused, _) = attempt(&mut b, &mut newcomer("1234-5678"), end, "a");
     assert_eq!(left(&refused), 0);
-    let (in_, _) = attempt(&mut b, &mut newcomer("1234-5678"), before, "b");
-    assert!(matches!(in_, Step::LetIn(_)), "{in_:?}");
-    // A tag that comes too late is refused as well, and the code is wiped.
+    let (admitted, _) = attempt(&mut b, &mut newcomer("1234-5678"), before, "b");
+    assert!(matches!(admitted, Step::LetIn(_)), "{admitted:?}");
+    // A late tag is refused as well, and the code is wiped.
     let mut b = member("1234-5678");
     let mut a = newcomer("1234-5678");
-    let (mut there, mut here) = (
+    let (mut newcomer_side, mut member_side) = (
         Side::new(&mut a, parties("a"), 1),
         Side::new(&mut b, parties("a"), 2),
     );
-    let share = there.begin().unwrap();
-    let answer = here.go_on(before, &share);
-    let tag = there.go_on(before, &answer);
-    assert_eq!(left(&here.handle(end, &tag)), 0);
+    let share = newcomer_side.begin().unwrap();
+    let answer = member_side.exchange(before, &share);
+    let tag = newcomer_side.exchange(before, &answer);
+    assert_eq!(left(&member_side.handle(end, &tag)), 0);
     b.handle_timeout(end);
     assert_eq!((b.view(end), b.is_open()), (None, false));
     assert_eq!(b.poll_timeout(), None);
 }
 
 #[test]
-fn another_code_replaces_it_and_ends_what_is_under_way() {
+fn new_code_replaces_the_old_and_ends_its_exchanges() {
     let (mut b, mut a) = (member("1234-5678"), newcomer("1234-5678"));
-    let mut there = Side::new(&mut a, parties("a"), 1);
-    let share = there.begin().unwrap();
-    let mut here = Side::new(&mut b, parties("a"), 2);
-    let answer = here.go_on(START, &share);
-    let tag = there.go_on(START, &answer);
-    let proof = here.proof.take();
+    let mut newcomer_side = Side::new(&mut a, parties("a"), 1);
+    let share = newcomer_side.begin().unwrap();
+    let mut member_side = Side::new(&mut b, parties("a"), 2);
+    let answer = member_side.exchange(START, &share);
+    let tag = newcomer_side.exchange(START, &answer);
+    let proof = member_side.proof.take();
     b.make(START, code("8765-4321"));
-    let mut here = Side::new(&mut b, parties("a"), 2);
-    here.proof = proof;
-    assert_eq!(left(&here.handle(START, &tag)), 0);
+    let mut member_side = Side::new(&mut b, parties("a"), 2);
+    member_side.proof = proof;
+    assert_eq!(left(&member_side.handle(START, &tag)), 0);
     assert_eq!(b.view(START).unwrap().attempts, 5, "the new one is whole");
     let (refused, _) = attempt(&mut b, &mut newcomer("1234-5678"), START, "b");
     assert_eq!(left(&refused), 4);
-    let (in_, _) = attempt(&mut b, &mut newcomer("8765-4321"), START, "c");
-    assert!(matches!(in_, Step::LetIn(_)), "{in_:?}");
+    let (admitted, _) = attempt(&mut b, &mut newcomer("8765-4321"), START, "c");
+    assert!(matches!(admitted, Step::LetIn(_)), "{admitted:?}");
 }
 
 #[test]
-fn a_newcomer_shows_a_tag_to_each_board_once_and_to_five_at_most() {
+fn newcomer_tries_each_member_once_and_five_at_most() {
     let mut a = newcomer("1234-5678");
     for number in 0..5 {
         let parties = Parties {
             member: Id::of(&[number]),
             ..parties("a")
         };
-        // A false member: it has a code, but not this one.
+        // A fake member, which has a different code.
         let mut b = member("0000-0000");
-        let (mut there, mut here) = (Side::new(&mut a, parties, 1), Side::new(&mut b, parties, 2));
-        let share = there.begin().expect("it may be tried");
-        let answer = here.go_on(START, &share);
-        there.go_on(START, &answer);
+        let (mut newcomer_side, mut member_side) =
+            (Side::new(&mut a, parties, 1), Side::new(&mut b, parties, 2));
+        let share = newcomer_side.begin().expect("it may be tried");
+        let answer = member_side.exchange(START, &share);
+        newcomer_side.exchange(START, &answer);
         assert!(!a.may_try(&parties.member), "once a board");
         assert!(Side::new(&mut a, parties, 1).begin().is_none());
     }
@@ -292,49 +299,52 @@ fn a_newcomer_shows_a_tag_to_each_board_once_and_to_five_at_most() {
 }
 
 #[test]
-fn steps_out_of_turn_and_false_members_end_the_link() {
+fn unexpected_steps_and_fake_members_end_the_link() {
     let mut b = member("1234-5678");
     for step in [CodeStep::Tag([0; 32]), CodeStep::Refused { left: 3 }] {
-        let mut here = Side::new(&mut b, parties("a"), 2);
-        assert!(matches!(here.handle(START, &step), Step::End), "{step:?}");
+        let mut member_side = Side::new(&mut b, parties("a"), 2);
+        assert!(
+            matches!(member_side.handle(START, &step), Step::End),
+            "{step:?}"
+        );
     }
     assert_eq!(b.view(START).unwrap().attempts, 5);
-    // A member that has not shown the code is none, whatever it says.
+    // A member that has not proved the code is rejected, whatever it sends.
     let mut a = newcomer("1234-5678");
-    let mut there = Side::new(&mut a, parties("a"), 1);
-    there.begin().unwrap();
+    let mut newcomer_side = Side::new(&mut a, parties("a"), 1);
+    newcomer_side.begin().unwrap();
     assert!(matches!(
-        there.handle(START, &CodeStep::Tag([0; 32])),
+        newcomer_side.handle(START, &CodeStep::Tag([0; 32])),
         Step::End
     ));
-    let share = there.begin().unwrap();
-    let mut here = Side::new(&mut b, parties("a"), 2);
-    let answer = here.go_on(START, &share);
-    let tag = there.go_on(START, &answer);
-    // Its own tag, sent back.
-    assert!(matches!(there.handle(START, &tag), Step::End));
+    let share = newcomer_side.begin().unwrap();
+    let mut member_side = Side::new(&mut b, parties("a"), 2);
+    let answer = member_side.exchange(START, &share);
+    let tag = newcomer_side.exchange(START, &answer);
+    // The newcomer's own tag is reflected back.
+    assert!(matches!(newcomer_side.handle(START, &tag), Step::End));
     assert_eq!(a.proved(), None);
     assert_eq!(a.verdict(), Some(Verdict::Wrong { left: None }));
 }
 
 #[test]
-fn a_code_entered_anew_ends_what_the_one_before_began() {
+fn entering_a_new_code_ends_earlier_exchanges() {
     let (mut b, mut a) = (member("1234-5678"), newcomer("1234-5678"));
-    let (in_, tag, proof) = {
-        let mut there = Side::new(&mut a, parties("a"), 1);
-        let share = there.begin().unwrap();
-        let mut here = Side::new(&mut b, parties("a"), 2);
-        let answer = here.go_on(START, &share);
-        let tag = there.go_on(START, &answer);
-        let in_ = here.handle(START, &tag);
-        (in_, tag, there.proof.take())
+    let (admitted, tag, proof) = {
+        let mut newcomer_side = Side::new(&mut a, parties("a"), 1);
+        let share = newcomer_side.begin().unwrap();
+        let mut member_side = Side::new(&mut b, parties("a"), 2);
+        let answer = member_side.exchange(START, &share);
+        let tag = newcomer_side.exchange(START, &answer);
+        let admitted = member_side.handle(START, &tag);
+        (admitted, tag, newcomer_side.proof.take())
     };
-    let Step::LetIn(word) = in_ else {
+    let Step::LetIn(message) = admitted else {
         panic!("{tag:?} is right")
     };
     a.enter(code("8765-4321"));
-    let mut there = Side::new(&mut a, parties("a"), 1);
-    there.proof = proof;
-    assert!(matches!(there.handle(START, &word), Step::End));
+    let mut newcomer_side = Side::new(&mut a, parties("a"), 1);
+    newcomer_side.proof = proof;
+    assert!(matches!(newcomer_side.handle(START, &message), Step::End));
     assert_eq!((a.proved(), a.verdict()), (None, None));
 }

@@ -1,4 +1,4 @@
-//! Responders that want the same names, on one link.
+//! Tests of responders on one link that claim the same names.
 
 use super::*;
 
@@ -144,7 +144,7 @@ fn when_two_networks_are_joined_one_board_keeps_the_names() {
         lan.settle();
         assert_eq!(lan.packets, 10, "a board's own packets provoke nothing");
         lan.is_split = false;
-        let question = ask("kitchen.local", Kind::V4).emit();
+        let question = query("kitchen.local", Kind::V4).emit();
         for (_, board) in &mut lan.boards {
             board.handle_datagram(lan.now, LINK, phone(), &question);
         }
@@ -159,7 +159,7 @@ fn a_conflicting_record_costs_the_name_only_if_it_is_defended() {
         let (mut responder, now) = settled();
         let claim = claim_of(&responder, "192.0.2.9");
         responder.handle_datagram(now, LINK, phone(), &claim);
-        // Before the first probe it may be stale.
+        // A record that arrives before the first probe may be stale.
         responder.handle_datagram(now, LINK, phone(), &claim);
         let now = next_probe(&mut responder);
         if is_defended {
@@ -167,12 +167,12 @@ fn a_conflicting_record_costs_the_name_only_if_it_is_defended() {
         }
         let (now, _) = settle(&mut responder, now);
         for name in ["calm-heron", "calm-heron-2"] {
-            let told = answers(
+            let found = answers(
                 &mut responder,
                 now,
-                &ask(&format!("{name}.local"), Kind::V4),
+                &query(&format!("{name}.local"), Kind::V4),
             );
-            assert_eq!(told.len(), usize::from(name == host));
+            assert_eq!(found.len(), usize::from(name == host));
         }
     }
 }
@@ -185,7 +185,7 @@ fn the_host_name_is_answered_while_the_service_name_is_contested() {
     let claim = response(vec![theirs], Vec::new()).emit();
     responder.handle_datagram(now, LINK, phone(), &claim);
     let now = next_probe(&mut responder);
-    let question = ask("calm-heron.local", Kind::V4);
+    let question = query("calm-heron.local", Kind::V4);
     assert_eq!(answers(&mut responder, now, &question).len(), 1);
     responder.handle_datagram(now, LINK, phone(), &claim);
     settle(&mut responder, now);

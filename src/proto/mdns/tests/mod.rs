@@ -1,8 +1,8 @@
-//! What a phone and a resolver of plain DNS are told, and when.
+//! Tests of the content and timing of replies to a phone and to a legacy DNS resolver.
 
 mod conflict;
 
-use roundel_wire::mdns::{Asked, Data, Kind};
+use roundel_wire::mdns::{Data, DnsQuestion, Kind};
 
 use super::query::LEGACY_TTL;
 use super::record::{HOST_TTL, addresses};
@@ -34,7 +34,7 @@ fn sent(responder: &mut Responder) -> Vec<(Option<SocketAddr>, Message)> {
         .collect()
 }
 
-/// Runs until nothing is due; what was sent, and when that was.
+/// Runs until nothing is due. Returns the final time and the packets sent.
 fn settle(responder: &mut Responder, mut now: Time) -> (Time, Vec<(Option<SocketAddr>, Message)>) {
     let mut all = sent(responder);
     while let Some(due) = responder.poll_timeout() {
@@ -52,9 +52,9 @@ fn settled() -> (Responder, Time) {
     (responder, now)
 }
 
-fn ask(name: &str, kind: Kind) -> Message {
+fn query(name: &str, kind: Kind) -> Message {
     Message {
-        questions: vec![Asked {
+        questions: vec![DnsQuestion {
             name: name.split('.').map(str::to_owned).collect(),
             kind,
             unicast: false,
@@ -70,7 +70,7 @@ fn answers(responder: &mut Responder, now: Time, question: &Message) -> Vec<Data
 }
 
 #[test]
-fn a_name_is_asked_for_before_it_is_told_and_then_nothing_is_sent() {
+fn probes_then_announces_then_stays_quiet() {
     let mut responder = responder();
     assert_eq!(responder.poll_timeout(), None);
     responder.handle_links(Time::ZERO, vec![(2, ours())]);
@@ -82,26 +82,26 @@ fn a_name_is_asked_for_before_it_is_told_and_then_nothing_is_sent() {
 }
 
 #[test]
-fn a_phone_is_told_where_the_board_and_its_page_are() {
+fn host_and_service_queries_are_answered() {
     let (mut responder, now) = settled();
     let address = |text: &str| Data::Address(text.parse().unwrap());
-    let v4 = answers(&mut responder, now, &ask("Calm-Heron.local", Kind::V4));
+    let v4 = answers(&mut responder, now, &query("Calm-Heron.local", Kind::V4));
     assert_eq!(v4, [address(OURS[0])]);
     let now = now + SECOND;
-    let v6 = answers(&mut responder, now, &ask("calm-heron.local", Kind::V6));
+    let v6 = answers(&mut responder, now, &query("calm-heron.local", Kind::V6));
     assert_eq!(v6, [address(OURS[1])]);
     assert_eq!(
-        answers(&mut responder, now, &ask("other.local", Kind::V4)),
+        answers(&mut responder, now, &query("other.local", Kind::V4)),
         []
     );
-    let none = answers(&mut responder, now, &ask("calm-heron.local", Kind::Text));
+    let none = answers(&mut responder, now, &query("calm-heron.local", Kind::Text));
     assert_eq!(none, [Data::Only(vec![Kind::V4, Kind::V6])]);
-    let browse = ask("_http._tcp.local", Kind::Pointer).emit();
+    let browse = query("_http._tcp.local", Kind::Pointer).emit();
     responder.handle_datagram(now + SECOND, 2, phone(), &browse);
-    let (_, told) = settle(&mut responder, now).1.pop().unwrap();
-    assert_eq!(told.answers.len(), 1);
-    let has = |data: &Data| told.others.iter().any(|record| record.data == *data);
-    assert!(has(&Data::Text("path=/presentation".into())), "{told:?}");
+    let (_, reply) = settle(&mut responder, now).1.pop().unwrap();
+    assert_eq!(reply.answers.len(), 1);
+    let has = |data: &Data| reply.others.iter().any(|record| record.data == *data);
+    assert!(has(&Data::Text("path=/presentation".into())), "{reply:?}");
     let host = vec!["calm-heron".into(), "local".into()];
     assert!(has(&Data::Service { host, port: 38400 }));
     assert!(has(&address(OURS[0])) && has(&address(OURS[1])));
@@ -110,7 +110,7 @@ fn a_phone_is_told_where_the_board_and_its_page_are() {
 #[test]
 fn one_board_answers_for_the_ring() {
     let (mut responder, now) = settled();
-    let ring = ask("roundel.local", Kind::V4);
+    let ring = query("roundel.local", Kind::V4);
     assert_eq!(answers(&mut responder, now, &ring), []);
     responder.handle_speaker(now, true);
     let (now, all) = settle(&mut responder, now);
@@ -121,9 +121,9 @@ fn one_board_answers_for_the_ring() {
 }
 
 #[test]
-fn what_the_asker_knows_is_not_told_again() {
+fn known_answers_are_suppressed() {
     let (mut responder, now) = settled();
-    let mut question = ask("calm-heron.local", Kind::V4);
+    let mut question = query("calm-heron.local", Kind::V4);
     question.answers = addresses(&local(&["calm-heron"]), &ours()[..1]);
     assert_eq!(answers(&mut responder, now, &question), []);
     question.answers[0].ttl = HOST_TTL / 2 - 1;
@@ -131,28 +131,29 @@ fn what_the_asker_knows_is_not_told_again() {
 }
 
 #[test]
-fn a_client_of_plain_dns_gets_an_answer_of_its_own() {
+fn legacy_dns_client_gets_a_unicast_reply() {
     let (mut responder, now) = settled();
     let question = Message {
         id: 77,
-        ..ask("calm-heron.local", Kind::V4)
+        ..query("calm-heron.local", Kind::V4)
     };
     let from = "192.0.2.50:40000".parse().unwrap();
     responder.handle_datagram(now, 2, from, &question.emit());
-    let (to, told) = sent(&mut responder).pop().unwrap();
+    let (to, reply) = sent(&mut responder).pop().unwrap();
     assert_eq!(
-        (to, told.id, &told.questions),
+        (to, reply.id, &reply.questions),
         (Some(from), 77, &question.questions)
     );
     assert!(
-        told.answers
+        reply
+            .answers
             .iter()
             .all(|it| it.ttl <= LEGACY_TTL && !it.unique)
     );
 }
 
 #[test]
-fn a_missing_type_is_denied_for_names_that_are_the_boards_alone() {
+fn missing_type_is_denied_only_for_unique_names() {
     const HTTPS: Kind = Kind::Other(65);
     let (host, page) = ([Kind::V4, Kind::V6], [Kind::Service, Kind::Text]);
     for (name, kind, expected) in [
@@ -164,7 +165,7 @@ fn a_missing_type_is_denied_for_names_that_are_the_boards_alone() {
     ] {
         let (mut responder, now) = settled();
         let expected = Vec::from_iter(expected.map(|kinds| Data::Only(kinds.to_vec())));
-        assert_eq!(answers(&mut responder, now, &ask(name, kind)), expected);
+        assert_eq!(answers(&mut responder, now, &query(name, kind)), expected);
         assert_eq!(responder.poll_timeout(), None);
     }
 }
@@ -174,9 +175,9 @@ fn an_address_comes_with_a_denial_of_the_missing_family() {
     let mut responder = responder();
     responder.handle_links(Time::ZERO, vec![(2, ours()[..1].to_vec())]);
     let (now, _) = settle(&mut responder, Time::ZERO);
-    responder.handle_datagram(now, 2, phone(), &ask("calm-heron.local", Kind::V4).emit());
-    let (_, told) = sent(&mut responder).pop().unwrap();
-    assert_eq!(told.others[0].data, Data::Only(vec![Kind::V4]));
+    responder.handle_datagram(now, 2, phone(), &query("calm-heron.local", Kind::V4).emit());
+    let (_, reply) = sent(&mut responder).pop().unwrap();
+    assert_eq!(reply.others[0].data, Data::Only(vec![Kind::V4]));
 }
 
 #[test]
@@ -185,7 +186,7 @@ fn a_shared_record_is_sent_once_after_a_random_delay() {
     let mut delays = std::collections::BTreeSet::new();
     for _ in 0..50 {
         for _ in 0..3 {
-            let browse = ask("_http._tcp.local", Kind::Pointer);
+            let browse = query("_http._tcp.local", Kind::Pointer);
             assert_eq!(answers(&mut responder, now, &browse), []);
         }
         let (at, all) = settle(&mut responder, now);
@@ -201,7 +202,7 @@ fn a_truncated_query_waits_for_the_rest_of_its_known_answers() {
     const TRUNCATED: u8 = 2;
     for (sender, replies) in [("192.0.2.50:5353", 0), ("192.0.2.51:5353", 1)] {
         let (mut responder, now) = settled();
-        let mut first = ask("_http._tcp.local", Kind::Pointer).emit();
+        let mut first = query("_http._tcp.local", Kind::Pointer).emit();
         first[2] |= TRUNCATED;
         responder.handle_datagram(now, 2, phone(), &first);
         let delay = responder.poll_timeout().unwrap().since(now);
@@ -218,7 +219,7 @@ fn a_truncated_query_waits_for_the_rest_of_its_known_answers() {
 #[test]
 fn a_record_is_multicast_once_a_second_and_a_defence_is_delayed_not_dropped() {
     let (mut responder, now) = settled();
-    let mut question = ask("calm-heron.local", Kind::Any);
+    let mut question = query("calm-heron.local", Kind::Any);
     assert_eq!(answers(&mut responder, now, &question).len(), 2);
     let soon = now + Duration::from_millis(100);
     assert_eq!(answers(&mut responder, soon, &question), []);
@@ -234,7 +235,7 @@ fn a_record_is_multicast_once_a_second_and_a_defence_is_delayed_not_dropped() {
 #[test]
 fn a_direct_query_is_answered_directly_and_only_on_the_link() {
     let (mut responder, now) = settled();
-    let question = ask("calm-heron.local", Kind::V4).emit();
+    let question = query("calm-heron.local", Kind::V4).emit();
     for (from, is_answered) in [
         ("192.0.2.50:5353", true),
         ("192.0.2.50:40000", true),
@@ -252,19 +253,19 @@ fn a_direct_query_is_answered_directly_and_only_on_the_link() {
 fn a_program_on_the_boards_own_machine_is_answered_by_multicast() {
     for unicast in [false, true] {
         let (mut responder, now) = settled();
-        let mut question = ask("calm-heron.local", Kind::V4);
+        let mut question = query("calm-heron.local", Kind::V4);
         question.questions[0].unicast = unicast;
         responder.handle_datagram(now, 2, (ours()[0], PORT).into(), &question.emit());
-        let (to, told) = sent(&mut responder).pop().unwrap();
-        assert_eq!((to, told.answers.len()), (None, 1));
+        let (to, reply) = sent(&mut responder).pop().unwrap();
+        assert_eq!((to, reply.answers.len()), (None, 1));
     }
 }
 
 #[test]
-fn names_are_taken_back_at_the_end() {
+fn stop_sends_goodbyes() {
     let (mut responder, _) = settled();
     responder.handle_stop();
-    let (_, told) = sent(&mut responder).pop().unwrap();
-    assert!(told.answers.iter().all(|record| record.ttl == 0));
+    let (_, reply) = sent(&mut responder).pop().unwrap();
+    assert!(reply.answers.iter().all(|record| record.ttl == 0));
     assert_eq!(responder.poll_timeout(), None);
 }

@@ -1,9 +1,9 @@
-//! Iterative lookups: the asker walks, the boards on the way only answer.
+//! Iterative lookups: the originator contacts each board on the path itself.
 //!
-//! Best-first over what has been heard: ask the board nearest before the point; when one names
-//! successors at or after the point, the first of them that answers must confirm that it is the
-//! owner, or name somebody nearer. A board that does not answer is remembered as dead for this
-//! lookup alone, so a lookup finds its way while pointers still show boards that failed.
+//! The search is best-first: query the known board that most closely precedes the point. When a
+//! board reports successors at or after the point, the first of them that replies must confirm that
+//! it is the point's successor, or name a nearer board. A board that does not reply counts as dead
+//! for this lookup only, so a lookup succeeds while pointers still refer to failed boards.
 
 use std::collections::BTreeSet;
 
@@ -11,34 +11,34 @@ use roundel_base::id::Id;
 use roundel_base::pointer::{Reply, Request};
 use roundel_base::table::Table;
 
-/// Questions of one lookup: the whole of a successor list and a table of fingers may be dead
-/// several times over before a lookup is given up.
-const QUESTIONS_MAX: u32 = 512;
+/// The limit on requests per lookup. It allows for a whole successor list and finger table to be
+/// dead several times over.
+const REQUESTS_MAX: u32 = 512;
 
-/// What a lookup found.
+/// The result of a lookup.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Found {
-    /// The point asked for.
+    /// The point that was looked up.
     pub point: Id,
-    /// Its successor.
+    /// The point's successor.
     pub owner: Id,
-    /// The owner's predecessor, as the owner knows it.
+    /// The predecessor of `owner`, as that board reports it.
     pub predecessor: Option<Id>,
-    /// The boards that answered, the asker first, the owner last.
+    /// The boards that replied, from the originator to `owner`.
     pub path: Vec<Id>,
 }
 
 impl Found {
-    /// Boards passed after the asker.
+    /// Returns the number of boards on the path after the originator.
     pub fn hops(&self) -> usize {
         self.path.len() - 1
     }
 }
 
-/// What the lookup wants next.
+/// The next action of a lookup.
 #[derive(Debug)]
-pub(super) enum Next {
-    Ask(Id, Request),
+pub(super) enum LookupAction {
+    Send(Id, Request),
 
     Failed,
 }
@@ -47,84 +47,84 @@ pub(super) enum Next {
 pub(super) struct Lookup {
     point: Id,
     path: Vec<Id>,
-    /// Not asked yet, by the distance from it to the point.
+    /// Boards not yet queried, by their distance to the point.
     frontier: Table<Id, Id>,
     seen: BTreeSet<Id>,
     dead: BTreeSet<Id>,
-    /// Candidates for owner, the next to be asked last.
-    owners: Vec<Id>,
-    /// It answered that somebody nearer is the owner: right if that one is dead.
+    /// Candidates for the point's successor; the last is queried next.
+    candidates: Vec<Id>,
+    /// The board that named a nearer successor. It is the result if that one is dead.
     fallback: Option<Id>,
-    asking: Option<(Id, bool)>,
-    questions: u32,
+    in_flight: Option<(Id, bool)>,
+    requests: u32,
 }
 
 impl Lookup {
-    pub(super) fn new(asker: Id, point: Id, from: impl IntoIterator<Item = Id>) -> Self {
+    pub(super) fn new(originator: Id, point: Id, from: impl IntoIterator<Item = Id>) -> Self {
         let mut lookup = Lookup {
             point,
-            path: vec![asker],
+            path: vec![originator],
             frontier: Table::new(),
             seen: BTreeSet::new(),
             dead: BTreeSet::new(),
-            owners: Vec::new(),
+            candidates: Vec::new(),
             fallback: None,
-            asking: None,
-            questions: 0,
+            in_flight: None,
+            requests: 0,
         };
-        from.into_iter().for_each(|id| lookup.learn(id));
+        from.into_iter().for_each(|id| lookup.add_to_frontier(id));
         lookup
     }
 
-    fn learn(&mut self, id: Id) {
+    fn add_to_frontier(&mut self, id: Id) {
         if self.seen.insert(id) {
             self.frontier.insert(distance(&id, &self.point), id);
         }
     }
 
-    pub(super) fn next(&mut self) -> Next {
-        if self.questions >= QUESTIONS_MAX {
-            return Next::Failed;
+    pub(super) fn next(&mut self) -> LookupAction {
+        if self.requests >= REQUESTS_MAX {
+            return LookupAction::Failed;
         }
-        self.questions += 1;
-        if let Some(owner) = self.owners.pop() {
-            self.asking = Some((owner, true));
-            return Next::Ask(owner, Request::Confirm(self.point));
+        self.requests += 1;
+        if let Some(owner) = self.candidates.pop() {
+            self.in_flight = Some((owner, true));
+            return LookupAction::Send(owner, Request::Confirm(self.point));
         }
         match self.frontier.pop_first() {
             Some((_, id)) => {
-                self.asking = Some((id, false));
-                Next::Ask(id, Request::Step(self.point))
+                self.in_flight = Some((id, false));
+                LookupAction::Send(id, Request::Step(self.point))
             }
-            None => Next::Failed,
+            None => LookupAction::Failed,
         }
     }
 
-    /// Takes the answer to what [`Lookup::next`] wanted; none: no answer came.
+    /// Handles the reply to the request from [`Lookup::next`]; `None` means a timeout.
     pub(super) fn handle(&mut self, reply: Option<Reply>) -> Option<Found> {
-        let (asked, confirming) = self.asking.take()?;
+        let (peer, confirming) = self.in_flight.take()?;
         match reply {
             Some(Reply::Step { owners, closer }) if !confirming => {
-                self.pass(asked);
-                closer.into_iter().for_each(|id| self.learn(id));
+                self.extend_path(peer);
+                closer.into_iter().for_each(|id| self.add_to_frontier(id));
                 let alive = owners.into_iter().filter(|id| !self.dead.contains(id));
-                self.owners = alive.collect();
-                self.owners.reverse();
+                self.candidates = alive.collect();
+                self.candidates.reverse();
                 None
             }
-            Some(Reply::Mine(predecessor)) if confirming => Some(self.found(asked, predecessor)),
+            Some(Reply::Mine(predecessor)) if confirming => Some(self.finish(peer, predecessor)),
             Some(Reply::Earlier(nearer)) if confirming => {
-                if self.dead.contains(&nearer) || !self.is_nearer(&nearer, &asked) {
-                    return Some(self.found(asked, None));
+                if self.dead.contains(&nearer) || !self.is_nearer(&nearer, &peer) {
+                    return Some(self.finish(peer, None));
                 }
-                self.fallback = Some(asked);
-                self.owners = vec![nearer];
+                self.fallback = Some(peer);
+                self.candidates = vec![nearer];
                 None
             }
             _ => {
-                self.dead.insert(asked);
+                self.dead.insert(peer);
                 let fallback = self.fallback.take().filter(|_| confirming)?;
-                Some(self.found(fallback, None))
+                Some(self.finish(fallback, None))
             }
         }
     }
@@ -133,14 +133,14 @@ impl Lookup {
         distance(&self.point, id) < distance(&self.point, than)
     }
 
-    fn pass(&mut self, id: Id) {
+    fn extend_path(&mut self, id: Id) {
         if self.path.last() != Some(&id) {
             self.path.push(id);
         }
     }
 
-    fn found(&mut self, owner: Id, predecessor: Option<Id>) -> Found {
-        self.pass(owner);
+    fn finish(&mut self, owner: Id, predecessor: Option<Id>) -> Found {
+        self.extend_path(owner);
         Found {
             point: self.point,
             owner,
@@ -150,7 +150,7 @@ impl Lookup {
     }
 }
 
-/// How far it is clockwise from `a` to `b`.
+/// Returns the clockwise distance from `a` to `b`.
 pub(super) fn distance(a: &Id, b: &Id) -> Id {
     let mut bytes = [0; Id::BYTES];
     let mut borrow = 0;

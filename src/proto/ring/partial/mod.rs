@@ -3,41 +3,43 @@
 //! correct", IEEE TSE 2017: operations Join, StabilizeFromSuccessor, StabilizeFromPredecessor,
 //! Rectify, Fail).
 //!
-//! The rules by their names in the paper's Alloy model (`pred Join`, `pred Fail` and so on under
-//! STATE TRANSITIONS; August 2016), and where they are here; "live" is "answers this question":
+//! The rules, named as in the paper's Alloy model (`pred Join`, `pred Fail` and so on under STATE
+//! TRANSITIONS; August 2016), and the functions that implement them. "Live" means "replies to this
+//! request".
 //!
-//! - **Join**: look the own id up at any member; ask m, the member found before it, for its
-//!   pointers; only when m < me < m's first successor, and that successor answers, take m's whole
-//!   list and m as predecessor (`join_beside`, `handle_join_state`, `handle_join_answer`).
-//! - **StabilizeFromSuccessor**: ask the first successor for its pointers; live: the list becomes
-//!   that successor and its list without the last; dead: drop it and shift, and ask the next
-//!   (`handle_successor`).
+//! - **Join**: look up this board's id through any member. Request the pointers of m, the member
+//!   found before it. Only if m < me < m's first successor, and that successor replies, adopt m's
+//!   whole list and m as predecessor (`handle_join_lookup`, `handle_join_state`,
+//!   `handle_join_ping`).
+//! - **StabilizeFromSuccessor**: request the first successor's pointers. If it is live, the list
+//!   becomes that successor followed by its list without the last entry. If it is dead, drop it and
+//!   try the next (`handle_successor`).
 //! - **StabilizeFromPredecessor**: the successor's predecessor, when strictly between and live,
 //!   becomes the first successor, with its list behind it; then the first successor is notified
 //!   (`handle_between`).
-//! - **Rectify**, at the notified board: the notifier becomes predecessor when it is strictly
-//!   between the old predecessor and this board, or when the old one is dead (`rectify`).
-//! - **Fail**, and a leave at once: nothing is sent. Its precondition is that nobody is left
-//!   without a live successor: no whole list fails before a round mends it; r is chosen for that.
+//! - **Rectify**, at the notified board: the notifier becomes predecessor if it is strictly between
+//!   the old predecessor and this board, or if the old one is dead (`rectify`).
+//! - **Fail**, and an immediate leave: nothing is sent. The precondition is that every board
+//!   retains a live successor, so no whole list may fail before a round repairs it. r is chosen
+//!   accordingly.
 //!
-//! A list is r long, in ring order, without its owner (`in_order`); what the paper's invariant
-//! adds for the whole ring (one ordered ring, appendages lead into it, r + 1 principals) is
-//! checked over all boards by `tests/scale`.
+//! A successor list has r entries in ring order and excludes the board itself (`in_order`).
+//! `tests/scale` checks the global part of the paper's invariant over all boards: one ordered ring,
+//! appendages that lead into it, and r + 1 principals.
 //!
-//! Start: the founder is alone ([`Partial::found`]), a board that was in the ring goes on
-//! ([`Partial::resume`]), every other board joins. Steady state: one round of both stabilisations
-//! on each [`Partial::handle_tick`], and some fingers. Distress: a board whose whole list is dead
-//! says so ([`Event::Isolated`]) and has to join anew. End: an orderly leave tells both
-//! neighbours, an immediate one is a failure.
+//! The founder starts alone ([`Partial::found`]), a former member resumes ([`Partial::resume`]),
+//! and every other board joins. Each [`Partial::handle_tick`] runs one round of both stabilisations
+//! and refreshes some fingers. A board whose whole list is dead reports [`Event::Isolated`] and
+//! must rejoin. A graceful leave notifies both neighbours; an immediate one counts as a failure.
 //!
-//! Fingers are hints for lookups and never make an answer right or wrong (`lookup.rs`).
+//! Fingers only speed up lookups and never affect their correctness (`lookup.rs`).
 //!
-//! Departures: the paper fixes a ring of at least r+1 boards from its beginning and pads a list
-//! after a dead successor; here a young ring has shorter lists (everybody else), and a list is
-//! short from a dead successor to the next one's answer. A board may also be told of a neighbour
-//! from outside ([`Partial::heard_of`]), which is asked as the successor's predecessor would be,
-//! and goes on with old pointers after a stop. The machine keeps no time: ticks and silence are
-//! its driver's.
+//! Departures from the paper: it assumes at least r+1 boards from the start, and pads a list after
+//! a dead successor. Here a small ring has shorter lists (all other boards), and a list stays short
+//! from a successor's failure until the next one replies. A board may also learn of a neighbour
+//! from outside ([`Partial::handle_hint`]), which it checks like its successor's predecessor, and
+//! it resumes with its old pointers after a restart. The machine has no clock: the driver supplies
+//! ticks and timeouts.
 
 mod lookup;
 mod stabilise;
@@ -45,82 +47,83 @@ mod stabilise;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 pub use self::lookup::Found;
-use self::lookup::{Lookup, Next, distance};
+use self::lookup::{Lookup, LookupAction, distance};
 use roundel_base::id::Id;
-pub use roundel_base::pointer::{AskId, Reply, Request};
+pub use roundel_base::pointer::{QueryId, Reply, Request};
 use roundel_base::table::Table;
 
-/// Boards named in a reply to a step of a lookup: a successor list and the nearest fingers.
+/// The limit on closer boards in the reply to a lookup step: a successor list and the nearest
+/// fingers.
 const STEP_NAMES_MAX: usize = 32;
-/// Fingers fixed on one tick: a table of a ring of 10,000 is renewed in five ticks.
+/// Fingers refreshed per tick. In a ring of 10,000 boards the table is refreshed in five ticks.
 const FINGERS_PER_TICK: u32 = 3;
-/// Lookups under way on one board; more are refused.
+/// The limit on concurrent lookups on one board; further ones are refused.
 const LOOKUPS_MAX: usize = 8_192;
 
-/// What happened, for whoever drives the machine.
+/// An event for the driver.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event {
-    /// The board belongs to the ring.
+    /// The board has joined the ring.
     Joined,
-    /// Joining failed this time; ask again.
+    /// This attempt to join failed; retry.
     JoinFailed,
-    /// No successor answers: the board must join anew.
+    /// No successor replies, so the board must rejoin.
     Isolated,
-    /// A lookup ended; none: it failed.
+    /// The lookup with this number ended; `None` if it failed.
     Lookup(u64, Option<Found>),
 }
 
-/// Why a question is under way.
+/// The reason for a pending request.
 #[derive(Clone, Copy, Debug)]
 enum Purpose {
     Lookup(u64),
-    /// Join: the pointers of m.
+    /// Join: fetch the pointers of m.
     JoinAt(Id),
-    /// Join: m's first successor answers.
+    /// Join: check that m's first successor is live.
     JoinBefore,
     Successor(Id),
     Between(Id),
-    /// Rectify: is the old predecessor there, when this board says it is the new one?
+    /// Rectify: check whether `old` is still live, since `new` claims to be the predecessor.
     Rectify {
         old: Id,
         new: Id,
     },
-    Told,
+    Notification,
 }
 
-/// For whom a lookup runs.
+/// The consumer of a lookup's result.
 #[derive(Clone, Copy, Debug)]
-enum For {
+enum LookupPurpose {
     Caller,
     Join,
     Finger(u32),
 }
 
-/// One board's pointers and what keeps them right.
+/// One board's Chord pointers and the state that maintains them.
 #[derive(Debug)]
 pub struct Partial {
     me: Id,
-    /// r: successors kept.
+    /// The length of the successor list (r).
     length: usize,
-    member: bool,
+    is_member: bool,
     predecessor: Option<Id>,
-    /// Nearest first; never this board.
+    /// Nearest first; never contains this board.
     successors: Vec<Id>,
-    /// By exponent; only those beyond the successors.
+    /// Fingers by exponent; only those beyond the successor list.
     fingers: Table<u32, Id>,
     finger_next: u32,
     joining: Option<Vec<Id>>,
     stabilising: bool,
     rectifying: bool,
-    lookups: BTreeMap<u64, (For, Lookup)>,
-    asks: BTreeMap<AskId, Purpose>,
-    next: u64,
-    out: VecDeque<(AskId, Id, Request)>,
+    lookups: BTreeMap<u64, (LookupPurpose, Lookup)>,
+    pending: BTreeMap<QueryId, Purpose>,
+    next_id: u64,
+    out: VecDeque<(QueryId, Id, Request)>,
     events: VecDeque<Event>,
 }
 
 impl Partial {
-    /// A board that belongs to no ring and keeps `length` successors (r).
+    /// Creates the state of a board that is in no ring and maintains `length` successors (r).
     ///
     /// # Panics
     /// When `length` is 0.
@@ -129,7 +132,7 @@ impl Partial {
         Partial {
             me,
             length,
-            member: false,
+            is_member: false,
             predecessor: None,
             successors: Vec::new(),
             fingers: Table::new(),
@@ -138,8 +141,8 @@ impl Partial {
             stabilising: false,
             rectifying: false,
             lookups: BTreeMap::new(),
-            asks: BTreeMap::new(),
-            next: 0,
+            pending: BTreeMap::new(),
+            next_id: 0,
             out: VecDeque::new(),
             events: VecDeque::new(),
         }
@@ -147,96 +150,97 @@ impl Partial {
 
     /// Founds a ring of one.
     pub fn found(&mut self) {
-        self.member = true;
+        self.is_member = true;
         self.finger_next = Id::BITS;
     }
 
-    /// Goes on after a stop with the pointers the board had: to the others it was slow, not away.
-    /// What is wrong with them by now is for the rounds to find out, as after any silence.
+    /// Resumes after a restart with the previous pointers, so to the others the board was merely
+    /// slow. Stabilisation repairs any pointers that have become stale.
     pub fn resume(&mut self, predecessor: Option<Id>, successors: impl IntoIterator<Item = Id>) {
-        self.member = true;
+        self.is_member = true;
         self.predecessor = predecessor.filter(|id| *id != self.me);
         self.successors = stabilise::in_order(self.me, successors, self.length);
     }
 
-    /// Somebody says this board is there. When it lies between this board and its successor the
-    /// next round asks it, as it would the successor's predecessor: so rings that were cut in two
-    /// find together.
-    pub fn heard_of(&mut self, id: Id) {
+    /// Handles an outside report that a board exists. If it lies between this board and its
+    /// successor, it is checked like the successor's predecessor. This merges a ring that was
+    /// partitioned.
+    pub fn handle_hint(&mut self, id: Id) {
         let first = self
             .successor()
-            .filter(|_| self.member && !self.stabilising);
+            .filter(|_| self.is_member && !self.stabilising);
         if first.is_some_and(|first| id.is_in_open(&self.me, &first)) {
             self.stabilising = true;
-            self.ask(id, Request::State, Purpose::Between(id));
-        } else if first.is_none() && self.member && id != self.me && !self.stabilising {
-            // Any member will do: the rounds walk back from it to the successor that is right.
+            self.send_request(id, Request::State, Purpose::Between(id));
+        } else if first.is_none() && self.is_member && id != self.me && !self.stabilising {
+            // Any member will do, because stabilisation walks back from it to the correct
+            // successor.
             self.successors.push(id);
             self.stabilise();
         }
     }
 
-    /// A round of stabilising is under way.
+    /// Returns whether a round of stabilisation is in progress.
     pub fn is_stabilising(&self) -> bool {
         self.stabilising
     }
 
     /// Joins the ring `sponsor` belongs to; ends in [`Event::Joined`] or [`Event::JoinFailed`].
     pub fn join(&mut self, sponsor: Id) {
-        self.member = false;
+        self.is_member = false;
         self.predecessor = None;
         self.successors.clear();
         self.fingers.clear();
         self.joining = None;
-        self.start_lookup(For::Join, self.me, vec![sponsor]);
+        self.start_lookup(LookupPurpose::Join, self.me, vec![sponsor]);
     }
 
-    /// Tells the neighbours that this board leaves, and leaves; they need not answer.
+    /// Notifies the neighbours and leaves the ring, without waiting for their replies.
     pub fn leave_orderly(&mut self) {
-        let told: BTreeSet<Id> = self
+        let neighbours: BTreeSet<Id> = self
             .predecessor
             .into_iter()
             .chain(self.successor())
             .collect();
-        for id in told {
+        for id in neighbours {
             let request = Request::Leaving {
                 predecessor: self.predecessor,
                 successors: self.successors.clone(),
             };
-            self.ask(id, request, Purpose::Told);
+            self.send_request(id, request, Purpose::Notification);
         }
         self.leave_immediately();
     }
 
-    /// Leaves without a word, which is a failure to everybody else.
+    /// Leaves without notice, which the other boards treat as a failure.
     pub fn leave_immediately(&mut self) {
-        self.member = false;
+        self.is_member = false;
         self.predecessor = None;
         self.successors.clear();
         self.fingers.clear();
     }
 
-    /// This board's id.
+    /// Returns this board's id.
     pub fn id(&self) -> Id {
         self.me
     }
 
-    /// It belongs to a ring.
+    /// Returns whether this board belongs to a ring.
     pub fn is_member(&self) -> bool {
-        self.member
+        self.is_member
     }
 
-    /// Its predecessor, if it knows one.
+    /// Returns the predecessor, if known.
     pub fn predecessor(&self) -> Option<Id> {
         self.predecessor
     }
 
-    /// Its successors, nearest first; empty when alone.
+    /// Returns the successors, nearest first; empty if this board is alone.
     pub fn successors(&self) -> &[Id] {
         &self.successors
     }
 
-    /// Its fingers beyond the successors, by exponent.
+    /// Returns the fingers beyond the successor list, by exponent.
     pub fn fingers(&self) -> &Table<u32, Id> {
         &self.fingers
     }
@@ -245,16 +249,16 @@ impl Partial {
         self.successors.first().copied()
     }
 
-    /// Looks `point` up; ends in [`Event::Lookup`] with the number returned. None when the board
-    /// belongs to no ring or has too many lookups under way.
+    /// Starts a lookup of `point` and returns its number, which [`Event::Lookup`] will carry.
+    /// Returns `None` if the board is in no ring or has too many lookups in progress.
     pub fn find(&mut self, point: Id) -> Option<u64> {
-        let free = self.member && self.lookups.len() < LOOKUPS_MAX;
-        free.then(|| self.start_lookup(For::Caller, point, vec![self.me]))
+        let free = self.is_member && self.lookups.len() < LOOKUPS_MAX;
+        free.then(|| self.start_lookup(LookupPurpose::Caller, point, vec![self.me]))
     }
 
-    /// Time for another round of stabilising and for some fingers.
+    /// Runs a round of stabilisation and refreshes some fingers.
     pub fn handle_tick(&mut self) {
-        if !self.member {
+        if !self.is_member {
             return;
         }
         self.stabilise();
@@ -263,7 +267,7 @@ impl Partial {
         }
     }
 
-    /// Renews the whole table.
+    /// Refreshes the whole finger table.
     pub fn fix_every_finger(&mut self) {
         self.fingers.clear();
         self.finger_next = 0;
@@ -273,7 +277,7 @@ impl Partial {
         }
     }
 
-    /// Renews the next finger.
+    /// Refreshes the next finger.
     pub fn fix_finger(&mut self) {
         let Some(last) = self.successors.last().copied() else {
             return;
@@ -294,12 +298,12 @@ impl Partial {
         };
         self.finger_next = exponent + 1;
         let start = self.me.plus_power_of_two(exponent);
-        self.start_lookup(For::Finger(exponent), start, vec![self.me]);
+        self.start_lookup(LookupPurpose::Finger(exponent), start, vec![self.me]);
     }
 
-    /// Answers another board's question.
+    /// Handles another board's request.
     pub fn handle_request(&mut self, from: Id, request: Request) -> Reply {
-        if !self.member {
+        if !self.is_member {
             return Reply::NotMember;
         }
         match request {
@@ -324,37 +328,37 @@ impl Partial {
         }
     }
 
-    /// The answer to a question; none: no answer came. Late answers are dropped.
-    pub fn handle_reply(&mut self, ask: AskId, reply: Option<Reply>) {
-        let Some(purpose) = self.asks.remove(&ask) else {
+    /// Handles the reply to a request; `None` means a timeout. Late replies are dropped.
+    pub fn handle_reply(&mut self, ask: QueryId, reply: Option<Reply>) {
+        let Some(purpose) = self.pending.remove(&ask) else {
             return;
         };
         let reply = reply.filter(|reply| *reply != Reply::NotMember);
         match purpose {
             Purpose::Lookup(number) => self.handle_lookup_reply(number, reply),
             Purpose::JoinAt(at) => self.handle_join_state(at, reply),
-            Purpose::JoinBefore => self.handle_join_answer(reply.is_some()),
+            Purpose::JoinBefore => self.handle_join_ping(reply.is_some()),
             Purpose::Successor(asked) => self.handle_successor(asked, reply),
             Purpose::Between(asked) => self.handle_between(asked, reply),
             Purpose::Rectify { old, new } => self.handle_rectify(old, new, reply.is_some()),
-            Purpose::Told => {}
+            Purpose::Notification => {}
         }
     }
 
-    /// The next question to carry to another board.
-    pub fn poll_ask(&mut self) -> Option<(AskId, Id, Request)> {
+    /// Returns the next request to send: its id, recipient and content.
+    pub fn poll_ask(&mut self) -> Option<(QueryId, Id, Request)> {
         self.out.pop_front()
     }
 
-    /// What happened.
+    /// Returns the next event.
     pub fn poll_event(&mut self) -> Option<Event> {
         self.events.pop_front()
     }
 
-    /// Asserts what holds on one board at each step.
+    /// Asserts the invariants that hold on one board after every step.
     ///
     /// # Panics
-    /// On a mistake of this machine.
+    /// If an invariant is violated, which is a bug in this machine.
     pub fn check_invariants(&self) {
         assert!(self.successors.len() <= self.length, "a list longer than r");
         let mut before = self.me;
@@ -366,16 +370,16 @@ impl Partial {
             before = *id;
         }
         assert_ne!(self.predecessor, Some(self.me), "its own predecessor");
-        assert!(self.member || self.successors.is_empty());
+        assert!(self.is_member || self.successors.is_empty());
         let refers = |number: &u64| self.lookups.contains_key(number);
-        let mut pending = self.asks.values();
+        let mut pending = self.pending.values();
         assert!(pending.all(|p| !matches!(p, Purpose::Lookup(number) if !refers(number))));
     }
 
-    fn ask(&mut self, to: Id, request: Request, purpose: Purpose) {
-        let id = AskId(self.next);
-        self.next += 1;
-        self.asks.insert(id, purpose);
+    fn send_request(&mut self, to: Id, request: Request, purpose: Purpose) {
+        let id = QueryId(self.next_id);
+        self.next_id += 1;
+        self.pending.insert(id, purpose);
         self.out.push_back((id, to, request));
     }
 
@@ -404,34 +408,37 @@ impl Partial {
         }
     }
 
-    fn start_lookup(&mut self, purpose: For, point: Id, from: Vec<Id>) -> u64 {
-        let number = self.next;
-        self.next += 1;
+    fn start_lookup(&mut self, purpose: LookupPurpose, point: Id, from: Vec<Id>) -> u64 {
+        let number = self.next_id;
+        self.next_id += 1;
         let lookup = Lookup::new(self.me, point, from);
         self.lookups.insert(number, (purpose, lookup));
-        self.go_on(number);
+        self.drive_lookup(number);
         number
     }
 
-    /// Asks what the lookup wants; questions to this board itself are answered here.
-    fn go_on(&mut self, number: u64) {
+    /// Sends the lookup's next request. Requests to this board itself are handled locally.
+    fn drive_lookup(&mut self, number: u64) {
         loop {
             let Some((_, lookup)) = self.lookups.get_mut(&number) else {
                 return;
             };
             match lookup.next() {
-                Next::Failed => return self.end_lookup(number, None),
-                Next::Ask(to, request) if to == self.me && self.member => {
+                LookupAction::Failed => return self.end_lookup(number, None),
+                LookupAction::Send(to, request) if to == self.me && self.is_member => {
                     let reply = self.handle_request(to, request);
                     if let Some(found) = self.reply_to_lookup(number, Some(reply)) {
                         return self.end_lookup(number, Some(found));
                     }
                 }
-                Next::Ask(to, _) if to == self.me => {
-                    // A board that joins has died to its ring before; its old entry is stale.
+                LookupAction::Send(to, _) if to == self.me => {
+                    // A joining board has previously failed in this ring, so a pointer to it is
+                    // stale.
                     self.reply_to_lookup(number, None);
                 }
-                Next::Ask(to, request) => return self.ask(to, request, Purpose::Lookup(number)),
+                LookupAction::Send(to, request) => {
+                    return self.send_request(to, request, Purpose::Lookup(number));
+                }
             }
         }
     }
@@ -444,7 +451,7 @@ impl Partial {
     fn handle_lookup_reply(&mut self, number: u64, reply: Option<Reply>) {
         match self.reply_to_lookup(number, reply) {
             Some(found) => self.end_lookup(number, Some(found)),
-            None => self.go_on(number),
+            None => self.drive_lookup(number),
         }
     }
 
@@ -453,9 +460,9 @@ impl Partial {
             return;
         };
         match purpose {
-            For::Caller => self.events.push_back(Event::Lookup(number, found)),
-            For::Join => self.join_beside(found),
-            For::Finger(exponent) => match found {
+            LookupPurpose::Caller => self.events.push_back(Event::Lookup(number, found)),
+            LookupPurpose::Join => self.handle_join_lookup(found),
+            LookupPurpose::Finger(exponent) => match found {
                 Some(found) if found.owner != self.me => {
                     self.fingers.insert(exponent, found.owner);
                 }
@@ -466,3 +473,14 @@ impl Partial {
         }
     }
 }
+
+// Released names, kept for programs that use them.
+impl Partial {
+    #[doc(hidden)]
+    pub fn heard_of(&mut self, id: Id) {
+        self.handle_hint(id)
+    }
+}
+
+#[doc(hidden)]
+pub use self::QueryId as AskId;

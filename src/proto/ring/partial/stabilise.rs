@@ -1,13 +1,13 @@
-//! Zave's operations: Join, StabilizeFromSuccessor, StabilizeFromPredecessor, Rectify; and the
-//! orderly leave, which tells the neighbours what they would find out by asking.
+//! Zave's operations Join, StabilizeFromSuccessor, StabilizeFromPredecessor and Rectify. Also the
+//! graceful leave, which tells the neighbours what they would otherwise discover by stabilising.
 
 use super::lookup::Found;
 use super::{Event, Partial, Purpose};
 use roundel_base::id::Id;
 use roundel_base::pointer::{Reply, Request};
 
-/// `ids` as a successor list of `me`: as long as each lies strictly clockwise of the one before
-/// and the ring has not come round. What a peer says can so never put a list out of order.
+/// Builds a successor list for `me` from the longest prefix of `ids` that runs strictly clockwise
+/// without wrapping around. Input from a peer can therefore never disorder a list.
 pub(super) fn in_order(me: Id, ids: impl IntoIterator<Item = Id>, length: usize) -> Vec<Id> {
     let mut before = me;
     let ordered = ids.into_iter().take_while(|id| {
@@ -19,16 +19,17 @@ pub(super) fn in_order(me: Id, ids: impl IntoIterator<Item = Id>, length: usize)
 }
 
 impl Partial {
-    /// Join: the lookup of this board's own id ended.
-    pub(super) fn join_beside(&mut self, found: Option<Found>) {
+    /// Join: handles the result of looking up this board's own id.
+    pub(super) fn handle_join_lookup(&mut self, found: Option<Found>) {
         let at = found.map(|found| found.predecessor.unwrap_or(found.owner));
         match at.filter(|at| *at != self.me) {
-            Some(at) => self.ask(at, Request::State, Purpose::JoinAt(at)),
+            Some(at) => self.send_request(at, Request::State, Purpose::JoinAt(at)),
             None => self.events.push_back(Event::JoinFailed),
         }
     }
 
-    /// Join: between m and its first successor, or not at all.
+    /// Join: handles m's pointers. The board joins only if it lies between m and m's first
+    /// successor.
     pub(super) fn handle_join_state(&mut self, at: Id, reply: Option<Reply>) {
         let Some(Reply::State { successors, .. }) = reply else {
             return self.events.push_back(Event::JoinFailed);
@@ -37,19 +38,19 @@ impl Partial {
         if !self.me.is_in_open(&at, &first) {
             return self.events.push_back(Event::JoinFailed);
         }
-        // A list shorter than r shows the whole ring but m itself.
+        // A list shorter than r covers the whole ring except m itself.
         let list = in_order(self.me, successors.into_iter().chain([at]), self.length);
         self.joining = Some(list);
         self.predecessor = Some(at);
-        self.ask(first, Request::Ping, Purpose::JoinBefore);
+        self.send_request(first, Request::Ping, Purpose::JoinBefore);
     }
 
-    /// Join: m's first successor answers, or the board does not join this time.
-    pub(super) fn handle_join_answer(&mut self, answered: bool) {
-        match self.joining.take().filter(|_| answered) {
+    /// Join: completes if m's first successor replied, and fails otherwise.
+    pub(super) fn handle_join_ping(&mut self, replied: bool) {
+        match self.joining.take().filter(|_| replied) {
             Some(list) => {
                 self.successors = list;
-                self.member = true;
+                self.is_member = true;
                 self.events.push_back(Event::Joined);
                 self.stabilise();
             }
@@ -60,7 +61,7 @@ impl Partial {
         }
     }
 
-    /// Begins a round, unless one is under way.
+    /// Starts a round of stabilisation, unless one is in progress.
     pub(super) fn stabilise(&mut self) {
         if self.stabilising {
             return;
@@ -73,13 +74,13 @@ impl Partial {
             self.successors.push(first);
         }
         self.stabilising = true;
-        self.ask(first, Request::State, Purpose::Successor(first));
+        self.send_request(first, Request::State, Purpose::Successor(first));
     }
 
-    /// StabilizeFromSuccessor.
-    pub(super) fn handle_successor(&mut self, asked: Id, reply: Option<Reply>) {
+    /// StabilizeFromSuccessor: handles the first successor's pointers or its timeout.
+    pub(super) fn handle_successor(&mut self, peer: Id, reply: Option<Reply>) {
         self.stabilising = false;
-        if !self.member || self.successor() != Some(asked) {
+        if !self.is_member || self.successor() != Some(peer) {
             return;
         }
         let Some(Reply::State {
@@ -88,7 +89,7 @@ impl Partial {
         }) = reply
         else {
             self.successors.remove(0);
-            if self.predecessor == Some(asked) {
+            if self.predecessor == Some(peer) {
                 self.predecessor = None;
             }
             if self.successors.is_empty() {
@@ -96,33 +97,36 @@ impl Partial {
             }
             return self.stabilise();
         };
-        self.successors = in_order(self.me, [asked].into_iter().chain(successors), self.length);
-        match predecessor.filter(|between| between.is_in_open(&self.me, &asked)) {
+        self.successors = in_order(self.me, [peer].into_iter().chain(successors), self.length);
+        match predecessor.filter(|between| between.is_in_open(&self.me, &peer)) {
             Some(between) => {
                 self.stabilising = true;
-                self.ask(between, Request::State, Purpose::Between(between));
+                self.send_request(between, Request::State, Purpose::Between(between));
             }
-            None => self.ask(asked, Request::Notify, Purpose::Told),
+            None => self.send_request(peer, Request::Notify, Purpose::Notification),
         }
     }
 
-    /// StabilizeFromPredecessor: the successor's predecessor lies between, and answers or not.
-    pub(super) fn handle_between(&mut self, asked: Id, reply: Option<Reply>) {
+    /// StabilizeFromPredecessor: handles the reply or timeout of a board that lies before the first
+    /// successor.
+    pub(super) fn handle_between(&mut self, peer: Id, reply: Option<Reply>) {
         self.stabilising = false;
-        let Some(first) = self.successor().filter(|_| self.member) else {
+        let Some(first) = self.successor().filter(|_| self.is_member) else {
             return;
         };
         if let Some(Reply::State { successors, .. }) = reply
-            && asked.is_in_open(&self.me, &first)
+            && peer.is_in_open(&self.me, &first)
         {
-            self.successors = in_order(self.me, [asked].into_iter().chain(successors), self.length);
-            // Where many joined at once there is another before it: a round walks past all.
+            self.successors = in_order(self.me, [peer].into_iter().chain(successors), self.length);
+            // If many boards joined at once, another may lie before this one. Continue until all
+            // are passed.
             return self.stabilise();
         }
-        self.ask(first, Request::Notify, Purpose::Told);
+        self.send_request(first, Request::Notify, Purpose::Notification);
     }
 
-    /// Rectify: a strictly closer predecessor at once, another when the old one is silent.
+    /// Rectify: accepts a strictly closer predecessor immediately, and any other only if the old
+    /// one does not reply.
     pub(super) fn rectify(&mut self, from: Id) {
         match self.predecessor {
             _ if from == self.me => {}
@@ -130,22 +134,22 @@ impl Partial {
             Some(old) if !from.is_in_open(&old, &self.me) => {
                 if !self.rectifying {
                     self.rectifying = true;
-                    self.ask(old, Request::Ping, Purpose::Rectify { old, new: from });
+                    self.send_request(old, Request::Ping, Purpose::Rectify { old, new: from });
                 }
             }
             _ => self.predecessor = Some(from),
         }
     }
 
-    /// Rectify: the old predecessor answered or did not.
-    pub(super) fn handle_rectify(&mut self, old: Id, new: Id, answered: bool) {
+    /// Rectify: handles the reply or timeout of the old predecessor.
+    pub(super) fn handle_rectify(&mut self, old: Id, new: Id, replied: bool) {
         self.rectifying = false;
-        if self.member && !answered && self.predecessor == Some(old) {
+        if self.is_member && !replied && self.predecessor == Some(old) {
             self.predecessor = Some(new);
         }
     }
 
-    /// A neighbour leaves in an orderly manner.
+    /// Handles a neighbour's graceful leave.
     pub(super) fn handle_leaving(&mut self, from: Id, predecessor: Option<Id>, list: &[Id]) {
         if self.predecessor == Some(from) {
             self.predecessor = predecessor.filter(|id| *id != self.me);

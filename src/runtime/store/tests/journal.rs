@@ -1,27 +1,28 @@
-//! Journals that were torn by a power cut or damaged on the card, byte by byte.
+//! Tests of journals that were torn by a power cut or damaged on the SD card, byte by byte.
 
 use std::fs;
 use std::path::PathBuf;
 
 use super::*;
-use crate::store::journal::{Mended, mend};
+use crate::store::journal::{RepairReport, repair};
 use roundel_base::store::{META_DAMAGE, META_OTHERS};
 
 const GROUPS: u64 = 6;
 
-/// A store with a key a group, closed; its journal and where it ended before each group.
+/// Writes a store with one key per group and closes it. Returns its journal, and the journal's
+/// length before each group.
 fn written(path: &Path) -> (PathBuf, Vec<usize>) {
-    let mut bench = Bench::open(path);
+    let mut fixture = Fixture::open(path);
     let journal = journal_of(path);
     let mut ends = Vec::new();
     for group in 0..GROUPS {
         ends.push(data(&journal).len());
         let value = format!("\"value {group}\"");
-        bench
+        fixture
             .commit(vec![put(&format!("k{group}"), group + 1, &value)])
             .unwrap();
     }
-    drop(bench);
+    drop(fixture);
     (journal, ends)
 }
 
@@ -33,7 +34,7 @@ fn journal_of(path: &Path) -> PathBuf {
     journals.pop().expect("an open database has a journal")
 }
 
-/// The journal up to the zeros behind what was written.
+/// Reads the journal without its trailing zeros.
 fn data(journal: &Path) -> Vec<u8> {
     let mut bytes = fs::read(journal).unwrap();
     let end = bytes.iter().rposition(|byte| *byte != 0);
@@ -41,21 +42,21 @@ fn data(journal: &Path) -> Vec<u8> {
     bytes
 }
 
-/// Which of the keys can be read, and whether the store says that its log was damaged.
+/// Reopens the store. Returns the keys that can be read, and whether it reports a damaged journal.
 fn reopened(path: &Path) -> (Vec<u64>, bool) {
-    let (mut bench, opened) = Bench::start(path, no_levels());
+    let (mut fixture, opened) = Fixture::start(path, no_thresholds());
     let metas = opened.unwrap().metas;
     let marked = metas.iter().any(|(name, _)| name == META_DAMAGE);
-    let held = (0..GROUPS).filter(|group| bench.get(&format!("k{group}")).is_some());
-    let held: Vec<u64> = held.collect();
-    let more = u64::from(bench.get("after").is_some());
-    assert_eq!(bench.store.status().items, held.len() as u64 + more);
-    bench.commit(vec![put("after", 99, "1")]).unwrap();
-    (held, marked)
+    let present = (0..GROUPS).filter(|group| fixture.get(&format!("k{group}")).is_some());
+    let present: Vec<u64> = present.collect();
+    let more = u64::from(fixture.get("after").is_some());
+    assert_eq!(fixture.store.status().items, present.len() as u64 + more);
+    fixture.commit(vec![put("after", 99, "1")]).unwrap();
+    (present, marked)
 }
 
 #[test]
-fn wrong_sum_in_the_middle_loses_that_group_and_is_told() {
+fn bad_checksum_in_the_middle_loses_one_group_and_is_reported() {
     let temp = tempfile::tempdir().unwrap();
     let (journal, ends) = written(temp.path());
     let mut bytes = data(&journal);
@@ -64,7 +65,7 @@ fn wrong_sum_in_the_middle_loses_that_group_and_is_told() {
     bytes[ends[2] + value] ^= 1;
     fs::write(&journal, &bytes).unwrap();
     assert_eq!(reopened(temp.path()), (vec![0, 1, 3, 4, 5], true));
-    let (mut bench, opened) = Bench::start(temp.path(), no_levels());
+    let (mut fixture, opened) = Fixture::start(temp.path(), no_thresholds());
     let metas = opened.unwrap().metas;
     let (_, mark) = metas.iter().find(|(name, _)| name == META_DAMAGE).unwrap();
     println!("{}", String::from_utf8_lossy(mark));
@@ -72,13 +73,13 @@ fn wrong_sum_in_the_middle_loses_that_group_and_is_told() {
         name: META_DAMAGE,
         value: None,
     };
-    bench.commit(vec![unmark]).unwrap();
-    drop(bench);
+    fixture.commit(vec![unmark]).unwrap();
+    drop(fixture);
     assert_eq!(reopened(temp.path()), (vec![0, 1, 3, 4, 5], false));
 }
 
 #[test]
-fn nonsense_in_the_middle_ends_the_log_and_is_told() {
+fn malformed_entry_in_the_middle_ends_the_journal_and_is_reported() {
     let temp = tempfile::tempdir().unwrap();
     let (journal, ends) = written(temp.path());
     let mut bytes = data(&journal);
@@ -88,29 +89,31 @@ fn nonsense_in_the_middle_ends_the_log_and_is_told() {
 }
 
 #[test]
-fn note_of_others_outlives_the_log() {
+fn others_marker_survives_journal_damage() {
     let temp = tempfile::tempdir().unwrap();
     let (journal, ends) = written(temp.path());
-    let says = |value| Change::Meta {
+    let set_others = |value| Change::Meta {
         name: META_OTHERS,
         value,
     };
     let reopen = || {
-        let (bench, opened) = Bench::start(temp.path(), no_levels());
+        let (fixture, opened) = Fixture::start(temp.path(), no_thresholds());
         let metas = opened.unwrap().metas;
-        (bench, metas.iter().any(|(name, _)| name == META_OTHERS))
+        (fixture, metas.iter().any(|(name, _)| name == META_OTHERS))
     };
-    let (mut bench, others) = reopen();
+    let (mut fixture, others) = reopen();
     assert!(!others);
-    bench.commit(vec![says(Some(Bytes::new()))]).unwrap();
-    drop(bench);
+    fixture
+        .commit(vec![set_others(Some(Bytes::new()))])
+        .unwrap();
+    drop(fixture);
     let mut bytes = data(&journal);
     bytes[ends[1]] = 77;
     fs::write(&journal, &bytes).unwrap();
-    let (mut bench, others) = reopen();
-    assert!(others && bench.get("k1").is_none());
-    bench.commit(vec![says(None)]).unwrap();
-    drop(bench);
+    let (mut fixture, others) = reopen();
+    assert!(others && fixture.get("k1").is_none());
+    fixture.commit(vec![set_others(None)]).unwrap();
+    drop(fixture);
     assert!(!reopen().1);
 }
 
@@ -135,13 +138,13 @@ fn value_that_looks_like_a_batch_is_not_taken_for_one() {
     let temp = tempfile::tempdir().unwrap();
     let (journal, ends) = written(temp.path());
     let whole = data(&journal);
-    // The last group, torn, within whose remains lies a copy of an earlier one.
+    // The last group is torn, and its remains contain a copy of an earlier group.
     let mut bytes = whole[..ends[5]].to_vec();
     bytes.extend([1, 2, 3]);
     bytes.extend(&whole[ends[1]..ends[2]]);
     fs::write(&journal, &bytes).unwrap();
-    let mended = mend(&temp.path().join("db"), |_| Ok(())).unwrap();
-    assert_eq!(mended.damage, None, "its sequence is an older one");
+    let report = repair(&temp.path().join("db"), |_| Ok(())).unwrap();
+    assert_eq!(report.damage, None, "its sequence is an older one");
     assert_eq!(data(&journal), whole[..ends[5]]);
 }
 
@@ -153,41 +156,42 @@ fn every_flipped_bit_is_noticed_and_costs_one_group_or_what_follows() {
     let database = temp.path().join("db");
     let mut harmless = 0;
     for at in ends[0]..whole.len() {
-        // Another bit of each byte.
+        // Flip a different bit in each byte.
         let bit = at * 5 % 8;
         let mut bytes = whole.clone();
         bytes[at] ^= 1 << bit;
         fs::write(&journal, &bytes).unwrap();
-        let mut told = 0;
-        let mended = mend(&database, |_| {
-            told += 1;
+        let mut reported = 0;
+        let report = repair(&database, |_| {
+            reported += 1;
             Ok(())
         })
         .unwrap();
         let group = ends.iter().rposition(|end| *end <= at).unwrap();
         let is_last = group + 1 == ends.len();
-        let what = format!("bit {bit} of byte {at}, group {group}: {mended:?}");
+        let what = format!("bit {bit} of byte {at}, group {group}: {report:?}");
         let left = data(&journal);
         if (5..13).contains(&(at - ends[group])) {
-            // A number that still rises changes nothing; of two out of order either may go.
-            harmless += usize::from(mended == Mended::default());
+            // A sequence number that still increases is harmless. Of two that are out of order,
+            // either may be dropped.
+            harmless += usize::from(report == RepairReport::default());
             assert!(
                 left.starts_with(&whole[..ends[group.saturating_sub(1)]]),
                 "{what}"
             );
         } else {
-            assert_eq!(mended.damage.is_some(), !is_last, "{what}");
-            assert_eq!(mended.torn_bytes > 0, is_last, "{what}");
-            assert_eq!(told, u32::from(!is_last), "{what}");
+            assert_eq!(report.damage.is_some(), !is_last, "{what}");
+            assert_eq!(report.torn_bytes > 0, is_last, "{what}");
+            assert_eq!(reported, u32::from(!is_last), "{what}");
             assert!(left.starts_with(&whole[..ends[group]]), "{what}");
         }
-        let again = mend(&database, |_| panic!("{what}: told twice")).unwrap();
+        let again = repair(&database, |_| panic!("{what}: told twice")).unwrap();
         let last = again.last;
         assert_eq!(
             again,
-            Mended {
+            RepairReport {
                 last,
-                ..Mended::default()
+                ..RepairReport::default()
             },
             "{what}"
         );

@@ -1,34 +1,34 @@
-//! Damaged manifests: the database would end the process over some of them.
+//! Tests of damaged manifests, some of which would make the database abort the process.
 
 use std::fs;
 use std::path::PathBuf;
 
 use super::*;
 
-/// Of a table's bytes every so many-th is tried; no divisor of a field's length.
+/// The stride at which a table's bytes are corrupted. It divides no field's length.
 const STEP_BYTES: usize = 211;
 
-/// A closed store of which a table and several versions are on the medium.
+/// Returns a closed store with a table and several versions on disk.
 fn store_with_a_table() -> tempfile::TempDir {
     let temp = tempfile::tempdir().unwrap();
-    Bench::open(temp.path())
+    Fixture::open(temp.path())
         .commit(vec![put("a", 1, "1")])
         .unwrap();
-    with_database(temp.path(), |medium| {
-        medium.items.rotate_memtable_and_wait().unwrap();
+    with_database(temp.path(), |db| {
+        db.items.rotate_memtable_and_wait().unwrap();
     });
     temp
 }
 
-/// Which file does not check.
+/// Returns the first file that fails its checksum.
 fn damaged_file(path: &Path) -> Option<PathBuf> {
     super::super::manifest::find_damage(&path.join("db")).unwrap()
 }
 
-fn files_of(path: &Path, is_meant: impl Fn(&str, &str) -> bool) -> Vec<PathBuf> {
+fn files_of(path: &Path, is_wanted: impl Fn(&str, &str) -> bool) -> Vec<PathBuf> {
     let name = |path: &Path| path.file_name().unwrap().to_str().unwrap().to_owned();
     let mut files = files_below(path);
-    files.retain(|file| is_meant(&name(file.parent().unwrap()), &name(file)));
+    files.retain(|file| is_wanted(&name(file.parent().unwrap()), &name(file)));
     assert!(!files.is_empty());
     files
 }
@@ -58,11 +58,11 @@ fn every_changed_byte_of_a_version_is_noticed_and_named() {
         fs::write(path, whole).unwrap();
     }
     assert_eq!(current, 3, "one each of items, metas and the list of both");
-    assert!(Bench::open(temp.path()).get("a").is_some());
+    assert!(Fixture::open(temp.path()).get("a").is_some());
 }
 
 #[test]
-fn a_version_that_is_gone_or_named_wrongly_is_named() {
+fn truncated_or_wrong_current_file_is_reported() {
     let temp = store_with_a_table();
     for path in files_of(temp.path(), |_, name| name == "current") {
         let whole = fs::read(&path).unwrap();
@@ -74,7 +74,7 @@ fn a_version_that_is_gone_or_named_wrongly_is_named() {
         assert_eq!(damaged_file(temp.path()).as_ref(), Some(&path));
         fs::write(&path, whole).unwrap();
     }
-    assert!(Bench::open(temp.path()).get("a").is_some());
+    assert!(Fixture::open(temp.path()).get("a").is_some());
 }
 
 #[test]
@@ -94,20 +94,20 @@ fn every_changed_byte_of_a_tables_contents_is_noticed_and_named() {
             let mut bytes = whole.clone();
             bytes[at] ^= 0x80;
             fs::write(&path, bytes).unwrap();
-            // Where a magic is wrong the database refuses the table itself.
+            // If a magic is wrong, the database refuses the table itself.
             if (contents + 4..trailer).contains(&at) {
                 assert_eq!(damaged_file(temp.path()).as_ref(), Some(&path), "byte {at}");
             }
         }
         fs::write(&path, whole).unwrap();
     }
-    assert!(Bench::open(temp.path()).get("a").is_some());
+    assert!(Fixture::open(temp.path()).get("a").is_some());
 }
 
 #[test]
 fn changed_bytes_of_a_table_are_never_served() {
     let temp = store_with_a_table();
-    let value = text(Bench::open(temp.path()).get("a"));
+    let value = text(Fixture::open(temp.path()).get("a"));
     // The journal would bring the value back.
     for path in files_of(temp.path(), |_, name| name.ends_with(".jnl")) {
         fs::write(path, []).unwrap();
@@ -124,10 +124,10 @@ fn changed_bytes_of_a_table_are_never_served() {
                 bytes,
             )
             .unwrap();
-            let (mut bench, opened) = Bench::start(copy.path(), no_levels());
+            let (mut fixture, opened) = Fixture::start(copy.path(), no_thresholds());
             opened.unwrap();
-            if let Ok(Loaded::Item(record)) = bench.load(Load::Item(key("a"))) {
-                let is_lost = record.is_none() && bench.store.status().damaged;
+            if let Ok(Loaded::Item(record)) = fixture.load(Load::Item(key("a"))) {
+                let is_lost = record.is_none() && fixture.store.status().damaged;
                 assert!(
                     is_lost || text(record) == value,
                     "byte {at} of {}",
@@ -141,13 +141,13 @@ fn changed_bytes_of_a_table_are_never_served() {
 }
 
 #[test]
-fn half_a_table_that_a_power_cut_left_does_not_keep_the_store_shut() {
+fn half_written_table_does_not_prevent_opening() {
     let temp = store_with_a_table();
     for path in files_of(temp.path(), |parent, _| parent == "tables") {
         let whole = fs::read(&path).unwrap();
         let half = path.with_file_name("4000");
         fs::write(&half, &whole[..whole.len() / 2]).unwrap();
-        assert!(Bench::open(temp.path()).get("a").is_some());
+        assert!(Fixture::open(temp.path()).get("a").is_some());
         assert!(!half.exists());
     }
 }

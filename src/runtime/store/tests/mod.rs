@@ -1,5 +1,5 @@
-//! The store against real directories: the contract and restarts here, refusals and failing media
-//! in `distress`, a map in memory that does the same in `model`.
+//! Tests of the store on real directories: the contract and restarts here, refusals and failing
+//! disks in `failure`, and comparison with an in-memory model in `model`.
 
 use std::path::Path;
 use std::time::Duration;
@@ -9,50 +9,51 @@ use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 use super::*;
 use roundel_base::id::Id;
 use roundel_base::item::{Item, Key, Record, Value};
-use roundel_base::store::{Change, META_DAMAGE, Which};
+use roundel_base::store::{Change, ItemFilter, META_DAMAGE};
 use roundel_base::version::Version;
 
 mod damage;
-mod distress;
+mod failure;
 mod journal;
 mod manifest;
 mod model;
 mod rescue;
 mod row;
 
-/// No answer takes longer, on the slowest disk.
-const ANSWER_TIME_MAX: Duration = Duration::from_secs(30);
+/// Timeout for any reply, even on the slowest disk.
+const REPLY_TIMEOUT: Duration = Duration::from_secs(30);
 
-struct Bench {
+struct Fixture {
     store: Store,
     replies: UnboundedReceiver<StoreReply>,
     next: u64,
 }
 
-impl Bench {
+impl Fixture {
     fn start(path: &Path, options: Options) -> (Self, Result<Opened, OpenError>) {
         let (sender, replies) = unbounded_channel();
         let store = Store::open(path, options, sender);
-        let mut bench = Bench {
+        let mut fixture = Fixture {
             store,
             replies,
             next: 0,
         };
-        let StoreReply::Opened(opened) = bench.reply() else {
+        let StoreReply::Opened(opened) = fixture.reply() else {
             panic!("the first reply says whether the store opened");
         };
-        (bench, opened)
+        (fixture, opened)
     }
 
-    /// Free space of the machine that runs the test is not its subject.
+    /// Opens a store without free-space thresholds, so that the test machine's disk does not
+    /// matter.
     fn open(path: &Path) -> Self {
-        let (bench, opened) = Bench::start(path, no_levels());
+        let (fixture, opened) = Fixture::start(path, no_thresholds());
         opened.unwrap();
-        bench
+        fixture
     }
 
     fn reply(&mut self) -> StoreReply {
-        let deadline = std::time::Instant::now() + ANSWER_TIME_MAX;
+        let deadline = std::time::Instant::now() + REPLY_TIMEOUT;
         loop {
             match self.replies.try_recv() {
                 Ok(reply) => return reply,
@@ -87,7 +88,7 @@ impl Bench {
         loop {
             match self.reply() {
                 StoreReply::Loaded(LoadId(got), loaded) if got == self.next => return loaded,
-                // It is to start anew, and serves what it can until then.
+                // The store requests a restart, and serves what it can until then.
                 StoreReply::Opened(Err(OpenError::Unreadable { .. })) => {}
                 other => panic!("an answer to load {} was due, got {other:?}", self.next),
             }
@@ -110,7 +111,7 @@ impl Bench {
         let load = Load::Page {
             after: after.map(key),
             prefix: prefix.to_owned(),
-            which: Which::All,
+            which: ItemFilter::All,
             items_max: max.0,
             bytes_max: max.1,
         };
@@ -127,7 +128,7 @@ impl Bench {
     }
 }
 
-fn no_levels() -> Options {
+fn no_thresholds() -> Options {
     Options {
         free_space: FreeSpaceLevels {
             put_bytes_min: 0,
@@ -184,8 +185,8 @@ fn text(record: Option<Record>) -> Option<String> {
     Some(String::from_utf8(value.bytes().to_vec()).unwrap())
 }
 
-/// A database put below `path` by hand, for what the store itself never writes.
-fn with_database(path: &Path, change: impl FnOnce(&Medium)) {
+/// Opens the database below `path` directly, to write data that the store itself never writes.
+fn with_database(path: &Path, change: impl FnOnce(&Db)) {
     change(&start::open(path, false).unwrap());
 }
 
@@ -201,109 +202,113 @@ fn du(path: &Path) -> u64 {
 }
 
 #[test]
-fn a_young_store_says_what_its_files_take() {
+fn new_store_reports_its_disk_usage() {
     let dir = tempfile::tempdir().unwrap();
-    let mut bench = Bench::open(dir.path());
-    let before = bench.store.status().disk_bytes;
+    let mut fixture = Fixture::open(dir.path());
+    let before = fixture.store.status().disk_bytes;
     assert!(before > 0, "the journal and the format file are there");
     const VALUE_BYTES: usize = 200_000;
     let value = format!("\"{}\"", "x".repeat(VALUE_BYTES));
-    bench.commit(vec![put("lamp", 1, &value)]).unwrap();
-    // The commit came soon after the last count: it is counted later, without another commit.
-    let deadline = std::time::Instant::now() + ANSWER_TIME_MAX;
-    while bench.store.status().disk_bytes < before + VALUE_BYTES as u64 {
-        let told = bench.store.status().disk_bytes;
-        assert!(std::time::Instant::now() < deadline, "{before} then {told}");
+    fixture.commit(vec![put("lamp", 1, &value)]).unwrap();
+    // The commit came soon after the last measurement, so it is measured later, without another
+    // commit.
+    let deadline = std::time::Instant::now() + REPLY_TIMEOUT;
+    while fixture.store.status().disk_bytes < before + VALUE_BYTES as u64 {
+        let reported = fixture.store.status().disk_bytes;
+        assert!(
+            std::time::Instant::now() < deadline,
+            "{before} then {reported}"
+        );
         std::thread::park_timeout(Duration::from_millis(10));
     }
     // `du` counts the directory itself as well.
-    let (told, taken) = (bench.store.status().disk_bytes, du(dir.path()));
+    let (reported, on_disk) = (fixture.store.status().disk_bytes, du(dir.path()));
     assert!(
-        told <= taken && taken - told <= 64 * 1_024,
-        "{told} of {taken}"
+        reported <= on_disk && on_disk - reported <= 64 * 1_024,
+        "{reported} of {on_disk}"
     );
 }
 
 #[test]
-fn newer_versions_win_and_older_ones_are_told_what_they_lost_to() {
+fn newer_version_wins_and_is_reported_to_older_writes() {
     let temp = tempfile::tempdir().unwrap();
-    let mut bench = Bench::open(temp.path());
+    let mut fixture = Fixture::open(temp.path());
     assert_eq!(
-        bench.commit(vec![put("k", 2, "two")]),
+        fixture.commit(vec![put("k", 2, "two")]),
         Ok(vec![Outcome::Stored])
     );
     assert_eq!(
-        bench.commit(vec![put("k", 1, "one")]),
+        fixture.commit(vec![put("k", 1, "one")]),
         Ok(vec![Outcome::Newer(version(2))])
     );
     assert_eq!(
-        bench.commit(vec![put("k", 2, "two")]),
+        fixture.commit(vec![put("k", 2, "two")]),
         Ok(vec![Outcome::Stored])
     );
-    assert_eq!(text(bench.get("k")).as_deref(), Some("two"));
+    assert_eq!(text(fixture.get("k")).as_deref(), Some("two"));
     assert_eq!(
-        bench.commit(vec![put("k", 3, "three")]),
+        fixture.commit(vec![put("k", 3, "three")]),
         Ok(vec![Outcome::Stored])
     );
-    assert_eq!(text(bench.get("k")).as_deref(), Some("three"));
+    assert_eq!(text(fixture.get("k")).as_deref(), Some("three"));
 }
 
 #[test]
 fn comparisons_see_earlier_changes_of_the_same_batch() {
     let temp = tempfile::tempdir().unwrap();
-    let mut bench = Bench::open(temp.path());
+    let mut fixture = Fixture::open(temp.path());
     let changes = vec![put("k", 5, "five"), put("k", 4, "four"), put("k", 6, "six")];
     let outcomes = vec![Outcome::Stored, Outcome::Newer(version(5)), Outcome::Stored];
-    assert_eq!(bench.commit(changes), Ok(outcomes));
-    assert_eq!(text(bench.get("k")).as_deref(), Some("six"));
-    assert_eq!(bench.store.status().items, 1);
+    assert_eq!(fixture.commit(changes), Ok(outcomes));
+    assert_eq!(text(fixture.get("k")).as_deref(), Some("six"));
+    assert_eq!(fixture.store.status().items, 1);
 }
 
 #[test]
-fn what_changes_nothing_is_answered_without_a_sync() {
+fn batch_without_effect_needs_no_fsync() {
     let temp = tempfile::tempdir().unwrap();
-    let mut bench = Bench::open(temp.path());
+    let mut fixture = Fixture::open(temp.path());
     let meta = Change::Meta {
         name: "roster",
         value: Some(Bytes::from_static(b"r")),
     };
-    bench
+    fixture
         .commit(vec![put("k", 2, "two"), meta.clone()])
         .unwrap();
-    let groups = bench.store.status().groups;
+    let groups = fixture.store.status().groups;
     let same = vec![
         put("k", 1, "one"),
         put("k", 2, "two"),
         meta,
         drop_version("k", 1),
     ];
-    let outcomes = bench.commit(same).unwrap();
+    let outcomes = fixture.commit(same).unwrap();
     let newer = Outcome::Newer(version(2));
     assert_eq!(outcomes, [newer, Outcome::Stored, Outcome::Stored, newer]);
-    assert_eq!(bench.store.status().groups, groups);
+    assert_eq!(fixture.store.status().groups, groups);
 }
 
 #[test]
 fn tombstone_is_kept_served_and_dropped_only_at_its_own_version() {
     let temp = tempfile::tempdir().unwrap();
-    let mut bench = Bench::open(temp.path());
-    bench
+    let mut fixture = Fixture::open(temp.path());
+    fixture
         .commit(vec![put("k", 1, "one"), remove("k", 2)])
         .unwrap();
-    assert_eq!(bench.get("k").map(|record| record.value), Some(None));
-    assert_eq!(bench.page(None, "", (9, 999)).0.len(), 1);
-    let status = bench.store.status();
+    assert_eq!(fixture.get("k").map(|record| record.value), Some(None));
+    assert_eq!(fixture.page(None, "", (9, 999)).0.len(), 1);
+    let status = fixture.store.status();
     assert_eq!((status.items, status.tombstones), (0, 1));
-    let outcome = bench.commit(vec![drop_version("k", 1)]).unwrap();
+    let outcome = fixture.commit(vec![drop_version("k", 1)]).unwrap();
     assert_eq!(outcome, [Outcome::Newer(version(2))]);
     assert_eq!(
-        bench.commit(vec![drop_version("k", 2)]).unwrap(),
+        fixture.commit(vec![drop_version("k", 2)]).unwrap(),
         [Outcome::Stored]
     );
-    assert_eq!(bench.get("k"), None);
-    assert_eq!(bench.store.status().tombstones, 0);
+    assert_eq!(fixture.get("k"), None);
+    assert_eq!(fixture.store.status().tombstones, 0);
     assert_eq!(
-        bench.commit(vec![drop_version("k", 2)]).unwrap(),
+        fixture.commit(vec![drop_version("k", 2)]).unwrap(),
         [Outcome::Stored]
     );
 }
@@ -311,43 +316,49 @@ fn tombstone_is_kept_served_and_dropped_only_at_its_own_version() {
 #[test]
 fn pages_follow_prefix_start_and_both_limits() {
     let temp = tempfile::tempdir().unwrap();
-    let mut bench = Bench::open(temp.path());
+    let mut fixture = Fixture::open(temp.path());
     let names = ["a", "b/1", "b/2", "b/3", "b0", "c"];
-    bench
+    fixture
         .commit(names.iter().map(|name| put(name, 1, "12345678")).collect())
         .unwrap();
     let all = (100, 10_000);
     assert_eq!(
-        bench.names(None, "", all),
+        fixture.names(None, "", all),
         ("a b/1 b/2 b/3 b0 c".into(), false)
     );
-    assert_eq!(bench.names(None, "b/", all), ("b/1 b/2 b/3".into(), false));
     assert_eq!(
-        bench.names(Some("b/1"), "b/", all),
+        fixture.names(None, "b/", all),
+        ("b/1 b/2 b/3".into(), false)
+    );
+    assert_eq!(
+        fixture.names(Some("b/1"), "b/", all),
         ("b/2 b/3".into(), false)
     );
     assert_eq!(
-        bench.names(Some("a"), "b/", all),
+        fixture.names(Some("a"), "b/", all),
         ("b/1 b/2 b/3".into(), false)
     );
-    assert_eq!(bench.names(Some("x"), "b/", all), (String::new(), false));
+    assert_eq!(fixture.names(Some("x"), "b/", all), (String::new(), false));
     assert_eq!(
-        bench.names(None, "b/", (2, 10_000)),
+        fixture.names(None, "b/", (2, 10_000)),
         ("b/1 b/2".into(), true)
     );
     assert_eq!(
-        bench.names(None, "b/", (3, 10_000)),
+        fixture.names(None, "b/", (3, 10_000)),
         ("b/1 b/2 b/3".into(), false)
     );
-    // Each is 3 + 8 bytes.
-    assert_eq!(bench.names(None, "b/", (100, 22)), ("b/1 b/2".into(), true));
-    assert_eq!(bench.names(None, "b/", (100, 1)), ("b/1".into(), true));
+    // Each item has 3 + 8 bytes.
+    assert_eq!(
+        fixture.names(None, "b/", (100, 22)),
+        ("b/1 b/2".into(), true)
+    );
+    assert_eq!(fixture.names(None, "b/", (100, 1)), ("b/1".into(), true));
 }
 
 #[test]
 fn restart_keeps_items_tombstones_metas_counts_and_the_high_water_mark() {
     let temp = tempfile::tempdir().unwrap();
-    let mut bench = Bench::open(temp.path());
+    let mut fixture = Fixture::open(temp.path());
     let value = Some(Bytes::from_static(b"bytes"));
     let changes = vec![
         put("a", 1, "1"),
@@ -355,7 +366,7 @@ fn restart_keeps_items_tombstones_metas_counts_and_the_high_water_mark() {
         Change::Meta { name: "m", value },
     ];
     let high_water = Some(Stamp(77));
-    bench.send(Batch {
+    fixture.send(Batch {
         changes,
         high_water,
         patient: false,
@@ -364,45 +375,48 @@ fn restart_keeps_items_tombstones_metas_counts_and_the_high_water_mark() {
         name: "gone",
         value: None,
     };
-    bench.send(Batch {
+    fixture.send(Batch {
         changes: vec![gone],
         high_water: None,
         patient: false,
     });
-    // What was asked is committed before the store closes.
-    drop(bench);
-    let (mut bench, opened) = Bench::start(temp.path(), no_levels());
+    // Queued batches are committed before the store closes.
+    drop(fixture);
+    let (mut fixture, opened) = Fixture::start(temp.path(), no_thresholds());
     let opened = opened.unwrap();
     assert_eq!(opened.high_water, high_water);
     assert_eq!(
         opened.metas,
         [("m".to_owned(), Bytes::from_static(b"bytes"))]
     );
-    let status = bench.store.status();
+    let status = fixture.store.status();
     assert_eq!(
         (status.items, status.tombstones, status.state),
         (1, 1, State::Open)
     );
-    assert_eq!(text(bench.get("a")).as_deref(), Some("1"));
-    assert!(bench.get("b").unwrap().value.is_none());
+    assert_eq!(text(fixture.get("a")).as_deref(), Some("1"));
+    assert!(fixture.get("b").unwrap().value.is_none());
 }
 
 #[test]
 fn high_water_mark_alone_is_kept_and_never_falls() {
     let temp = tempfile::tempdir().unwrap();
-    let mut bench = Bench::open(temp.path());
+    let mut fixture = Fixture::open(temp.path());
     for stamp in [9, 5] {
-        bench.send(Batch {
+        fixture.send(Batch {
             changes: Vec::new(),
             high_water: Some(Stamp(stamp)),
             patient: false,
         });
-        assert!(matches!(bench.reply(), StoreReply::Stored(_, Ok(_))));
+        assert!(matches!(fixture.reply(), StoreReply::Stored(_, Ok(_))));
     }
-    assert_eq!(bench.store.status().groups, 1);
-    drop(bench);
+    assert_eq!(fixture.store.status().groups, 1);
+    drop(fixture);
     assert_eq!(
-        Bench::start(temp.path(), no_levels()).1.unwrap().high_water,
+        Fixture::start(temp.path(), no_thresholds())
+            .1
+            .unwrap()
+            .high_water,
         Some(Stamp(9))
     );
 }
@@ -410,7 +424,7 @@ fn high_water_mark_alone_is_kept_and_never_falls() {
 #[test]
 fn an_image_on_trial_leaves_a_store_of_an_older_format_alone() {
     let temp = tempfile::tempdir().unwrap();
-    Bench::open(temp.path())
+    Fixture::open(temp.path())
         .commit(vec![put("a", 1, "1")])
         .unwrap();
     let mark = temp.path().join("format");
@@ -425,23 +439,23 @@ fn an_image_on_trial_leaves_a_store_of_an_older_format_alone() {
 #[test]
 fn lost_counts_are_counted_anew() {
     let temp = tempfile::tempdir().unwrap();
-    Bench::open(temp.path())
+    Fixture::open(temp.path())
         .commit(vec![put("a", 1, "1"), remove("b", 1)])
         .unwrap();
-    with_database(temp.path(), |medium| {
-        medium.metas.remove(format::COUNTS).unwrap();
+    with_database(temp.path(), |db| {
+        db.metas.remove(format::COUNTS).unwrap();
     });
-    let status = Bench::open(temp.path()).store.status();
+    let status = Fixture::open(temp.path()).store.status();
     assert_eq!((status.items, status.tombstones), (1, 1));
 }
 
 #[test]
 fn group_commit_keeps_order_and_needs_fewer_syncs_than_batches() {
     let temp = tempfile::tempdir().unwrap();
-    let mut bench = Bench::open(temp.path());
+    let mut fixture = Fixture::open(temp.path());
     let ids: Vec<_> = (1..=500)
         .map(|stamp| {
-            bench.send(Batch {
+            fixture.send(Batch {
                 changes: vec![put("k", stamp, &stamp.to_string())],
                 high_water: Some(Stamp(stamp)),
                 patient: false,
@@ -449,63 +463,63 @@ fn group_commit_keeps_order_and_needs_fewer_syncs_than_batches() {
         })
         .collect();
     for id in ids {
-        match bench.reply() {
+        match fixture.reply() {
             StoreReply::Stored(got, Ok(outcomes)) => {
                 assert_eq!((got, outcomes), (id, vec![Outcome::Stored]));
             }
             other => panic!("{id:?} was due, got {other:?}"),
         }
     }
-    assert_eq!(text(bench.get("k")).as_deref(), Some("500"));
-    let status = bench.store.status();
+    assert_eq!(text(fixture.get("k")).as_deref(), Some("500"));
+    let status = fixture.store.status();
     assert_eq!(status.batches, 500);
     assert!(status.groups < 400, "{} groups", status.groups);
 }
 
 #[test]
-fn patient_batch_waits_for_company_and_no_longer() {
+fn deferred_batch_waits_at_most_the_commit_delay() {
     let directory = tempfile::tempdir().unwrap();
-    let mut bench = Bench::open(directory.path());
-    let patient = |name| Batch {
+    let mut fixture = Fixture::open(directory.path());
+    let deferred = |name| Batch {
         changes: vec![put(name, 1, "1")],
         high_water: None,
         patient: true,
     };
     let began = std::time::Instant::now();
-    let alone = bench.send(patient("a"));
-    assert!(matches!(bench.reply(), StoreReply::Stored(id, Ok(_)) if id == alone));
+    let alone = fixture.send(deferred("a"));
+    assert!(matches!(fixture.reply(), StoreReply::Stored(id, Ok(_)) if id == alone));
     assert!(began.elapsed() >= limit::COMMIT_WAIT_MAX);
-    // Who is waited for goes with it, and takes it along in their order.
-    let before = bench.send(patient("b"));
-    let after = bench.send(Batch {
+    // An urgent batch takes the deferred one along, and their order is preserved.
+    let before = fixture.send(deferred("b"));
+    let after = fixture.send(Batch {
         patient: false,
-        ..patient("c")
+        ..deferred("c")
     });
     for due in [before, after] {
-        assert!(matches!(bench.reply(), StoreReply::Stored(id, Ok(_)) if id == due));
+        assert!(matches!(fixture.reply(), StoreReply::Stored(id, Ok(_)) if id == due));
     }
 }
 
 #[test]
-fn batches_beyond_what_may_wait_are_refused_at_once() {
+fn full_queue_refuses_batches_at_once() {
     let temp = tempfile::tempdir().unwrap();
-    let mut bench = Bench::open(temp.path());
+    let mut fixture = Fixture::open(temp.path());
     let value = "x".repeat(500_000);
     let batches = 3 * limit::STORE_QUEUE_BYTES_MAX / value.len();
     for i in 0..batches {
-        bench.send(Batch {
+        fixture.send(Batch {
             changes: vec![put(&format!("k{i}"), 1, &value)],
             ..Batch::default()
         });
     }
-    let stored = (0..batches).map(|_| match bench.reply() {
+    let stored = (0..batches).map(|_| match fixture.reply() {
         StoreReply::Stored(_, stored) => stored,
         other => panic!("a batch is answered, got {other:?}"),
     });
     let refused = stored.filter(|stored| matches!(stored, Err(StoreError::Closed(_))));
     let refused = refused.count();
     assert!(refused > 0 && refused < batches, "{refused} of {batches}");
-    bench.commit(vec![put("k", 1, "v")]).unwrap();
+    fixture.commit(vec![put("k", 1, "v")]).unwrap();
 }
 
 fn files_below(path: &Path) -> Vec<std::path::PathBuf> {
@@ -524,7 +538,7 @@ fn files_below(path: &Path) -> Vec<std::path::PathBuf> {
         .collect()
 }
 
-/// A store of its own with the same files.
+/// Copies a store's files into a new directory.
 fn copy_of(store: &Path) -> tempfile::TempDir {
     let temp = tempfile::tempdir().unwrap();
     for file in files_below(store) {
@@ -532,7 +546,7 @@ fn copy_of(store: &Path) -> tempfile::TempDir {
         std::fs::create_dir_all(to.parent().unwrap()).unwrap();
         std::fs::copy(&file, to).unwrap();
     }
-    // A list without tables has none of its own.
+    // Empty `tables` directories are not copied above, so create them.
     for keyspace in ["0", "1", "2"] {
         let tables = temp
             .path()

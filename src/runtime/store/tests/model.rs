@@ -1,4 +1,4 @@
-//! The contract in memory, and random batches and restarts that must give the same.
+//! Model test: random batches and restarts must give the same results as an in-memory map.
 
 use std::collections::BTreeMap;
 
@@ -25,19 +25,21 @@ fn steps() -> impl Strategy<Value = Vec<Vec<Step>>> {
     proptest::collection::vec(proptest::collection::vec(step, 1..6), 1..12)
 }
 
-/// The contract in memory.
+/// Applies a change to the in-memory model.
 fn model(records: &mut BTreeMap<Key, Record>, change: &Change) -> Outcome {
     match change {
-        Change::Merge(Item { key, record }) => match records.get(key).map(|held| held.version) {
-            Some(held) if held > record.version => Outcome::Newer(held),
-            Some(held) if held == record.version => Outcome::Stored,
-            _ => {
-                records.insert(key.clone(), record.clone());
-                Outcome::Stored
+        Change::Merge(Item { key, record }) => {
+            match records.get(key).map(|stored| stored.version) {
+                Some(stored) if stored > record.version => Outcome::Newer(stored),
+                Some(stored) if stored == record.version => Outcome::Stored,
+                _ => {
+                    records.insert(key.clone(), record.clone());
+                    Outcome::Stored
+                }
             }
-        },
-        Change::Drop { key, version } => match records.get(key).map(|held| held.version) {
-            Some(held) if held != *version => Outcome::Newer(held),
+        }
+        Change::Drop { key, version } => match records.get(key).map(|stored| stored.version) {
+            Some(stored) if stored != *version => Outcome::Newer(stored),
             _ => {
                 records.remove(key);
                 Outcome::Stored
@@ -61,22 +63,22 @@ fn change_of(step: &Step) -> Option<Change> {
 /// Commits the batches and compares the store with the map after each.
 fn compare(batches: Vec<Vec<Step>>) {
     let temp = tempfile::tempdir().unwrap();
-    let mut bench = Bench::open(temp.path());
+    let mut fixture = Fixture::open(temp.path());
     let mut records = BTreeMap::new();
     for batch in batches {
         let changes: Vec<_> = batch.iter().filter_map(change_of).collect();
         let expected: Vec<_> = changes.iter().map(|c| model(&mut records, c)).collect();
-        assert_eq!(bench.commit(changes).unwrap(), expected);
+        assert_eq!(fixture.commit(changes).unwrap(), expected);
         if batch.iter().any(|step| matches!(step, Step::Restart)) {
-            drop(bench);
-            bench = Bench::open(temp.path());
+            drop(fixture);
+            fixture = Fixture::open(temp.path());
         }
-        let (page, more) = bench.page(None, "", (100, 10_000));
-        let held = records.iter().map(|(key, record)| Item {
+        let (page, more) = fixture.page(None, "", (100, 10_000));
+        let stored = records.iter().map(|(key, record)| Item {
             key: key.clone(),
             record: record.clone(),
         });
-        assert_eq!((page, more), (held.collect(), false));
+        assert_eq!((page, more), (stored.collect(), false));
         let live = records.values().filter(|record| record.value.is_some());
         let live = live.count() as u64;
         let mut tree = Tree::default();
@@ -84,9 +86,9 @@ fn compare(batches: Vec<Vec<Step>>) {
             tree.replace(key, None, Some(record.version));
         }
         let tombstones = records.len() as u64 - live;
-        let loaded = bench.load(Load::Tree).unwrap();
+        let loaded = fixture.load(Load::Tree).unwrap();
         assert_eq!(loaded, Loaded::Tree { tree, tombstones });
-        let status = bench.store.status();
+        let status = fixture.store.status();
         assert_eq!((status.items, status.tombstones), (live, tombstones));
     }
 }
@@ -99,7 +101,7 @@ fn tombstone_that_is_dropped_leaves_nothing() {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(40))]
     #[test]
-    fn store_does_what_a_map_in_memory_does(batches in steps()) {
+    fn store_matches_the_in_memory_model(batches in steps()) {
         compare(batches);
     }
 }

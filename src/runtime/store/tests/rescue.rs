@@ -1,4 +1,4 @@
-//! Files of a closed store that a card has emptied, cut short or zeroed, and journals that end
+//! Tests of closed stores whose files were emptied, truncated or zeroed, or whose journals end
 //! early.
 
 use std::fs;
@@ -21,28 +21,28 @@ fn store() -> tempfile::TempDir {
     let temp = tempfile::tempdir().unwrap();
     let name = |number| format!("key {number:02}");
     let puts = |numbers: std::ops::Range<u64>| numbers.map(|n| put(&name(n), n + 1, "1")).collect();
-    let mut bench = Bench::open(temp.path());
-    bench.commit(vec![roster()]).unwrap();
-    bench.commit(puts(0..KEYS / 2)).unwrap();
-    drop(bench);
-    with_database(temp.path(), |medium| {
-        medium.items.rotate_memtable_and_wait().unwrap();
-        medium.metas.rotate_memtable_and_wait().unwrap();
+    let mut fixture = Fixture::open(temp.path());
+    fixture.commit(vec![roster()]).unwrap();
+    fixture.commit(puts(0..KEYS / 2)).unwrap();
+    drop(fixture);
+    with_database(temp.path(), |db| {
+        db.items.rotate_memtable_and_wait().unwrap();
+        db.metas.rotate_memtable_and_wait().unwrap();
     });
     for number in KEYS / 2..KEYS {
-        Bench::open(temp.path())
+        Fixture::open(temp.path())
             .commit(puts(number..number + 1))
             .unwrap();
     }
     temp
 }
 
-/// How many items it has, and whether it says that something was lost.
+/// Opens the store. Returns its number of items, and whether it reports a loss.
 fn found(path: &Path) -> (usize, bool) {
-    let (mut bench, opened) = Bench::start(path, no_levels());
+    let (mut fixture, opened) = Fixture::start(path, no_thresholds());
     let metas = opened.unwrap().metas;
-    let (items, _) = bench.page(None, "", (100, 1 << 20));
-    let counted = bench.store.status().items as usize;
+    let (items, _) = fixture.page(None, "", (100, 1 << 20));
+    let counted = fixture.store.status().items as usize;
     assert_eq!(items.len(), counted, "the count is true");
     (
         items.len(),
@@ -54,11 +54,11 @@ fn found(path: &Path) -> (usize, bool) {
 fn any_one_file_that_is_emptied_halved_or_zeroed_leaves_a_store_that_opens() {
     let whole = store();
     let database = whole.path().join("db");
-    let is_meant = |path: &PathBuf| {
+    let is_wanted = |path: &PathBuf| {
         let name = path.file_name().unwrap().to_str().unwrap();
         !path.starts_with(&database) || (name != "lock" && !name.ends_with(".jnl"))
     };
-    for file in files_below(whole.path()).into_iter().filter(is_meant) {
+    for file in files_below(whole.path()).into_iter().filter(is_wanted) {
         let name = file.strip_prefix(whole.path()).unwrap();
         let bytes = fs::read(&file).unwrap();
         let half = bytes[..bytes.len() / 2].to_vec();
@@ -73,18 +73,18 @@ fn any_one_file_that_is_emptied_halved_or_zeroed_leaves_a_store_that_opens() {
             let what = format!("{} {how}: {items} items", name.display());
             println!("{what}, said: {is_lost}");
             assert!(items == KEYS as usize || is_lost, "{what}");
-            // What is known otherwise is no loss.
+            // These files can be restored, so nothing is lost.
             if ["format", "version"].contains(&name.file_name().unwrap().to_str().unwrap()) {
                 assert!(items == KEYS as usize && !is_lost, "{what}");
             }
-            // It opens the same the next time.
+            // The next start gives the same result.
             assert_eq!(found(copy.path()).0, items, "{what}");
         }
     }
 }
 
 #[test]
-fn lists_of_tables_that_are_lost_are_made_anew() {
+fn lost_table_lists_are_rebuilt() {
     let whole = store();
     for name in ["current", "v"] {
         let copy = copy_of(whole.path());
@@ -106,21 +106,21 @@ fn journal_of(store: &Path) -> PathBuf {
     journals.pop().unwrap()
 }
 
-/// Notes are written more often than items, so that their table may know of items that only the
-/// journal had.
+/// Metas are flushed more often than items, so their table may refer to items that only the journal
+/// had.
 #[test]
 fn a_journal_that_ends_before_the_tables_do_is_a_loss() {
     let temp = tempfile::tempdir().unwrap();
-    let mut bench = Bench::open(temp.path());
-    bench.commit(vec![roster()]).unwrap();
+    let mut fixture = Fixture::open(temp.path());
+    fixture.commit(vec![roster()]).unwrap();
     for number in 0..KEYS {
-        bench
+        fixture
             .commit(vec![put(&format!("key {number:02}"), number + 1, "1")])
             .unwrap();
     }
-    drop(bench);
-    with_database(temp.path(), |medium| {
-        medium.metas.rotate_memtable_and_wait().unwrap();
+    drop(fixture);
+    with_database(temp.path(), |db| {
+        db.metas.rotate_memtable_and_wait().unwrap();
     });
     assert_eq!(found(temp.path()), (KEYS as usize, false));
     let journals = files_below(temp.path()).into_iter();
@@ -138,13 +138,13 @@ fn a_journal_that_ends_before_the_tables_do_is_a_loss() {
 }
 
 #[test]
-fn an_emptied_journal_is_a_loss_also_where_nothing_else_tells() {
+fn emptied_journal_of_a_used_store_is_a_loss() {
     let temp = tempfile::tempdir().unwrap();
-    // Never used: nothing can be lost.
-    drop(Bench::open(temp.path()));
+    // A store that was never used has nothing to lose.
+    drop(Fixture::open(temp.path()));
     fs::write(journal_of(temp.path()), b"").unwrap();
     assert_eq!(found(temp.path()), (0, false));
-    Bench::open(temp.path())
+    Fixture::open(temp.path())
         .commit(vec![put("a", 1, "1")])
         .unwrap();
     fs::write(journal_of(temp.path()), b"").unwrap();
@@ -152,12 +152,12 @@ fn an_emptied_journal_is_a_loss_also_where_nothing_else_tells() {
 }
 
 #[test]
-fn a_database_of_another_version_is_named_and_left_alone() {
+fn database_of_another_version_is_refused_unchanged() {
     let temp = store();
     let version = temp.path().join("db/version");
     fs::write(&version, b"FJL\x04").unwrap();
     let before = files_below(temp.path());
-    let (_, opened) = Bench::start(temp.path(), no_levels());
+    let (_, opened) = Fixture::start(temp.path(), no_thresholds());
     let error = opened.unwrap_err();
     assert!(
         matches!(error, OpenError::OtherDatabase { got: 4, .. }),

@@ -1,4 +1,4 @@
-//! Rows: plain bytes beside the items, in the order of their names.
+//! Tests of rows: plain bytes stored beside the items, ordered by name.
 
 use super::*;
 use roundel_base::store::META_ROSTER;
@@ -14,10 +14,10 @@ fn set(name: &str, value: Option<&str>) -> Change {
     }
 }
 
-/// The rows after a name as `name=value`, and whether there are more.
-fn rows(bench: &mut Bench, after: Option<&str>, bytes_max: usize) -> (String, bool) {
+/// Returns the rows after a name as `name=value`, and whether there are more.
+fn rows(fixture: &mut Fixture, after: Option<&str>, bytes_max: usize) -> (String, bool) {
     let after = after.map(bytes);
-    match bench.load(Load::Rows { after, bytes_max }).unwrap() {
+    match fixture.load(Load::Rows { after, bytes_max }).unwrap() {
         Loaded::Rows { rows, more } => {
             let text = |bytes: &Bytes| String::from_utf8(bytes.to_vec()).unwrap();
             let row = |(name, value): &(Bytes, Bytes)| format!("{}={}", text(name), text(value));
@@ -29,54 +29,54 @@ fn rows(bench: &mut Bench, after: Option<&str>, bytes_max: usize) -> (String, bo
 }
 
 #[test]
-fn rows_come_back_in_order_after_a_restart_and_go_together() {
+fn rows_survive_a_restart_in_order_and_can_be_cleared() {
     let temp = tempfile::tempdir().unwrap();
-    let mut bench = Bench::open(temp.path());
-    assert_eq!(rows(&mut bench, None, 100), (String::new(), false));
+    let mut fixture = Fixture::open(temp.path());
+    assert_eq!(rows(&mut fixture, None, 100), (String::new(), false));
     let first = vec![
         set("b", Some("2")),
         set("a", Some("1")),
         set("c", Some("3")),
     ];
-    bench.commit(first).unwrap();
-    bench
+    fixture.commit(first).unwrap();
+    fixture
         .commit(vec![set("b", None), set("a", Some("4"))])
         .unwrap();
-    drop(bench);
-    let mut bench = Bench::open(temp.path());
-    assert_eq!(rows(&mut bench, None, 100), ("a=4 c=3".into(), false));
-    assert_eq!(rows(&mut bench, None, 3), ("a=4".into(), true));
-    assert_eq!(rows(&mut bench, Some("a"), 3), ("c=3".into(), false));
-    // What follows in the same batch stays.
+    drop(fixture);
+    let mut fixture = Fixture::open(temp.path());
+    assert_eq!(rows(&mut fixture, None, 100), ("a=4 c=3".into(), false));
+    assert_eq!(rows(&mut fixture, None, 3), ("a=4".into(), true));
+    assert_eq!(rows(&mut fixture, Some("a"), 3), ("c=3".into(), false));
+    // Rows written after the clear in the same batch remain.
     let anew = vec![set("d", Some("5")), Change::ClearRows, set("c", Some("6"))];
-    bench.commit(anew).unwrap();
-    assert_eq!(rows(&mut bench, None, 100), ("c=6".into(), false));
-    assert_eq!(bench.store.status().items, 0, "a row is no item");
+    fixture.commit(anew).unwrap();
+    assert_eq!(rows(&mut fixture, None, 100), ("c=6".into(), false));
+    assert_eq!(fixture.store.status().items, 0, "a row is no item");
 }
 
 #[test]
-fn rows_are_copied_with_a_store_that_is_written_anew() {
+fn rows_survive_salvage_and_rebuild() {
     let temp = tempfile::tempdir().unwrap();
-    let mut bench = Bench::open(temp.path());
-    // Without a ring a store that was put together begins anew.
+    let mut fixture = Fixture::open(temp.path());
+    // Without a roster, a rebuilt store would start empty.
     let ring = Change::Meta {
         name: META_ROSTER,
         value: Some(bytes("ring")),
     };
     let changes = vec![ring, put("k", 1, "1"), set("a", Some("1"))];
-    bench.commit(changes).unwrap();
-    drop(bench);
+    fixture.commit(changes).unwrap();
+    drop(fixture);
     let unreadable = fjall::Error::Io(std::io::Error::other("a block"));
-    assert!(salvage::ask(temp.path(), &unreadable).is_some());
-    let mut bench = Bench::open(temp.path());
-    assert_eq!(rows(&mut bench, None, 100), ("a=1".into(), false));
-    assert_eq!(text(bench.get("k")), Some("1".into()));
-    // A list of tables that does not check: the database is put together from its files.
-    drop(bench);
+    assert!(salvage::request(temp.path(), &unreadable).is_some());
+    let mut fixture = Fixture::open(temp.path());
+    assert_eq!(rows(&mut fixture, None, 100), ("a=1".into(), false));
+    assert_eq!(text(fixture.get("k")), Some("1".into()));
+    // A damaged table list makes the store rebuild the database from its files.
+    drop(fixture);
     let current = temp.path().join("db/keyspaces/1/current");
     if current.exists() {
         std::fs::write(&current, b"").unwrap();
     }
-    let mut bench = Bench::open(temp.path());
-    assert_eq!(rows(&mut bench, None, 100), ("a=1".into(), false));
+    let mut fixture = Fixture::open(temp.path());
+    assert_eq!(rows(&mut fixture, None, 100), ("a=1".into(), false));
 }

@@ -1,4 +1,4 @@
-//! The memory of a realm, counted as it is taken: to walk a heap takes longer than a short run.
+//! A counting allocator for a realm. Walking the heap instead would take longer than a short run.
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -14,7 +14,7 @@ pub fn total_bytes() -> usize {
     TOTAL_BYTES.get()
 }
 
-/// Rust's allocator, and how much of it is in use.
+/// Rust's allocator, with a count of the bytes in use.
 #[derive(Clone, Debug, Default)]
 pub struct Heap(Rc<Cell<usize>>);
 
@@ -24,9 +24,9 @@ impl Heap {
         self.0.get()
     }
 
-    fn took(&self, block: *mut u8) -> *mut u8 {
+    fn count_alloc(&self, block: *mut u8) -> *mut u8 {
         if !block.is_null() {
-            // SAFETY: the block was made by this allocator just now.
+            // SAFETY: this allocator has just allocated the block.
             let bytes = unsafe { RustAllocator::usable_size(block) };
             self.0.set(self.0.get() + bytes);
             TOTAL_BYTES.set(TOTAL_BYTES.get() + bytes);
@@ -35,33 +35,33 @@ impl Heap {
     }
 
     /// # Safety
-    /// The block is one of this allocator's.
-    unsafe fn gives_back(&self, block: *mut u8) {
+    /// The block must come from this allocator.
+    unsafe fn count_dealloc(&self, block: *mut u8) {
         // SAFETY: as the caller promises.
         let bytes = unsafe { RustAllocator::usable_size(block) };
-        self.freed(bytes);
+        self.subtract(bytes);
     }
 
-    fn freed(&self, bytes: usize) {
+    fn subtract(&self, bytes: usize) {
         self.0.set(self.0.get() - bytes);
         TOTAL_BYTES.set(TOTAL_BYTES.get() - bytes);
     }
 }
 
-// SAFETY: every block is made, measured and freed by `RustAllocator`.
+// SAFETY: every block is allocated, measured and freed by `RustAllocator`.
 unsafe impl Allocator for Heap {
     fn alloc(&mut self, size: usize) -> *mut u8 {
-        self.took(RustAllocator.alloc(size))
+        self.count_alloc(RustAllocator.alloc(size))
     }
 
     fn calloc(&mut self, count: usize, size: usize) -> *mut u8 {
-        self.took(RustAllocator.calloc(count, size))
+        self.count_alloc(RustAllocator.calloc(count, size))
     }
 
     unsafe fn dealloc(&mut self, block: *mut u8) {
         // SAFETY: as the caller promises; it is not used afterwards.
         unsafe {
-            self.gives_back(block);
+            self.count_dealloc(block);
             RustAllocator.dealloc(block);
         }
     }
@@ -69,12 +69,12 @@ unsafe impl Allocator for Heap {
     unsafe fn realloc(&mut self, block: *mut u8, new_size: usize) -> *mut u8 {
         // SAFETY: as the caller promises.
         let before = unsafe { RustAllocator::usable_size(block) };
-        // SAFETY: likewise. Where there is no room the old block stays as it is.
+        // SAFETY: as the caller promises. If reallocation fails, the old block is unchanged.
         let new = unsafe { RustAllocator.realloc(block, new_size) };
         if !new.is_null() {
-            self.freed(before);
+            self.subtract(before);
         }
-        self.took(new)
+        self.count_alloc(new)
     }
 
     unsafe fn usable_size(block: *mut u8) -> usize {

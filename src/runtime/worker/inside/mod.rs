@@ -1,8 +1,9 @@
-//! The worker: this program, started again to run the JavaScript of owners and nothing else.
+//! The worker process: this executable, spawned again to run the owner's JavaScript and nothing
+//! else.
 //!
-//! It confines itself ([`sandbox`]) before it reads its first order, says that it is ready and then
-//! carries out orders until the board closes their pipe. That one and another for what it reports
-//! are all that it has.
+//! The worker enters its [`sandbox`] before it reads any command, reports that it is ready, and
+//! then executes commands until the board closes the pipe. Its only resources are that pipe and
+//! another for its reports.
 
 mod heap;
 mod realm;
@@ -21,21 +22,21 @@ use nix::sys::signal::{SigHandler, Signal, signal};
 
 use realm::{Board, Instance, Progress, Source};
 use roundel_script::frame::{self, Order, Report};
-use roundel_script::{Answered, Asked, Fault, Realm, RunId};
+use roundel_script::{Fault, HostCall, HostReply, Realm, RunId};
 
 use super::{IDLE_HEAPS_BYTES_MAX, NAME};
 use crate::allocator;
 
-/// Serves a board and never returns, if a board has started this program for that.
+/// Runs as a worker and never returns, if a board spawned this process as one.
 ///
-/// `main` calls it before anything else: whatever it did before would be left open to scripts.
+/// `main` calls this first, because anything opened earlier would be exposed to scripts.
 pub fn serve_if_asked() {
     if std::env::args_os().next().is_some_and(|name| name == NAME) {
         serve()
     }
 }
 
-/// Serves the board at descriptors 0 and 1.
+/// Serves the board on descriptors 0 and 1.
 pub(super) fn serve() -> ! {
     // SAFETY: a worker is started with its pipes as descriptors 0 and 1, and nothing else here uses
     // them.
@@ -44,65 +45,65 @@ pub(super) fn serve() -> ! {
         orders: RefCell::new(BufReader::new(orders)),
         reports,
         realms: RefCell::default(),
-        later: RefCell::default(),
-        given_bytes: Cell::new(0),
+        pipelined: RefCell::default(),
+        input_bytes: Cell::new(0),
         extended: Cell::default(),
     });
-    // A key pressed in the board's terminal, or the end of its service, is for the board: it has a
-    // last word to say, and its worker ends with it.
+    // Ctrl-C in the board's terminal, or stopping its service, is meant for the board. It shuts
+    // down gracefully, and the worker ends with it.
     for ending in [Signal::SIGINT, Signal::SIGTERM, Signal::SIGHUP] {
         // SAFETY: no handler is installed, so none can run at a wrong time.
         let _ = unsafe { signal(ending, SigHandler::SigIgn) };
     }
     if let Err(unfit) = sandbox::enter() {
         worker.report(&Report::Unfit(unfit.to_string()));
-        leave(1)
+        exit(1)
     }
     worker.report(&Report::Ready);
-    let _unasked = worker.obey(false);
-    leave(1)
+    let _unexpected = worker.run_until_reply(false);
+    exit(1)
 }
 
-/// Ends the process, without what the C library does then: it may be a forbidden call.
-fn leave(code: i32) -> ! {
+/// Exits without the C library's exit handlers, which might make a forbidden system call.
+fn exit(code: i32) -> ! {
     // SAFETY: ends this process.
     unsafe { libc::_exit(code) }
 }
 
 struct Worker {
-    /// An order is read with one system call, as a rule.
+    /// Buffered, so that a command usually takes one system call.
     orders: RefCell<BufReader<File>>,
     reports: File,
-    realms: RefCell<BTreeMap<Realm, Loaded>>,
-    /// Runs that came while another waited for its answer, and are no part of that.
-    later: RefCell<VecDeque<Order>>,
-    /// Parameters and events of the runs in progress, which lie outside their heaps.
-    given_bytes: Cell<usize>,
+    realms: RefCell<BTreeMap<Realm, LoadedRealm>>,
+    /// Pipelined runs that arrived while another run was waiting for its reply.
+    pipelined: RefCell<VecDeque<Order>>,
+    /// Size of the parameters and events of the runs in progress, which are outside their heaps.
+    input_bytes: Cell<usize>,
     /// The sum of all [`Order::Extend`].
     extended: Cell<Duration>,
 }
 
-struct Loaded {
+struct LoadedRealm {
     source: Rc<Source>,
-    /// None: not compiled yet, or in use. A run within it has an instance of its own.
+    /// `None` if not compiled yet, or in use. A nested run of the same realm gets its own instance.
     idle: Option<Instance>,
 }
 
 impl Worker {
-    /// Carries out orders up to an answer, which is for whoever waits.
-    fn obey(self: &Rc<Self>, is_within: bool) -> Answered {
+    /// Executes commands until a reply arrives, and returns that reply to the waiting run.
+    fn run_until_reply(self: &Rc<Self>, is_nested: bool) -> HostReply {
         loop {
-            let later = match is_within {
+            let pipelined = match is_nested {
                 true => None,
-                false => self.later.borrow_mut().pop_front(),
+                false => self.pipelined.borrow_mut().pop_front(),
             };
-            match later.unwrap_or_else(|| self.order()) {
+            match pipelined.unwrap_or_else(|| self.read_order()) {
                 Order::Answer(answered) => return answered,
-                order @ Order::Run { is_ahead: true, .. } if is_within => {
-                    self.later.borrow_mut().push_back(order);
+                order @ Order::Run { is_ahead: true, .. } if is_nested => {
+                    self.pipelined.borrow_mut().push_back(order);
                 }
                 Order::Extend(time) => self.extended.set(self.extended.get() + time),
-                Order::Drop => self.later.borrow_mut().clear(),
+                Order::Drop => self.pipelined.borrow_mut().clear(),
                 Order::Load {
                     realm,
                     code,
@@ -110,7 +111,7 @@ impl Worker {
                     me,
                 } => {
                     let source = Rc::new(Source { code, function, me });
-                    let loaded = Loaded { source, idle: None };
+                    let loaded = LoadedRealm { source, idle: None };
                     self.realms.borrow_mut().insert(realm, loaded);
                 }
                 Order::Forget(realm) => {
@@ -133,17 +134,17 @@ impl Worker {
         }
     }
 
-    /// Runs a realm, or only compiles it, and reports.
+    /// Runs a realm, or only compiles it, and reports the result.
     fn run(
         self: &Rc<Self>,
         run: RunId,
         realm: Realm,
-        given: Option<(String, String)>,
+        input: Option<(String, String)>,
         time_ms: u64,
     ) {
         // Every realm that is not idle belongs to a run that waits for this one.
-        let outer_given = self.given_bytes.get();
-        let outer_bytes = heap::total_bytes().saturating_sub(self.idle_bytes()) + outer_given;
+        let outer_input = self.input_bytes.get();
+        let outer_bytes = heap::total_bytes().saturating_sub(self.idle_bytes()) + outer_input;
         let progress = Progress::new(run, Duration::from_millis(time_ms));
         let progress = match progress.within(outer_bytes) {
             Ok(progress) => progress,
@@ -152,11 +153,11 @@ impl Worker {
                 return self.report(&Report::Done { run, result });
             }
         };
-        let own = given.as_ref().map(|it| it.0.len() + it.1.len());
-        self.given_bytes.set(outer_given + own.unwrap_or(0));
+        let own = input.as_ref().map(|it| it.0.len() + it.1.len());
+        self.input_bytes.set(outer_input + own.unwrap_or(0));
         let mut realms = self.realms.borrow_mut();
         let Some(loaded) = realms.get_mut(&realm) else {
-            leave(1)
+            exit(1)
         };
         let (source, idle) = (loaded.source.clone(), loaded.idle.take());
         drop(realms);
@@ -166,19 +167,19 @@ impl Worker {
         };
         let result = instance.and_then(|instance| {
             let whole = source.function.is_none().then_some(source.code.as_str());
-            let result = match (&given, whole) {
+            let result = match (&input, whole) {
                 (Some((params, event)), _) => instance.run(progress, params, event, whole),
                 (None, None) => Ok("null".to_owned()),
-                // It compiles what it does not run.
+                // Compile the code without running it.
                 (None, Some(code)) => {
                     let code = format!("if (false) {{ {code}\n}}");
                     instance.run(progress, "null", "null", Some(&code))
                 }
             };
-            self.keep(&realm, &source, instance, &result);
+            self.retain_instance(&realm, &source, instance, &result);
             result
         });
-        self.given_bytes.set(outer_given);
+        self.input_bytes.set(outer_input);
         self.report(&Report::Done { run, result });
     }
 
@@ -188,17 +189,17 @@ impl Worker {
         idle.map(Instance::bytes).sum()
     }
 
-    /// Keeps an instance for the next run, if it is in order and small.
-    fn keep(
+    /// Keeps an instance for the next run, if it is healthy and small.
+    fn retain_instance(
         &self,
         realm: &Realm,
         source: &Rc<Source>,
         instance: Instance,
         result: &Result<String, Fault>,
     ) {
-        let is_spoilt = matches!(result, Err(Fault::Late(_) | Fault::Room(_)));
+        let is_unusable = matches!(result, Err(Fault::Late(_) | Fault::Room(_)));
         let is_full = self.idle_bytes() + instance.bytes() > IDLE_HEAPS_BYTES_MAX;
-        if is_spoilt || is_full || instance.is_large() {
+        if is_unusable || is_full || instance.is_large() {
             drop(instance);
             return allocator::give_back_pages();
         }
@@ -209,32 +210,32 @@ impl Worker {
         }
     }
 
-    fn order(&self) -> Order {
+    fn read_order(&self) -> Order {
         let mut orders = self.orders.borrow_mut();
         let mut head = [0; 4];
-        // The board has closed it, or is gone.
+        // The board has closed the pipe or exited.
         if orders.read_exact(&mut head).is_err() {
-            leave(0)
+            exit(0)
         }
-        let mut bytes = vec![0; frame::length(head).unwrap_or_else(|_| leave(1))];
+        let mut bytes = vec![0; frame::length(head).unwrap_or_else(|_| exit(1))];
         if orders.read_exact(&mut bytes).is_err() {
-            leave(0)
+            exit(0)
         }
-        frame::decode(&bytes).unwrap_or_else(|_| leave(1))
+        frame::decode(&bytes).unwrap_or_else(|_| exit(1))
     }
 
     fn report(&self, report: &Report) {
-        let bytes = frame::encode(report).unwrap_or_else(|_| leave(1));
+        let bytes = frame::encode(report).unwrap_or_else(|_| exit(1));
         if (&self.reports).write_all(&bytes).is_err() {
-            leave(0)
+            exit(0)
         }
     }
 }
 
 impl Board for Rc<Worker> {
-    fn ask(&self, run: RunId, asked: Asked) -> Answered {
-        self.report(&Report::Ask { run, asked });
-        self.obey(true)
+    fn ask(&self, run: RunId, call: HostCall) -> HostReply {
+        self.report(&Report::Ask { run, asked: call });
+        self.run_until_reply(true)
     }
 
     fn extended(&self) -> Duration {

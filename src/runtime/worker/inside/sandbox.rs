@@ -1,12 +1,13 @@
-//! What a worker gives up before it reads its first order, for good: files, sockets, processes,
-//! privileges, and all system calls but those that move bytes and memory or read the clock.
+//! The sandbox that a worker enters, irreversibly, before it reads its first command: no files,
+//! sockets, processes or privileges, and only system calls that move bytes, manage memory or read
+//! the clock.
 //!
-//! Whoever breaks the engine is left with two pipes to the board, some memory and low priority.
-//! The filter is classic BPF (seccomp(2)), written by hand: the list is short, and crates for it
-//! leave 32-bit ARM out.
+//! An attacker who breaks the engine is left with two pipes to the board, some memory and low
+//! priority. The filter is classic BPF (seccomp(2)), written by hand because the list is short and
+//! the crates for it do not support 32-bit ARM.
 //!
-//! The kernel does not carry out a forbidden call, and raises SIGSYS. The handler sends the call's
-//! number to the board and exits.
+//! The kernel refuses a forbidden call and raises SIGSYS. The handler sends the call's number to
+//! the board and exits.
 
 use std::fs;
 use std::io;
@@ -20,19 +21,19 @@ use roundel_script::frame;
 
 use crate::worker::PROCESS_BYTES_MAX;
 
-/// As strong as a nice background job: a script never slows a put or get.
+/// The priority of a `nice` background job, so that a script never slows a put or get.
 const NICE: libc::c_int = 10;
 
-/// A guard that this system does not offer.
+/// A sandbox feature that this system does not support.
 #[derive(Debug, thiserror::Error)]
 #[error("{what}: {error}")]
-pub struct Unfit {
+pub struct SandboxError {
     what: &'static str,
     error: io::Error,
 }
 
-fn unfit<E: Into<io::Error>>(what: &'static str) -> impl FnOnce(E) -> Unfit {
-    move |error| Unfit {
+fn sandbox_error<E: Into<io::Error>>(what: &'static str) -> impl FnOnce(E) -> SandboxError {
+    move |error| SandboxError {
         what,
         error: error.into(),
     }
@@ -42,11 +43,12 @@ fn unfit<E: Into<io::Error>>(what: &'static str) -> impl FnOnce(E) -> Unfit {
 /// open.
 ///
 /// # Errors
-/// [`Unfit`]: the process is confined in part, and must run nobody's code.
-pub fn enter() -> Result<(), Unfit> {
-    be_humble();
+/// [`SandboxError`]: the process is only partly confined, and must not run any script.
+pub fn enter() -> Result<(), SandboxError> {
+    lower_priority();
     read_time_zone();
-    let own = fs::read_to_string("/proc/self/statm").map_err(unfit("its size is unknown"))?;
+    let own =
+        fs::read_to_string("/proc/self/statm").map_err(sandbox_error("its size is unknown"))?;
     close_all_but_pipes();
     let process = [
         (Resource::RLIMIT_AS, address_space(&own)),
@@ -54,14 +56,14 @@ pub fn enter() -> Result<(), Unfit> {
         (Resource::RLIMIT_NOFILE, 0),
         (Resource::RLIMIT_NPROC, 0),
     ];
-    for (what, most) in process {
-        setrlimit(what, most, most).map_err(unfit("a limit cannot be set"))?;
+    for (what, max) in process {
+        setrlimit(what, max, max).map_err(sandbox_error("a limit cannot be set"))?;
     }
-    prctl::set_dumpable(false).map_err(unfit("its memory can be dumped"))?;
-    prctl::set_pdeathsig(Signal::SIGKILL).map_err(unfit("it would outlive its board"))?;
-    prctl::set_no_new_privs().map_err(unfit("it could gain privileges"))?;
-    set_signal_handlers().map_err(unfit("forbidden calls cannot be reported"))?;
-    filter_calls().map_err(unfit("system calls cannot be filtered"))
+    prctl::set_dumpable(false).map_err(sandbox_error("its memory can be dumped"))?;
+    prctl::set_pdeathsig(Signal::SIGKILL).map_err(sandbox_error("it would outlive its board"))?;
+    prctl::set_no_new_privs().map_err(sandbox_error("it could gain privileges"))?;
+    set_signal_handlers().map_err(sandbox_error("forbidden calls cannot be reported"))?;
+    filter_calls().map_err(sandbox_error("system calls cannot be filtered"))
 }
 
 fn set_signal_handlers() -> nix::Result<()> {
@@ -101,11 +103,11 @@ extern "C" fn report_forbidden(_: c_int, info: *mut libc::siginfo_t, _: *mut c_v
         // SAFETY: write(2) reads these bytes, which outlive the call.
         unsafe { libc::write(1, report.as_ptr().cast(), report.len()) };
     }
-    super::leave(1)
+    super::exit(1)
 }
 
-/// Courtesies. A system that refuses them still confines what runs.
-fn be_humble() {
+/// Lowers the process's priority and sets its name. Best effort: the sandbox does not depend on it.
+fn lower_priority() {
     let _ = prctl::set_name(c"roundel-worker");
     let _ = std::env::set_current_dir("/");
     let _ = fs::write("/proc/self/oom_score_adj", "1000");
@@ -113,35 +115,35 @@ fn be_humble() {
     unsafe { libc::setpriority(libc::PRIO_PROCESS, 0, NICE) };
 }
 
-/// Has the C library read the time zone, for which it opens files; it keeps what it read.
+/// Makes the C library load and cache the time zone, for which it opens files.
 fn read_time_zone() {
-    // On 32-bit processors the C library takes 4 bytes or 8, and this is right for both.
+    // On 32-bit processors `time_t` has 4 or 8 bytes, and this value is right for both.
     let now = 0u64;
-    // SAFETY: all zeroes is a value of this struct of numbers, and of a pointer that is not read.
+    // SAFETY: all zeroes is valid for this struct of numbers and one pointer, which is not read.
     let mut local: libc::tm = unsafe { std::mem::zeroed() };
-    // SAFETY: localtime_r(3) reads the first and writes the second, which both live on.
+    // SAFETY: localtime_r(3) reads the first and writes the second, and both outlive the call.
     unsafe { libc::localtime_r((&raw const now).cast(), &mut local) };
 }
 
 fn close_all_but_pipes() {
-    // SAFETY: close_range(2) reads no memory. The program's start opened 2, which nothing owns;
-    // any other descriptor belongs to nobody here.
+    // SAFETY: close_range(2) reads no memory. Descriptor 2 was opened at start-up and has no owner;
+    // no other descriptor has an owner here either.
     let closed = unsafe { libc::syscall(libc::SYS_close_range, 2u32, u32::MAX, 0u32) };
     if closed != 0 {
         // Linux before 5.9.
-        let (most, _) = getrlimit(Resource::RLIMIT_NOFILE).unwrap_or((1_024, 1_024));
-        for descriptor in 2..most.min(65_536) {
+        let (max, _) = getrlimit(Resource::RLIMIT_NOFILE).unwrap_or((1_024, 1_024));
+        for descriptor in 2..max.min(65_536) {
             // SAFETY: as above.
             unsafe { libc::close(descriptor as libc::c_int) };
         }
     }
 }
 
-/// What scripts may have comes on top of what the program's own pages take, of which debug builds
-/// have many. `statm`: proc_pid_statm(5).
+/// Returns the address-space limit: the scripts' allowance plus the executable's own pages, of
+/// which debug builds have many. `statm`: proc_pid_statm(5).
 fn address_space(statm: &str) -> libc::rlim_t {
     let pages = statm.split(' ').next().and_then(|it| it.parse().ok());
-    // SAFETY: sysconf(3) answers a number.
+    // SAFETY: sysconf(3) only returns a number.
     let page_bytes = unsafe { libc::sysconf(libc::_SC_PAGESIZE) };
     let own = pages.unwrap_or(0) * libc::rlim_t::try_from(page_bytes).unwrap_or(4_096);
     own + PROCESS_BYTES_MAX as libc::rlim_t
@@ -153,7 +155,7 @@ const ARCHITECTURE: u32 = 0xc000_003e;
 const ARCHITECTURE: u32 = 0xc000_00b7;
 #[cfg(target_arch = "arm")]
 const ARCHITECTURE: u32 = 0x4000_0028;
-/// No kernel calls itself so: every call is refused, and no worker ever says that it is ready.
+/// Matches no kernel, so every call is refused and no worker ever becomes ready.
 #[cfg(not(any(target_arch = "x86_64", target_arch = "aarch64", target_arch = "arm")))]
 const ARCHITECTURE: u32 = 0;
 
@@ -169,10 +171,10 @@ const CALLS: &[c_long] = &[
     // Seeds of hash tables.
     libc::SYS_getrandom,
     libc::SYS_exit_group,
-    // A panic and abort(3) ask for these first.
+    // A panic and abort(3) call these first.
     libc::SYS_getpid,
     libc::SYS_gettid,
-    // clock_gettime64, by which the C libraries of 32-bit ARM know times after 2038.
+    // clock_gettime64, which the C libraries of 32-bit ARM use for times after 2038.
     #[cfg(target_arch = "arm")]
     403,
 ];
@@ -181,7 +183,7 @@ const CALLS: &[c_long] = &[
 /// getrandom(3). No handler here returns, so none needs blocking, and SIGSYS stays deliverable.
 const IGNORED_CALLS: &[c_long] = &[libc::SYS_rt_sigprocmask];
 
-/// Calls whose third argument says what may be done with memory; running it is not allowed.
+/// Calls whose third argument is a memory protection, in which `PROT_EXEC` is forbidden.
 const MEMORY_CALLS: &[c_long] = &[
     #[cfg(not(target_arch = "arm"))]
     libc::SYS_mmap,
@@ -190,7 +192,7 @@ const MEMORY_CALLS: &[c_long] = &[
     libc::SYS_mprotect,
 ];
 
-/// A lock that was taken once wakes whoever may wait for it. Of futex(2) that is all there is.
+/// The only allowed futex(2) operation. A one-time lock wakes its possible waiters with it.
 const WAKE: u32 = (libc::FUTEX_WAKE | libc::FUTEX_PRIVATE_FLAG) as u32;
 
 /// Offsets in the kernel's `struct seccomp_data`; all of these processors are little-endian.
@@ -199,29 +201,29 @@ const ARCHITECTURE_AT: u32 = 4;
 const SECOND_ARGUMENT: u32 = 16 + 8;
 const THIRD_ARGUMENT: u32 = 16 + 2 * 8;
 
-const fn step(code: u32, k: u32, if_so: u8, if_not: u8) -> sock_filter {
+const fn step(code: u32, k: u32, if_true: u8, if_false: u8) -> sock_filter {
     sock_filter {
         code: code as u16,
-        jt: if_so,
-        jf: if_not,
+        jt: if_true,
+        jf: if_false,
         k,
     }
 }
 
-/// The filter: a forbidden call raises SIGSYS.
+/// Builds the filter, in which a forbidden call raises SIGSYS.
 fn filter() -> Vec<sock_filter> {
     let load = |at| step(libc::BPF_LD | libc::BPF_W | libc::BPF_ABS, at, 0, 0);
-    let equal = |k, if_so, if_not| {
+    let equal = |k, if_true, if_false| {
         let code = libc::BPF_JMP | libc::BPF_JEQ | libc::BPF_K;
-        step(code, k, if_so, if_not)
+        step(code, k, if_true, if_false)
     };
-    let answer = |k| step(libc::BPF_RET | libc::BPF_K, k, 0, 0);
-    let allow = answer(libc::SECCOMP_RET_ALLOW);
+    let ret = |k| step(libc::BPF_RET | libc::BPF_K, k, 0, 0);
+    let allow = ret(libc::SECCOMP_RET_ALLOW);
     // With an error number of zero.
-    let ignore = answer(libc::SECCOMP_RET_ERRNO);
-    let forbid = answer(libc::SECCOMP_RET_TRAP);
-    let kill = answer(libc::SECCOMP_RET_KILL_PROCESS);
-    // Numbers mean other calls on another architecture, and one kernel may serve two.
+    let ignore = ret(libc::SECCOMP_RET_ERRNO);
+    let forbid = ret(libc::SECCOMP_RET_TRAP);
+    let kill = ret(libc::SECCOMP_RET_KILL_PROCESS);
+    // Call numbers differ between architectures, and one kernel may support two.
     let mut filter = vec![load(ARCHITECTURE_AT), equal(ARCHITECTURE, 1, 0), kill];
     filter.push(load(NUMBER));
     for &call in CALLS {
@@ -256,7 +258,7 @@ fn filter_calls() -> io::Result<()> {
         len: filter.len() as u16,
         filter: filter.as_mut_ptr(),
     };
-    // SAFETY: the kernel copies the program, which is as long as it says, and keeps no pointer.
+    // SAFETY: the kernel copies the program, whose length is correct, and keeps no pointer.
     let set = unsafe {
         libc::prctl(
             libc::PR_SET_SECCOMP,
@@ -282,8 +284,8 @@ mod tests {
     use super::*;
     use crate::worker::syscall;
 
-    /// How a process ends that enters the sandbox and then does this, and the name of the
-    /// forbidden call that it reports.
+    /// Forks a process that enters the sandbox and runs `act`. Returns its exit status and the name
+    /// of the forbidden call that it reports, if any.
     fn confined(act: fn() -> bool) -> (WaitStatus, Option<&'static str>) {
         let (mut reports, pipe) = io::pipe().unwrap();
         // SAFETY: the C library keeps its allocator usable in a child, which needs no other lock
@@ -312,7 +314,7 @@ mod tests {
         }
     }
 
-    fn ends_well(ended: (WaitStatus, Option<&str>)) -> bool {
+    fn exited_cleanly(ended: (WaitStatus, Option<&str>)) -> bool {
         matches!(ended, (WaitStatus::Exited(_, 0), None))
     }
 
@@ -323,13 +325,13 @@ mod tests {
             let now = std::time::SystemTime::now();
             large[5 << 20] == 1 && now > std::time::UNIX_EPOCH
         });
-        assert!(ends_well(status), "{status:?}");
+        assert!(exited_cleanly(status), "{status:?}");
         let status = confined(|| {
             Vec::<u8>::new()
                 .try_reserve_exact(PROCESS_BYTES_MAX)
                 .is_err()
         });
-        assert!(ends_well(status), "{status:?}");
+        assert!(exited_cleanly(status), "{status:?}");
     }
 
     #[test]
@@ -362,7 +364,7 @@ mod tests {
     #[test]
     fn blocking_signals_succeeds_and_a_forbidden_call_is_still_named() {
         let status = confined(|| SigSet::all().thread_block().is_ok());
-        assert!(ends_well(status), "{status:?}");
+        assert!(exited_cleanly(status), "{status:?}");
         let (_, name) = confined(|| {
             SigSet::all().thread_block().is_ok() && std::net::UdpSocket::bind("127.0.0.1:0").is_ok()
         });
@@ -372,10 +374,10 @@ mod tests {
     #[test]
     fn the_first_two_descriptors_alone_stay_open() {
         let status = confined(|| {
-            // SAFETY: one byte is written from a byte.
+            // SAFETY: the pointer is valid, and zero bytes are written.
             let wrote = |to| unsafe { libc::write(to, c"".as_ptr().cast(), 0) };
             (2..200).all(|descriptor| wrote(descriptor) == -1)
         });
-        assert!(ends_well(status), "{status:?}");
+        assert!(exited_cleanly(status), "{status:?}");
     }
 }

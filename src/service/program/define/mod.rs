@@ -1,7 +1,7 @@
-//! Reads what is to be defined: the parameters of a `set_` method, or an entry of `set_program`.
+//! Parses new definitions: the parameters of a `set_` method, or an entry of `set_program`.
 //!
-//! What cannot work is refused here, with the next step: a wrong definition that is kept fails at
-//! night, when nobody looks.
+//! A definition that cannot work is refused here, with a remedy. If it were stored, it would fail
+//! later, when nobody is watching.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,20 +13,20 @@ use serde_json::value::RawValue;
 use roundel_base::access::Scope;
 use roundel_base::endpoint::Name;
 use roundel_base::limit;
-use roundel_base::program::{Duty, Kind, Shelf, Slot, When};
+use roundel_base::program::{Kind, Namespace, Schedule, Slot, When};
 use roundel_wire::jsonrpc::{Code, Dest};
 
-use super::book::{Alias, Device, Job, RingZone, Route, Script, ZONE};
+use super::catalog::{Alias, Device, RingZone, Route, Rule, Script, ZONE};
 use super::schedule;
 use crate::Failure;
 use crate::journal::EVENTS;
 use crate::method::{Args, Table};
 
-/// Characters of a name.
+/// The maximum length of a name, in characters.
 const NAME_CHARS_MAX: usize = 64;
-/// Milliseconds that a run has unless it is said.
-const TIMEOUT_MS: usize = 1_000;
-/// Built-in methods that a script may replace: nothing of ours relies on them.
+/// The default time limit of a run, in milliseconds.
+const TIMEOUT_MS_DEFAULT: usize = 1_000;
+/// Built-in methods that a script may replace, since roundel does not rely on them.
 const REPLACEABLE: [&str; 4] = ["echo", "set_registry", "get_registry", "remove_registry"];
 /// Built-in methods that are newer than scripts. An owner may already use such a name, so a script
 /// or an alias takes precedence, and the page and the command line call them as `_name`.
@@ -38,55 +38,55 @@ pub(super) const ADDED: &[&str] = &[
     "get_delays",
 ];
 
-/// Stands for a header's value or a part of a URL of a device, which is not shown.
+/// The mask that is displayed in place of a device's header value or a part of its URL.
 pub(super) const HIDDEN: &str = "…";
 
-/// What is to be defined, and what an engine has to find good before.
+/// A parsed definition that is not stored yet, with the code that the engine must check first.
 #[derive(Debug)]
-pub(super) struct Made {
+pub(super) struct Draft {
     pub(super) slot: Slot,
     pub(super) kind: Kind,
     pub(super) text: String,
-    pub(super) duty: Option<Duty>,
+    pub(super) schedule: Option<Schedule>,
     pub(super) check: Vec<Check>,
 }
 
 /// Code that has to compile.
 #[derive(Debug)]
 pub(super) enum Check {
-    /// It defines this function.
+    /// Code that must define the named function.
     Function(Arc<str>, String),
     /// An expression.
     Expression(String),
 }
 
-/// The place of a definition.
+/// Returns the slot in which a definition is stored.
 pub(super) fn slot(kind: Kind, name: &str) -> Slot {
-    let shelf = match kind {
-        Kind::Route => Shelf::Route,
-        Kind::Device => Shelf::Device,
-        Kind::Zone => Shelf::Setting,
-        Kind::Method | Kind::Timer | Kind::Trigger | Kind::Alias => Shelf::Named,
+    let namespace = match kind {
+        Kind::Route => Namespace::Route,
+        Kind::Device => Namespace::Device,
+        Kind::Zone => Namespace::Setting,
+        Kind::Method | Kind::Timer | Kind::Trigger | Kind::Alias => Namespace::Named,
     };
     Slot {
-        shelf,
+        shelf: namespace,
         name: name.to_owned(),
     }
 }
 
-/// The function that the code of a method defines: names of functions have no dashes.
+/// Returns the name of the function that a method's code defines. Dashes become underscores.
 pub(super) fn function(name: &str) -> String {
     name.replace('-', "_")
 }
 
-/// Reads a definition.
+/// Parses a definition.
 ///
 /// # Errors
-/// What is wrong with it, and what to do.
-pub(super) fn read(kind: Kind, args: &Args<'_>, table: &Table) -> Result<Made, Failure> {
+/// A failure that names the mistake and the remedy.
+pub(super) fn read(kind: Kind, args: &Args<'_>, table: &Table) -> Result<Draft, Failure> {
     match kind {
         Kind::Method => method(args, table),
-        Kind::Timer | Kind::Trigger => job(kind, args),
+        Kind::Timer | Kind::Trigger => rule(kind, args),
         Kind::Route => route(args),
         Kind::Alias => alias(args, table),
         Kind::Device => device(args),
@@ -94,20 +94,20 @@ pub(super) fn read(kind: Kind, args: &Args<'_>, table: &Table) -> Result<Made, F
     }
 }
 
-fn made(
+fn draft(
     kind: Kind,
     name: &str,
     value: &impl Serialize,
-    duty: Option<Duty>,
+    schedule: Option<Schedule>,
     check: Vec<Check>,
-) -> Result<Made, Failure> {
+) -> Result<Draft, Failure> {
     let text = serde_json::to_string(value)
         .map_err(|error| Failure::new(Code::InternalError, error.to_string()))?;
-    Ok(Made {
+    Ok(Draft {
         slot: slot(kind, name),
         kind,
         text,
-        duty,
+        schedule,
         check,
     })
 }
@@ -145,10 +145,10 @@ fn scope(args: &Args<'_>, name: &str) -> Result<Option<Scope>, Failure> {
     })
 }
 
-/// The code of `set_method` or `post_job`.
+/// Returns the code argument of `set_method` or `post_job`.
 ///
 /// # Errors
-/// -32021 for another language, -32602 and -32005 for what is no text or too much of it.
+/// -32021 for another language, -32602 if the code is not text, -32005 if it is too long.
 pub(super) fn code(args: &Args<'_>) -> Result<Arc<str>, Failure> {
     let either = |a: &str, b: &str| Ok::<_, Failure>(args.text_of(a)?.or(args.text_of(b)?));
     let language = either("lang", "language")?;
@@ -181,23 +181,25 @@ pub(super) fn code(args: &Args<'_>) -> Result<Arc<str>, Failure> {
             ),
         ));
     }
-    // As editors of other systems save it.
+    // Editors on other systems add a byte order mark and CRLF line ends.
     let text = text.strip_prefix('\u{feff}').unwrap_or(&text);
     Ok(text.replace("\r\n", "\n").into())
 }
 
-/// Milliseconds that a run has.
+/// Returns the time limit of a run, in milliseconds.
 pub(super) fn timeout(args: &Args<'_>) -> Result<u64, Failure> {
     let max = limit::SCRIPT_TIME_MAX.as_millis() as usize;
-    Ok(args.number("timeout", 1, max)?.unwrap_or(TIMEOUT_MS) as u64)
+    Ok(args
+        .number("timeout", 1, max)?
+        .unwrap_or(TIMEOUT_MS_DEFAULT) as u64)
 }
 
-/// Whether a script may have the name of this built-in method.
+/// Returns whether a script may take the name of this built-in method.
 pub(super) fn is_replaceable(name: &str) -> bool {
     REPLACEABLE.contains(&name) || ADDED.contains(&name)
 }
 
-fn check_free(name: &str, table: &Table) -> Result<(), Failure> {
+fn check_name_available(name: &str, table: &Table) -> Result<(), Failure> {
     match table.find(name) {
         Some(method) if !is_replaceable(method.name) => Err(Failure::params(format!(
             "'{name}' is a method of the board, on which its page and command line rely; choose \
@@ -207,9 +209,9 @@ fn check_free(name: &str, table: &Table) -> Result<(), Failure> {
     }
 }
 
-fn method(args: &Args<'_>, table: &Table) -> Result<Made, Failure> {
+fn method(args: &Args<'_>, table: &Table) -> Result<Draft, Failure> {
     let name = name(args)?;
-    check_free(&name, table)?;
+    check_name_available(&name, table)?;
     let code = code(args)?;
     let script = Script {
         timeout: timeout(args)?,
@@ -222,7 +224,7 @@ fn method(args: &Args<'_>, table: &Table) -> Result<Made, Failure> {
         name: name.clone(),
     };
     let check = vec![Check::Function(code, function(&name))];
-    made(Kind::Method, &name, &script, None, check)
+    draft(Kind::Method, &name, &script, None, check)
 }
 
 fn raw(args: &Args<'_>, name: &str) -> Option<Box<RawValue>> {
@@ -234,9 +236,9 @@ fn owned(args: &Args<'_>, name: &str) -> Result<Option<String>, Failure> {
     Ok(args.text_of(name)?.map(|text| text.into_owned()))
 }
 
-fn job(kind: Kind, args: &Args<'_>) -> Result<Made, Failure> {
+fn rule(kind: Kind, args: &Args<'_>) -> Result<Draft, Failure> {
     let name = name(args)?;
-    let mut job = Job {
+    let mut rule = Rule {
         name: name.clone(),
         method: owned(args, "method")?,
         params: raw(args, "params"),
@@ -244,64 +246,70 @@ fn job(kind: Kind, args: &Args<'_>) -> Result<Made, Failure> {
         retry: flag(args, "retry")?,
         split: owned(args, "split")?,
         paused: flag(args, "paused")?,
-        ..Job::default()
+        ..Rule::default()
     };
     let when = match kind {
         Kind::Timer => {
-            job.again = flag(args, "loop")?;
-            schedule::timer(args, &mut job)?
+            rule.again = flag(args, "loop")?;
+            schedule::timer(args, &mut rule)?
         }
-        _ => happening(args, &mut job)?,
+        _ => trigger(args, &mut rule)?,
     };
-    let on = job.on().ok_or_else(|| {
+    let on = rule.on().ok_or_else(|| {
         Failure::params(
             "parameter 'dest' is \"?\" (one board), \"*\" (each) or a board's id; list ids with \
              `roundel nodes --json`",
         )
     })?;
-    let split = job.split().ok_or_else(|| {
+    let split = rule.split().ok_or_else(|| {
         Failure::params("parameter 'split' is \"both\", \"majority\" or \"lock\"")
     })?;
-    let duty = Duty {
+    let schedule = Schedule {
         when,
         on,
-        retry: job.retry,
+        retry: rule.retry,
         split,
     };
-    made(kind, &name, &job, (!job.paused).then_some(duty), Vec::new())
+    draft(
+        kind,
+        &name,
+        &rule,
+        (!rule.paused).then_some(schedule),
+        Vec::new(),
+    )
 }
 
-fn ring_zone(args: &Args<'_>) -> Result<Made, Failure> {
+fn ring_zone(args: &Args<'_>) -> Result<Draft, Failure> {
     let zone = owned(args, "zone")?.unwrap_or_default();
     schedule::check_zone(&zone)?;
-    made(Kind::Zone, ZONE, &RingZone { zone }, None, Vec::new())
+    draft(Kind::Zone, ZONE, &RingZone { zone }, None, Vec::new())
 }
 
-fn happening(args: &Args<'_>, job: &mut Job) -> Result<When, Failure> {
-    job.sweep = flag(args, "sweep")?;
-    job.prefix = owned(args, "prefix")?;
-    job.event = owned(args, "event")?.map(|event| event.trim_start_matches('_').to_owned());
-    job.each = flag(args, "each")?;
-    job.expired = flag(args, "expired")?;
+fn trigger(args: &Args<'_>, rule: &mut Rule) -> Result<When, Failure> {
+    rule.sweep = flag(args, "sweep")?;
+    rule.prefix = owned(args, "prefix")?;
+    rule.event = owned(args, "event")?.map(|event| event.trim_start_matches('_').to_owned());
+    rule.each = flag(args, "each")?;
+    rule.expired = flag(args, "expired")?;
     let strong = roundel_base::strong::PREFIX;
     let can_expire = |prefix: &str| prefix.starts_with(strong) || strong.starts_with(prefix);
-    match (&job.prefix, &job.event) {
-        (Some(prefix), None) if job.expired && !can_expire(prefix) => Err(Failure::params(
+    match (&rule.prefix, &rule.event) {
+        (Some(prefix), None) if rule.expired && !can_expire(prefix) => Err(Failure::params(
             "only keys below strong/ have a ttl and can expire; give such a 'prefix', or leave \
              'expired' out",
         )),
-        (Some(prefix), None) if job.each || job.expired => Ok(When::Changed {
+        (Some(prefix), None) if rule.each || rule.expired => Ok(When::Changed {
             prefix: prefix.clone(),
-            sweep: job.sweep,
-            each: job.each,
-            expired: job.expired,
+            sweep: rule.sweep,
+            each: rule.each,
+            expired: rule.expired,
         }),
-        (None, Some(_)) if job.each || job.expired => Err(Failure::params(
+        (None, Some(_)) if rule.each || rule.expired => Err(Failure::params(
             "'each' and 'expired' are for triggers on keys; leave them out, or give a 'prefix'",
         )),
         (Some(prefix), None) => Ok(When::Touched {
             prefix: prefix.clone(),
-            sweep: job.sweep,
+            sweep: rule.sweep,
         }),
         (None, Some(event)) if EVENTS.contains(&event.as_str()) => Ok(When::Event(event.clone())),
         (None, Some(_)) => Err(Failure::params(format!(
@@ -314,20 +322,20 @@ fn happening(args: &Args<'_>, job: &mut Job) -> Result<When, Failure> {
     }
 }
 
-/// Where a route leads.
+/// The destination of a route: the boards and the method.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Way {
+pub(super) struct RouteTarget {
     pub(super) dest: Dest,
     pub(super) method: String,
 }
 
-impl Way {
-    /// Reads `[cluster.][node.]method`.
+impl RouteTarget {
+    /// Parses `[cluster.][node.]method`.
     pub(super) fn parse(text: &str, cluster: &Name) -> Result<Self, Failure> {
         let mut parts: Vec<_> = text.split('.').collect();
         let method = parts.pop().unwrap_or_default().to_owned();
         let node = parts.pop().unwrap_or("local");
-        // The name of a cluster may have dots.
+        // A cluster name may contain dots.
         let of = parts.join(".");
         let is_ours = of.is_empty() || of == "local" || of == cluster.as_str();
         let dest = match node {
@@ -338,7 +346,7 @@ impl Way {
             id => id.parse().ok().map(Dest::Node),
         };
         match dest.filter(|_| is_ours && !method.is_empty()) {
-            Some(dest) => Ok(Way { dest, method }),
+            Some(dest) => Ok(RouteTarget { dest, method }),
             None => Err(Failure::params(
                 "parameter 'dest' of a route is [cluster.][node.]method; node is local, all, ? or \
                  an id, and cluster is this one",
@@ -347,23 +355,23 @@ impl Way {
     }
 }
 
-/// The source of a route: Round writes `local.` and a dash below before events.
+/// Normalises the source of a route. Round prefixes events with `local.` and an underscore.
 fn source(text: &str) -> &str {
     let text = text.strip_prefix("local.").unwrap_or(text);
     match text.strip_prefix('_') {
         Some(event) if EVENTS.contains(&event) => event,
-        // So its example of a store names the event.
+        // Round's example of a store uses this name for the event.
         Some("node_pre_activated") => "pre_activate",
         _ => text,
     }
 }
 
-/// The name of a route that was given none.
+/// Returns the default name of a route.
 pub(super) fn route_name(src: &str, dest: &str) -> String {
     format!("{}>{dest}", source(src))
 }
 
-fn route(args: &Args<'_>) -> Result<Made, Failure> {
+fn route(args: &Args<'_>) -> Result<Draft, Failure> {
     let (src, dest) = (owned(args, "src")?, owned(args, "dest")?);
     let (src, dest) = (src.unwrap_or_default(), dest.unwrap_or_default());
     if src.is_empty() || src.len() + dest.len() > limit::KEY_BYTES_MAX {
@@ -380,7 +388,7 @@ fn route(args: &Args<'_>) -> Result<Made, Failure> {
     }
     let given = owned(args, "name")?.filter(|name| !name.is_empty());
     let name = match given {
-        // The name that it was shown with.
+        // A default name, as it was displayed.
         Some(name) if name.contains('>') => name,
         Some(_) => name(args)?.to_string(),
         None => route_name(&src, &dest),
@@ -406,12 +414,12 @@ fn route(args: &Args<'_>) -> Result<Made, Failure> {
     let expressions = route.params.iter().flat_map(BTreeMap::values);
     let check = expressions.chain(&route.cond).cloned();
     let check = check.map(Check::Expression).collect();
-    made(Kind::Route, &name, &route, None, check)
+    draft(Kind::Route, &name, &route, None, check)
 }
 
-fn alias(args: &Args<'_>, table: &Table) -> Result<Made, Failure> {
+fn alias(args: &Args<'_>, table: &Table) -> Result<Draft, Failure> {
     let name = name(args)?;
-    check_free(&name, table)?;
+    check_name_available(&name, table)?;
     let method = owned(args, "method")?.filter(|method| !method.is_empty());
     let method = method.ok_or_else(|| Failure::params("parameter 'method' names a method"))?;
     if method == *name {
@@ -424,10 +432,10 @@ fn alias(args: &Args<'_>, table: &Table) -> Result<Made, Failure> {
         method,
         name: name.clone(),
     };
-    made(Kind::Alias, &name, &alias, None, Vec::new())
+    draft(Kind::Alias, &name, &alias, None, Vec::new())
 }
 
-/// JSON, or text that holds some.
+/// Returns the defaults of an alias, given as JSON or as a string that contains JSON.
 fn defaults(args: &Args<'_>) -> Result<Option<Box<RawValue>>, Failure> {
     let Some(value) = raw(args, "defaults") else {
         return Ok(None);
@@ -438,7 +446,7 @@ fn defaults(args: &Args<'_>) -> Result<Option<Box<RawValue>>, Failure> {
     Ok(Some(inner.unwrap_or(value)))
 }
 
-fn device(args: &Args<'_>) -> Result<Made, Failure> {
+fn device(args: &Args<'_>) -> Result<Draft, Failure> {
     let name = name(args)?;
     let (url, usn) = (owned(args, "url")?, owned(args, "usn")?);
     let is_web = |url: &String| url.starts_with("http://") || url.starts_with("https://");
@@ -488,7 +496,7 @@ fn device(args: &Args<'_>) -> Result<Made, Failure> {
         certificate: owned(args, "certificate")?,
         name: name.clone(),
     };
-    made(Kind::Device, &name, &device, None, Vec::new())
+    draft(Kind::Device, &name, &device, None, Vec::new())
 }
 
 #[cfg(test)]

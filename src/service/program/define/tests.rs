@@ -1,9 +1,9 @@
-//! Definitions that are read, and those that are refused.
+//! Tests of which definitions are accepted and which are refused.
 
 use super::*;
 use roundel_wire::jsonrpc::Json;
 
-fn define(kind: Kind, params: &str) -> Result<Made, Failure> {
+fn define(kind: Kind, params: &str) -> Result<Draft, Failure> {
     let table = Table::standard();
     let setter = match kind {
         Kind::Method => "set_method",
@@ -19,7 +19,7 @@ fn define(kind: Kind, params: &str) -> Result<Made, Failure> {
 }
 
 #[test]
-fn rounds_own_definitions_are_read() {
+fn definitions_from_round_are_accepted() {
     let echo = r#"{"language":"js","name":"echo","code":"function echo(p) {return p;}"}"#;
     assert_eq!(define(Kind::Method, echo).unwrap().slot.name, "echo");
     let route = r#"{"src":"local._node_added","dest":"local.remove_extra_key"}"#;
@@ -59,7 +59,7 @@ fn a_zone_that_would_never_fire_is_refused() {
 }
 
 #[test]
-fn methods_that_the_page_relies_on_are_not_replaced() {
+fn methods_that_the_page_relies_on_cannot_be_replaced() {
     let code = r#""code":"function get_node_state() {}""#;
     let failure = define(
         Kind::Method,
@@ -69,7 +69,7 @@ fn methods_that_the_page_relies_on_are_not_replaced() {
 }
 
 #[test]
-fn code_is_the_same_however_it_was_saved() {
+fn code_is_normalised_across_line_ends_and_byte_order_marks() {
     let lines = "function f() {\\n return 1 }";
     let windows = "\u{feff}function f() {\\r\\n return 1 }";
     let text = |code: &str| {
@@ -80,18 +80,18 @@ fn code_is_the_same_however_it_was_saved() {
 }
 
 #[test]
-fn routes_lead_to_boards_of_this_cluster_alone() {
+fn routes_only_target_boards_of_this_cluster() {
     let home = "home".parse().unwrap();
-    let way = |text| Way::parse(text, &home).map(|way| way.dest);
-    assert_eq!(way("f").unwrap(), Dest::Here);
-    assert_eq!(way("home.all.f").unwrap(), Dest::All);
-    assert_eq!(way("*.f").unwrap(), Dest::All);
-    assert!(way("barn.all.f").is_err());
-    assert!(way("nobody.f").is_err());
+    let dest = |text| RouteTarget::parse(text, &home).map(|dest| dest.dest);
+    assert_eq!(dest("f").unwrap(), Dest::Here);
+    assert_eq!(dest("home.all.f").unwrap(), Dest::All);
+    assert_eq!(dest("*.f").unwrap(), Dest::All);
+    assert!(dest("barn.all.f").is_err());
+    assert!(dest("nobody.f").is_err());
 }
 
 #[test]
-fn a_password_in_a_url_is_refused_with_its_place() {
+fn password_in_url_is_refused_with_a_hint() {
     let device = |url| define(Kind::Device, &format!(r#"{{"name":"d","url":"{url}"}}"#));
     let failure = device("http://me:sesame@lamp/").unwrap_err();
     assert!(failure.reason().contains("'password'"));

@@ -10,21 +10,21 @@ use crate::Failure;
 use crate::program::Device;
 use crate::program::define::HIDDEN;
 
-/// Their names in a definition.
+/// The names of the credentials in a definition.
 pub(super) const MEMBERS: [&str; 3] = ["user", "password", "certificate"];
 
-/// Beginnings of the names of headers that hold no secret.
+/// Name prefixes of headers that hold no secret.
 const PUBLIC_HEADERS: [&str; 5] = ["accept", "content-", "user-agent", "cache-", "connection"];
-/// Bytes of a user or a password: room for a long token.
+/// The maximum size of a user or a password: room for a long token.
 const CREDENTIAL_BYTES_MAX: usize = 1_024;
 
-/// The SHA-256 of a certificate in DER, as OpenSSL prints it: `AB:01:…`.
+/// Returns the SHA-256 of a certificate in DER, as OpenSSL prints it: `AB:01:…`.
 pub fn fingerprint(certificate: &[u8]) -> String {
     with_colons(Id::of(certificate).as_bytes())
 }
 
 impl Device {
-    /// The credentials that are set, with their names.
+    /// Returns the credentials that are set, with their names.
     pub(in crate::program) fn credentials_mut(
         &mut self,
     ) -> impl Iterator<Item = (&'static str, &mut String)> {
@@ -34,7 +34,7 @@ impl Device {
     }
 }
 
-/// Whether the header of this name holds no secret.
+/// Returns whether the header of this name holds no secret.
 pub(super) fn is_public_header(name: &str) -> bool {
     let name = name.to_ascii_lowercase();
     PUBLIC_HEADERS.iter().any(|it| name.starts_with(it))
@@ -99,19 +99,19 @@ pub(in crate::program) fn restore(
     }
     let name = device.name.clone();
     for (member, value) in device.credentials_mut().filter(|(_, it)| *it == HIDDEN) {
-        let mut kept = stored.iter_mut().flat_map(Device::credentials_mut);
-        let (_, kept) = kept.find(|(it, _)| *it == member).ok_or_else(|| {
+        let mut existing = stored.iter_mut().flat_map(Device::credentials_mut);
+        let (_, existing) = existing.find(|(it, _)| *it == member).ok_or_else(|| {
             Failure::params(format!(
                 "'{member}' of device '{name}' is \"{HIDDEN}\", and the ring keeps no value for \
                  it at this address; write the value there"
             ))
         })?;
-        value.clone_from(kept);
+        value.clone_from(existing);
     }
     Ok(())
 }
 
-/// Reads a certificate in PEM, or a fingerprint: with or without colons, and with or without a
+/// Parses a certificate in PEM, or a fingerprint: with or without colons, and with or without a
 /// label like `sha256 Fingerprint=` or `sha256:`.
 fn read_pin(text: &str) -> Option<String> {
     let text: String = text.split_whitespace().collect();

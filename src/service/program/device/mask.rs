@@ -1,5 +1,6 @@
-//! A device as it is shown: without its credentials, the values of its headers, and the path and
-//! the query of its URL, any part of which may be a secret. Sending that back keeps what is stored.
+//! Masks a device for display: hides its credentials, its header values, and the path and query of
+//! its URL, any part of which may be a secret. Sending the masked form back keeps the stored
+//! values.
 
 use serde_json::Value;
 
@@ -28,7 +29,7 @@ impl<'a> Parts<'a> {
         }
     }
 
-    /// The URL with the parts that may be secret replaced.
+    /// Returns the parts of the URL, with those that may be secret masked.
     fn masked(&self) -> [&'a str; 4] {
         [
             match self.scheme {
@@ -49,14 +50,14 @@ impl<'a> Parts<'a> {
     }
 }
 
-/// False for `user:password@host`, also if a slash in the password cuts it short.
+/// Returns false for `user:password@host`, even if a slash in the password truncates it.
 fn is_host_and_port(authority: &str) -> bool {
     let after_ipv6 = authority.rsplit(']').next().unwrap_or_default();
     let port = after_ipv6.split_once(':').map_or("", |(_, port)| port);
     !authority.contains('@') && port.bytes().all(|byte| byte.is_ascii_digit())
 }
 
-/// Returns a URL as it is shown.
+/// Returns a URL masked for display.
 pub(in crate::program) fn url(url: &str) -> String {
     Parts::of(url).masked().concat()
 }
@@ -134,7 +135,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_url_is_shown_without_secrets_and_restored_from_that() {
+    fn url_is_masked_and_restored() {
         for (stored, shown) in [
             ("http://192.168.1.20/", "http://192.168.1.20/"),
             ("https://chat.home/bot1:x/", "https://chat.home/…"),
@@ -149,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn masked_parts_stay_with_their_host() {
+    fn masked_parts_are_restored_only_for_the_same_host() {
         let restore = |given| restore_url("d", given, Some("https://hub/hook?token=x")).ok();
         let new_token = restore("https://hub/…?token=y");
         assert_eq!(new_token.unwrap(), "https://hub/hook?token=y");

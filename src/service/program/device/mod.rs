@@ -1,8 +1,8 @@
-//! Devices in the home that scripts speak to, as far as an administrator has listed them.
+//! Access from scripts to home devices, limited to the devices that an administrator has defined.
 
+mod call;
 pub(super) mod credential;
 pub(super) mod mask;
-mod order;
 mod pin;
 mod secret;
 
@@ -15,61 +15,61 @@ use serde_json::value::RawValue;
 use roundel_base::access::Scope;
 use roundel_base::limit;
 use roundel_base::sync::lock;
-use roundel_script::{Asked, Later};
+use roundel_script::{BoxFuture, HostCall};
 use roundel_wire::device::url::Url;
 use roundel_wire::jsonrpc::Json;
 
-use super::book::Device;
+use super::catalog::Device;
 use super::running::Running;
-use crate::asker::Asker;
+use crate::context::CallContext;
 use crate::method::Outcome;
 use crate::{Backend, Failure, Service};
 
+pub(super) use call::is_device_call;
+pub use call::{Action, DeviceCall, Exchange};
 pub use credential::fingerprint;
-pub(super) use order::is_order;
-pub use order::{Action, Exchange, Order};
 
-/// A run that a caller waits for lasts at most this long, with its waits for devices. That is
-/// longer than one request, so that the script can catch a timeout, and shorter than another board
-/// waits for a relayed call.
+/// The time limit of a run that a caller waits for, including its waits for devices. It is longer
+/// than one device request, so that the script can catch a timeout, and shorter than the timeout of
+/// a forwarded call.
 const AWAITED_RUN_TIME_MAX: Duration = Duration::from_millis(5_500);
 
-/// Whoever speaks to devices.
-pub trait Speaker: Send + Sync {
-    /// Does it.
-    fn speak(&self, device: Arc<Device>, order: Order) -> Later<'static, Outcome>;
+/// Sends the requests of scripts to devices.
+pub trait DeviceClient: Send + Sync {
+    /// Sends one request to a device, and returns the response.
+    fn speak(&self, device: Arc<Device>, call: DeviceCall) -> BoxFuture<'static, Outcome>;
 
     /// Searches the LAN once, and returns for each USN the only host that announces it. The
     /// default does not search, and returns nothing.
-    fn locate(&self, _usns: Vec<String>) -> Later<'static, Vec<Result<IpAddr, Failure>>> {
+    fn locate(&self, _usns: Vec<String>) -> BoxFuture<'static, Vec<Result<IpAddr, Failure>>> {
         Box::pin(async { Vec::new() })
     }
 }
 
-/// Nobody speaks to any.
+/// A [`DeviceClient`] that refuses every request.
 #[derive(Clone, Copy, Debug)]
 pub struct Silent;
 
-impl Speaker for Silent {
-    fn speak(&self, _: Arc<Device>, _: Order) -> Later<'static, Outcome> {
+impl DeviceClient for Silent {
+    fn speak(&self, _: Arc<Device>, _: DeviceCall) -> BoxFuture<'static, Outcome> {
         let reason = "this board speaks to no devices";
         Box::pin(async move { Err(Failure::params(reason)) })
     }
 }
 
-/// How long a run may last, with its waits for devices.
-pub(super) fn run_time_max(asker: &Asker) -> Duration {
-    match asker.is_awaited {
+/// Returns the time limit of a run, including its waits for devices.
+pub(super) fn run_time_max(context: &CallContext) -> Duration {
+    match context.is_awaited {
         true => AWAITED_RUN_TIME_MAX,
         false => limit::SCRIPT_TIME_MAX,
     }
 }
 
 impl Device {
-    /// Reads its `url`.
+    /// Parses the device's `url`.
     ///
     /// # Errors
-    /// What is wrong with it. Older releases stored any text.
+    /// A description of the mistake. Older releases stored any text.
     pub fn listed_url(&self) -> Result<Url, String> {
         let url = Url::parse(self.url.as_deref().unwrap_or_default());
         url.map_err(|error| format!("its 'url' is wrong: {error}"))
@@ -100,21 +100,21 @@ impl Device {
 }
 
 impl<B: Backend> Service<B> {
-    /// What a run asks of a device; none: it asks for something else.
-    pub(super) fn device<'a>(
+    /// Handles a run's call to a device. Returns `None` if the call is for something else.
+    pub(super) fn call_device<'a>(
         &'a self,
-        asked: &'a Asked,
+        script_call: &'a HostCall,
         running: &'a Running,
-    ) -> Option<Later<'a, Outcome>> {
-        if !is_order(asked) {
+    ) -> Option<BoxFuture<'a, Outcome>> {
+        if !is_device_call(script_call) {
             return None;
         }
         Some(Box::pin(async move {
-            let order = Order::read(asked)?;
-            let name = order.device();
-            let book = self.book().unwrap_or_default();
-            let Some(device) = book.devices.get(name).cloned() else {
-                let known: Vec<&str> = book.devices.keys().map(AsRef::as_ref).collect();
+            let call = DeviceCall::read(script_call)?;
+            let name = call.device();
+            let catalog = self.catalog().unwrap_or_default();
+            let Some(device) = catalog.devices.get(name).cloned() else {
+                let known: Vec<&str> = catalog.devices.keys().map(AsRef::as_ref).collect();
                 let known = match known.is_empty() {
                     true => "none is".to_owned(),
                     false => format!("there are {}", known.join(", ")),
@@ -125,36 +125,49 @@ impl<B: Backend> Service<B> {
                 )));
             };
             let secrets = secret::Secrets::of(&device);
-            if let Order::Request(exchange) = &order {
+            if let DeviceCall::Request(exchange) = &call {
                 secret::check(exchange)?;
-                // Checked here, so that a dry run is refused whatever a real one would be.
+                // Checked here, so that a dry run is refused whenever a real run would be.
                 let refuse = |why| Failure::params(format!("device '{name}': {why}"));
                 exchange.request(&device).map_err(refuse)?;
             }
-            if running.rights == Scope::Read && !order.is_harmless() {
+            if running.rights == Scope::Read && !call.is_read_only() {
                 return Err(Failure::params(
                     "this run may only read, and so not change a device; its method can have \
                      grant = \"write\"",
                 ));
             }
-            if let Some(dry) = running.asker.dry.as_ref().filter(|_| !order.is_harmless()) {
-                let params = asked.params.as_deref().map(Json::parse).transpose();
-                dry.note(dry.admit(&asked.method, params.ok().flatten())?);
-                let answer = match order {
-                    Order::Request(_) => r#"{"status":200,"headers":{},"body":"","cookies":[]}"#,
-                    Order::Action(_) => "{}",
+            if let Some(dry) = running
+                .context
+                .dry
+                .as_ref()
+                .filter(|_| !call.is_read_only())
+            {
+                let params = script_call.params.as_deref().map(Json::parse).transpose();
+                dry.record(dry.admit(&script_call.method, params.ok().flatten())?);
+                let answer = match call {
+                    DeviceCall::Request(_) => {
+                        r#"{"status":200,"headers":{},"body":"","cookies":[]}"#
+                    }
+                    DeviceCall::Action(_) => "{}",
                 };
                 return RawValue::from_string(answer.to_owned())
                     .map_err(|error| Failure::params(error.to_string()));
             }
-            let mark = format!("{} devices", running.account);
-            if !lock(&self.desk().budgets).write(self.now().time, &mark) {
+            let account = format!("{} devices", running.account);
+            if !lock(&self.scripts().budgets).try_charge_write(self.now().time, &account) {
                 return Err(Failure::params(
                     "a definition speaks to devices 60 times a minute at most; ask less often",
                 ));
             }
-            let device = self.pinned(device, running.asker.dry.is_some()).await?;
-            secrets.redact(self.facts().devices.speak(device, order).await)
+            let device = self.pinned(device, running.context.dry.is_some()).await?;
+            secrets.redact(self.env().devices.speak(device, call).await)
         }))
     }
 }
+
+// Released names, kept for programs that use them.
+#[doc(hidden)]
+pub use self::DeviceCall as Order;
+#[doc(hidden)]
+pub use self::DeviceClient as Speaker;

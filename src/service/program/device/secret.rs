@@ -1,4 +1,4 @@
-//! Keeps a device's secrets from the scripts that use it.
+//! Hides a device's secrets from the scripts that use it.
 //!
 //! Requests that ask a server to reflect or forward them are refused. A server may still quote a
 //! request, in a redirect or an error page, so the secrets are also replaced in every response.
@@ -18,7 +18,7 @@ use crate::program::define::HIDDEN;
 
 /// Methods that return the request itself, or open a tunnel (RFC 9110 §9.3.6, §9.3.8).
 const REFLECTING_METHODS: [&str; 3] = ["TRACE", "TRACK", "CONNECT"];
-/// Beginnings of the names of headers that change where a request goes or how it is framed.
+/// Name prefixes of headers that change where a request goes or how it is framed.
 const ROUTING_HEADERS: [&str; 11] = [
     "forwarded",
     "x-forwarded-",
@@ -32,7 +32,7 @@ const ROUTING_HEADERS: [&str; 11] = [
     "transfer-encoding",
     "upgrade",
 ];
-/// Parts of the names of parameters that hold a secret.
+/// Substrings of the names of parameters that hold a secret.
 const SECRET_NAMES: [&str; 7] = ["auth", "token", "key", "secret", "pass", "pw", "sig"];
 /// Shorter text occurs in responses by chance, and is not replaced.
 const SECRET_BYTES_MIN: usize = 4;
@@ -78,7 +78,7 @@ pub(super) fn secret_headers(device: &Device) -> impl Iterator<Item = &str> {
     headers.filter_map(|(name, value)| (!is_public_header(name)).then_some(value.as_str()))
 }
 
-/// The forms in which a response could quote a device's credentials.
+/// Returns the forms in which a response could quote a device's credentials.
 fn credentials(device: &Device) -> Vec<String> {
     let mut all = Vec::new();
     if let (Some(user), Some(password)) = (&device.user, &device.password) {
@@ -191,7 +191,7 @@ fn strip_char(text: &str, wanted: char) -> Option<&str> {
     escaped.or_else(|| text.strip_prefix(wanted))
 }
 
-/// Whether text looks generated, unlike the words that responses also use.
+/// Returns whether text looks generated, unlike the words that responses also use.
 fn is_token(text: &str) -> bool {
     text.split(|c: char| !c.is_ascii_alphanumeric()).any(|run| {
         let is_word = run.bytes().skip(1).all(|byte| byte.is_ascii_lowercase());

@@ -1,10 +1,10 @@
-//! What UPnP shows of a board: its device, services, actions, variables and icons.
+//! The board as a UPnP device: its services, actions, state variables and icons.
 //!
-//! `table` is the one place that says which actions there are; the device description, the service
-//! descriptions, SOAP (`service/control`), the events (`service/subscribe`) and the table in the
-//! README come from it. An action is a method of the JSON-RPC table under another name: what it
-//! does and who may do it is said there. Source: UDA 2.0 §2 and §4.3; Round's Zeroconf
-//! specification for its service.
+//! `table` is the only definition of the actions. The device description, the service descriptions,
+//! SOAP (`service/control`), eventing (`service/subscribe`) and the table in the README derive from
+//! it. An action is a method of the JSON-RPC table under another name; that table defines its
+//! behaviour and access rights. Source: UDA 2.0 §2 and §4.3; Round's Zeroconf specification for its
+//! service.
 
 mod table;
 
@@ -22,122 +22,122 @@ use roundel_wire::ssdp::ConfigId;
 
 pub use table::SERVICES;
 
-/// The icons, PNG, by their width and height.
+/// The square PNG icons, by their size in pixels.
 const ICONS: [(u32, &[u8]); 2] = [
     (48, include_bytes!("icon_48.png")),
     (120, include_bytes!("icon_120.png")),
 ];
 
-/// Which device a service belongs to.
+/// The UPnP device to which a service belongs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Owner {
-    /// The ring node.
+    /// The root device, the ring node.
     RingNode,
-    /// Round's device, embedded in it.
+    /// Round's device, embedded in the root device.
     Round,
 }
 
-/// A service.
+/// A UPnP service.
 #[derive(Debug)]
 pub struct Service {
-    /// Whose it is.
+    /// The device to which the service belongs.
     pub owner: Owner,
-    /// The domain of its type.
+    /// The domain of the service type.
     pub domain: &'static str,
-    /// The name of its type, which ends its id.
+    /// The name of the service type, which is also the last part of the service id.
     pub name: &'static str,
-    /// Its version.
+    /// The version of the service type.
     pub version: u32,
-    /// The name in its paths.
+    /// The service's segment in its URL paths.
     pub path: &'static str,
-    /// The evented first.
+    /// The state variables, evented ones first.
     pub variables: &'static [Variable],
     /// The actions.
     pub actions: &'static [Action],
 }
 
-/// How a value is written in SOAP, and what stands for it in JSON.
+/// The encoding of a value in SOAP, and its mapping to JSON.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// A string; empty: left out, or null.
+    /// A string. Empty means omitted or null.
     Text,
-    /// JSON as text; empty: left out.
+    /// JSON as text. Empty means omitted.
     Json,
-    /// A number; 0: left out, or null. Larger ones than fit are shown as the largest.
+    /// A number. 0 means omitted or null. Numbers that are too large are clamped.
     Count,
-    /// A port; 0: null.
+    /// A port. 0 means null.
     Port,
-    /// true or false.
+    /// A boolean.
     Flag,
-    /// Bytes, in JSON a string in base64; empty: left out.
+    /// Bytes, which are a base64 string in JSON. Empty means omitted.
     Bytes,
 }
 
 /// A state variable.
 #[derive(Clone, Copy, Debug)]
 pub struct Variable {
-    /// Its name.
+    /// The variable's name.
     pub name: &'static str,
-    /// How its values are written.
+    /// The encoding of its values.
     pub kind: Kind,
-    /// The only texts it takes; empty: any.
+    /// The allowed values; empty if any value is allowed.
     pub allowed: &'static [&'static str],
-    /// The least and the largest number it takes.
+    /// The minimum and maximum of a numeric value.
     pub range: Option<(u32, u32)>,
-    /// Its value, when subscribers are told of it.
+    /// Computes the value of an evented variable; `None` if it is not evented.
     pub event: Option<fn(&Overview) -> String>,
 }
 
-/// An argument that goes in: a parameter of the method.
+/// An in argument, which maps to a parameter of the method.
 #[derive(Clone, Copy, Debug)]
 pub struct In {
-    /// Its name.
+    /// The argument's name.
     pub name: &'static str,
-    /// The variable that gives its type.
+    /// The related state variable, which determines the type.
     pub variable: &'static str,
     /// The method's parameter.
     pub param: &'static str,
 }
 
-/// Where an argument that comes out is taken from.
+/// The source of an out argument's value.
 #[derive(Clone, Copy, Debug)]
 pub enum Source {
-    /// A member of the method's result, by its path: `cluster/name`; empty: all of it.
+    /// A member of the method's result, by path, like `cluster/name`. Empty means the whole result.
     Member(&'static str),
     /// Whether the result has that member.
     Has(&'static str),
-    /// It is always this.
+    /// A constant.
     Fixed(&'static str),
 }
 
-/// An argument that comes out.
+/// An out argument.
 #[derive(Clone, Copy, Debug)]
 pub struct Out {
-    /// Its name.
+    /// The argument's name.
     pub name: &'static str,
-    /// The variable that gives its type.
+    /// The related state variable, which determines the type.
     pub variable: &'static str,
-    /// Where it is taken from.
+    /// The source of the value.
     pub source: Source,
 }
 
-/// An action.
+/// A UPnP action.
 #[derive(Debug)]
 pub struct Action {
-    /// Its name.
+    /// The action's name.
     pub name: &'static str,
-    /// The JSON-RPC method it is.
+    /// The JSON-RPC method that implements the action.
     pub method: &'static str,
-    /// What it does, when it shows a part of what the method does.
+    /// A description, if the action exposes only a part of the method.
     pub doc: Option<&'static str>,
-    /// What goes in.
+    /// The in arguments.
     pub takes: &'static [In],
-    /// What comes out.
+    /// The out arguments.
     pub gives: &'static [Out],
 }
 
 impl Kind {
-    /// The type in a service description.
+    /// Returns the data type used in a service description.
     pub fn data_type(self) -> DataType {
         match self {
             Kind::Text | Kind::Json => DataType::String,
@@ -150,17 +150,17 @@ impl Kind {
 }
 
 impl Service {
-    /// The service whose paths have this name.
+    /// Returns the service with this path segment, and its index in [`SERVICES`].
     pub fn at(path: &str) -> Option<(usize, &'static Service)> {
         SERVICES.iter().enumerate().find(|(_, s)| s.path == path)
     }
 
-    /// The action of that name.
+    /// Returns the action with this name.
     pub fn action(&self, name: &str) -> Option<&'static Action> {
         self.actions.iter().find(|action| action.name == name)
     }
 
-    /// The variable of that name.
+    /// Returns the state variable with this name.
     ///
     /// # Panics
     /// When the table names a variable that the service does not have.
@@ -169,12 +169,12 @@ impl Service {
         found.expect("arguments name variables of their service")
     }
 
-    /// Those that subscribers are told of.
+    /// Returns the evented state variables.
     pub fn evented(&self) -> impl Iterator<Item = &'static Variable> {
         self.variables.iter().filter(|v| v.event.is_some())
     }
 
-    fn listed(&self) -> description::Service {
+    fn description_entry(&self) -> description::Service {
         let (domain, name, path) = (self.domain, self.name, self.path);
         description::Service {
             service_type: ssdp_client::URN::Service(domain.into(), name.into(), self.version),
@@ -185,7 +185,7 @@ impl Service {
         }
     }
 
-    /// Its service description.
+    /// Returns the service description (SCPD).
     pub fn scpd(&self, config_id: ConfigId) -> Scpd {
         let actions = self.actions.iter().map(|action| scpd::Action {
             name: action.name,
@@ -218,14 +218,14 @@ impl Service {
     }
 }
 
-/// The description of a board with everything that it serves.
+/// Returns the device description of a board, with all its services and icons.
 ///
-/// Its configId is drawn from all documents, so that it changes when any of them does.
+/// The configId is derived from all description documents, so it changes when any of them does.
 pub fn describe(node: &Id, name: &Name) -> Description {
     let mut description = Description::of_board(node, name);
     let of = |owner| {
         let own = SERVICES.iter().filter(move |s| s.owner == owner);
-        own.map(Service::listed).collect::<Vec<_>>()
+        own.map(Service::description_entry).collect::<Vec<_>>()
     };
     description.device.services = of(Owner::RingNode);
     for round in &mut description.device.devices {
@@ -249,19 +249,19 @@ fn icon_path(size: u32) -> String {
     format!("/icon/{size}.png")
 }
 
-/// The icon at a path.
+/// Returns the icon at a path.
 pub fn icon(path: &str) -> Option<Bytes> {
     let found = ICONS.iter().find(|(size, _)| icon_path(*size) == path);
     found.map(|(_, bytes)| Bytes::from_static(bytes))
 }
 
-/// The evented variables of each service, in the order of [`SERVICES`].
+/// Returns the names of each service's evented variables, in the order of [`SERVICES`].
 pub fn topics() -> Vec<Vec<&'static str>> {
     let names = |service: &'static Service| service.evented().map(|v| v.name).collect();
     SERVICES.iter().map(names).collect()
 }
 
-/// Their values.
+/// Returns the values of the variables that [`topics`] names, in the same order.
 pub fn values(overview: &Overview) -> Vec<Vec<String>> {
     let values = |service: &'static Service| {
         let events = service.evented().filter_map(|variable| variable.event);
@@ -270,7 +270,7 @@ pub fn values(overview: &Overview) -> Vec<Vec<String>> {
     SERVICES.iter().map(values).collect()
 }
 
-/// The manual's table of actions, in Markdown.
+/// Returns the manual's table of actions, in Markdown.
 pub fn markdown(methods: &Table) -> String {
     let mut page = String::from(
         "| Service | Action | In | Out | Method | What it does |\n|---|---|---|---|---|---|\n",
@@ -305,7 +305,7 @@ mod tests {
     use crate::method::Takes;
 
     #[test]
-    fn every_action_is_a_method_with_these_parameters() {
+    fn every_action_maps_to_a_method_and_its_parameters() {
         let methods = Table::standard();
         for service in SERVICES {
             for action in service.actions {
@@ -331,7 +331,7 @@ mod tests {
     }
 
     #[test]
-    fn variables_of_ours_that_are_not_evented_are_named_as_argument_types() {
+    fn own_unevented_variables_are_named_as_argument_types() {
         for service in SERVICES.iter().filter(|s| s.owner == Owner::RingNode) {
             for variable in service.variables {
                 let prefixed = variable.name.starts_with("A_ARG_TYPE_");
@@ -366,13 +366,14 @@ mod tests {
     }
 
     #[test]
-    fn every_service_has_something_to_tell() {
-        // Without it the event URL must be empty, and strict clients subscribe there all the same.
+    fn every_service_has_an_evented_variable() {
+        // A service without evented variables must have an empty event URL, and strict clients
+        // subscribe to it anyway.
         assert!(topics().iter().all(|topic| !topic.is_empty()));
     }
 
     #[test]
-    fn icons_are_png_of_the_size_they_say() {
+    fn icons_are_png_of_the_declared_size() {
         for (size, _) in ICONS {
             let bytes = icon(&icon_path(size)).unwrap();
             assert_eq!(&bytes[..8], b"\x89PNG\r\n\x1a\n");

@@ -1,4 +1,4 @@
-//! The services and their actions, each the JSON-RPC method it is.
+//! The UPnP services and their actions, each mapped to a JSON-RPC method.
 
 use roundel_base::call::{NodeState, Overview};
 use roundel_base::id::Id;
@@ -9,7 +9,7 @@ use super::{Action, In, Kind, Out, Owner, Service, Source, Variable};
 
 const STATES: &[&str] = &["unknown", "stop", "activating", "active", "terminating"];
 
-/// A variable that only gives arguments their type.
+/// Defines a state variable that only gives arguments their type.
 const fn argument(name: &'static str, kind: Kind) -> Variable {
     Variable {
         name,
@@ -20,7 +20,7 @@ const fn argument(name: &'static str, kind: Kind) -> Variable {
     }
 }
 
-/// A variable that subscribers are told of.
+/// Defines an evented state variable.
 const fn evented(name: &'static str, kind: Kind, event: fn(&Overview) -> String) -> Variable {
     Variable {
         event: Some(event),
@@ -35,7 +35,7 @@ const fn one_of(variable: Variable, allowed: &'static [&'static str]) -> Variabl
     }
 }
 
-const fn takes(name: &'static str, variable: &'static str, param: &'static str) -> In {
+const fn input(name: &'static str, variable: &'static str, param: &'static str) -> In {
     In {
         name,
         variable,
@@ -43,7 +43,7 @@ const fn takes(name: &'static str, variable: &'static str, param: &'static str) 
     }
 }
 
-const fn gives(name: &'static str, variable: &'static str, member: &'static str) -> Out {
+const fn output(name: &'static str, variable: &'static str, member: &'static str) -> Out {
     Out {
         name,
         variable,
@@ -104,13 +104,13 @@ const RING: Service = Service {
             doc: None,
             takes: &[],
             gives: &[
-                gives("Id", ID.name, "hash"),
-                gives("Name", NAME.name, "name"),
-                gives("Cluster", NAME.name, "cluster"),
-                gives("Version", VERSION.name, "version"),
-                gives("Address", ADDRESS.name, "addr"),
-                gives("Port", "A_ARG_TYPE_Port", "port"),
-                gives("State", "State", "state"),
+                output("Id", ID.name, "hash"),
+                output("Name", NAME.name, "name"),
+                output("Cluster", NAME.name, "cluster"),
+                output("Version", VERSION.name, "version"),
+                output("Address", ADDRESS.name, "addr"),
+                output("Port", "A_ARG_TYPE_Port", "port"),
+                output("State", "State", "state"),
             ],
         },
         Action {
@@ -119,9 +119,9 @@ const RING: Service = Service {
             doc: None,
             takes: &[],
             gives: &[
-                gives("Predecessor", "Predecessor", "predecessor/id"),
-                gives("Successors", JSON.name, "successors"),
-                gives("Fingers", JSON.name, "fingers"),
+                output("Predecessor", "Predecessor", "predecessor/id"),
+                output("Successors", JSON.name, "successors"),
+                output("Fingers", JSON.name, "fingers"),
             ],
         },
         lookup("FindSuccessor", "find_ring_successor"),
@@ -130,36 +130,36 @@ const RING: Service = Service {
             name: "Join",
             method: "join_ring",
             doc: None,
-            takes: &[takes("Sponsor", ADDRESS.name, "sponsoring_node")],
+            takes: &[input("Sponsor", ADDRESS.name, "sponsoring_node")],
             gives: &[
-                gives("Id", ID.name, "id"),
-                gives("Predecessor", "Predecessor", "predecessor/id"),
-                gives("Successors", JSON.name, "successors"),
+                output("Id", ID.name, "id"),
+                output("Predecessor", "Predecessor", "predecessor/id"),
+                output("Successors", JSON.name, "successors"),
             ],
         },
         Action {
             name: "Leave",
             method: "leave_ring",
             doc: None,
-            takes: &[takes("Mode", "A_ARG_TYPE_Mode", "mode")],
+            takes: &[input("Mode", "A_ARG_TYPE_Mode", "mode")],
             gives: &[
-                gives("Transferred", COUNT.name, "transferred"),
-                gives("To", JSON.name, "to"),
+                output("Transferred", COUNT.name, "transferred"),
+                output("To", JSON.name, "to"),
             ],
         },
     ],
 };
 
-/// A lookup by key, by id, or with both empty of this board's own neighbour.
+/// Defines a lookup by key or by id. With both empty it finds this board's own neighbour.
 const fn lookup(name: &'static str, method: &'static str) -> Action {
-    const TAKES: &[In] = &[takes("Key", KEY.name, "key"), takes("Id", ID.name, "id")];
+    const TAKES: &[In] = &[input("Key", KEY.name, "key"), input("Id", ID.name, "id")];
     const GIVES: &[Out] = &[
-        gives("NodeId", ID.name, "id"),
-        gives("Name", NAME.name, "name"),
-        gives("Address", ADDRESS.name, "address"),
-        gives("Alive", FLAG.name, "alive"),
-        gives("Hops", COUNT.name, "hops"),
-        gives("Path", JSON.name, "path"),
+        output("NodeId", ID.name, "id"),
+        output("Name", NAME.name, "name"),
+        output("Address", ADDRESS.name, "address"),
+        output("Alive", FLAG.name, "alive"),
+        output("Hops", COUNT.name, "hops"),
+        output("Path", JSON.name, "path"),
     ];
     Action {
         name,
@@ -201,17 +201,17 @@ const BUCKET: Service = Service {
             method: "put",
             doc: None,
             takes: &[
-                takes("Key", KEY.name, "key"),
-                takes("Value", JSON.name, "value"),
-                takes("ValueBytes", "A_ARG_TYPE_Bytes", "value_base64"),
-                takes("Consistency", CONSISTENCY, "consistency"),
+                input("Key", KEY.name, "key"),
+                input("Value", JSON.name, "value"),
+                input("ValueBytes", "A_ARG_TYPE_Bytes", "value_base64"),
+                input("Consistency", CONSISTENCY, "consistency"),
             ],
             gives: &[
-                gives("Node", ID.name, "node"),
-                gives("Version", VERSION.name, "version"),
-                gives("Acks", COUNT.name, "acks"),
-                gives("Hinted", COUNT.name, "hinted"),
-                gives("Degraded", FLAG.name, "degraded"),
+                output("Node", ID.name, "node"),
+                output("Version", VERSION.name, "version"),
+                output("Acks", COUNT.name, "acks"),
+                output("Hinted", COUNT.name, "hinted"),
+                output("Degraded", FLAG.name, "degraded"),
             ],
         },
         Action {
@@ -219,20 +219,20 @@ const BUCKET: Service = Service {
             method: "get",
             doc: None,
             takes: &[
-                takes("Key", KEY.name, "key"),
-                takes("Consistency", CONSISTENCY, "consistency"),
+                input("Key", KEY.name, "key"),
+                input("Consistency", CONSISTENCY, "consistency"),
             ],
             gives: &[
-                gives("Value", JSON.name, "value"),
-                gives("ValueBytes", "A_ARG_TYPE_Bytes", "value_base64"),
+                output("Value", JSON.name, "value"),
+                output("ValueBytes", "A_ARG_TYPE_Bytes", "value_base64"),
                 Out {
                     name: "IsBytes",
                     variable: FLAG.name,
                     source: Source::Has("value_base64"),
                 },
-                gives("Version", VERSION.name, "version"),
-                gives("Acks", COUNT.name, "acks"),
-                gives("Degraded", FLAG.name, "degraded"),
+                output("Version", VERSION.name, "version"),
+                output("Acks", COUNT.name, "acks"),
+                output("Degraded", FLAG.name, "degraded"),
             ],
         },
         Action {
@@ -240,16 +240,16 @@ const BUCKET: Service = Service {
             method: "remove",
             doc: None,
             takes: &[
-                takes("Key", KEY.name, "key"),
-                takes("Consistency", CONSISTENCY, "consistency"),
+                input("Key", KEY.name, "key"),
+                input("Consistency", CONSISTENCY, "consistency"),
             ],
             gives: &[
-                gives("Removed", FLAG.name, "removed"),
-                gives("Node", ID.name, "node"),
-                gives("Version", VERSION.name, "version"),
-                gives("Acks", COUNT.name, "acks"),
-                gives("Hinted", COUNT.name, "hinted"),
-                gives("Degraded", FLAG.name, "degraded"),
+                output("Removed", FLAG.name, "removed"),
+                output("Node", ID.name, "node"),
+                output("Version", VERSION.name, "version"),
+                output("Acks", COUNT.name, "acks"),
+                output("Hinted", COUNT.name, "hinted"),
+                output("Degraded", FLAG.name, "degraded"),
             ],
         },
         Action {
@@ -257,13 +257,13 @@ const BUCKET: Service = Service {
             method: "list_items",
             doc: None,
             takes: &[
-                takes("Prefix", KEY.name, "prefix"),
-                takes("After", KEY.name, "after"),
-                takes("Limit", "A_ARG_TYPE_Limit", "limit"),
+                input("Prefix", KEY.name, "prefix"),
+                input("After", KEY.name, "after"),
+                input("Limit", "A_ARG_TYPE_Limit", "limit"),
             ],
             gives: &[
-                gives("Items", JSON.name, "items"),
-                gives("Next", KEY.name, "next"),
+                output("Items", JSON.name, "items"),
+                output("Next", KEY.name, "next"),
             ],
         },
     ],
@@ -295,11 +295,11 @@ const CLUSTER: Service = Service {
             doc: None,
             takes: &[],
             gives: &[
-                gives("Cluster", NAME.name, "cluster/name"),
-                gives("ClusterId", ID.name, "cluster/id"),
-                gives("Copies", COUNT.name, "cluster/copies"),
-                gives("Settled", FLAG.name, "cluster/settled"),
-                gives("Nodes", JSON.name, "cluster/nodes"),
+                output("Cluster", NAME.name, "cluster/name"),
+                output("ClusterId", ID.name, "cluster/id"),
+                output("Copies", COUNT.name, "cluster/copies"),
+                output("Settled", FLAG.name, "cluster/settled"),
+                output("Nodes", JSON.name, "cluster/nodes"),
             ],
         },
         Action {
@@ -308,13 +308,13 @@ const CLUSTER: Service = Service {
             doc: None,
             takes: &[],
             gives: &[
-                gives("State", "A_ARG_TYPE_State", "state"),
-                gives("Items", COUNT.name, "items"),
-                gives("UnderReplicated", COUNT.name, "under_replicated"),
-                gives("SafeToUnplug", FLAG.name, "safe_to_unplug"),
-                gives("UnplugReason", "A_ARG_TYPE_Text", "unplug_reason"),
-                gives("Problems", JSON.name, "problems"),
-                gives("Stats", JSON.name, ""),
+                output("State", "A_ARG_TYPE_State", "state"),
+                output("Items", COUNT.name, "items"),
+                output("UnderReplicated", COUNT.name, "under_replicated"),
+                output("SafeToUnplug", FLAG.name, "safe_to_unplug"),
+                output("UnplugReason", "A_ARG_TYPE_Text", "unplug_reason"),
+                output("Problems", JSON.name, "problems"),
+                output("Stats", JSON.name, ""),
             ],
         },
     ],
@@ -328,7 +328,7 @@ const fn fixed(name: &'static str, variable: &'static str, text: &'static str) -
     }
 }
 
-/// Names of actions, arguments and variables are Round's.
+/// Round's service, with Round's names for actions, arguments and variables.
 const ROUND: Service = Service {
     owner: Owner::Round,
     domain: "cybergarage-org",
@@ -336,7 +336,7 @@ const ROUND: Service = Service {
     version: 1,
     path: "round",
     variables: &[
-        // A board's address changes with its lease.
+        // A board's address can change with its DHCP lease.
         evented("Address", Kind::Text, |overview| {
             overview.endpoint.ip().to_string()
         }),
@@ -356,7 +356,7 @@ const ROUND: Service = Service {
             takes: &[],
             gives: &[
                 fixed("ProductName", "Name", "roundel"),
-                gives("ProductVersion", "Version", "version"),
+                output("ProductVersion", "Version", "version"),
             ],
         },
         Action {
@@ -365,8 +365,8 @@ const ROUND: Service = Service {
             doc: Some("Says where JSON-RPC is answered."),
             takes: &[],
             gives: &[
-                gives("Address", "Address", "addr"),
-                gives("Port", "Port", "port"),
+                output("Address", "Address", "addr"),
+                output("Port", "Port", "port"),
                 fixed("Protocol", "Protocol", "http"),
                 fixed("Path", "Path", "/rpc"),
             ],
@@ -378,8 +378,8 @@ fn count(value: u64) -> String {
     u32::try_from(value).unwrap_or(u32::MAX).to_string()
 }
 
-/// 16 hex digits that change when the copies' places may: with the cluster, its boards and where
-/// they stand.
+/// Returns 16 hex digits that change whenever replica placement may: with the ring, its boards and
+/// their roster states.
 fn layout(overview: &Overview) -> String {
     let mut text = match &overview.cluster {
         Some(cluster) => format!("{} {} {}", cluster.id, cluster.copies, cluster.points),
@@ -399,7 +399,7 @@ fn layout(overview: &Overview) -> String {
     Id::of(text.as_bytes()).to_string()[..16].to_owned()
 }
 
-/// Every state a board can be in is listed.
+/// Checks that `STATES` lists every state of a board.
 const _: () = {
     let last = NodeState::Terminating as usize;
     assert!(STATES.len() == last + 1);

@@ -1,25 +1,25 @@
-//! BSON, the other notation of requests and answers: a document is read into the JSON it stands
-//! for, and an answer is written from its JSON.
+//! BSON as an alternative encoding of JSON-RPC. A request is converted to JSON, and a response is
+//! converted from JSON.
 //!
-//! Nothing of a request is judged here. Its JSON is read like any other, so that depth, sizes,
-//! batches, members named twice and unknown ones are refused alike in both notations, and a value
-//! that was put in one is read in the other.
+//! Requests are not validated here. The JSON goes through the normal parser, so the rules on depth,
+//! size, batches, and duplicate or unknown members are the same in both encodings. A value that was
+//! stored in one encoding can be read in the other.
 //!
 //! | BSON | JSON |
 //! |---|---|
 //! | document, array, string, boolean, null | the same |
-//! | int32, int64 | a whole number; written as the smaller of the two that holds it |
-//! | double, but for infinities and NaN | a number with a fraction or an exponent |
-//! | binary (generic) | base64, of a member whose name ends in `_base64` |
-//! | all others | none: refused by name |
+//! | int32, int64 | an integer; encoded as the smaller type that holds it |
+//! | double, except infinities and NaN | a number with a fraction or an exponent |
+//! | binary (generic) | base64, in a member whose name ends in `_base64` |
+//! | all others | none: refused with an error that names the type |
 //!
-//! A document has no array at its top. A batch is one whose members are named "0", "1" and so on,
-//! which are the very bytes of an array. What BSON cannot say of an answer is an error as well: a
-//! whole number beyond 64 bits, a name with a zero in it, half a surrogate pair.
+//! BSON has no top-level array. A batch is a document whose members are named "0", "1" and so on,
+//! which is exactly how BSON encodes an array. A response that BSON cannot represent is an error
+//! too: an integer beyond 64 bits, a name with U+0000, or an unpaired surrogate.
 //!
-//! The `bson` crate reads the same in tests. It is no part of the program: its reader brings along
-//! dates, decimals and maps that take longer to build than all else here, and its writer copies a
-//! document for each level above it.
+//! Tests compare this module with the `bson` crate. The program does not use that crate: its reader
+//! pulls in dates, decimals and maps that take longer to compile than everything else here, and its
+//! writer copies a document once per enclosing level.
 //!
 //! Source: the BSON specification, version 1.1.
 
@@ -38,10 +38,10 @@ mod tag;
 
 use read::{Document, Element, Malformed, Value};
 
-/// Names of members whose text is bytes end so.
-const BYTES: &str = "_base64";
-/// The member that names the first request of a batch.
-const FIRST: &str = "0";
+/// Suffix of the names of members that hold bytes as base64.
+const BASE64_SUFFIX: &str = "_base64";
+/// The name of the first member of a batch.
+const FIRST_BATCH_KEY: &str = "0";
 
 impl From<Malformed> for Fault {
     fn from(_: Malformed) -> Self {
@@ -49,30 +49,31 @@ impl From<Malformed> for Fault {
     }
 }
 
-/// Why JSON that is written takes no more.
+/// The error for JSON output that exceeds the size limit.
 const TOO_LONG: Fault = Fault::Size {
     got: limit::MESSAGE_BYTES_MAX + 1,
 };
 
-/// The JSON that a document stands for: at most [`limit::MESSAGE_BYTES_MAX`] bytes, and not yet
-/// judged.
+/// Converts a BSON document to at most [`limit::MESSAGE_BYTES_MAX`] bytes of JSON. The result is
+/// not yet validated as a request.
 ///
 /// # Errors
-/// [`Fault`] when it is no BSON, nests too deeply, is too large or has what JSON has nothing for.
+/// [`Fault`] if the document is malformed, too deep or too large, or has an element without a JSON
+/// equivalent.
 pub fn to_json(bytes: &[u8]) -> Result<Vec<u8>, Fault> {
     if bytes.len() > limit::MESSAGE_BYTES_MAX {
         return Err(Fault::Size { got: bytes.len() });
     }
     let document = Document::new(bytes)?;
     let first = document.elements().next();
-    let is_batch = matches!(first, Some(Ok(first)) if first.name == FIRST);
-    let mut text = Text(Vec::with_capacity(bytes.len()));
+    let is_batch = matches!(first, Some(Ok(first)) if first.name == FIRST_BATCH_KEY);
+    let mut text = JsonWriter(Vec::with_capacity(bytes.len()));
     text.container(document, is_batch, 1)?;
     Ok(text.0)
 }
 
-/// The text of the member `digest` and where it stands in `body`; as
-/// [`digest_member`](super::digest_member) has it of JSON.
+/// Returns the byte range in `body` and the text of the member `digest`, as
+/// [`digest_member`](super::digest_member) does for JSON.
 pub fn digest_member(body: &[u8]) -> Option<(Range<usize>, &str)> {
     let mut found = None;
     for element in Document::new(body).ok()?.elements() {
@@ -82,18 +83,18 @@ pub fn digest_member(body: &[u8]) -> Option<(Range<usize>, &str)> {
         }
     }
     let Value::String(text) = found? else {
-        // No credentials, whatever it is.
+        // A value that is not a string is never a valid credential.
         return Some((0..0, ""));
     };
-    // Both are parts of one buffer.
+    // `text` is a subslice of `body`.
     let start = text.as_ptr() as usize - body.as_ptr() as usize;
     Some((start..start + text.len(), text))
 }
 
-/// JSON as it is written, never longer than a message may be.
-struct Text(Vec<u8>);
+/// JSON output, limited to the size of a message.
+struct JsonWriter(Vec<u8>);
 
-impl io::Write for Text {
+impl io::Write for JsonWriter {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         if self.0.len() + bytes.len() > limit::MESSAGE_BYTES_MAX {
             return Err(io::ErrorKind::FileTooLarge.into());
@@ -107,7 +108,7 @@ impl io::Write for Text {
     }
 }
 
-impl Text {
+impl JsonWriter {
     fn push(&mut self, text: &str) -> Result<(), Fault> {
         let written = io::Write::write_all(self, text.as_bytes());
         written.map_err(|_| TOO_LONG)
@@ -146,7 +147,7 @@ impl Text {
 
     fn value(&mut self, element: Element<'_>, depth: usize) -> Result<(), Fault> {
         let Element { name, kind, value } = element;
-        let foreign = |next| Fault::Kind {
+        let unsupported = |next| Fault::Kind {
             name: name.chars().take(64).collect(),
             kind: kind.to_owned(),
             next,
@@ -159,29 +160,29 @@ impl Text {
             Value::Boolean(false) => self.push("false"),
             Value::Null => self.push("null"),
             Value::Int64(number) => self.push(&number.to_string()),
-            // So written it has a fraction or an exponent, and is read back as the same number.
+            // `Debug` always prints a fraction or an exponent, and parses back to the same number.
             Value::Double(number) if number.is_finite() => self.push(&format!("{number:?}")),
-            Value::Double(_) => Err(foreign("send a finite number")),
-            Value::Bytes(bytes) if name.ends_with(BYTES) => {
+            Value::Double(_) => Err(unsupported("send a finite number")),
+            Value::Bytes(bytes) if name.ends_with(BASE64_SUFFIX) => {
                 self.push_string(&STANDARD.encode(bytes))
             }
-            Value::Other if kind != "Binary" => Err(foreign("send it as text or a number")),
-            Value::Bytes(_) | Value::Other => Err(foreign(
+            Value::Other if kind != "Binary" => Err(unsupported("send it as text or a number")),
+            Value::Bytes(_) | Value::Other => Err(unsupported(
                 "send bytes as generic binary, in a member like value_base64",
             )),
         }
     }
 }
 
-/// The document of an answer.
+/// Converts the JSON of a response to a BSON document.
 ///
 /// # Errors
-/// [`Fault::Unwritable`] when BSON cannot say it, or when it takes more than
-/// [`limit::ANSWERS_BYTES_MAX`]; others when `text` is no answer of ours.
+/// [`Fault::Unwritable`] if BSON cannot represent the response, or needs more than
+/// [`limit::ANSWERS_BYTES_MAX`]. Other faults if `text` is not valid JSON.
 pub fn from_json(text: &str) -> Result<Vec<u8>, Fault> {
-    let mut scanner = Scanner::new(text).of_answer();
+    let mut scanner = Scanner::new(text).for_response();
     let mut out = Vec::with_capacity(text.len());
-    match container(&mut scanner, &mut out)? {
+    match write_container(&mut scanner, &mut out)? {
         Some(_) => scanner.end()?,
         None => return unwritable("a document that is neither object nor array"),
     }
@@ -192,13 +193,14 @@ fn unwritable<T>(what: &'static str) -> Result<T, Fault> {
     Err(Fault::Unwritable { what })
 }
 
-/// Writes an object or an array and returns its [`tag`]; none when the next value is neither.
-fn container(scanner: &mut Scanner<'_>, out: &mut Vec<u8>) -> Result<Option<u8>, Fault> {
+/// Writes an object or an array and returns its [`tag`]. Returns `None` if the next value is
+/// neither.
+fn write_container(scanner: &mut Scanner<'_>, out: &mut Vec<u8>) -> Result<Option<u8>, Fault> {
     let start = out.len();
     let kind = match scanner.peek() {
         b'{' => {
             out.extend([0; 4]);
-            scanner.object(|scanner, name| element(scanner, name, out))?;
+            scanner.object(|scanner, name| write_element(scanner, name, out))?;
             tag::DOCUMENT
         }
         b'[' => {
@@ -207,7 +209,7 @@ fn container(scanner: &mut Scanner<'_>, out: &mut Vec<u8>) -> Result<Option<u8>,
             scanner.array(|scanner| {
                 let name = index.to_string();
                 index += 1;
-                element(scanner, &name, out)
+                write_element(scanner, &name, out)
             })?;
             tag::ARRAY
         }
@@ -222,23 +224,24 @@ fn container(scanner: &mut Scanner<'_>, out: &mut Vec<u8>) -> Result<Option<u8>,
     Ok(Some(kind))
 }
 
-/// Sets the length that stands at `place`; what has one is shorter than an answer may be.
-fn put_length(out: &mut [u8], place: usize, length: usize) {
-    out[place..place + 4].copy_from_slice(&(length as u32).to_le_bytes());
+/// Fills in the length field at `offset`. Lengths are bounded by the response limit, so they fit in
+/// 32 bits.
+fn put_length(out: &mut [u8], offset: usize, length: usize) {
+    out[offset..offset + 4].copy_from_slice(&(length as u32).to_le_bytes());
 }
 
-fn element(scanner: &mut Scanner<'_>, name: &str, out: &mut Vec<u8>) -> Result<(), Fault> {
+fn write_element(scanner: &mut Scanner<'_>, name: &str, out: &mut Vec<u8>) -> Result<(), Fault> {
     if name.contains('\0') {
         return unwritable("a member name with U+0000");
     }
     if out.len() > limit::ANSWERS_BYTES_MAX {
         return unwritable("an answer of more than 4 MiB");
     }
-    let place = out.len();
+    let offset = out.len();
     out.push(0);
     out.extend_from_slice(name.as_bytes());
     out.push(0);
-    let kind = match container(scanner, out)? {
+    let kind = match write_container(scanner, out)? {
         Some(kind) => kind,
         None => {
             let value = scanner.value()?;
@@ -249,38 +252,38 @@ fn element(scanner: &mut Scanner<'_>, name: &str, out: &mut Vec<u8>) -> Result<(
                     tag::BOOLEAN
                 }
                 None if value.is_string() => match value.as_string() {
-                    Some(text) => string(name, &text, out),
+                    Some(text) => write_string(name, &text, out),
                     None => return unwritable("half a surrogate pair"),
                 },
-                None => number(value.text(), out)?,
+                None => write_number(value.text(), out)?,
             }
         }
     };
-    out[place] = kind;
+    out[offset] = kind;
     Ok(())
 }
 
-fn string(name: &str, text: &str, out: &mut Vec<u8>) -> u8 {
-    let bytes = name.ends_with(BYTES).then(|| STANDARD.decode(text));
-    let place = out.len();
+fn write_string(name: &str, text: &str, out: &mut Vec<u8>) -> u8 {
+    let bytes = name.ends_with(BASE64_SUFFIX).then(|| STANDARD.decode(text));
+    let offset = out.len();
     out.extend([0; 4]);
     match bytes {
         Some(Ok(bytes)) => {
             out.push(tag::GENERIC);
             out.extend_from_slice(&bytes);
-            put_length(out, place, bytes.len());
+            put_length(out, offset, bytes.len());
             tag::BINARY
         }
         _ => {
             out.extend_from_slice(text.as_bytes());
             out.push(0);
-            put_length(out, place, text.len() + 1);
+            put_length(out, offset, text.len() + 1);
             tag::STRING
         }
     }
 }
 
-fn number(text: &str, out: &mut Vec<u8>) -> Result<u8, Fault> {
+fn write_number(text: &str, out: &mut Vec<u8>) -> Result<u8, Fault> {
     if text.contains(['.', 'e', 'E']) {
         let number: f64 = text.parse().expect("a number of JSON is one of Rust");
         if !number.is_finite() {
@@ -317,7 +320,7 @@ mod tests {
         Ok(String::from_utf8(text).unwrap())
     }
 
-    /// Values as serde_json writes them.
+    /// JSON values, formatted as serde_json does.
     fn value() -> impl Strategy<Value = String> {
         let leaf = prop_oneof![
             prop::sample::select(vec!["null", "true", "false"]).prop_map(str::to_owned),
@@ -347,11 +350,11 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_is_written_is_read_back(value in value()) {
+        fn json_round_trips_through_bson(value in value()) {
             let text = format!("{{\"result\":{value}}}");
             let document = from_json(&text).unwrap();
             prop_assert_eq!(String::from_utf8(to_json(&document).unwrap()).unwrap(), text);
-            // Another reader finds nothing wrong with it, and writes the same.
+            // The `bson` crate accepts the document and encodes it to the same bytes.
             let read = Document::from_reader(document.as_slice()).unwrap();
             prop_assert_eq!(read.to_vec().unwrap(), document);
         }
@@ -368,7 +371,7 @@ mod tests {
 
     #[test]
     fn documents_of_the_specification_are_read_and_written() {
-        // Both from bsonspec.org.
+        // Both examples are from bsonspec.org.
         for (document, text) in [
             (
                 &b"\x16\0\0\0\x02hello\0\x06\0\0\0world\0\0"[..],
@@ -456,7 +459,7 @@ mod tests {
         };
         assert!(nested(64).is_ok());
         assert_eq!(nested(65), Err(Fault::Depth));
-        // Each of them takes six bytes of JSON.
+        // Each control character takes six bytes in JSON.
         let control = "\u{1}".repeat(limit::MESSAGE_BYTES_MAX / 6 + 1);
         let fault = json_of(&doc! {"a": control}).unwrap_err();
         assert!(matches!(fault, Fault::Size { .. }), "{fault}");
@@ -466,7 +469,7 @@ mod tests {
     }
 
     #[test]
-    fn what_bson_cannot_say_is_an_error() {
+    fn unrepresentable_json_is_an_error() {
         let many = format!("[{}0]", "0,".repeat(limit::ANSWERS_BYTES_MAX / 8));
         for text in [
             "1",
@@ -482,7 +485,7 @@ mod tests {
     }
 
     #[test]
-    fn the_member_digest_is_found_where_it_stands() {
+    fn digest_member_is_found_with_its_range() {
         let body = doc! {"a": {"digest": "no"}, "digest": "RND1 x", "id": 1}.to_vec();
         let body = body.unwrap();
         let (range, text) = digest_member(&body).unwrap();

@@ -1,58 +1,58 @@
-//! Reads the elements of a BSON document in place, each bounded before it is looked at.
+//! Reads the elements of a BSON document without copying. Each one is bounds-checked before use.
 //!
 //! Source: the BSON specification, version 1.1.
 
 use super::tag;
 
-/// What is no BSON.
+/// The bytes are not valid BSON.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Malformed;
 
-/// The bytes of a document between its length and its last zero.
+/// The bytes of a document between its length prefix and its terminating zero.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Document<'a>(&'a [u8]);
 
 /// A member of a document.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Element<'a> {
-    /// Its name.
+    /// The member's name.
     pub name: &'a str,
-    /// The specification's name of its type.
+    /// The name of the element's type, as the specification spells it.
     pub kind: &'static str,
-    /// What it says.
+    /// The element's value.
     pub value: Value<'a>,
 }
 
-/// What an element says, as far as JSON can.
+/// The value of an element, for the types that JSON can represent.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Value<'a> {
-    /// Its members have names.
+    /// An embedded document, with named members.
     Document(Document<'a>),
-    /// Its members are numbered.
+    /// An array: a document with numbered members.
     Array(Document<'a>),
     /// UTF-8.
     String(&'a str),
-    /// Bytes of no particular meaning.
+    /// Binary data of the generic subtype.
     Bytes(&'a [u8]),
-    /// A whole number; of 32 bits as well.
+    /// An int32 or int64.
     Int64(i64),
-    /// Any other number.
+    /// A 64-bit floating-point number.
     Double(f64),
     /// True or false.
     Boolean(bool),
-    /// Nothing.
+    /// The null value.
     Null,
-    /// Something that JSON has no notation for.
+    /// A type that JSON cannot represent.
     Other,
 }
 
 impl<'a> Document<'a> {
-    /// A document that takes all of `bytes`.
+    /// Parses a document that spans all of `bytes`.
     ///
     /// # Errors
-    /// [`Malformed`] when its length says otherwise, or its last byte.
+    /// [`Malformed`] if the length prefix does not match, or the last byte is not zero.
     pub fn new(bytes: &'a [u8]) -> Result<Self, Malformed> {
-        let mut rest = Rest(bytes);
+        let mut rest = Cursor(bytes);
         let document = rest.document()?;
         match rest.0 {
             [] => Ok(document),
@@ -60,26 +60,26 @@ impl<'a> Document<'a> {
         }
     }
 
-    /// Its elements in order; the last one is an error when what follows is none.
+    /// Iterates over the elements in order. Ends with an error at the first malformed element.
     pub fn elements(self) -> impl Iterator<Item = Result<Element<'a>, Malformed>> {
-        let mut rest = Rest(self.0);
+        let mut rest = Cursor(self.0);
         std::iter::from_fn(move || {
             if rest.0.is_empty() {
                 return None;
             }
             let element = rest.element();
             if element.is_err() {
-                rest = Rest(&[]);
+                rest = Cursor(&[]);
             }
             Some(element)
         })
     }
 }
 
-/// What is still to be read.
-struct Rest<'a>(&'a [u8]);
+/// A cursor over the unread bytes.
+struct Cursor<'a>(&'a [u8]);
 
-impl<'a> Rest<'a> {
+impl<'a> Cursor<'a> {
     fn take(&mut self, count: usize) -> Result<&'a [u8], Malformed> {
         let (taken, rest) = self.0.split_at_checked(count).ok_or(Malformed)?;
         self.0 = rest;
@@ -94,7 +94,7 @@ impl<'a> Rest<'a> {
         usize::try_from(i32::from_le_bytes(self.array()?)).map_err(|_| Malformed)
     }
 
-    /// A text that ends at the first zero.
+    /// Reads a zero-terminated string.
     fn name(&mut self) -> Result<&'a str, Malformed> {
         let end = self.0.iter().position(|byte| *byte == 0);
         let text = self.take(end.ok_or(Malformed)?)?;
@@ -102,7 +102,7 @@ impl<'a> Rest<'a> {
         std::str::from_utf8(text).map_err(|_| Malformed)
     }
 
-    /// A text with its length, which counts the zero behind it.
+    /// Reads a string with a length prefix, which includes the terminating zero.
     fn string(&mut self) -> Result<&'a str, Malformed> {
         let length = self.length()?;
         match self.take(length)? {
@@ -112,7 +112,7 @@ impl<'a> Rest<'a> {
     }
 
     fn document(&mut self) -> Result<Document<'a>, Malformed> {
-        // The length counts itself.
+        // The length includes its own four bytes.
         let length = self.length()?.checked_sub(4).ok_or(Malformed)?;
         match self.take(length)? {
             [elements @ .., 0] => Ok(Document(elements)),
@@ -154,12 +154,12 @@ impl<'a> Rest<'a> {
                 ("Int32", Value::Int64(number.into()))
             }
             tag::INT64 => ("Int64", Value::Int64(i64::from_le_bytes(self.array()?))),
-            _ => (self.other(tag)?, Value::Other),
+            _ => (self.skip_unsupported(tag)?, Value::Other),
         })
     }
 
-    /// Passes over a value that JSON has no notation for.
-    fn other(&mut self, tag: u8) -> Result<&'static str, Malformed> {
+    /// Skips a value that JSON cannot represent, and returns the name of its type.
+    fn skip_unsupported(&mut self, tag: u8) -> Result<&'static str, Malformed> {
         let (kind, length) = match tag {
             0x06 => ("Undefined", 0),
             0x07 => ("ObjectId", 12),
@@ -202,15 +202,15 @@ mod tests {
     use ::bson::RawDocument;
     use proptest::prelude::*;
 
-    /// Names and types, as far as there are any.
+    /// The names and types of the elements, or `None` if the document is malformed.
     fn read(bytes: &[u8]) -> Option<Vec<(String, String)>> {
         let elements = Document::new(bytes).ok()?.elements();
         let named = elements.map(|it| it.map(|it| (it.name.to_owned(), it.kind.to_owned())));
         named.collect::<Result<_, _>>().ok()
     }
 
-    /// The same by the `bson` crate, whose values are looked at as well.
-    fn read_by_others(bytes: &[u8]) -> Option<Vec<(String, String)>> {
+    /// The same according to the `bson` crate, which also validates the values.
+    fn read_with_bson_crate(bytes: &[u8]) -> Option<Vec<(String, String)>> {
         let elements = RawDocument::from_bytes(bytes).ok()?.iter_elements();
         let named = elements.map(|it| {
             let it = it.ok()?;
@@ -242,14 +242,15 @@ mod tests {
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(4_000))]
         #[test]
-        fn documents_are_read_as_by_others(elements in prop::collection::vec(element(), 0..4)) {
+        fn reader_agrees_with_the_bson_crate(elements in prop::collection::vec(element(), 0..4)) {
             let inner = elements.concat();
             let length = (inner.len() as u32 + 5).to_le_bytes();
             let document = [&length[..], &inner, &[0]].concat();
-            // Old binaries and code with a scope have insides that the others look into.
-            let (ours, others) = (read(&document), read_by_others(&document));
-            if let Some(others) = others {
-                prop_assert_eq!(ours, Some(others));
+            // Unlike this reader, the crate validates the inside of old binaries and of code with
+            // scope.
+            let (ours, reference) = (read(&document), read_with_bson_crate(&document));
+            if let Some(reference) = reference {
+                prop_assert_eq!(ours, Some(reference));
             } else if let Some(ours) = ours {
                 let deep = ["Binary", "JavaScriptCodeWithScope"];
                 let is_deep = ours.iter().any(|(_, kind)| deep.contains(&kind.as_str()));

@@ -1,10 +1,10 @@
-//! The types of elements that JSON has a notation for, as the specification numbers them.
+//! The BSON type tags of the elements that JSON can represent.
 
-/// 64 bits of IEEE 754.
+/// A 64-bit IEEE 754 number.
 pub const DOUBLE: u8 = 0x01;
-/// UTF-8 with its length.
+/// Length-prefixed UTF-8.
 pub const STRING: u8 = 0x02;
-/// A document within another.
+/// An embedded document.
 pub const DOCUMENT: u8 = 0x03;
 /// A document whose members are named "0", "1" and so on.
 pub const ARRAY: u8 = 0x04;
@@ -12,12 +12,12 @@ pub const ARRAY: u8 = 0x04;
 pub const BINARY: u8 = 0x05;
 /// One byte, 0 or 1.
 pub const BOOLEAN: u8 = 0x08;
-/// Nothing.
+/// Null, which has no payload.
 pub const NULL: u8 = 0x0a;
-/// A whole number of 32 bits.
+/// A signed 32-bit integer.
 pub const INT32: u8 = 0x10;
-/// A whole number of 64 bits.
+/// A signed 64-bit integer.
 pub const INT64: u8 = 0x12;
 
-/// The subtype of bytes that mean nothing particular.
+/// The generic subtype of binary data.
 pub const GENERIC: u8 = 0;

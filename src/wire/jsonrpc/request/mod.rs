@@ -1,12 +1,13 @@
-//! Requests, notifications and batches: read from bytes, written by clients and for relaying.
+//! JSON-RPC requests, notifications and batches. Boards parse them. Clients encode them, as does a
+//! board that forwards one.
 //!
-//! A [`Request`] borrows from the bytes it was read from. Round's member that this product does not
-//! carry out (`type`) and members nobody knows are refused, never ignored: a misspelt `forward`
-//! must not change what is done. What the member `digest` proves has been judged before
-//! ([`digest_member`](super::digest_member)); a batch has no place for it.
+//! A [`Request`] borrows from the bytes it was parsed from. Unknown members are refused, never
+//! ignored, because a misspelt `forward` must not silently change the behaviour. `type` may only be
+//! `"quorum"`. The member `digest` is verified before parsing (see
+//! [`digest_member`](super::digest_member)), and is not allowed in a batch.
 //!
-//! Source: JSON-RPC 2.0 §4 and §6; `dest`, `digest`, `ts`, `vts`, `cond` and `quorum` are Round's;
-//! `forward`, `hops`, `granted`, `origin` and `dry` are ours.
+//! Source: JSON-RPC 2.0 §4 and §6. `dest`, `digest`, `ts`, `vts`, `cond`, `quorum` and `type` are
+//! Round's members; `forward`, `hops`, `granted`, `origin` and `dry` are roundel's.
 
 use std::borrow::Cow;
 use std::fmt::Write;
@@ -23,14 +24,14 @@ use super::vts::{self, Stamps};
 /// Lamport times above this are refused: JSON numbers are exact only up to 2^53.
 const TS_MAX: u64 = 1 << 53;
 
-/// Members a request may have.
+/// The members that a client may send; used to suggest a correction for an unknown one.
 const MEMBERS: [&str; 14] = [
     "jsonrpc", "method", "params", "id", "ts", "dest", "forward", "hops", "digest", "cond",
     "quorum", "type", "dry", "vts",
 ];
 
 impl Fault {
-    /// The code it is answered with.
+    /// The JSON-RPC error code to reply with.
     pub fn code(&self) -> Code {
         match self {
             Fault::Encoding { .. } | Fault::Syntax { .. } | Fault::Bson => Code::ParseError,
@@ -44,36 +45,36 @@ impl Fault {
     }
 }
 
-/// Begins a `dest` that names a key.
-const KEY: &str = "key:";
+/// Prefix of a `dest` that names a key.
+const KEY_PREFIX: &str = "key:";
 
 /// Which boards run a request.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Dest {
-    /// The one that received it (absent or `.`).
+    /// The board that received the request (`.`, or no `dest`).
     #[default]
     Here,
-    /// One at random (`?`).
+    /// A random board (`?`).
     Random,
-    /// Every one (`*` or `all`).
+    /// Every board (`*` or `all`).
     All,
-    /// That one (64 hex digits).
+    /// The board with this id (64 hex digits).
     Node(Id),
-    /// The first one that is there of those that keep this key (`key:KEY`).
+    /// The first online replica of this key (`key:KEY`).
     Key(Key),
 }
 
 impl Dest {
-    /// Reads the text of a `dest` member.
+    /// Parses the text of a `dest` member.
     ///
     /// # Errors
-    /// The sentence to answer with when it is none of the forms.
+    /// A message for the caller if the text has none of the forms.
     pub fn parse(text: &str) -> Result<Self, String> {
         match text {
             "." => Ok(Dest::Here),
             "?" => Ok(Dest::Random),
             "*" | "all" => Ok(Dest::All),
-            text if text.starts_with(KEY) => Key::new(&text[KEY.len()..])
+            text if text.starts_with(KEY_PREFIX) => Key::new(&text[KEY_PREFIX.len()..])
                 .map(Dest::Key)
                 .map_err(|error| format!("dest names a key: {error}; choose another key")),
             id => id.parse().map(Dest::Node).map_err(|error| {
@@ -85,75 +86,77 @@ impl Dest {
         }
     }
 
-    /// The text on the wire; none for the receiver itself.
+    /// The text on the wire, or `None` for the receiver itself.
     fn text(&self) -> Option<Cow<'static, str>> {
         match self {
             Dest::Here => None,
             Dest::Random => Some("?".into()),
             Dest::All => Some("*".into()),
             Dest::Node(id) => Some(id.to_string().into()),
-            Dest::Key(key) => Some(format!("{KEY}{}", key.as_str()).into()),
+            Dest::Key(key) => Some(format!("{KEY_PREFIX}{}", key.as_str()).into()),
         }
     }
 }
 
-/// The parameters, cut once into their members; the whole text is kept for echo and relays.
+/// The parameters, split into their members. [`Request::params_text`] keeps the whole text for echo
+/// and forwarding.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Params<'a> {
-    /// Left out.
+    /// The request has no `params`.
     #[default]
     None,
     /// By name.
     Named(Vec<(Cow<'a, str>, Json<'a>)>),
     /// By position.
     Positional(Vec<Json<'a>>),
-    /// Neither: a value. JSON-RPC has no place for it, and Round's examples pass some.
+    /// A scalar. JSON-RPC does not allow this, but Round's examples use it.
     Bare(Json<'a>),
 }
 
 /// A request; without an id it is a notification.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Request<'a> {
-    /// The method as it was named.
+    /// The method name as sent.
     pub method: Cow<'a, str>,
-    /// Its parameters.
+    /// The parameters, split into their members.
     pub params: Params<'a>,
     /// The text of `params`.
     pub params_text: Option<Json<'a>>,
-    /// A string, a number or null, as sent; none for a notification.
+    /// A string, a number or null, as sent. `None` for a notification.
     pub id: Option<Json<'a>>,
     /// Lamport time of the sender.
     pub ts: Option<u64>,
-    /// What it knew of boards.
+    /// The sender's vector time.
     pub vts: Option<Box<Stamps>>,
-    /// Who runs it.
+    /// The boards that are to run the request.
     pub dest: Dest,
-    /// Pass it on rather than answer where to send it.
+    /// Whether to forward the request to `dest` instead of replying with a redirect.
     pub forward: bool,
-    /// Boards that have passed it on so far.
+    /// How many boards have forwarded the request so far.
     pub hops: u8,
-    /// What its caller may do, found by the board that passes it on; never of a client.
+    /// The caller's scope, as the forwarding board determined it. Never accepted from a client.
     pub granted: Option<Scope>,
-    /// Who its scripts are charged to, found by the board that passes it on; since protocol 5.
+    /// The source that scripts are charged to, as the forwarding board determined it. Since
+    /// protocol 5.
     pub origin: Option<Cow<'a, str>>,
-    /// JavaScript: only if this is true.
+    /// A JavaScript expression. The request runs only if it is true.
     pub cond: Option<Cow<'a, str>>,
-    /// So many boards run it.
+    /// The number of boards on which the request has to succeed.
     pub quorum: Option<usize>,
     /// More than half of the ring's boards have to succeed (`"type":"quorum"`).
     pub is_majority: bool,
-    /// Nothing is changed: the answer says what would be.
+    /// A dry run: nothing is changed, and the response reports what would be.
     pub dry: bool,
 }
 
-/// A request that cannot be run, with what its answer needs.
+/// An invalid request, with the data for its error response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Invalid<'a> {
-    /// The code to answer.
+    /// The error code.
     pub code: Code,
-    /// What was wrong and what to do.
+    /// A message that describes the problem and its remedy.
     pub reason: String,
-    /// The id to answer with; none for a notification, which is never answered.
+    /// The id for the response. `None` for a notification, which gets no response.
     pub id: Option<Json<'a>>,
 }
 
@@ -172,19 +175,19 @@ impl<'a> Invalid<'a> {
 pub enum Message<'a> {
     /// One object; also an empty batch, which is an invalid request (§6).
     Single(Result<Request<'a>, Invalid<'a>>),
-    /// 1 to 64 of them, in order.
+    /// 1 to 64 requests, in order.
     Batch(Vec<Result<Request<'a>, Invalid<'a>>>),
 }
 
 impl<'a> Message<'a> {
-    /// Reads a whole document.
+    /// Parses a whole document.
     ///
     /// # Errors
-    /// [`Fault`] when the document as a whole is refused; it is answered once, with a null id.
+    /// [`Fault`] if the document as a whole is refused. It then gets one response, with a null id.
     pub fn parse(bytes: &'a [u8]) -> Result<Self, Fault> {
-        let mut scanner = Scanner::of_bytes(bytes)?;
+        let mut scanner = Scanner::from_bytes(bytes)?;
         if scanner.peek() != b'[' {
-            let request = element(&mut scanner, false)?;
+            let request = parse_request(&mut scanner, false)?;
             scanner.end()?;
             return Ok(Message::Single(request));
         }
@@ -193,7 +196,7 @@ impl<'a> Message<'a> {
             if requests.len() == limit::BATCH_MAX {
                 return Err(Fault::Batch);
             }
-            requests.push(element(scanner, true)?);
+            requests.push(parse_request(scanner, true)?);
             Ok(())
         })?;
         scanner.end()?;
@@ -207,12 +210,12 @@ impl<'a> Message<'a> {
 }
 
 impl<'a> Request<'a> {
-    /// So many boards have to succeed that one alone may not be enough.
+    /// Whether the request sets a quorum, so that success on one board may not be enough.
     pub fn is_for_several(&self) -> bool {
         self.quorum.is_some() || self.is_majority
     }
 
-    /// Writes the request. Reading it back gives the same request.
+    /// Encodes the request. Parsing the result gives the same request.
     pub fn emit(&self) -> String {
         let params = self.params_text.map_or("", |params| params.text());
         let mut out = String::with_capacity(64 + self.method.len() + params.len());
@@ -278,7 +281,7 @@ pub(super) fn push_number(out: &mut String, name: &str, number: u64) {
     write!(out, r#","{name}":{number}"#).expect("a String takes all that is written");
 }
 
-/// The members of a request as they stand, before they are judged.
+/// The raw members of a request, before validation.
 #[derive(Default)]
 struct Envelope<'a> {
     jsonrpc: Option<Json<'a>>,
@@ -298,11 +301,11 @@ struct Envelope<'a> {
     quorum: Option<Json<'a>>,
     kind: Option<Json<'a>>,
     dry: Option<Json<'a>>,
-    foreign: Option<Cow<'a, str>>,
+    unknown_member: Option<Cow<'a, str>>,
 }
 
-/// One request of a document, or what is wrong with it.
-fn element<'a>(
+/// Parses one request of a document. The inner error affects only this request.
+fn parse_request<'a>(
     scanner: &mut Scanner<'a>,
     in_batch: bool,
 ) -> Result<Result<Request<'a>, Invalid<'a>>, Fault> {
@@ -314,7 +317,7 @@ fn element<'a>(
     let mut envelope = Envelope::default();
     scanner.object(|scanner, name| {
         if name == "params" {
-            return params(scanner, &mut envelope);
+            return parse_params(scanner, &mut envelope);
         }
         let value = scanner.value()?;
         match name.as_ref() {
@@ -333,17 +336,17 @@ fn element<'a>(
             "quorum" => envelope.quorum = Some(value),
             "type" => envelope.kind = Some(value),
             "dry" => envelope.dry = Some(value),
-            _ => drop(envelope.foreign.get_or_insert(name.clone())),
+            _ => drop(envelope.unknown_member.get_or_insert(name.clone())),
         }
         Ok(())
     })?;
-    // Of a single request it was judged before.
+    // The digest of a single request was verified before parsing.
     envelope.digest = envelope.digest.filter(|_| in_batch);
-    Ok(envelope.judge())
+    Ok(envelope.validate())
 }
 
-/// Takes the value of `params` and cuts it.
-fn params<'a>(scanner: &mut Scanner<'a>, envelope: &mut Envelope<'a>) -> Result<(), Fault> {
+/// Consumes the value of `params` and splits it into its members.
+fn parse_params<'a>(scanner: &mut Scanner<'a>, envelope: &mut Envelope<'a>) -> Result<(), Fault> {
     let before = scanner.mark();
     match scanner.peek() {
         b'{' => {
@@ -369,7 +372,7 @@ fn params<'a>(scanner: &mut Scanner<'a>, envelope: &mut Envelope<'a>) -> Result<
 }
 
 impl<'a> Envelope<'a> {
-    fn judge(self) -> Result<Request<'a>, Invalid<'a>> {
+    fn validate(self) -> Result<Request<'a>, Invalid<'a>> {
         let id = self
             .id
             .filter(|id| id.is_string() || id.is_number() || id.is_null());
@@ -384,8 +387,11 @@ impl<'a> Envelope<'a> {
             return invalid("member method must be a string; name a method");
         };
         let refuse = |code, reason: String| Invalid { code, reason, id };
-        if let Some(name) = self.foreign {
-            return Err(refuse(Code::InvalidParams, foreign_member(&name, &MEMBERS)));
+        if let Some(name) = self.unknown_member {
+            return Err(refuse(
+                Code::InvalidParams,
+                unknown_member_message(&name, &MEMBERS),
+            ));
         }
         let wrong = |reason: &str| refuse(Code::InvalidParams, reason.to_owned());
         if self.digest.is_some() {
@@ -395,9 +401,9 @@ impl<'a> Envelope<'a> {
         }
         Ok(Request {
             method,
-            ts: read(self.ts, |ts| ts.as_u64().filter(|ts| *ts <= TS_MAX))
+            ts: parse_optional(self.ts, |ts| ts.as_u64().filter(|ts| *ts <= TS_MAX))
                 .map_err(|()| wrong("ts is a whole number from 0 to 2^53"))?,
-            vts: read(self.vts, vts::read)
+            vts: parse_optional(self.vts, vts::read)
                 .map_err(|()| wrong("vts has a whole number for each of up to 64 ids of boards"))?
                 .map(Box::new),
             dest: match self.dest {
@@ -405,27 +411,27 @@ impl<'a> Envelope<'a> {
                 Some(dest) => Dest::parse(&dest.as_string().unwrap_or_default())
                     .map_err(|reason| refuse(Code::BadDestination, reason))?,
             },
-            forward: read(self.forward, |forward| forward.as_bool())
+            forward: parse_optional(self.forward, |forward| forward.as_bool())
                 .map_err(|()| wrong("forward is true or false"))?
                 .unwrap_or(false),
-            hops: read(self.hops, |hops| u8::try_from(hops.as_u64()?).ok())
+            hops: parse_optional(self.hops, |hops| u8::try_from(hops.as_u64()?).ok())
                 .map_err(|()| wrong("hops is a whole number from 0 to 255"))?
                 .unwrap_or(0),
-            granted: read(self.granted, |it| Scope::from_word(&it.as_string()?))
+            granted: parse_optional(self.granted, |it| Scope::from_word(&it.as_string()?))
                 .map_err(|()| wrong("granted is \"read\", \"write\" or \"admin\""))?,
-            origin: read(self.origin, |origin| origin.as_string())
+            origin: parse_optional(self.origin, |origin| origin.as_string())
                 .map_err(|()| wrong("origin is for boards among themselves; leave it out"))?,
-            cond: read(self.cond, |cond| cond.as_string())
+            cond: parse_optional(self.cond, |cond| cond.as_string())
                 .map_err(|()| wrong("cond is a string: an expression in JavaScript"))?,
-            quorum: read(self.quorum, |quorum| usize::try_from(quorum.as_u64()?).ok())
+            quorum: parse_optional(self.quorum, |quorum| usize::try_from(quorum.as_u64()?).ok())
                 .map(|quorum| quorum.filter(|quorum| *quorum > 0))
                 .map_err(|()| wrong("quorum is a whole number: so many boards have to succeed"))?,
-            is_majority: read(self.kind, |kind| {
+            is_majority: parse_optional(self.kind, |kind| {
                 (kind.as_string()? == "quorum").then_some(())
             })
             .map_err(|()| wrong("type is \"quorum\": most of the boards have to succeed"))?
             .is_some(),
-            dry: read(self.dry, |dry| dry.as_bool())
+            dry: parse_optional(self.dry, |dry| dry.as_bool())
                 .map_err(|()| wrong("dry is true or false"))?
                 .unwrap_or(false),
             params: self.params,
@@ -435,8 +441,8 @@ impl<'a> Envelope<'a> {
     }
 }
 
-/// Reads an optional member; an error when it is there and cannot be read.
-fn read<'a, T>(
+/// Parses an optional member. Fails if it is present but invalid.
+fn parse_optional<'a, T>(
     member: Option<Json<'a>>,
     reader: impl FnOnce(Json<'a>) -> Option<T>,
 ) -> Result<Option<T>, ()> {
@@ -446,8 +452,8 @@ fn read<'a, T>(
     }
 }
 
-/// Why a member outside `members` is refused.
-pub(super) fn foreign_member(name: &str, members: &[&'static str]) -> String {
+/// The error message for a member that is not in `members`.
+pub(super) fn unknown_member_message(name: &str, members: &[&'static str]) -> String {
     let shown: String = name.chars().take(64).collect();
     match nearest(name, members.iter().copied()) {
         Some(known) => format!("no member '{shown}' is known; did you mean '{known}'?"),
@@ -455,7 +461,7 @@ pub(super) fn foreign_member(name: &str, members: &[&'static str]) -> String {
     }
 }
 
-/// The known name that a misspelt one most resembles, when it is near enough to suggest.
+/// Returns the known name that is closest to a misspelt one, if it is close enough to suggest.
 pub fn nearest<'k>(name: &str, known: impl IntoIterator<Item = &'k str>) -> Option<&'k str> {
     if name.len() > 64 {
         return None;

@@ -22,7 +22,7 @@ fn any_dest() -> impl Strategy<Value = Dest> {
 
 proptest! {
     #[test]
-    fn a_request_written_is_read_back(
+    fn request_round_trips(
         method in ".*", dest in any_dest(), forward: bool, hops: u8,
         ts in prop::option::of(0..=TS_MAX),
         granted in prop::option::of(prop::sample::select(&Scope::ALL[..])),
@@ -93,7 +93,7 @@ fn ids_come_back_as_they_were_sent() {
 }
 
 #[test]
-fn misspelt_members_are_corrected() {
+fn misspelt_member_gets_a_suggestion() {
     let text = r#"{"jsonrpc":"2.0","method":"m","id":1,"forwrad":true}"#;
     assert!(single(text).unwrap_err().reason.contains("'forward'"));
 }

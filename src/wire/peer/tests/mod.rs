@@ -1,9 +1,9 @@
-//! Properties of every message between boards: read back as written, refused when cut or too long.
+//! Property tests of all messages between boards: they round-trip, and are refused when truncated
+//! or too long.
 //!
-//! A variant that is missing from [`any_message`](draw::any_message) fails
-//! `every_variant_is_drawn`.
+//! A variant that is missing from `any_message` fails `every_variant_is_generated`.
 
-mod draw;
+mod strategy;
 
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -12,12 +12,12 @@ use proptest::test_runner::TestRunner;
 
 use super::*;
 use crate::frame::{FrameError, HEADER_BYTES};
-use draw::{any_message, bytes, cluster, hello};
 use roundel_base::id::Id;
-use roundel_base::member::{Contact, Life};
+use roundel_base::member::{Contact, IncarnationId};
+use strategy::{any_message, bytes, cluster, hello};
 
-/// The message's kind, and below it the variant of what it carries; a new one does not compile
-/// until it is numbered here.
+/// Numbers the message's kind and the variant of its body. A new variant does not compile until it
+/// is numbered here.
 fn variant(message: &Message) -> (u8, u8) {
     match message {
         Message::Strong(message) => (22, strong_variant(&message.body)),
@@ -92,22 +92,22 @@ fn program_variant(body: &program::Body) -> u8 {
         Body::Want(_) => 3,
         Body::Entries { .. } => 4,
         Body::Duty(duty) => match **duty {
-            duty::Duty::Touched { .. } => 5,
-            duty::Duty::Begun { .. } => 6,
-            duty::Duty::Heard { .. } => 7,
-            duty::Duty::Ended(_) => 8,
-            duty::Duty::Take { .. } => 9,
-            duty::Duty::Counts(_) => 10,
-            duty::Duty::Changed { .. } => 11,
-            duty::Duty::Blocked { .. } => 12,
-            duty::Duty::Overflowed(_) => 13,
-            duty::Duty::Delays { .. } => 14,
+            schedule::ScheduleMessage::Touched { .. } => 5,
+            schedule::ScheduleMessage::Begun { .. } => 6,
+            schedule::ScheduleMessage::Heard { .. } => 7,
+            schedule::ScheduleMessage::Ended(_) => 8,
+            schedule::ScheduleMessage::Take { .. } => 9,
+            schedule::ScheduleMessage::Counts(_) => 10,
+            schedule::ScheduleMessage::Changed { .. } => 11,
+            schedule::ScheduleMessage::Blocked { .. } => 12,
+            schedule::ScheduleMessage::Overflowed(_) => 13,
+            schedule::ScheduleMessage::Delays { .. } => 14,
         },
     }
 }
 
 fn strong_variant(body: &strong::Body) -> u8 {
-    use strong::{Body, Told, Wish};
+    use strong::{Body, ClientOp, ClientReply};
     match body {
         Body::Consensus(_) => 0,
         Body::Part(_) => 1,
@@ -120,23 +120,23 @@ fn strong_variant(body: &strong::Body) -> u8 {
         Body::Recover => 8,
         Body::Heard { .. } => 9,
         Body::Ask(ask) => match ask.wish {
-            Wish::Act(_) => 10,
-            Wish::Read { .. } => 11,
-            Wish::Watch { .. } => 12,
-            Wish::Renew(_) => 13,
-            Wish::Figures => 14,
-            Wish::Queue { .. } => 29,
+            ClientOp::Act(_) => 10,
+            ClientOp::Read { .. } => 11,
+            ClientOp::Watch { .. } => 12,
+            ClientOp::Renew(_) => 13,
+            ClientOp::Figures => 14,
+            ClientOp::Queue { .. } => 29,
         },
         Body::Told { told, .. } => match **told {
-            Told::Done { .. } => 15,
-            Told::Value { .. } => 16,
-            Told::Seen(_) => 17,
-            Told::Lease(_) => 18,
-            Told::Figures(_) => 19,
-            Told::Refused(_) => 20,
-            Told::Ordinary => 24,
-            Told::NoRoom(_) => 27,
-            Told::Turn => 30,
+            ClientReply::Done { .. } => 15,
+            ClientReply::Value { .. } => 16,
+            ClientReply::Seen(_) => 17,
+            ClientReply::Lease(_) => 18,
+            ClientReply::Figures(_) => 19,
+            ClientReply::Refused(_) => 20,
+            ClientReply::Ordinary => 24,
+            ClientReply::NoRoom(_) => 27,
+            ClientReply::Turn => 30,
         },
         Body::Pauses => 21,
         Body::Lead => 22,
@@ -197,7 +197,7 @@ fn frame(message: &Message) -> Frame {
 }
 
 #[test]
-fn every_variant_is_drawn() {
+fn every_variant_is_generated() {
     let mut runner = TestRunner::deterministic();
     let strategy = any_message();
     let draw = |_| variant(&strategy.new_tree(&mut runner).unwrap().current());
@@ -210,7 +210,7 @@ fn every_variant_is_drawn() {
 }
 
 #[test]
-fn a_length_of_four_thousand_million_is_refused_and_not_allocated() {
+fn huge_length_is_refused_without_allocating() {
     // A varint of 2^32 - 1 where a count is expected.
     let huge = [0xff, 0xff, 0xff, 0xff, 0x0f];
     for (kind, before) in [
@@ -230,12 +230,12 @@ fn a_length_of_four_thousand_million_is_refused_and_not_allocated() {
 }
 
 #[test]
-fn a_software_version_that_is_long_is_refused() {
+fn overlong_software_version_is_refused() {
     let contact = |length: usize| Contact {
         id: Id::of(b"a board"),
         name: "board".parse().unwrap(),
         boot: 1,
-        life: Life([1; 16]),
+        life: IncarnationId([1; 16]),
         renewal: 0,
         endpoint: ([10, 0, 0, 1], 38400).into(),
         version: "1".repeat(length),
@@ -279,7 +279,7 @@ fn reserved_and_unassigned_types_are_reported_by_number() {
 
 proptest! {
     #[test]
-    fn clusters_that_cannot_be_laid_out_are_refused(
+    fn invalid_cluster_parameters_are_refused(
         cluster in cluster(),
         mut hello in hello(),
         (copies, points) in prop_oneof![
@@ -290,7 +290,7 @@ proptest! {
         let cluster = Cluster { copies, points, ..cluster };
         let state = RosterState { cluster, entries: vec![], contacts: vec![] };
         hello.cluster = Some(state.cluster.clone());
-        let body = RingCall::Roster { state: state.clone(), digest: Knowledge(1) };
+        let body = RingCall::Roster { state: state.clone(), digest: RosterDigest(1) };
         let messages = [
             Message::Hello(hello),
             Message::RingCall { call: 1, body },
@@ -304,7 +304,7 @@ proptest! {
     }
 
     #[test]
-    fn messages_are_read_back_as_written(message in any_message()) {
+    fn messages_round_trip(message in any_message()) {
         prop_assert_eq!(Message::from_frame(&frame(&message)), Ok(message));
     }
 
@@ -314,7 +314,7 @@ proptest! {
         let payload = payload.slice(..cut.index(payload.len()));
         let read = Message::from_frame(&Frame { kind, payload: payload.clone() });
         match message {
-            // What a detector's packet holds is the detector's to check.
+            // The detector, not the parser, checks the contents of a SWIM packet.
             Message::Swim { knowledge, wall_ms, packet } if payload.len() >= 17 => {
                 let packet = packet.slice(..payload.len() - 17);
                 prop_assert_eq!(read, Ok(Message::Swim { knowledge, wall_ms, packet }));
@@ -324,7 +324,7 @@ proptest! {
     }
 
     #[test]
-    fn payloads_with_something_after_them_are_refused(
+    fn trailing_bytes_are_refused(
         message in any_message(),
         more in vec(any::<u8>(), 1..20),
     ) {
@@ -359,7 +359,7 @@ proptest! {
     }
 
     #[test]
-    fn messages_with_a_few_bytes_changed_are_survived(
+    fn corrupted_messages_never_panic(
         message in any_message(),
         changes in vec((any::<prop::sample::Index>(), any::<u8>()), 1..6),
     ) {

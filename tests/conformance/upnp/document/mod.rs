@@ -1,34 +1,34 @@
-//! Our own documents, as the running code serves them, under the linter; and the manual's tables.
+//! Runs the linter on the documents that a board serves, and checks the UPnP tables in the manual.
 
 use roundel::base::id::Id;
-use roundel::service::Facts;
+use roundel::service::Environment;
 use roundel::service::method::Table;
 use roundel::service::upnp::control;
 use roundel::service::upnp::device::{self, SERVICES};
 use roundel::wire::description::Description;
 use roundel::wire::ssdp::ConfigId;
 
-use super::{AT, lint, request};
-use crate::fake::{Alone, Setup, alone};
+use super::{BOARD_ADDRESS, lint, request};
+use crate::fake::{Setup, UnservedBoard, unserved};
 
 const MANUAL: &str = include_str!("../../../../docs/upnp.md");
 
-fn board(name: &str) -> (Alone, Description) {
+fn board(name: &str) -> (UnservedBoard, Description) {
     let described = device::describe(&Id::of(b"board"), &name.parse().unwrap());
     let (config_id, document) = (described.config_id, described.emit());
-    let facts = move |facts: &mut Facts| {
+    let env = move |env: &mut Environment| {
         let document = bytes::Bytes::from(document);
-        facts.description_xml = std::sync::Arc::new(move |_| document.clone());
-        facts.config_id = config_id;
+        env.description_xml = std::sync::Arc::new(move |_| document.clone());
+        env.config_id = config_id;
     };
     let setup = Setup {
-        facts: Box::new(facts),
+        env: Box::new(env),
         ..Setup::default()
     };
-    (alone(setup, AT.parse().unwrap()), described)
+    (unserved(setup, BOARD_ADDRESS.parse().unwrap()), described)
 }
 
-async fn get(board: &Alone, path: &str) -> Vec<u8> {
+async fn get(board: &UnservedBoard, path: &str) -> Vec<u8> {
     let answer = board.service.handle(&request("GET", path, &[], "")).await;
     assert_eq!(answer.status, 200, "{path}");
     let kind = match path.ends_with(".png") {
@@ -40,7 +40,7 @@ async fn get(board: &Alone, path: &str) -> Vec<u8> {
 }
 
 #[tokio::test]
-async fn documents_of_a_board_keep_every_rule() {
+async fn board_documents_satisfy_every_rule() {
     for name in ["kitchen", &"n".repeat(63)] {
         let (board, _) = board(name);
         let (findings, services) = lint::description(&get(&board, "/description.xml").await);
@@ -68,7 +68,7 @@ async fn every_url_of_the_description_answers() {
         ] {
             let answer = board.service.handle(&request(method, path, &[], "")).await;
             let what = format!("{method} {path}: {}", answer.status);
-            // Without a body or fields they refuse, each in its own way.
+            // Without a body or header fields, control refuses with 415 and eventing with 412.
             assert!(matches!(answer.status, 412 | 415), "{what}");
         }
     }
@@ -114,7 +114,7 @@ fn scpds_carry_the_config_id_they_are_given() {
 }
 
 #[test]
-fn readme_has_the_tables_of_actions_and_of_errors() {
+fn manual_has_the_tables_of_actions_and_errors() {
     let actions = device::markdown(&Table::standard());
     assert!(
         MANUAL.contains(&actions),

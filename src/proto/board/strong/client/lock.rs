@@ -3,10 +3,10 @@
 use roundel_base::id::Id;
 use roundel_base::item::{Key, Value};
 use roundel_base::strong::request::{
-    Answer, Condition, Request, Revision, Seen, Step, Tie, Transaction,
+    Answer, Condition, LeaseBinding, Request, Revision, Step, Transaction, WatchPage,
 };
 use roundel_base::time::{Now, Time};
-use roundel_wire::peer::strong::{Told, Wish};
+use roundel_wire::peer::strong::{ClientOp, ClientReply};
 
 use crate::board::context::Context;
 use crate::board::strong::request::holder_of;
@@ -35,27 +35,31 @@ impl LockRequest {
     }
 
     /// Returns the operation that creates the lock's key with a new lease, if it does not exist.
-    pub(super) fn acquire_op(&self) -> Wish {
+    pub(super) fn acquire_op(&self) -> ClientOp {
         let key = self.key.clone();
-        Wish::Act(Request::Transact(Transaction {
+        ClientOp::Act(Request::Transact(Transaction {
             conditions: vec![Condition::Version(key.clone(), None)],
-            then: vec![Step::Put(key, self.value.clone(), Tie::Granted(self.ttl_s))],
+            then: vec![Step::Put(
+                key,
+                self.value.clone(),
+                LeaseBinding::Granted(self.ttl_s),
+            )],
             ..Transaction::default()
         }))
     }
 
     /// Returns the operation that waits for the lock: in the leader's queue if all boards support
     /// queues, and otherwise by watching its key from revision `since`.
-    pub(super) fn wait_op(&self, now: Now, has_queues: bool, since: Option<Revision>) -> Wish {
+    pub(super) fn wait_op(&self, now: Now, has_queues: bool, since: Option<Revision>) -> ClientOp {
         // Rounded up: a reply just before the deadline would only cause another request.
         let wait_ms = self.deadline.since(now.time).as_micros().div_ceil(1_000) as u32;
         match has_queues {
-            true => Wish::Queue {
+            true => ClientOp::Queue {
                 key: self.key.clone(),
                 holder: self.holder,
                 wait_ms,
             },
-            false => Wish::Watch {
+            false => ClientOp::Watch {
                 prefix: self.key.as_str().to_owned(),
                 since,
                 after: None,
@@ -66,10 +70,15 @@ impl LockRequest {
 
     /// Returns the operation that follows a reply, or `None` if the reply ends the call. At the
     /// deadline there is one last attempt, whose failure reports the current holder.
-    pub(super) fn next_op(&self, reply: &Told, now: Now, has_queues: bool) -> Option<Wish> {
+    pub(super) fn next_op(
+        &self,
+        reply: &ClientReply,
+        now: Now,
+        has_queues: bool,
+    ) -> Option<ClientOp> {
         let is_late = now.time >= self.deadline;
         let since = match reply {
-            Told::Done {
+            ClientReply::Done {
                 answer:
                     Answer::Done {
                         revision,
@@ -78,8 +87,8 @@ impl LockRequest {
                     },
                 ..
             } if !is_late => *revision,
-            Told::Turn => return Some(self.acquire_op()),
-            Told::Seen(page) => match is_late || self.is_released(page) {
+            ClientReply::Turn => return Some(self.acquire_op()),
+            ClientReply::Seen(page) => match is_late || self.is_released(page) {
                 true => return Some(self.acquire_op()),
                 false => page.since,
             },
@@ -89,7 +98,7 @@ impl LockRequest {
     }
 
     /// The watch is by prefix, so the page may also have other locks with longer names.
-    fn is_released(&self, page: &Seen) -> bool {
+    fn is_released(&self, page: &WatchPage) -> bool {
         let change = page.items.iter().find(|(key, ..)| *key == self.key);
         change.map_or(page.whole, |(_, value, _)| value.is_none())
     }
@@ -98,6 +107,6 @@ impl LockRequest {
 /// Returns whether clients wait for locks in queues. Clients of a board without protocol 5 cannot
 /// join a queue, and would never get their turn.
 pub(super) fn has_lock_queues(cx: &Context) -> bool {
-    let mut boards = cx.present_others().into_iter().chain([cx.me]);
+    let mut boards = cx.online_peers().into_iter().chain([cx.me]);
     boards.all(|id| cx.lists_current_protocol(&id))
 }

@@ -25,7 +25,7 @@ use roundel_base::id::Id;
 use roundel_base::limit;
 use roundel_base::strong::request::{self, Request};
 use roundel_base::time::Time;
-use roundel_wire::peer::strong::{Ask, Figures, Told, Wish};
+use roundel_wire::peer::strong::{ClientOp, ClientReply, ClientRequest, Stats};
 
 use self::lock::has_lock_queues;
 pub(super) use self::operation::{Recipient, ReplyKind, Submission, put_op, remove_op, strong_op};
@@ -50,7 +50,7 @@ const BOOT_SHIFT: u32 = 40;
 #[derive(Debug)]
 pub(super) enum Output {
     /// Send a request to a voter, which may be this board.
-    Send { to: Id, request: Box<Ask> },
+    Send { to: Id, request: Box<ClientRequest> },
     /// No online voter is known. Call [`Client::send_unsent`] when one is.
     DiscoverVoters,
     /// A request is overdue, so the quorum may be lost.
@@ -60,9 +60,9 @@ pub(super) enum Output {
     /// The key is an ordinary one in this ring, so the call has to run as such.
     RunAsOrdinary { id: CallId, call: Box<Call> },
     /// The reply to a request of [`ReplyKind::Stray`].
-    StrayReply(Told),
+    StrayReply(ClientReply),
     /// The leader's statistics, to be delivered together with this board's view of the voters.
-    Stats(Recipient, Figures),
+    Stats(Recipient, Stats),
     /// A request has reached its deadline. The outcome is `None` for a read.
     TimedOut(Recipient, Option<WriteOutcome>),
     /// The final result of a request.
@@ -74,7 +74,7 @@ struct InFlight {
     recipient: Recipient,
     /// The call to run if the key turns out to be an ordinary one.
     fallback: Option<Box<Call>>,
-    request: Ask,
+    request: ClientRequest,
     /// The voter of the last attempt, or `None` if no voter was known.
     to: Option<Id>,
     /// Some attempt was sent, so a write may have been applied.
@@ -91,17 +91,20 @@ impl InFlight {
 
     /// Returns whether the leader has the request and may be holding it until something changes.
     fn is_long_poll(&self, now: Time) -> bool {
-        let waits = matches!(self.request.wish, Wish::Watch { .. } | Wish::Queue { .. });
+        let waits = matches!(
+            self.request.wish,
+            ClientOp::Watch { .. } | ClientOp::Queue { .. }
+        );
         self.is_acked && self.deadline > now && waits
     }
 
     fn is_stale_read(&self) -> bool {
-        matches!(self.request.wish, Wish::Read { may_be_old, .. } if may_be_old)
+        matches!(self.request.wish, ClientOp::Read { may_be_old, .. } if may_be_old)
     }
 
     /// Returns the outcome to report for a write that gets no reply, and `None` for a read.
     fn write_outcome(&self) -> Option<WriteOutcome> {
-        let is_write = matches!(self.request.wish, Wish::Act(_));
+        let is_write = matches!(self.request.wish, ClientOp::Act(_));
         is_write.then_some(match self.was_sent {
             true => WriteOutcome::Unknown,
             false => WriteOutcome::NotWritten,
@@ -140,12 +143,12 @@ impl Client {
         targets: &[Id],
         submission: Submission,
     ) -> Result<(), CallError> {
-        if let Wish::Act(request) = &submission.op {
+        if let ClientOp::Act(request) = &submission.op {
             size::check(request)?;
         }
         self.init_numbers(cx.settings.boot);
         let answered = self.answered_through();
-        let is_write = matches!(submission.op, Wish::Act(_));
+        let is_write = matches!(submission.op, ClientOp::Act(_));
         let is_window_full = is_write && self.last_write - answered >= WRITE_WINDOW;
         if is_window_full || self.in_flight.len() >= IN_FLIGHT_MAX {
             return Err(Unavailability::Busy.into());
@@ -160,7 +163,7 @@ impl Client {
                 self.last_read | READ_BIT
             }
         };
-        let request = Ask {
+        let request = ClientRequest {
             board: cx.me,
             start: cx.settings.boot,
             number,
@@ -224,7 +227,7 @@ impl Client {
         cx: &Context,
         targets: &[Id],
         number: u64,
-        reply: Told,
+        reply: ClientReply,
         leader: Id,
     ) {
         let Some(in_flight) = self.in_flight.remove(&number) else {
@@ -251,7 +254,7 @@ impl Client {
         }
         self.outputs.push_back(match reply {
             _ if matches!(in_flight.recipient.kind, ReplyKind::Stray) => Output::StrayReply(reply),
-            Told::Ordinary => in_flight.into_fallback(CallError::NotFound),
+            ClientReply::Ordinary => in_flight.into_fallback(CallError::NotFound),
             _ => reply::complete(cx, in_flight.recipient, reply, leader, is_stale_read),
         });
     }
@@ -357,7 +360,7 @@ impl Client {
             return self.outputs.push_back(Output::DiscoverVoters);
         };
         let request = &mut in_flight.request;
-        if let (ReplyKind::Lock(lock), Wish::Queue { .. }) =
+        if let (ReplyKind::Lock(lock), ClientOp::Queue { .. }) =
             (&in_flight.recipient.kind, &request.wish)
         {
             // Less time is left than before, and a board may have been rolled back.

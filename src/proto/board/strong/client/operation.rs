@@ -5,9 +5,9 @@ use std::time::Duration;
 use roundel_base::call::{Call, CallError, CallId, Consistency, StrongCall};
 use roundel_base::item::{Key, Value};
 use roundel_base::limit;
-use roundel_base::strong::request::{Request, Revision, Step, Tie, Transaction};
+use roundel_base::strong::request::{LeaseBinding, Request, Revision, Step, Transaction};
 use roundel_base::time::Now;
-use roundel_wire::peer::strong::Wish;
+use roundel_wire::peer::strong::ClientOp;
 
 use super::lock::{LockRequest, has_lock_queues};
 use crate::board::context::Context;
@@ -50,13 +50,13 @@ pub(in crate::board) struct Submission {
     pub(super) recipient: Recipient,
     /// The call to run if the key turns out to be an ordinary one.
     pub(super) fallback: Option<Box<Call>>,
-    pub(super) op: Wish,
+    pub(super) op: ClientOp,
     pub(super) timeout: Duration,
 }
 
 impl Submission {
     /// Creates a request of the board itself.
-    pub(in crate::board) fn internal(kind: ReplyKind, op: Wish, timeout: Duration) -> Self {
+    pub(in crate::board) fn internal(kind: ReplyKind, op: ClientOp, timeout: Duration) -> Self {
         Submission {
             recipient: Recipient { call: None, kind },
             fallback: None,
@@ -73,7 +73,7 @@ impl Submission {
             Call::Get { key, consistency } => {
                 let may_be_old = *consistency == Consistency::One;
                 let key = key.clone();
-                (ReplyKind::Get, Wish::Read { key, may_be_old })
+                (ReplyKind::Get, ClientOp::Read { key, may_be_old })
             }
             _ => return Err(CallError::Internal("no call on a key".into())),
         };
@@ -95,7 +95,7 @@ impl Submission {
         call: StrongCall,
     ) -> Result<Self, CallError> {
         let (kind, mut op, wait) = strong_op(call, cx.now);
-        if let (ReplyKind::Lock(lock), Wish::Act(request)) = (&kind, &op)
+        if let (ReplyKind::Lock(lock), ClientOp::Act(request)) = (&kind, &op)
             && !wait.is_zero()
             && has_lock_queues(cx)
         {
@@ -117,7 +117,7 @@ impl Submission {
 
 /// Returns a call's kind of reply, its operation, and how long it may wait beyond the usual
 /// timeout.
-pub(in crate::board) fn strong_op(call: StrongCall, now: Now) -> (ReplyKind, Wish, Duration) {
+pub(in crate::board) fn strong_op(call: StrongCall, now: Now) -> (ReplyKind, ClientOp, Duration) {
     let (kind, op) = match call {
         StrongCall::Write { conditions, step } => {
             let kind = match step {
@@ -129,14 +129,15 @@ pub(in crate::board) fn strong_op(call: StrongCall, now: Now) -> (ReplyKind, Wis
                 then: vec![step],
                 ..Transaction::default()
             };
-            (kind, Wish::Act(Request::Transact(transaction)))
+            (kind, ClientOp::Act(Request::Transact(transaction)))
         }
-        StrongCall::Transact(transaction) => {
-            (ReplyKind::Raw, Wish::Act(Request::Transact(transaction)))
-        }
-        StrongCall::End(lease) => (ReplyKind::Raw, Wish::Act(Request::End(vec![lease]))),
-        StrongCall::Renew(lease) => (ReplyKind::Renew(lease), Wish::Renew(lease)),
-        StrongCall::State => (ReplyKind::Raw, Wish::Figures),
+        StrongCall::Transact(transaction) => (
+            ReplyKind::Raw,
+            ClientOp::Act(Request::Transact(transaction)),
+        ),
+        StrongCall::End(lease) => (ReplyKind::Raw, ClientOp::Act(Request::End(vec![lease]))),
+        StrongCall::Renew(lease) => (ReplyKind::Renew(lease), ClientOp::Renew(lease)),
+        StrongCall::State => (ReplyKind::Raw, ClientOp::Figures),
         StrongCall::Watch {
             prefix,
             since,
@@ -144,7 +145,7 @@ pub(in crate::board) fn strong_op(call: StrongCall, now: Now) -> (ReplyKind, Wis
             wait,
         } => {
             let wait_ms = wait.as_millis() as u32;
-            let op = Wish::Watch {
+            let op = ClientOp::Watch {
                 prefix,
                 since,
                 after,
@@ -167,16 +168,16 @@ pub(in crate::board) fn strong_op(call: StrongCall, now: Now) -> (ReplyKind, Wis
 }
 
 /// Returns the operation that puts a value without a condition or a lease.
-pub(in crate::board) fn put_op(key: Key, value: Value) -> Wish {
-    Wish::Act(Request::Transact(Transaction {
-        then: vec![Step::Put(key, value, Tie::Free)],
+pub(in crate::board) fn put_op(key: Key, value: Value) -> ClientOp {
+    ClientOp::Act(Request::Transact(Transaction {
+        then: vec![Step::Put(key, value, LeaseBinding::Free)],
         ..Transaction::default()
     }))
 }
 
 /// Returns the operation that removes a key without a condition.
-pub(in crate::board) fn remove_op(key: Key) -> Wish {
-    Wish::Act(Request::Transact(Transaction {
+pub(in crate::board) fn remove_op(key: Key) -> ClientOp {
+    ClientOp::Act(Request::Transact(Transaction {
         then: vec![Step::Remove(key)],
         ..Transaction::default()
     }))

@@ -5,7 +5,7 @@ use roundel_base::id::Id;
 use roundel_base::item::{Item, Record};
 use roundel_base::strong::request::{Answer, Condition, Outcome, Revision};
 use roundel_base::version::Version;
-use roundel_wire::peer::strong::Told;
+use roundel_wire::peer::strong::ClientReply;
 
 use super::{Output, Recipient, ReplyKind};
 use crate::board::context::{Context, StrongPage};
@@ -15,15 +15,15 @@ use crate::board::strong::refusal::Refusal;
 pub(super) fn complete(
     cx: &Context,
     recipient: Recipient,
-    reply: Told,
+    reply: ClientReply,
     leader: Id,
     is_stale_read: bool,
 ) -> Output {
     let result = match reply {
-        Told::Figures(stats) => return Output::Stats(recipient, stats),
-        Told::Refused(reason) => Err(CallError::unavailable(reason)),
-        Told::NoRoom(limit) => Err(CallError::NoRoom(limit)),
-        Told::Lease(ttl_s) => {
+        ClientReply::Figures(stats) => return Output::Stats(recipient, stats),
+        ClientReply::Refused(reason) => Err(CallError::unavailable(reason)),
+        ClientReply::NoRoom(limit) => Err(CallError::NoRoom(limit)),
+        ClientReply::Lease(ttl_s) => {
             let lease = match recipient.kind {
                 ReplyKind::Renew(lease) => lease,
                 _ => Revision::default(),
@@ -31,10 +31,10 @@ pub(super) fn complete(
             let renewed = ttl_s.map(|ttl_s| Reply::Strong(StrongReply::Lease { lease, ttl_s }));
             renewed.ok_or(CallError::Over(lease.0))
         }
-        Told::Ordinary | Told::Value { found: None, .. } => Err(CallError::NotFound),
-        Told::Turn => Err(CallError::Internal("no lock was waited for".into())),
-        Told::Seen(page) => Ok(Reply::Strong(StrongReply::Seen(page))),
-        Told::Value {
+        ClientReply::Ordinary | ClientReply::Value { found: None, .. } => Err(CallError::NotFound),
+        ClientReply::Turn => Err(CallError::Internal("no lock was waited for".into())),
+        ClientReply::Seen(page) => Ok(Reply::Strong(StrongReply::Seen(page))),
+        ClientReply::Value {
             found: Some((value, revision)),
             copies,
         } => {
@@ -47,7 +47,7 @@ pub(super) fn complete(
                 coverage,
             })
         }
-        Told::Done { answer, copies } => {
+        ClientReply::Done { answer, copies } => {
             write_reply(leader, &recipient.kind, answer, coverage(cx, copies))
         }
     };
@@ -171,6 +171,6 @@ fn coverage(cx: &Context, replicas: u8) -> Coverage {
     Coverage {
         acks: replicas.into(),
         hinted: 0,
-        degraded: replicas <= 1 && cx.holder_ids().len() > 1,
+        degraded: replicas <= 1 && cx.storage_member_ids().len() > 1,
     }
 }

@@ -18,7 +18,7 @@ use roundel_base::member::Standing;
 use roundel_base::rng::RngExt;
 use roundel_base::strong::capacity::Usage;
 use roundel_base::strong::request::Revision;
-use roundel_base::strong::{Ballot, End, LogId, Salvage};
+use roundel_base::strong::{Ballot, LogId, LogPosition, RecoverySource};
 use roundel_base::time::Time;
 use roundel_wire::peer::strong::{Body, Voters};
 
@@ -27,7 +27,7 @@ use crate::board::context::{Context, StorePurpose};
 use crate::board::strong::Strong;
 use crate::board::strong::client::Client;
 use crate::board::strong::storage::Metadata;
-use crate::consensus::Kept;
+use crate::consensus::DurableState;
 use crate::consensus::state::State;
 use crate::roster::absence::majority;
 
@@ -67,9 +67,9 @@ enum GrantResult {
 pub(super) struct Founding {
     /// The metadata to restore if the write fails.
     pub(super) previous_meta: Metadata,
-    pub(super) log: (Kept, State),
+    pub(super) log: (DurableState, State),
     /// `None` for the first group of a ring.
-    pub(super) recovered_from: Option<Salvage>,
+    pub(super) recovered_from: Option<RecoverySource>,
 }
 
 /// The voters that other boards have announced, and the progress of discovery and founding.
@@ -149,7 +149,7 @@ impl Bootstrap {
     /// Ends the round if all online boards have answered or its time is over.
     fn finish_round(&mut self, cx: &Context, is_founded: bool) -> Option<DiscoveryResult> {
         let started = self.round_started?;
-        let others = cx.present_holders();
+        let others = cx.online_storage_peers();
         let answered = others
             .iter()
             .filter(|id| self.answers.contains_key(id))
@@ -162,13 +162,13 @@ impl Bootstrap {
             return None;
         }
         let gave = |id: &Id, answer| self.answers.get(id) == Some(&answer);
-        let needed = majority(cx.holder_ids().len());
+        let needed = majority(cx.storage_member_ids().len());
         if others
             .iter()
             .any(|id| gave(id, NegativeAnswer::Unsupported))
         {
             // An ordinary put would be lost if voters exist, and a minority cannot rule that out.
-            if answered + usize::from(cx.is_holder(&cx.me)) < needed {
+            if answered + usize::from(cx.is_storage_member(&cx.me)) < needed {
                 return None;
             }
             self.legacy_until = cx.now.time + LEGACY_MODE_TIME;
@@ -208,7 +208,7 @@ impl Bootstrap {
             return has_yielded.then(|| GrantResult::Retry(grants.iter().copied().collect()));
         }
         grants.insert(from);
-        let holders = cx.holder_ids();
+        let holders = cx.storage_member_ids();
         let count = grants.iter().filter(|id| holders.contains(id)).count();
         // This board's own grant has to be durable like all others.
         if !grants.contains(&cx.me) || count < majority(holders.len()) {
@@ -224,7 +224,7 @@ impl Strong {
     /// Asks all boards that store replicas for the voters.
     pub(in crate::board::strong) fn discover_voters(&mut self, cx: &mut Context) {
         if self.bootstrap.start_round(cx.now.time) {
-            for id in cx.present_holders() {
+            for id in cx.online_storage_peers() {
                 self.send(cx, id, Body::Who);
             }
             self.finish_discovery(cx);
@@ -310,7 +310,9 @@ impl Strong {
         }
         let is_released = |grantee: &Id| match *grantee == cx.me {
             true => from < cx.me,
-            false => *grantee == from || yielded.contains(grantee) || !cx.is_holder(grantee),
+            false => {
+                *grantee == from || yielded.contains(grantee) || !cx.is_storage_member(grantee)
+            }
         };
         match self.storage.meta.grantee.filter(|it| !is_released(it)) {
             Some(grantee) => self.send(cx, from, Body::Granted(grantee)),
@@ -342,9 +344,10 @@ impl Strong {
             self.bootstrap.grants = Some(BTreeSet::new());
             self.storage.meta.grantee = Some(cx.me);
             self.strays.expect_adoption();
-            self.storage.save_meta(cx, StorePurpose::StrongWord(cx.me));
+            self.storage
+                .save_meta(cx, StorePurpose::StrongPromise(cx.me));
         }
-        for id in cx.present_holders() {
+        for id in cx.online_storage_peers() {
             self.send(cx, id, Body::Begin { with: Vec::new() });
         }
     }
@@ -354,9 +357,9 @@ impl Strong {
         let (board, log_id) = (cx.me, LogId(cx.rng.random()));
         let ballot = Ballot { round: 1, board };
         let index = first_index(cx.now.wall, log_id);
-        let durable = Kept::sole_voter(
+        let durable = DurableState::sole_voter(
             log_id,
-            End {
+            LogPosition {
                 ballot,
                 place: index,
             },

@@ -28,10 +28,10 @@ impl Leave {
 
 impl Strong {
     /// Returns whether a board that has handed over its items must wait for its vote to be removed.
-    /// If so, [`Notice::HandedOver`] follows when it may leave.
+    /// If so, [`Notice::HandoffDone`] follows when it may leave.
     pub(in crate::board) fn delays_leave(&mut self, cx: &mut Context) -> bool {
         let is_finished = std::mem::take(&mut self.leave.is_finished);
-        if is_finished || !self.counts_for_quorum(cx) || cx.present_holders().is_empty() {
+        if is_finished || !self.counts_for_quorum(cx) || cx.online_storage_peers().is_empty() {
             return false;
         }
         if self.leave.deadline.is_none() {
@@ -62,7 +62,7 @@ impl Strong {
             && (deadline <= cx.now.time || !self.counts_for_quorum(cx))
         {
             (self.leave.deadline, self.leave.is_finished) = (None, true);
-            cx.notify(Notice::HandedOver);
+            cx.notify(Notice::HandoffDone);
         }
     }
 }

@@ -20,7 +20,7 @@ mod shutdown;
 use roundel_base::call::Event;
 use roundel_base::id::Id;
 use roundel_base::strong::request::Revision;
-use roundel_base::strong::{Command, Salvage};
+use roundel_base::strong::{Command, RecoverySource};
 use roundel_wire::peer::strong::Voters;
 
 pub(super) use self::bootstrap::Bootstrap;
@@ -35,7 +35,7 @@ use super::forward::Forwarder;
 use super::storage::{Voter, store};
 use crate::board::context::{Context, StorePurpose};
 use crate::consensus::state::State;
-use crate::consensus::{Kept, Log};
+use crate::consensus::{DurableState, Log};
 
 impl Strong {
     /// Starts the voter of a new group once its log is durable.
@@ -92,7 +92,7 @@ impl Strong {
         let voters = announced.flat_map(|it| it.leader.iter().chain(&it.boards));
         voters
             .copied()
-            .filter(|id| *id != cx.me && cx.is_present(id))
+            .filter(|id| *id != cx.me && cx.is_online(id))
             .collect()
     }
 
@@ -129,8 +129,8 @@ impl Strong {
         &mut self,
         cx: &mut Context,
         epoch: u16,
-        mut log: (Kept, State),
-        recovered_from: Option<Salvage>,
+        mut log: (DurableState, State),
+        recovered_from: Option<RecoverySource>,
     ) {
         let previous_meta = self.storage.meta.clone();
         (self.storage.meta.is_founded, self.storage.meta.epoch) = (true, epoch);

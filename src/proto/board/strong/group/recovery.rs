@@ -15,16 +15,16 @@ use std::time::Duration;
 use roundel_base::id::Id;
 use roundel_base::rng::RngExt;
 use roundel_base::strong::request::Revision;
-use roundel_base::strong::{Ballot, End, LogId, Salvage};
+use roundel_base::strong::{Ballot, LogId, LogPosition, RecoverySource};
 use roundel_base::time::Time;
-use roundel_wire::peer::strong::{Account, Body, Outline};
+use roundel_wire::peer::strong::{Body, LogReport, LogSummary};
 
 use super::apply_whole_log;
 use super::origin::first_index;
 use crate::board::context::Context;
 use crate::board::strong::Strong;
 use crate::consensus::state::State;
-use crate::consensus::{Kept, Log, Logs};
+use crate::consensus::{DurableState, Log, Logs};
 
 /// A round waits this long for reports.
 const ROUND_TIMEOUT: Duration = Duration::from_secs(1);
@@ -34,7 +34,7 @@ const ROUND_INTERVAL_MIN: Duration = Duration::from_secs(2);
 const LOST_MAX: usize = 64;
 
 /// The report of each board, with the board's epoch.
-type Reports = BTreeMap<Id, (u16, Account)>;
+type Reports = BTreeMap<Id, (u16, LogReport)>;
 
 /// One query to all online boards.
 #[derive(Debug)]
@@ -102,7 +102,7 @@ impl Recovery {
     /// A board that has returned is neither lost nor missing.
     pub(in crate::board) fn handle_membership_change(&mut self, cx: &Context) {
         self.lost.retain(|id| !cx.is_member(id));
-        if self.missing.iter().any(|id| cx.is_present(id)) {
+        if self.missing.iter().any(|id| cx.is_online(id)) {
             self.missing.clear();
         }
     }
@@ -135,7 +135,7 @@ impl Recovery {
         number
     }
 
-    fn record_report(&mut self, from: Id, report: Option<(u16, Account)>) {
+    fn record_report(&mut self, from: Id, report: Option<(u16, LogReport)>) {
         let Some(round) = &mut self.round else {
             return;
         };
@@ -153,7 +153,7 @@ impl Recovery {
         let is_confirmed = round.first.as_ref().map(|first| round.agrees_with(first));
         match (round.verdict(cx, known_voters), is_confirmed) {
             (Verdict::Missing(mut boards), _) => {
-                boards.retain(|id| *id != cx.me && !cx.is_present(id));
+                boards.retain(|id| *id != cx.me && !cx.is_online(id));
                 self.missing = boards;
                 None
             }
@@ -169,7 +169,7 @@ impl Recovery {
 impl Round {
     fn is_over(&self, cx: &Context) -> bool {
         let has_answered = |id: &Id| self.reports.contains_key(id) || self.legacy.contains(id);
-        self.deadline <= cx.now.time || cx.present_others().iter().chain([&cx.me]).all(has_answered)
+        self.deadline <= cx.now.time || cx.online_peers().iter().chain([&cx.me]).all(has_answered)
     }
 
     /// Returns whether both rounds found the same logs with the same voters. The ends of the logs
@@ -206,7 +206,7 @@ impl Round {
         }
         let lost = self.reports.values().flat_map(|(_, it)| &it.lost);
         let lost: Vec<Id> = lost.copied().filter(|id| !cx.is_member(id)).collect();
-        let holders = cx.holder_ids();
+        let holders = cx.storage_member_ids();
         let mut needed = BTreeSet::new();
         needed.extend(holders.iter().filter(|id| !self.legacy.contains(id)));
         match logs.best() {
@@ -268,7 +268,7 @@ impl Strong {
         let group = self.voter.as_ref().map(|voter| &voter.group);
         let intact = group.map(|group| (Some(group.voter().log), group.log()));
         let damaged = self.storage.damaged_log.as_ref().map(|it| (None, &it.0));
-        let log = intact.or(damaged).map(|(name, log)| Outline {
+        let log = intact.or(damaged).map(|(name, log)| LogSummary {
             name,
             end: log.end(),
             voters: log.voters().0.clone(),
@@ -277,7 +277,7 @@ impl Strong {
         self.send(
             cx,
             to,
-            Body::Account(Box::new(Account { number, log, lost })),
+            Body::Account(Box::new(LogReport { number, log, lost })),
         );
     }
 
@@ -286,7 +286,7 @@ impl Strong {
         &mut self,
         cx: &mut Context,
         from: Id,
-        report: Option<(u16, Account)>,
+        report: Option<(u16, LogReport)>,
     ) {
         self.recovery.record_report(from, report);
         self.finish_recovery_round(cx);
@@ -304,7 +304,7 @@ impl Strong {
 
     fn start_recovery_round(&mut self, cx: &mut Context, first: Option<Reports>) {
         let number = self.recovery.start_round(cx, first);
-        for board in cx.present_others().into_iter().chain([cx.me]) {
+        for board in cx.online_peers().into_iter().chain([cx.me]) {
             self.send(cx, board, Body::Inquire(number));
         }
     }
@@ -326,9 +326,9 @@ impl Strong {
         let empty = || (Log::default(), State::new(Revision::new(previous, 0)));
         let (log, mut state) = intact.or(damaged).unwrap_or_else(empty);
         let source = match (log.end().place, is_intact) {
-            (0, _) => Salvage::Nothing,
-            (_, true) => Salvage::Whole,
-            (_, false) => Salvage::Damaged,
+            (0, _) => RecoverySource::Nothing,
+            (_, true) => RecoverySource::Whole,
+            (_, false) => RecoverySource::Damaged,
         };
         apply_whole_log(&mut state, &log, previous);
         self.bootstrap.forget_voters();
@@ -337,12 +337,12 @@ impl Strong {
         let round = log.end().ballot.round + 1;
         let ballot = Ballot { round, board };
         let index = match source {
-            Salvage::Nothing => first_index(cx.now.wall, log_id),
-            Salvage::Whole | Salvage::Damaged => log.end().place,
+            RecoverySource::Nothing => first_index(cx.now.wall, log_id),
+            RecoverySource::Whole | RecoverySource::Damaged => log.end().place,
         };
-        let durable = Kept::sole_voter(
+        let durable = DurableState::sole_voter(
             log_id,
-            End {
+            LogPosition {
                 ballot,
                 place: index,
             },

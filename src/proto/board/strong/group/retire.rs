@@ -11,9 +11,11 @@ use roundel_base::call::{CallError, Event, Reply, StrongReply};
 use roundel_base::id::Id;
 use roundel_base::item::{Key, Value};
 use roundel_base::member::ClusterId;
-use roundel_base::strong::request::{Answer, Legacy, LegacyEnd, Request, Revision, Standing};
+use roundel_base::strong::request::{
+    Answer, EpochPosition, MergeChunk, MergeConflict, Request, Revision,
+};
 use roundel_base::time::Time;
-use roundel_wire::peer::strong::{Body, Wish};
+use roundel_wire::peer::strong::{Body, ClientOp};
 
 use super::apply_whole_log;
 use crate::board::context::Context;
@@ -32,7 +34,7 @@ const BATCH_BYTES_MAX: usize = 256 * 1_024;
 #[derive(Debug)]
 struct RetiredKeys {
     ring: ClusterId,
-    end: LegacyEnd,
+    end: EpochPosition,
     /// All keys up to this one are accepted.
     after: Option<Key>,
     /// The remaining keys, ascending.
@@ -44,12 +46,12 @@ impl RetiredKeys {
     fn from_log(mut voter: Voter, ring: ClusterId, epoch: u16) -> Option<Self> {
         let log = voter.group.log();
         apply_whole_log(&mut voter.state, log, epoch);
-        let items = voter.state.free_items();
+        let items = voter.state.unleased_items();
         let items = items.map(|(key, value, revision)| (key.clone(), value.clone(), revision));
         let end = log.end();
         let keys = RetiredKeys {
             ring,
-            end: LegacyEnd { epoch, end },
+            end: EpochPosition { epoch, end },
             after: None,
             items: items.collect(),
         };
@@ -58,7 +60,7 @@ impl RetiredKeys {
     }
 
     /// Returns the next keys, up to `bytes_max` but at least one.
-    fn batch(&self, bytes_max: usize) -> Legacy {
+    fn batch(&self, bytes_max: usize) -> MergeChunk {
         let mut bytes = 0;
         let fits = |(key, value, _): &&(Key, Value, Revision)| {
             bytes += key.as_str().len() + value.bytes().len();
@@ -68,7 +70,7 @@ impl RetiredKeys {
         let items = self.items.iter().take(count);
         let items: Vec<_> = items.map(|it| (it.0.clone(), it.1.clone())).collect();
         let last = items.last().map(|(key, _)| key.clone());
-        Legacy {
+        MergeChunk {
             ring: self.ring,
             end: self.end,
             after: self.after.clone(),
@@ -78,8 +80,8 @@ impl RetiredKeys {
     }
 
     /// Raises an event for each key of which the surviving ring has kept its own value.
-    fn report_conflicts(&self, cx: &mut Context, conflicts: Vec<Standing>) {
-        for Standing { key, kept } in conflicts {
+    fn report_conflicts(&self, cx: &mut Context, conflicts: Vec<MergeConflict>) {
+        for MergeConflict { key, kept } in conflicts {
             if let Some((_, _, lost)) = self.items.iter().find(|(name, ..)| *name == key) {
                 let (kept, lost) = (kept.into(), (*lost).into());
                 cx.counters.count("conflicts");
@@ -147,7 +149,7 @@ impl Retirement {
     }
 
     /// Returns all remaining keys, for a group that this board founds itself.
-    pub(super) fn take_all(&mut self) -> Option<Legacy> {
+    pub(super) fn take_all(&mut self) -> Option<MergeChunk> {
         (self.offer_at, self.offered_until) = (None, None);
         self.keys.take().map(|keys| keys.batch(usize::MAX))
     }
@@ -156,7 +158,7 @@ impl Retirement {
         (self.keys, self.offer_at) = (Some(keys), Some(now + OFFER_INTERVAL));
     }
 
-    fn next_offer(&mut self, now: Time) -> Option<Legacy> {
+    fn next_offer(&mut self, now: Time) -> Option<MergeChunk> {
         // Each attempt is written to the voters' logs, so a full ring is offered a single key.
         let bytes_max = if self.is_target_full {
             0
@@ -230,7 +232,7 @@ impl Strong {
 
     pub(in crate::board::strong) fn offer_retired_keys(&mut self, cx: &mut Context) {
         if let Some(batch) = self.retirement.next_offer(cx.now.time) {
-            let op = Wish::Act(Request::Inherit(batch));
+            let op = ClientOp::Act(Request::Inherit(batch));
             // If the client is busy, the timer of the offer causes a retry.
             let _ = self.submit(
                 cx,
@@ -258,7 +260,7 @@ impl Strong {
 }
 
 /// Returns the conflicts if the reply accepts an offer.
-fn conflicts_of(reply: Reply) -> Option<Vec<Standing>> {
+fn conflicts_of(reply: Reply) -> Option<Vec<MergeConflict>> {
     match reply {
         Reply::Strong(StrongReply::Done {
             answer: Answer::Inherited(conflicts),

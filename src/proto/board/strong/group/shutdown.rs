@@ -53,7 +53,7 @@ impl Shutdown {
 
     /// Returns whether another board that stores replicas is online and not stopping.
     pub(in crate::board) fn has_staying_peer(&self, cx: &Context) -> bool {
-        let others = cx.present_holders();
+        let others = cx.online_storage_peers();
         others
             .iter()
             .any(|id| !self.is_peer_stopping(cx.now.time, id))
@@ -86,7 +86,7 @@ impl Shutdown {
     }
 
     fn is_staying(&self, cx: &Context, id: &Id) -> bool {
-        cx.is_present(id) && !self.is_peer_stopping(cx.now.time, id)
+        cx.is_online(id) && !self.is_peer_stopping(cx.now.time, id)
     }
 
     fn record_stopping_peer(&mut self, now: Time, id: Id) {
@@ -156,7 +156,10 @@ impl Strong {
         if is_vote_needed || self.shutdown.successor.is_some() {
             return;
         }
-        let mut caught_up = self.voter.iter().flat_map(|voter| voter.group.heirs());
+        let mut caught_up = self
+            .voter
+            .iter()
+            .flat_map(|voter| voter.group.transfer_targets());
         if let Some(successor) = caught_up.find(|id| self.shutdown.is_staying(cx, id)) {
             self.shutdown.successor = Some(successor);
             self.send(cx, successor, Body::Lead);
@@ -171,7 +174,7 @@ impl Strong {
             return;
         };
         let voters = voter.group.log().voters().0.now.iter();
-        if let Some(successor) = voters.map(|it| it.board).find(|id| cx.is_present(id)) {
+        if let Some(successor) = voters.map(|it| it.board).find(|id| cx.is_online(id)) {
             self.send(cx, successor, Body::Lead);
         }
     }

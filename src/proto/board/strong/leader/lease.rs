@@ -10,7 +10,7 @@ use std::time::Duration;
 use roundel_base::strong::request::Revision;
 use roundel_base::time::Time;
 
-use crate::consensus::state::{State, Term};
+use crate::consensus::state::{LeaseAge, State};
 
 /// The expiry of a lease is proposed again after this time, if the lease still exists.
 const EXPIRY_RETRY_DELAY: Duration = Duration::from_secs(5);
@@ -27,7 +27,7 @@ pub(super) struct DueLeases {
 #[derive(Debug, Default)]
 pub(super) struct LeaseTimers {
     /// The next deadline of each lease, and its age according to this leader's proposals.
-    timers: BTreeMap<Revision, (Time, Term)>,
+    timers: BTreeMap<Revision, (Time, LeaseAge)>,
     /// The same timers, ordered by deadline.
     by_deadline: BTreeSet<(Time, Revision)>,
     /// Leases whose expiry is proposed. They cannot be renewed.
@@ -47,7 +47,7 @@ impl LeaseTimers {
     }
 
     /// Sets the timer of a lease of this age to its next checkpoint, or to its expiry.
-    pub(super) fn start(&mut self, now: Time, lease: Revision, age: Term) {
+    pub(super) fn start(&mut self, now: Time, lease: Revision, age: LeaseAge) {
         self.set(now + age.step(), lease, age);
     }
 
@@ -105,7 +105,7 @@ impl LeaseTimers {
         );
     }
 
-    fn set(&mut self, deadline: Time, lease: Revision, age: Term) {
+    fn set(&mut self, deadline: Time, lease: Revision, age: LeaseAge) {
         if let Some((previous, _)) = self.timers.insert(lease, (deadline, age)) {
             self.by_deadline.remove(&(previous, lease));
         }

@@ -22,9 +22,9 @@ use std::time::Duration;
 
 use roundel_base::id::Id;
 use roundel_base::item::{Key, Value};
-use roundel_base::strong::request::{Condition, Request, Step, Tie};
+use roundel_base::strong::request::{Condition, LeaseBinding, Request, Step};
 use roundel_base::time::Time;
-use roundel_wire::peer::strong::{Told, Wish};
+use roundel_wire::peer::strong::{ClientOp, ClientReply};
 
 use crate::board::strong::request::{PendingRequest, RequestId, holder_of};
 use crate::consensus::state::State;
@@ -182,8 +182,8 @@ impl LockQueues {
     }
 
     /// Adds a waiter, or renews its position. Returns the reply, if there is one at once.
-    pub(super) fn join(&mut self, now: Time, pending: PendingRequest) -> Option<Told> {
-        let Wish::Queue {
+    pub(super) fn join(&mut self, now: Time, pending: PendingRequest) -> Option<ClientReply> {
+        let ClientOp::Queue {
             key,
             holder,
             wait_ms,
@@ -211,12 +211,12 @@ impl LockQueues {
         });
         match known {
             Some(known) => match known.stage {
-                Stage::Notified(_) | Stage::Acquiring(_) => return Some(Told::Turn),
+                Stage::Notified(_) | Stage::Acquiring(_) => return Some(ClientReply::Turn),
                 Stage::Waiting { .. } | Stage::Absent { .. } => *known = waiter,
             },
             None => {
                 if !self.make_room(&key) {
-                    return Some(Told::Refused(format!(
+                    return Some(ClientReply::Refused(format!(
                         "too many clients wait for locks ({WAITERS_PER_LOCK_MAX} for one lock, \
                          {WAITERS_MAX} in all); try again later"
                     )));
@@ -300,9 +300,11 @@ fn lock_of(request: &Request) -> Option<(&Key, &Value)> {
         return None;
     };
     match (&it.conditions[..], &it.then[..], &it.otherwise[..]) {
-        ([Condition::Version(absent, None)], [Step::Put(key, value, Tie::Granted(_))], []) => {
-            (absent == key).then_some((key, value))
-        }
+        (
+            [Condition::Version(absent, None)],
+            [Step::Put(key, value, LeaseBinding::Granted(_))],
+            [],
+        ) => (absent == key).then_some((key, value)),
         _ => None,
     }
 }

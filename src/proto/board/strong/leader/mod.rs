@@ -32,7 +32,7 @@ use roundel_base::strong::capacity::Usage;
 use roundel_base::strong::request::Request;
 use roundel_base::time::Time;
 use roundel_base::version::Version;
-use roundel_wire::peer::strong::{Told, Wish};
+use roundel_wire::peer::strong::{ClientOp, ClientReply};
 
 use self::lease::LeaseTimers;
 use self::lock_queue::LockQueues;
@@ -76,7 +76,7 @@ pub(super) enum Output {
     Reply {
         to: Id,
         id: RequestId,
-        reply: Told,
+        reply: ClientReply,
     },
     /// Number and propose a request of the leader itself, then call [`Leader::track_proposal`].
     Propose(Request, Purpose),
@@ -164,7 +164,7 @@ impl Leader {
         let delivery = Delivery::of(&pending);
         if !self.is_ready || lx.shutdown.is_stopping() {
             self.backlog.push(pending);
-        } else if let Wish::Act(request) = &pending.request.wish {
+        } else if let ClientOp::Act(request) = &pending.request.wish {
             if let Some(reply) = write::immediate_reply(lx.voter, &pending.request, request) {
                 return self.reply(delivery, reply);
             }
@@ -321,7 +321,7 @@ impl Leader {
         self.quota.check_invariants();
     }
 
-    fn reply(&mut self, delivery: Delivery, reply: Told) {
+    fn reply(&mut self, delivery: Delivery, reply: ClientReply) {
         self.unacked.remove(&delivery);
         let Delivery { id, from: to } = delivery;
         self.outputs.push_back(Output::Reply { to, id, reply });
@@ -337,7 +337,7 @@ impl Leader {
             .lock_queues
             .advance(lx.now(), &lx.voter.state, is_proposed)
         {
-            self.reply(Delivery::of(&pending), Told::Turn);
+            self.reply(Delivery::of(&pending), ClientReply::Turn);
         }
     }
 }

@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 
 use roundel_base::strong::LOCKS;
 use roundel_base::strong::capacity::{Limit, Usage};
-use roundel_base::strong::request::{Answer, Request, Step, Tie, Transaction};
+use roundel_base::strong::request::{Answer, LeaseBinding, Request, Step, Transaction};
 
 use crate::board::strong::refusal::Refusal;
 use crate::consensus::state::State;
@@ -123,12 +123,12 @@ fn upper_bound(transaction: &Transaction) -> Usage {
         if let Step::Put(key, value, tie) = step {
             bound.keys += 1;
             bound.bytes += (key.as_str().len() + value.bytes().len()) as u64;
-            bound.leases |= u64::from(matches!(tie, Tie::Granted(_)));
+            bound.leases |= u64::from(matches!(tie, LeaseBinding::Granted(_)));
         }
     }
     bound
 }
 
 fn is_lock(steps: &[Step]) -> bool {
-    matches!(steps, [Step::Put(key, _, Tie::Granted(_))] if key.as_str().starts_with(LOCKS))
+    matches!(steps, [Step::Put(key, _, LeaseBinding::Granted(_))] if key.as_str().starts_with(LOCKS))
 }

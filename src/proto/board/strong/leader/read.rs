@@ -10,12 +10,12 @@ use std::time::Duration;
 use roundel_base::limit;
 use roundel_base::strong::request::{Request, Revision};
 use roundel_base::time::Time;
-use roundel_wire::peer::strong::{Told, Wish};
+use roundel_wire::peer::strong::{ClientOp, ClientReply};
 
 use super::{Delivery, Leader, LeaderContext, Output, Purpose};
 use crate::board::strong::request::PendingRequest;
 use crate::board::strong::storage::Voter;
-use crate::consensus::state::{State, Term};
+use crate::consensus::state::{LeaseAge, State};
 
 /// Watches that wait for a change. One more evicts the oldest.
 const WATCHES_MAX: usize = 4_096;
@@ -45,15 +45,19 @@ impl Reads {
     }
 
     /// Removes the watches whose keys have changed, and collects their replies.
-    pub(super) fn trigger_watches(&mut self, state: &State, replies: &mut Vec<(Delivery, Told)>) {
+    pub(super) fn trigger_watches(
+        &mut self,
+        state: &State,
+        replies: &mut Vec<(Delivery, ClientReply)>,
+    ) {
         self.watches.retain(|watch| {
-            let Wish::Watch { prefix, since, .. } = &watch.pending.request.wish else {
+            let ClientOp::Watch { prefix, since, .. } = &watch.pending.request.wish else {
                 return true;
             };
             let page = state.changes(prefix, *since, limit::PAGE_BYTES_MAX);
             let has_changes = page.whole || !page.items.is_empty();
             if has_changes {
-                replies.push((Delivery::of(&watch.pending), Told::Seen(page)));
+                replies.push((Delivery::of(&watch.pending), ClientReply::Seen(page)));
             }
             !has_changes
         });
@@ -94,20 +98,20 @@ impl Leader {
         };
         let delivery = Delivery::of(&pending);
         let reply = match &pending.request.wish {
-            Wish::Act(_) => return,
-            Wish::Queue { .. } => {
+            ClientOp::Act(_) => return,
+            ClientOp::Queue { .. } => {
                 if let Some(reply) = self.lock_queues.join(lx.now(), pending) {
                     self.reply(delivery, reply);
                 }
                 return self.advance_lock_queues(lx);
             }
-            Wish::Read { key, .. } => {
+            ClientOp::Read { key, .. } => {
                 let replicas = lx.voter.group.log().voters().0.now.len().div_ceil(2);
                 lx.voter.read(key, replicas as u8)
             }
-            &Wish::Renew(lease) => return self.renew(lx, lease, pending),
-            Wish::Figures => Told::Figures(lx.voter.stats()),
-            Wish::Watch {
+            &ClientOp::Renew(lease) => return self.renew(lx, lease, pending),
+            ClientOp::Figures => ClientReply::Figures(lx.voter.stats()),
+            ClientOp::Watch {
                 prefix,
                 since,
                 after,
@@ -122,7 +126,7 @@ impl Leader {
                     let deadline = lx.now() + Duration::from_millis((*wait_ms).into());
                     return self.reads.watch(pending, deadline);
                 }
-                Told::Seen(page)
+                ClientReply::Seen(page)
             }
         };
         self.reply(delivery, reply);
@@ -134,7 +138,7 @@ impl Leader {
         let now = lx.now();
         let expired = self.reads.watches.extract_if(.., |it| it.deadline <= now);
         for Watch { mut pending, .. } in expired.collect::<Vec<_>>() {
-            if let Wish::Watch { wait_ms, .. } = &mut pending.request.wish {
+            if let ClientOp::Watch { wait_ms, .. } = &mut pending.request.wish {
                 *wait_ms = 0;
             }
             self.reads.start(lx.voter, pending);
@@ -148,14 +152,14 @@ impl Leader {
         let ttl_s = ttl_s.filter(|_| !self.leases.is_expiring(&lease));
         let has_checkpoint = self.leases.has_checkpoint(&lease);
         if let Some(ttl_s) = ttl_s {
-            self.leases.start(lx.now(), lease, Term::new(ttl_s));
+            self.leases.start(lx.now(), lease, LeaseAge::new(ttl_s));
         }
         if ttl_s.is_some() && has_checkpoint {
             let reset = Request::Pass(vec![(lease, 0)]);
             let purpose = Purpose::Renewal(Box::new(pending));
             self.outputs.push_back(Output::Propose(reset, purpose));
         } else {
-            self.reply(Delivery::of(&pending), Told::Lease(ttl_s));
+            self.reply(Delivery::of(&pending), ClientReply::Lease(ttl_s));
         }
     }
 }

@@ -51,7 +51,7 @@ impl Membership {
 
     /// Updates the set of boards without strong keys. A board stays in it when its link closes.
     fn update_legacy(&mut self, cx: &Context) {
-        let is_updated = |id: &Id| cx.knows_heads(id) || cx.lists_current_protocol(id);
+        let is_updated = |id: &Id| cx.supports_heads(id) || cx.lists_current_protocol(id);
         self.legacy.retain(|id| cx.is_member(id) && !is_updated(id));
         let linked = cx.linked_peers().into_iter();
         let legacy = linked.filter(|id| cx.is_member(id) && cx.lacks_strong_keys(id));
@@ -133,7 +133,7 @@ impl Leader {
     pub(super) fn announce_voters(&mut self, lx: &LeaderContext) {
         let (cx, membership) = (lx.cx, &mut self.membership);
         let (voters, index) = lx.voter.group.log().voters();
-        let is_committed = voters.before.is_empty() && index <= lx.voter.group.decided();
+        let is_committed = voters.before.is_empty() && index <= lx.voter.group.commit_index();
         let is_new = membership.announced_index != Some(index);
         if !(is_committed && (is_new || membership.may_have_uninformed)) {
             return;
@@ -144,7 +144,7 @@ impl Leader {
         }
         membership.may_have_uninformed = false;
         let boot = |id| Some(cx.roster.as_ref()?.contact(&id)?.boot);
-        let online = cx.present_others().into_iter();
+        let online = cx.online_peers().into_iter();
         let online = online.map(|id| (id, (boot(id), cx.standing_of(&id))));
         let before = std::mem::replace(&mut membership.informed, online.collect());
         let informed = membership.informed.iter();
@@ -161,7 +161,7 @@ impl Leader {
 /// caught up. Returns whether nothing is left to do.
 fn step_towards(cx: &Context, group: &mut Group, target: &[Id]) -> bool {
     let voters = group.log().voters().0.clone();
-    let caught_up = group.able();
+    let caught_up = group.eligible_voters();
     let log_of = |id: &Id, logs: &[Voter]| logs.iter().find(|it| it.board == *id).copied();
     let mut learners = Vec::new();
     let mut chosen = Vec::new();
@@ -174,17 +174,17 @@ fn step_towards(cx: &Context, group: &mut Group, target: &[Id]) -> bool {
             }
         }
     }
-    learners.retain(|id| cx.is_present(id));
-    group.invite(learners.iter().copied());
+    learners.retain(|id| cx.is_online(id));
+    group.set_learners(learners.iter().copied());
     if !learners.is_empty() {
-        group.send_again();
+        group.retransmit();
     }
     let is_unchanged = chosen == voters.now && voters.before.is_empty();
     let drops_second = matches!(&voters.now[..], [_, second] if !chosen.contains(second));
     // The casting vote could never be taken back from a board that does not answer.
     let is_safe = chosen.len() > 2 || chosen.first().is_some_and(|it| caught_up.contains(it));
-    if !(is_unchanged || is_safe && group.choose(chosen)) && drops_second {
-        group.drop_second();
+    if !(is_unchanged || is_safe && group.change_voters(chosen)) && drops_second {
+        group.drop_second_voter();
     }
     is_unchanged && learners.is_empty()
 }
@@ -192,6 +192,6 @@ fn step_towards(cx: &Context, group: &mut Group, target: &[Id]) -> bool {
 /// Returns how long a board has been offline, or `None` if it is online.
 fn offline_for(cx: &Context, id: &Id) -> Option<Duration> {
     let since = cx.counters.since.get(id).copied();
-    let is_offline = !cx.is_present(id) && *id != cx.me;
+    let is_offline = !cx.is_online(id) && *id != cx.me;
     is_offline.then(|| cx.now.time.since(since.unwrap_or(cx.started)))
 }

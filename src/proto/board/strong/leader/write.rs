@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use roundel_base::id::Id;
 use roundel_base::strong::capacity::Usage;
 use roundel_base::strong::request::{Call, Request, Revision};
-use roundel_wire::peer::strong::{Ask, Told, Wish};
+use roundel_wire::peer::strong::{ClientOp, ClientReply, ClientRequest};
 
 use super::quota::{self, Admission};
 use super::{Delivery, Leader, LeaderContext, Output};
@@ -13,7 +13,7 @@ use crate::board::strong::refusal::Refusal;
 use crate::board::strong::request::{PendingRequest, RequestId};
 use crate::board::strong::size;
 use crate::board::strong::storage::{AppliedRequest, Voter};
-use crate::consensus::state::Term;
+use crate::consensus::state::LeaseAge;
 
 /// The refusal of a request from an earlier boot of its board.
 const RESTARTED: &str = "the board has started again since; try again";
@@ -46,7 +46,7 @@ impl Leader {
         let usage = lx.voter.state.usage();
         if self.quota.update_warnings(usage) {
             self.outputs
-                .push_back(Output::ReportUsage(lx.cx.present_others(), usage));
+                .push_back(Output::ReportUsage(lx.cx.online_peers(), usage));
         }
     }
 
@@ -90,12 +90,12 @@ impl Leader {
         lx: &LeaderContext,
         epoch: u16,
         applied: &AppliedRequest,
-        replies: &mut Vec<(Delivery, Told)>,
+        replies: &mut Vec<(Delivery, ClientReply)>,
     ) {
         let state = &lx.voter.state;
         let revision = Revision::new(epoch, applied.index);
         if let Some(ttl_s) = state.lease(revision) {
-            self.leases.start(lx.now(), revision, Term::new(ttl_s));
+            self.leases.start(lx.now(), revision, LeaseAge::new(ttl_s));
         }
         let is_own = applied.id.board == lx.cx.me;
         if is_own && self.expiries.remove(&applied.id.number) {
@@ -105,9 +105,12 @@ impl Leader {
         }
         if is_own
             && let Some(pending) = self.renewals.remove(&applied.id.number)
-            && let Wish::Renew(lease) = pending.request.wish
+            && let ClientOp::Renew(lease) = pending.request.wish
         {
-            return replies.push((Delivery::of(&pending), Told::Lease(state.lease(lease))));
+            return replies.push((
+                Delivery::of(&pending),
+                ClientReply::Lease(state.lease(lease)),
+            ));
         }
         while let Some(delivery) = find_delivery(&self.proposed, applied.id)
             && let Some(pending) = self.proposed.remove(&delivery)
@@ -121,20 +124,24 @@ impl Leader {
 }
 
 /// Returns the reply to a write that must not be proposed: it is stale, a duplicate or too large.
-pub(super) fn immediate_reply(voter: &Voter, envelope: &Ask, request: &Request) -> Option<Told> {
-    if voter.state.is_past(envelope.board, envelope.start) {
-        return Some(Told::Refused(RESTARTED.into()));
+pub(super) fn immediate_reply(
+    voter: &Voter,
+    envelope: &ClientRequest,
+    request: &Request,
+) -> Option<ClientReply> {
+    if voter.state.is_earlier_boot(envelope.board, envelope.start) {
+        return Some(ClientReply::Refused(RESTARTED.into()));
     }
     if voter
         .state
         .answer(envelope.board, envelope.number)
         .is_some()
     {
-        return Some(stored_reply(voter, envelope, voter.group.decided()));
+        return Some(stored_reply(voter, envelope, voter.group.commit_index()));
     }
     // A board of an older release does not check the size.
     let too_large = size::check(request).err()?;
-    Some(Told::Refused(too_large.to_string()))
+    Some(ClientReply::Refused(too_large.to_string()))
 }
 
 /// Returns the first copy of a request.
@@ -148,16 +155,16 @@ pub(super) fn find_delivery(
 }
 
 /// Returns the reply to a write that was applied at `index` or before.
-fn stored_reply(voter: &Voter, envelope: &Ask, index: u64) -> Told {
+fn stored_reply(voter: &Voter, envelope: &ClientRequest, index: u64) -> ClientReply {
     let Some(answer) = voter.state.answer(envelope.board, envelope.number) else {
-        return Told::Refused(RESTARTED.into());
+        return ClientReply::Refused(RESTARTED.into());
     };
-    if let Wish::Act(request) = &envelope.wish
+    if let ClientOp::Act(request) = &envelope.wish
         && let Some(limit) = quota::limit_of(&voter.state, request, answer)
     {
-        return Told::NoRoom(limit);
+        return ClientReply::NoRoom(limit);
     }
-    Told::Done {
+    ClientReply::Done {
         answer: answer.clone(),
         copies: voter.group.copies(index) as u8,
     }

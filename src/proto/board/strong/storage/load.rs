@@ -13,7 +13,7 @@ use super::{NewerLayout, Storage, Voter, store};
 use crate::board::context::{Context, LoadPurpose, StorePurpose};
 use crate::board::strong::client::Client;
 use crate::board::strong::{CHECK_IN_TIMEOUT, Strong};
-use crate::consensus::Kept;
+use crate::consensus::DurableState;
 use crate::consensus::state::{Damaged, State};
 
 /// The delay before loading again after a failed read or write.
@@ -177,7 +177,7 @@ impl Strong {
         self.process(cx);
     }
 
-    fn restore_voter(&mut self, cx: &mut Context, log: (Kept, State)) {
+    fn restore_voter(&mut self, cx: &mut Context, log: (DurableState, State)) {
         let epoch = self.storage.header.as_ref().map_or(0, |it| it.epoch);
         let others = cx.member_ids();
         self.voter = Some(Box::new(Voter::start(cx, log, epoch, others)));

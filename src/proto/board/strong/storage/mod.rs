@@ -29,14 +29,14 @@ use serde::{Deserialize, Serialize};
 use roundel_base::id::Id;
 use roundel_base::member::ClusterId;
 use roundel_base::store::{Batch, Change, META_VOTE, StoreId};
-use roundel_base::strong::{Ballot, End, Entry, LogId, Snapshot};
+use roundel_base::strong::{Ballot, Entry, LogId, LogPosition, Snapshot};
 
 pub(super) use self::load::Loader;
 use self::segment::Segment;
 pub(super) use self::voter::{AppliedRequest, Voter};
 use crate::board::context::{Context, StorePurpose};
 use crate::consensus::state::State;
-use crate::consensus::{Kept, Log, Write};
+use crate::consensus::{DurableState, Log, Write};
 
 /// The first byte of the metadata record. Any other value comes from a newer release.
 const LAYOUT_VERSION: u8 = 1;
@@ -81,7 +81,7 @@ pub(super) struct Storage {
     /// `None` if no log is stored.
     pub(super) header: Option<LogHeader>,
     /// The position of the last stored entry.
-    end: End,
+    end: LogPosition,
     /// The first index of each stored segment, ascending.
     segments: VecDeque<u64>,
     /// The first indexes of segments after a gap in the log. The next batch deletes them.
@@ -118,7 +118,7 @@ impl Storage {
     }
 
     /// Returns the changes that replace all rows by this log and these keys.
-    pub(super) fn replace(&mut self, durable: &Kept, state: &mut State) -> Vec<Change> {
+    pub(super) fn replace(&mut self, durable: &DurableState, state: &mut State) -> Vec<Change> {
         self.set_header(
             durable.log,
             durable.promised,
@@ -229,7 +229,7 @@ impl Storage {
     }
 
     /// Replaces all rows, and all earlier changes of this batch, by a snapshot at `start`.
-    fn restart_rows(&mut self, start: End, state: &mut State, writer: &mut RowWriter) {
+    fn restart_rows(&mut self, start: LogPosition, state: &mut State, writer: &mut RowWriter) {
         (self.end, self.segments, self.orphans) = (start, VecDeque::new(), Vec::new());
         *writer = RowWriter::default();
         writer.changes.push(Change::ClearRows);
@@ -254,14 +254,14 @@ impl Storage {
         });
         let ballot = entry.ballot;
         segment.push(self.end.ballot, entry);
-        self.end = End {
+        self.end = LogPosition {
             ballot,
             place: self.end.place + 1,
         };
     }
 
     /// Truncates the log after `end` by starting a new segment there, which may stay empty.
-    fn truncate(&mut self, end: End, writer: &mut RowWriter) {
+    fn truncate(&mut self, end: LogPosition, writer: &mut RowWriter) {
         writer.close_segment();
         let first = end.place + 1;
         let remaining = self.segments.partition_point(|it| *it < first);

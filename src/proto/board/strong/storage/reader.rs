@@ -9,7 +9,7 @@ use roundel_base::strong::request::Revision;
 use super::segment::Segment;
 use super::{DAMAGE_ROW, HEADER_ROW, KEY_PREFIX, LogHeader, SEGMENT_PREFIX, Storage};
 use crate::consensus::state::{Damaged, State};
-use crate::consensus::{Kept, Log};
+use crate::consensus::{DurableState, Log};
 
 /// Collects the rows page by page.
 #[derive(Debug, Default)]
@@ -56,7 +56,10 @@ impl RowReader {
     ///
     /// # Errors
     /// [`Damaged`] if the rows are inconsistent.
-    pub(super) fn finish(self, storage: &mut Storage) -> Result<Option<(Kept, State)>, Damaged> {
+    pub(super) fn finish(
+        self,
+        storage: &mut Storage,
+    ) -> Result<Option<(DurableState, State)>, Damaged> {
         let is_damaged = self.has_damage_mark || storage.is_damaged;
         storage.reset();
         let Some(header) = self.header else {
@@ -75,7 +78,7 @@ impl RowReader {
             storage.segments.push_back(first);
         }
         storage.end = entries.end();
-        let durable = Kept {
+        let durable = DurableState {
             log: header.log_id,
             promised: header.promised,
             entries,

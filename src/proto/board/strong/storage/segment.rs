@@ -8,7 +8,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use roundel_base::id::Id;
-use roundel_base::strong::{Ballot, Command, End, Entry, Voters};
+use roundel_base::strong::{Ballot, Command, Entry, LogPosition, Voters};
 
 use crate::consensus::state::Damaged;
 
@@ -50,7 +50,7 @@ enum StoredCommand {
 
 impl Segment {
     /// Creates an empty segment that follows the entry at `end`.
-    pub(super) fn after(end: End) -> Self {
+    pub(super) fn after(end: LogPosition) -> Self {
         Segment {
             previous: end.ballot,
             boards: Vec::new(),

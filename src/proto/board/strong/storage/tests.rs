@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use roundel_base::item::{Key, Value};
 use roundel_base::rng::{Rng, RngExt, seeded};
-use roundel_base::strong::request::{Call, Request, Revision, Step, Tie, Transaction};
+use roundel_base::strong::request::{Call, LeaseBinding, Request, Revision, Step, Transaction};
 use roundel_base::strong::{Command, Election};
 use roundel_base::time::Time;
 
@@ -99,7 +99,7 @@ impl Fixture {
         self.load().0.entries
     }
 
-    fn load(&mut self) -> (Kept, State) {
+    fn load(&mut self) -> (DurableState, State) {
         let mut reader = RowReader::default();
         reader
             .add_rows(self.rows.clone().into_iter().collect())
@@ -113,11 +113,11 @@ impl Fixture {
     }
 
     /// Starts a sole voter, elects it, and flushes its writes.
-    fn elect(&mut self, (durable, state): (Kept, State)) -> Voter {
+    fn elect(&mut self, (durable, state): (DurableState, State)) -> Voter {
         let rng = seeded([3; 32], 0);
         let election = Election::default();
         let mut voter = Voter::new(id(1), election, (durable, state), 0, [], Time::ZERO, rng);
-        voter.group.stop_asking();
+        voter.group.end_check_in();
         voter.group.campaign();
         self.flush(&mut voter);
         assert!(voter.is_up_to_date_leader());
@@ -247,8 +247,8 @@ fn random_write(number: u64, rng: &mut Rng) -> Bytes {
     let value = Value::Json(number.to_string().into());
     let step = match rng.random_range(0..4) {
         0 => Step::Remove(key),
-        1 => Step::Put(key, value, Tie::Granted(60)),
-        _ => Step::Put(key, value, Tie::Free),
+        1 => Step::Put(key, value, LeaseBinding::Granted(60)),
+        _ => Step::Put(key, value, LeaseBinding::Free),
     };
     let call = Call {
         board: id(1),
@@ -267,7 +267,7 @@ fn random_write(number: u64, rng: &mut Rng) -> Bytes {
 fn keys_survive_a_restart_after_compaction() {
     let mut rng = seeded([6; 32], 0);
     let mut fixture = Fixture::new();
-    let durable = Kept::founder(id(1), &mut rng);
+    let durable = DurableState::founder(id(1), &mut rng);
     let mut state = State::new(Revision::new(0, 0));
     let changes = fixture.storage.replace(&durable, &mut state);
     fixture.apply(changes);
@@ -278,11 +278,11 @@ fn keys_survive_a_restart_after_compaction() {
         while voter.group.log().start().end.place == start {
             for _ in 0..100 {
                 number += 1;
-                voter.group.act(random_write(number, &mut rng));
+                voter.group.propose(random_write(number, &mut rng));
             }
             fixture.flush(&mut voter);
         }
-        voter.group.act(random_write(number + 1, &mut rng));
+        voter.group.propose(random_write(number + 1, &mut rng));
         number += 1;
         fixture.flush(&mut voter);
         let keys = voter.state.rows();

@@ -11,12 +11,12 @@ use roundel_base::store::StoreId;
 use roundel_base::strong::request::{Call, Revision};
 use roundel_base::strong::{Command, Snapshot};
 use roundel_base::time::Time;
-use roundel_wire::peer::strong::{Figures, Told};
+use roundel_wire::peer::strong::{ClientReply, Stats};
 
 use crate::board::context::Context;
 use crate::board::strong::request::RequestId;
 use crate::consensus::state::{State, Unreadable};
-use crate::consensus::{Election, Group, Kept, Send, Write};
+use crate::consensus::{DurableState, Election, Group, Send, Write};
 
 /// The log is compacted after this many entries. A key that is put several times before then is
 /// written once, so a longer log spares the SD card, but a start has to replay all of it.
@@ -54,7 +54,7 @@ impl Voter {
     /// Creates the replica of this board from a stored log. `others` are the boards of the ring.
     pub(in crate::board) fn start(
         cx: &mut Context,
-        log: (Kept, State),
+        log: (DurableState, State),
         epoch: u16,
         others: impl IntoIterator<Item = Id>,
     ) -> Self {
@@ -73,7 +73,10 @@ impl Voter {
     /// Creates a replica with an empty log.
     pub(in crate::board) fn empty(cx: &mut Context, epoch: u16) -> Self {
         let mut rng = fork_rng(cx);
-        let log = (Kept::empty(&mut rng), State::new(Revision::new(epoch, 0)));
+        let log = (
+            DurableState::empty(&mut rng),
+            State::new(Revision::new(epoch, 0)),
+        );
         Voter::new(
             cx.me,
             cx.settings.election,
@@ -88,7 +91,7 @@ impl Voter {
     pub(super) fn new(
         me: Id,
         election: Election,
-        (durable, state): (Kept, State),
+        (durable, state): (DurableState, State),
         epoch: u16,
         others: impl IntoIterator<Item = Id>,
         now: Time,
@@ -116,31 +119,31 @@ impl Voter {
 
     /// Returns whether this board is the leader, and has applied all entries of earlier leaders.
     pub(in crate::board) fn is_up_to_date_leader(&self) -> bool {
-        self.group.is_current() && self.applied == self.group.decided()
+        self.group.is_current() && self.applied == self.group.commit_index()
     }
 
     /// Appends a request to the log. Returns its index, or `None` if this board is not the leader.
     pub(in crate::board) fn propose(&mut self, call: &Call) -> Option<u64> {
         let bytes = postcard::to_allocvec(call).expect("a call can be serialized");
-        self.group.act(bytes.into())
+        self.group.propose(bytes.into())
     }
 
     /// Returns the reply to a read of the local keys. `replicas` voters vouch for it.
-    pub(in crate::board) fn read(&self, key: &Key, replicas: u8) -> Told {
+    pub(in crate::board) fn read(&self, key: &Key, replicas: u8) -> ClientReply {
         if self.state.is_ordinary(key) {
-            return Told::Ordinary;
+            return ClientReply::Ordinary;
         }
         let found = self.state.get(key);
         let found = found.map(|(value, revision)| (value.clone(), revision));
-        Told::Value {
+        ClientReply::Value {
             found,
             copies: replicas,
         }
     }
 
-    pub(in crate::board) fn stats(&self) -> Figures {
+    pub(in crate::board) fn stats(&self) -> Stats {
         let (items, bytes) = self.state.size();
-        Figures {
+        Stats {
             revision: self.state.revision(),
             items: items as u64,
             bytes: bytes as u64,
@@ -164,7 +167,7 @@ impl Voter {
             // A snapshot has arrived, and is installed by the next `poll_store`.
             return Ok(requests);
         }
-        while self.applied < self.group.decided() {
+        while self.applied < self.group.commit_index() {
             let index = self.applied + 1;
             let entry = self.group.log().entry(index);
             let entry = entry.expect("an entry is not compacted before it is applied");
@@ -175,7 +178,7 @@ impl Voter {
                     let id = RequestId { board, number };
                     requests.push(AppliedRequest { id, index });
                 }
-                Command::Begin | Command::Voters(_) => self.state.pass(revision),
+                Command::Begin | Command::Voters(_) => self.state.skip_entry(revision),
             }
             self.applied = index;
         }
@@ -230,7 +233,7 @@ impl Voter {
     fn compact(&mut self) {
         let log = self.group.log();
         let is_long = self.applied >= log.start().end.place + LOG_ENTRIES_MAX;
-        if (is_long || log.bytes() > LOG_BYTES_MAX) && self.applied == self.group.decided() {
+        if (is_long || log.bytes() > LOG_BYTES_MAX) && self.applied == self.group.commit_index() {
             self.group.compact(self.applied);
         }
     }

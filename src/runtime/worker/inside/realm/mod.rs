@@ -1,7 +1,7 @@
-//! A realm: an engine of its own, with the code of one definition in it.
+//! A realm: a separate JavaScript engine that holds the code of one definition.
 //!
-//! It has a heap, a stack and a time of its own, and no file, module or timer: what its code
-//! reaches is `prelude.js`, which asks the [`Board`]. It serves one run after the other.
+//! A realm has its own heap, stack and time limit, and no files, modules or timers. Its code can
+//! reach only `prelude.js`, which calls the [`Board`]. It serves one run at a time.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -13,56 +13,58 @@ use rquickjs::convert::{Coerced, List};
 use rquickjs::{Context, Ctx, Function, Object, Persistent, Runtime, Value};
 
 use roundel_base::limit;
-use roundel_script::{Answered, Asked, Fault, RunId, line_bytes};
+use roundel_script::{Fault, HostCall, HostReply, RunId, line_bytes};
 
 use super::heap::Heap;
 use crate::worker::{
-    CALLS_MAX, HEAP_BYTES_MAX, IDLE_HEAP_BYTES_MAX, LEFT_OUT, LINE_BYTES_MAX, STACK_BYTES_MAX,
+    CALLS_MAX, HEAP_BYTES_MAX, IDLE_HEAP_BYTES_MAX, LINE_BYTES_MAX, STACK_BYTES_MAX,
+    TRUNCATION_NOTICE,
 };
 
 const PRELUDE: &str = include_str!("../prelude.js");
-/// Runs a text as a whole: its last value is the answer, and what it declares is gone with it. The
-/// text is no named parameter, since it would see that.
-const WHOLE: &str = "(function (params, event) { return eval(arguments[2]); })";
-/// The names of files in the engine's traces: ours, the owner's code, and a text run as a whole.
-const OURS: &str = "roundel";
-const CODE: &str = "script";
-const INPUT: &str = "<input>";
+/// Evaluates a text as a whole: its last value is the result, and its declarations do not outlive
+/// it. The text is not a named parameter, because the code could see that.
+const EVAL_WRAPPER: &str = "(function (params, event) { return eval(arguments[2]); })";
+/// File names in the engine's stack traces: our code, the owner's code, and a text evaluated as a
+/// whole.
+const PRELUDE_FILE: &str = "roundel";
+const CODE_FILE: &str = "script";
+const INPUT_FILE: &str = "<input>";
 
-/// Longer events are not kept, to be compared with the next.
-const EVENT_BYTES_KEPT_MAX: usize = 256;
+/// Longer events are not cached for comparison with the next.
+const EVENT_CACHED_BYTES_MAX: usize = 256;
 
-/// Of what a script says when it fails.
+/// Maximum size of a script's error message.
 const REASON_BYTES_MAX: usize = 1_024;
 
-/// A run does not start with less memory than this: an empty realm needs a part of it.
+/// A run does not start with less memory than this, because an empty realm needs part of it.
 const HEAP_BYTES_MIN: usize = 512 << 10;
 
-/// What a realm is made of.
+/// The source of a realm.
 #[derive(Clone, Debug)]
 pub struct Source {
-    /// JavaScript.
+    /// The JavaScript code.
     pub code: String,
-    /// The function that is called; none: the code is run as a whole.
+    /// The function to call. If `None`, the code is evaluated as a whole.
     pub function: Option<String>,
-    /// JSON: the board.
+    /// JSON that describes this board, exposed as `ring.me`.
     pub me: String,
 }
 
-/// What code asks for.
+/// The board, as seen by a script.
 pub trait Board {
-    /// Waits for the answer.
-    fn ask(&self, run: RunId, asked: Asked) -> Answered;
-    /// The time that all runs so far were given on top of their own. What it grows by during
-    /// [`ask`](Board::ask) belongs to the run that asks.
+    /// Makes a host call and waits for the reply.
+    fn ask(&self, run: RunId, asked: HostCall) -> HostReply;
+    /// Returns the total extension of all runs' deadlines so far. Any increase during
+    /// [`ask`](Board::ask) belongs to the calling run.
     fn extended(&self) -> Duration {
         Duration::ZERO
     }
-    /// Says a line.
+    /// Prints a line of a run's output.
     fn print(&self, run: RunId, line: String);
 }
 
-/// A run in progress, and what it has left.
+/// A run in progress, with its remaining budgets.
 #[derive(Clone, Copy, Debug)]
 pub struct Progress {
     run: RunId,
@@ -70,14 +72,14 @@ pub struct Progress {
     end: Instant,
     calls: usize,
     line_bytes: usize,
-    /// The memory that its realm may have.
+    /// The memory limit of the run's realm.
     heap_bytes: usize,
-    /// It was ended, or an answer came, after its time.
+    /// The run was interrupted, or a reply arrived, after its deadline.
     is_late: bool,
 }
 
 impl Progress {
-    /// A run that begins.
+    /// Creates the budgets of a run that starts now.
     pub fn new(run: RunId, time: Duration) -> Progress {
         Progress {
             run,
@@ -90,7 +92,8 @@ impl Progress {
         }
     }
 
-    /// The same, nested in runs that hold `outer_bytes` of the memory that all of them share.
+    /// Reduces the memory limit for a run nested in runs that hold `outer_bytes` of the shared
+    /// budget.
     ///
     /// # Errors
     /// [`Fault::Room`] if too little is left.
@@ -104,7 +107,7 @@ impl Progress {
 
 /// An engine with the code of one source.
 pub struct Instance {
-    // Dropped in this order: what lives in an engine must go before it.
+    // Fields are dropped in this order: values that live in an engine must go before the engine.
     entry: Persistent<Function<'static>>,
     event: RefCell<LastEvent>,
     context: Context,
@@ -112,16 +115,18 @@ pub struct Instance {
     heap: Heap,
 }
 
-/// The event of the last run. That of a call is the same each time.
+/// The event of the last run. For a call it is the same each time.
 #[derive(Default)]
 struct LastEvent {
     text: String,
-    /// Makes one anew, in a tenth of the time that JSON takes; there is none before it is wanted.
+    /// A compiled function that recreates the event in a tenth of the time of parsing JSON. Created
+    /// on first use.
     make: Option<Persistent<Function<'static>>>,
 }
 
 impl Instance {
-    /// Compiles the code, and runs it to the end if it only defines a function.
+    /// Compiles the code. If the source names a function, also runs the top level, which defines
+    /// it.
     ///
     /// # Errors
     /// [`Fault`].
@@ -168,7 +173,7 @@ impl Instance {
         })
     }
 
-    /// Calls it: with the code, if that is run as a whole. Answers JSON.
+    /// Calls the function, or evaluates `whole`. Returns the result as JSON.
     ///
     /// # Errors
     /// [`Fault`].
@@ -203,20 +208,20 @@ impl Instance {
         let mut last = self.event.borrow_mut();
         if last.text != text {
             *last = LastEvent::default();
-            if text.len() <= EVENT_BYTES_KEPT_MAX {
+            if text.len() <= EVENT_CACHED_BYTES_MAX {
                 text.clone_into(&mut last.text);
             }
             return ctx.json_parse(text);
         }
         let make = match &last.make {
             Some(make) => make.clone().restore(ctx)?,
-            // JSON is JavaScript, but for a member that would be the prototype.
+            // JSON is valid JavaScript, except that a `__proto__` member would set the prototype.
             None if text.contains("__proto__") || text.contains('\\') => {
                 return ctx.json_parse(text);
             }
             None => {
                 let make: Function =
-                    ctx.eval_with_options(format!("() => ({text})"), options(OURS))?;
+                    ctx.eval_with_options(format!("() => ({text})"), options(PRELUDE_FILE))?;
                 last.make = Some(Persistent::save(ctx, make.clone()));
                 make
             }
@@ -224,12 +229,12 @@ impl Instance {
         make.call(())
     }
 
-    /// The memory that it uses.
+    /// Returns the memory that the instance uses.
     pub fn bytes(&self) -> usize {
         self.heap.bytes()
     }
 
-    /// It keeps more than it may between its runs.
+    /// Returns whether the instance retains more memory than is allowed between runs.
     pub fn is_large(&self) -> bool {
         self.heap.bytes() > IDLE_HEAP_BYTES_MAX
     }
@@ -243,26 +248,27 @@ fn is_late(progress: &Cell<Progress>) -> bool {
 }
 
 fn no_memory() -> Fault {
-    let most = HEAP_BYTES_MAX >> 20;
+    let max_mib = HEAP_BYTES_MAX >> 20;
     Fault::Room(format!(
-        "it wanted more memory than the {most} MiB it may have, with the scripts that called it"
+        "it wanted more memory than the {max_mib} MiB it may have, with the scripts that called it"
     ))
 }
 
-/// The function that a run calls; none: the code defines no such function.
+/// Installs the prelude and the code, and returns the function that a run calls. Returns `None` if
+/// the code defines no such function.
 fn prepare<'js>(
     ctx: &Ctx<'js>,
     source: &Source,
     board: Rc<dyn Board>,
     progress: &Rc<Cell<Progress>>,
 ) -> rquickjs::Result<Option<Function<'js>>> {
-    let prelude: Function = ctx.eval_with_options(PRELUDE, options(OURS))?;
+    let prelude: Function = ctx.eval_with_options(PRELUDE, options(PRELUDE_FILE))?;
     let (asked, printed) = (progress.clone(), progress.clone());
     let printer = board.clone();
     let ask = Function::new(
         ctx.clone(),
         move |ctx: Ctx<'js>, method, params, dest, quorum| {
-            let asked = ask(&ctx, &asked, &*board, (method, params, dest, quorum))?;
+            let asked = call_host(&ctx, &asked, &*board, (method, params, dest, quorum))?;
             let (is_done, json) = match asked {
                 Ok(json) => (true, json),
                 Err(json) => (false, json),
@@ -274,9 +280,11 @@ fn prepare<'js>(
     let me = ctx.json_parse(source.me.as_str())?;
     prelude.call::<_, ()>((ask, print, me, source.function.as_deref()))?;
     let Some(name) = &source.function else {
-        return ctx.eval_with_options(WHOLE, options(OURS)).map(Some);
+        return ctx
+            .eval_with_options(EVAL_WRAPPER, options(PRELUDE_FILE))
+            .map(Some);
     };
-    ctx.eval_with_options::<(), _>(source.code.as_str(), options(CODE))?;
+    ctx.eval_with_options::<(), _>(source.code.as_str(), options(CODE_FILE))?;
     find(ctx, name)
 }
 
@@ -287,30 +295,30 @@ fn options(file: &str) -> EvalOptions {
     options
 }
 
-/// A function by its name, however it was declared.
+/// Finds a function by name, however it was declared.
 fn find<'js>(ctx: &Ctx<'js>, name: &str) -> rquickjs::Result<Option<Function<'js>>> {
     let global: Value = ctx.globals().get(name)?;
     if let Some(function) = global.into_function() {
         return Ok(Some(function));
     }
-    // What `const` and `let` declare is no property of the global object. A name with a hyphen can
-    // be declared by neither.
+    // `const` and `let` create no property of the global object. Neither can declare a name with a
+    // hyphen.
     if name.contains('-') {
         return Ok(None);
     }
     let declared = format!("typeof {name} === 'function' ? {name} : undefined");
-    let declared: rquickjs::Result<Value> = ctx.eval_with_options(declared, options(OURS));
+    let declared: rquickjs::Result<Value> = ctx.eval_with_options(declared, options(PRELUDE_FILE));
     Ok(declared.ok().and_then(Value::into_function))
 }
 
-type Question = (String, Option<String>, Option<String>, Option<u32>);
+type CallArguments = (String, Option<String>, Option<String>, Option<u32>);
 
-fn ask(
+fn call_host(
     ctx: &Ctx<'_>,
     progress: &Cell<Progress>,
     board: &dyn Board,
-    (method, params, dest, quorum): Question,
-) -> rquickjs::Result<Answered> {
+    (method, params, dest, quorum): CallArguments,
+) -> rquickjs::Result<HostReply> {
     let throw = |text: String| rquickjs::Exception::throw_message(ctx, &text);
     let mut now = progress.get();
     if is_late(progress) {
@@ -322,13 +330,13 @@ fn ask(
     }
     let bytes = method.len() + params.as_ref().map_or(0, String::len);
     if bytes + dest.as_ref().map_or(0, String::len) > limit::MESSAGE_BYTES_MAX {
-        let most = limit::MESSAGE_BYTES_MAX >> 20;
+        let max_mib = limit::MESSAGE_BYTES_MAX >> 20;
         return Err(throw(format!(
-            "a request may have {most} MiB, and this has {bytes} bytes"
+            "a request may have {max_mib} MiB, and this has {bytes} bytes"
         )));
     }
     now.calls -= 1;
-    let asked = Asked {
+    let asked = HostCall {
         method,
         params,
         dest,
@@ -348,8 +356,8 @@ fn print(progress: &Cell<Progress>, board: &dyn Board, mut line: String) {
         return;
     }
     if line_bytes(&line) >= now.line_bytes {
-        cut(&mut line, now.line_bytes);
-        line.push_str(LEFT_OUT);
+        truncate(&mut line, now.line_bytes);
+        line.push_str(TRUNCATION_NOTICE);
         now.line_bytes = 0;
     } else {
         now.line_bytes -= line_bytes(&line);
@@ -358,7 +366,7 @@ fn print(progress: &Cell<Progress>, board: &dyn Board, mut line: String) {
     board.print(now.run, line);
 }
 
-fn cut(text: &mut String, bytes_max: usize) {
+fn truncate(text: &mut String, bytes_max: usize) {
     let mut end = bytes_max.min(text.len());
     while !text.is_char_boundary(end) {
         end -= 1;
@@ -366,7 +374,7 @@ fn cut(text: &mut String, bytes_max: usize) {
     text.truncate(end);
 }
 
-/// JSON of a result.
+/// Serialises a result as JSON.
 fn json<'js>(ctx: &Ctx<'js>, value: Value<'js>) -> rquickjs::Result<String> {
     let throw = |text| Err(rquickjs::Exception::throw_type(ctx, text));
     if value.is_promise() {
@@ -385,7 +393,7 @@ fn json<'js>(ctx: &Ctx<'js>, value: Value<'js>) -> rquickjs::Result<String> {
     }
 }
 
-/// What an error of the engine means.
+/// Converts an error of the engine into a fault.
 fn fault(ctx: &Ctx<'_>, error: &rquickjs::Error, progress: Progress) -> Fault {
     let thrown = ctx.catch();
     if progress.is_late {
@@ -403,19 +411,19 @@ fn fault(ctx: &Ctx<'_>, error: &rquickjs::Error, progress: Progress) -> Fault {
         Err(_) => "it threw something that has no text".to_owned(),
     };
     ctx.catch();
-    // When even the error finds no memory, null is thrown.
+    // If there is no memory even for the error, null is thrown.
     if reason == "InternalError: out of memory" || thrown.is_null() {
         return no_memory();
     }
     if reason == "RangeError: Maximum call stack size exceeded" {
         return Fault::Room("it nests calls too deep".into());
     }
-    cut(&mut reason, REASON_BYTES_MAX);
+    truncate(&mut reason, REASON_BYTES_MAX);
     let thrown = thrown.into_object();
     let member = |name| thrown.as_ref()?.get::<_, Option<String>>(name).ok()?;
     let stack = member("stack").unwrap_or_default();
     if reason.starts_with("SyntaxError: ")
-        && let Some(line) = uncompiled(&stack)
+        && let Some(line) = compile_error_line(&stack)
     {
         let line = Some(line);
         return Fault::Compile { reason, line };
@@ -423,33 +431,35 @@ fn fault(ctx: &Ctx<'_>, error: &rquickjs::Error, progress: Progress) -> Fault {
     let error = thrown.as_ref().and_then(|it| host_error(ctx, it));
     ctx.catch();
     Fault::Thrown {
-        line: stack.lines().find_map(|frame| place(frame, [CODE, INPUT])),
+        line: stack
+            .lines()
+            .find_map(|frame| frame_line(frame, [CODE_FILE, INPUT_FILE])),
         reason,
         error,
     }
 }
 
-/// The line at which the compiler gave up; none: the error comes from code that ran, such as
-/// `JSON.parse`. A trace of the compiler's begins with a place that belongs to no function.
-fn uncompiled(stack: &str) -> Option<u32> {
+/// Returns the line of a compile error, or `None` if the error comes from running code, such as
+/// `JSON.parse`. The compiler's trace begins with a location that belongs to no function.
+fn compile_error_line(stack: &str) -> Option<u32> {
     let mut frames = stack.lines();
     let first = frames.next()?.trim().strip_prefix("at ")?;
     let is_ours = frames
         .next()
-        .is_none_or(|it| place(it, [OURS, OURS]).is_some());
+        .is_none_or(|it| frame_line(it, [PRELUDE_FILE, PRELUDE_FILE]).is_some());
     let place = format!("({first})");
-    self::place(&place, [CODE, INPUT]).filter(|_| is_ours)
+    self::frame_line(&place, [CODE_FILE, INPUT_FILE]).filter(|_| is_ours)
 }
 
-/// The line of a frame like `at wake (script:3:5)`, if it is in one of these files.
-fn place(frame: &str, files: [&str; 2]) -> Option<u32> {
+/// Returns the line of a frame like `at wake (script:3:5)`, if it is in one of these files.
+fn frame_line(frame: &str, files: [&str; 2]) -> Option<u32> {
     let (_, place) = frame.trim().strip_suffix(')')?.rsplit_once('(')?;
     let (place, _column) = place.rsplit_once(':')?;
     let (file, line) = place.rsplit_once(':')?;
     files.contains(&file).then(|| line.parse().ok())?
 }
 
-/// JSON of an error that has a code, as those of the board do.
+/// Serialises an error that has a code, as the board's errors do, as JSON.
 fn host_error<'js>(ctx: &Ctx<'js>, thrown: &Object<'js>) -> Option<String> {
     let error = Object::new(ctx.clone()).ok()?;
     error.set("code", thrown.get::<_, i32>("code").ok()?).ok()?;

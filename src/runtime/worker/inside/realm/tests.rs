@@ -1,18 +1,18 @@
-//! Code in a realm, in this process: what it sees, what it answers, and how it fails.
+//! Tests of code in an in-process realm: its environment, its results and its failures.
 
 use std::cell::RefCell;
 
 use super::*;
 
-/// A board that has one answer for each method, and keeps what it was asked.
+/// A fake board that has one reply for each method and records its calls.
 #[derive(Default)]
-struct Script {
-    answers: Vec<(&'static str, Answered)>,
-    said: RefCell<Vec<String>>,
+struct FakeBoard {
+    answers: Vec<(&'static str, HostReply)>,
+    output: RefCell<Vec<String>>,
 }
 
-impl Board for Script {
-    fn ask(&self, _: RunId, asked: Asked) -> Answered {
+impl Board for FakeBoard {
+    fn ask(&self, _: RunId, asked: HostCall) -> HostReply {
         let params = asked.params.unwrap_or_default();
         let mut text = format!("{} {params}", asked.method);
         if let Some(dest) = asked.dest {
@@ -21,7 +21,7 @@ impl Board for Script {
         if let Some(quorum) = asked.quorum {
             text += &format!(" by {quorum}");
         }
-        self.said.borrow_mut().push(text);
+        self.output.borrow_mut().push(text);
         let answer = self.answers.iter().find(|it| it.0 == asked.method);
         answer.map_or_else(
             || Err(r#"{"code":-32601,"message":"Method Not Found"}"#.into()),
@@ -30,11 +30,11 @@ impl Board for Script {
     }
 
     fn print(&self, _: RunId, line: String) {
-        self.said.borrow_mut().push(line);
+        self.output.borrow_mut().push(line);
     }
 }
 
-fn second() -> Progress {
+fn progress() -> Progress {
     Progress::new(RunId(1), Duration::from_secs(20))
 }
 
@@ -46,26 +46,26 @@ fn source(code: &str, function: Option<&str>) -> Source {
     }
 }
 
-/// The value of a text that is run as a whole, and what the board was told.
-fn job(code: &str, board: Script) -> (Result<String, Fault>, Vec<String>) {
+/// Evaluates a text as a whole. Returns its value, and the calls and lines that the board received.
+fn job(code: &str, board: FakeBoard) -> (Result<String, Fault>, Vec<String>) {
     let board = Rc::new(board);
-    let instance = Instance::new(&source(code, None), board.clone(), second()).unwrap();
-    let result = instance.run(second(), "[1,2]", r#"{"cause":"call"}"#, Some(code));
-    (result, board.said.take())
+    let instance = Instance::new(&source(code, None), board.clone(), progress()).unwrap();
+    let result = instance.run(progress(), "[1,2]", r#"{"cause":"call"}"#, Some(code));
+    (result, board.output.take())
 }
 
 fn value(code: &str) -> String {
-    job(code, Script::default()).0.unwrap()
+    job(code, FakeBoard::default()).0.unwrap()
 }
 
 fn failure(code: &str) -> Fault {
-    job(code, Script::default()).0.unwrap_err()
+    job(code, FakeBoard::default()).0.unwrap_err()
 }
 
 fn call(code: &str, function: &str) -> Result<String, Fault> {
-    let board = Rc::new(Script::default());
-    let instance = Instance::new(&source(code, Some(function)), board, second())?;
-    instance.run(second(), "[1,2]", "{}", None)
+    let board = Rc::new(FakeBoard::default());
+    let instance = Instance::new(&source(code, Some(function)), board, progress())?;
+    instance.run(progress(), "[1,2]", "{}", None)
 }
 
 #[test]
@@ -96,15 +96,15 @@ fn a_function_is_found_however_it_is_declared() {
 }
 
 #[test]
-fn results_that_json_does_not_know_are_named() {
+fn results_without_json_form_are_explained() {
     for (code, reason) in [
         ("const a = {}; a.a = a; a", "circular"),
         ("(() => 1)", "function"),
         ("(async () => 1)()", "promise"),
         ("10n", "BigInt"),
     ] {
-        let said = failure(code).to_string();
-        assert!(said.contains(reason), "{code}: {said}");
+        let output = failure(code).to_string();
+        assert!(output.contains(reason), "{code}: {output}");
     }
 }
 
@@ -130,34 +130,34 @@ fn a_failure_names_its_line() {
 }
 
 #[test]
-fn memory_depth_and_time_have_an_end() {
+fn memory_depth_and_time_are_limited() {
     let fault = failure("const a = []; while (true) a.push('x'.repeat(1000) + a.length)");
     assert!(matches!(fault, Fault::Room(_)), "{fault}");
     let fault = failure("function f() { return 1 + f() } f()");
     assert!(matches!(fault, Fault::Room(_)), "{fault}");
     let time = Duration::from_millis(30);
-    let board = Rc::new(Script::default());
+    let board = Rc::new(FakeBoard::default());
     let code = "try { while (true) {} } catch (error) { 1 }";
-    let instance = Instance::new(&source(code, None), board, second()).unwrap();
+    let instance = Instance::new(&source(code, None), board, progress()).unwrap();
     let result = instance.run(Progress::new(RunId(2), time), "1", "1", Some(code));
     assert_eq!(result, Err(Fault::Late(time)));
 }
 
 #[test]
-fn what_a_script_keeps_is_known_after_every_run() {
+fn retained_memory_is_known_after_every_run() {
     let code = "const all = []; function f() { all.push('x'.repeat(300000)) }";
     let instance = || {
-        let board = Rc::new(Script::default());
-        Instance::new(&source(code, Some("f")), board, second()).unwrap()
+        let board = Rc::new(FakeBoard::default());
+        Instance::new(&source(code, Some("f")), board, progress()).unwrap()
     };
-    let mut kept = instance();
-    assert!(!kept.is_large());
+    let mut current = instance();
+    assert!(!current.is_large());
     let mut renewed = 0;
     for run in 0..70 {
-        let result = kept.run(second(), "null", "{}", None);
+        let result = current.run(progress(), "null", "{}", None);
         assert_eq!(result.unwrap(), "null", "run {run}");
-        if kept.is_large() {
-            kept = instance();
+        if current.is_large() {
+            current = instance();
             renewed += 1;
         }
     }
@@ -167,9 +167,9 @@ fn what_a_script_keeps_is_known_after_every_run() {
 #[test]
 fn each_run_has_an_event_of_its_own() {
     let code = "function f(_, event) { event.seen = (event.seen ?? 0) + 1; return event }";
-    let board = Rc::new(Script::default());
-    let instance = Instance::new(&source(code, Some("f")), board, second()).unwrap();
-    let event = |text: &str| instance.run(second(), "null", text, None).unwrap();
+    let board = Rc::new(FakeBoard::default());
+    let instance = Instance::new(&source(code, Some("f")), board, progress()).unwrap();
+    let event = |text: &str| instance.run(progress(), "null", text, None).unwrap();
     for _ in 0..3 {
         let called = event(r#"{"cause":"call","name":"f"}"#);
         assert_eq!(called, r#"{"cause":"call","name":"f","seen":1}"#);
@@ -195,14 +195,14 @@ fn keys_are_read_written_and_listed() {
     let code = "[ring.get('a').on, ring.put('a', 1, {consistency: 'all'}).version,
         ring.put('b', new Uint8Array([0, 1])).version, ring.remove('a'),
         ring.list('a', {limit: 5}).items[0].value.length]";
-    let board = Script {
+    let board = FakeBoard {
         answers,
-        ..Script::default()
+        ..FakeBoard::default()
     };
-    let (result, said) = job(code, board);
+    let (result, output) = job(code, board);
     assert_eq!(result.unwrap(), "[true,7,7,true,3]");
     assert_eq!(
-        said,
+        output,
         [
             r#"get {"key":"a"}"#,
             r#"put {"consistency":"all","key":"a","value":1}"#,
@@ -214,7 +214,7 @@ fn keys_are_read_written_and_listed() {
 }
 
 #[test]
-fn methods_boards_and_devices_are_asked() {
+fn method_board_and_device_calls_reach_the_host() {
     let answers = vec![
         ("sum", Ok("6".into())),
         (
@@ -227,14 +227,14 @@ fn methods_boards_and_devices_are_asked() {
     let code = "ring.call('sum', [1, 2, 3], {dest: '*', quorum: 2});
         ring.call('sum'); ring.action('tv', 'Sound', 'SetVolume', {To: 5});
         ring.request('lamp', {method: 'PUT', path: '/on'}).status + ring.boards()[0].name";
-    let board = Script {
+    let board = FakeBoard {
         answers,
-        ..Script::default()
+        ..FakeBoard::default()
     };
-    let (result, said) = job(code, board);
+    let (result, output) = job(code, board);
     assert_eq!(result.unwrap(), r#""200attic""#);
     assert_eq!(
-        said,
+        output,
         [
             "sum [1,2,3] to * by 2",
             "sum ",
@@ -248,9 +248,9 @@ fn methods_boards_and_devices_are_asked() {
 #[test]
 fn errors_of_the_board_can_be_caught_and_are_named_if_not() {
     let error = r#"{"code":-32004,"message":"Not Found","data":{"key":"a"}}"#;
-    let board = |code| Script {
+    let board = |code| FakeBoard {
         answers: vec![("get", Err(error.replace("-32004", code)))],
-        ..Script::default()
+        ..FakeBoard::default()
     };
     assert_eq!(job("ring.get('a')", board("-32004")).0.unwrap(), "null");
     let caught = "try { ring.get('a') } catch (it) { [it.code, it.data.key, it instanceof Error] }";
@@ -275,15 +275,15 @@ fn functions_of_round_answer_text_or_false() {
     let code = r#"[post_method('echo', '{"a": 1}', ''), post_method('echo', 'hi', 'ab'),
         post_method('none', {}), set_registry('k', 'v'), JSON.parse(get_registry('k')).value,
         remove_registry('k'), get_network_state(), get_cluster_state(), get_node_state()]"#;
-    let board = Script {
+    let board = FakeBoard {
         answers,
-        ..Script::default()
+        ..FakeBoard::default()
     };
-    let (result, said) = job(code, board);
+    let (result, output) = job(code, board);
     let wanted = r#"["{\"a\":1}","{\"a\":1}",false,true,"v",false,false,false,false]"#;
     assert_eq!(result.unwrap(), wanted);
-    assert_eq!(said[..2], [r#"echo {"a":1}"#, r#"echo "hi" to ab"#]);
-    assert_eq!(said[3], r#"set_registry {"key":"k","value":"v"}"#);
+    assert_eq!(output[..2], [r#"echo {"a":1}"#, r#"echo "hi" to ab"#]);
+    assert_eq!(output[3], r#"set_registry {"key":"k","value":"v"}"#);
 }
 
 #[test]
@@ -294,7 +294,7 @@ fn vector_clocks_are_ordered() {
 }
 
 #[test]
-fn what_scripts_do_not_have_names_what_they_have() {
+fn missing_apis_suggest_an_alternative() {
     for (code, instead) in [
         ("setTimeout(() => 1, 5)", "ring.delay"),
         ("ring.delay('a', 500, () => 1)", "name"),
@@ -302,32 +302,32 @@ fn what_scripts_do_not_have_names_what_they_have() {
         ("fetch('http://lamp')", "ring.request"),
         ("require('fs')", "ring.request"),
     ] {
-        let said = failure(code).to_string();
-        assert!(said.contains(instead), "{code}: {said}");
+        let output = failure(code).to_string();
+        assert!(output.contains(instead), "{code}: {output}");
     }
 }
 
 #[test]
-fn lines_are_told_up_to_a_limit() {
-    let (_, said) = job("print('a'); print({b: 1}); print()", Script::default());
-    assert_eq!(said, ["a", r#"{"b":1}"#, "undefined"]);
+fn printed_output_is_limited() {
+    let (_, output) = job("print('a'); print({b: 1}); print()", FakeBoard::default());
+    assert_eq!(output, ["a", r#"{"b":1}"#, "undefined"]);
     let many = "for (let n = 0; n < 5000; n += 1) print('x'.repeat(100))";
-    let (_, said) = job(many, Script::default());
-    let bytes: usize = said.iter().map(String::len).sum();
-    assert!(bytes <= LINE_BYTES_MAX + LEFT_OUT.len(), "{bytes}");
-    assert!(said.last().unwrap().ends_with("left out)"));
+    let (_, output) = job(many, FakeBoard::default());
+    let bytes: usize = output.iter().map(String::len).sum();
+    assert!(bytes <= LINE_BYTES_MAX + TRUNCATION_NOTICE.len(), "{bytes}");
+    assert!(output.last().unwrap().ends_with("left out)"));
 }
 
 #[test]
-fn a_run_asks_a_limited_number_of_times() {
-    let (result, said) = job(
+fn host_calls_per_run_are_limited() {
+    let (result, output) = job(
         "while (true) ring.get('a')",
-        Script {
+        FakeBoard {
             answers: vec![("get", Ok("{}".into()))],
-            ..Script::default()
+            ..FakeBoard::default()
         },
     );
-    assert_eq!(said.len(), CALLS_MAX);
+    assert_eq!(output.len(), CALLS_MAX);
     assert!(result.unwrap_err().to_string().contains("1000 times"));
 }
 
@@ -343,10 +343,13 @@ fn a_run_cannot_replace_what_the_next_one_uses() {
             try { it() } catch {}
         }
     }";
-    let board = Rc::new(Script::default());
-    let instance = Instance::new(&source(code, Some("f")), board, second()).unwrap();
-    assert_eq!(instance.run(second(), "true", "{}", None).unwrap(), "null");
-    let next = instance.run(second(), "false", "{}", None).unwrap();
+    let board = Rc::new(FakeBoard::default());
+    let instance = Instance::new(&source(code, Some("f")), board, progress()).unwrap();
+    assert_eq!(
+        instance.run(progress(), "true", "{}", None).unwrap(),
+        "null"
+    );
+    let next = instance.run(progress(), "false", "{}", None).unwrap();
     assert_eq!(next, r#"["attic",false,"function"]"#);
 }
 
@@ -357,15 +360,15 @@ fn a_script_may_define_a_function_of_ours_for_itself() {
 }
 
 #[test]
-fn a_line_has_all_its_values_and_empty_lines_have_an_end() {
+fn print_joins_its_values_and_empty_lines_are_limited() {
     let code = "print('a', 1, [2]); console.error('b', new Error('no lamp'))";
     assert_eq!(
-        job(code, Script::default()).1,
+        job(code, FakeBoard::default()).1,
         ["a 1 [2]", "b Error: no lamp"]
     );
-    let (_, said) = job(
+    let (_, output) = job(
         "for (let n = 0; n < 5000; n += 1) print('')",
-        Script::default(),
+        FakeBoard::default(),
     );
-    assert_eq!((said.len(), &*said[2_047]), (2_048, LEFT_OUT));
+    assert_eq!((output.len(), &*output[2_047]), (2_048, TRUNCATION_NOTICE));
 }

@@ -1,0 +1,95 @@
+//! Background tasks beside the node's main loop. Each passes data from one component to another.
+
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+
+use tokio::sync::{mpsc, watch};
+
+use super::DiscoverySlot;
+use roundel_base::endpoint::Name;
+use roundel_base::hint::HintMac;
+use roundel_base::id::Id;
+use roundel_base::owner::Credential;
+use roundel_base::sync::read_lock;
+use roundel_proto::keyring::hint_mac;
+use roundel_runtime::driver::Handle;
+use roundel_runtime::http;
+use roundel_runtime::udp::Udp;
+use roundel_service as service;
+use roundel_service::http::caller::Keys;
+
+/// Passes the owner's stored credential to the board, at startup and at each change.
+pub(super) async fn sync_owner_credential(
+    mut changes: watch::Receiver<Option<Credential>>,
+    handle: Handle,
+) {
+    changes.mark_changed();
+    while changes.changed().await.is_ok() {
+        let stored = changes.borrow_and_update().clone();
+        if let Some(credential) = stored {
+            handle.set_owner(credential);
+        }
+    }
+}
+
+/// Returns the MAC with which announcements prove possession of the cluster key.
+pub(super) fn hint(handle: &Handle, node: &Id, cluster: &Name) -> Option<HintMac> {
+    let keys = handle.keys().borrow().clone();
+    let keyring = keys.keyring.as_ref();
+    keyring.map(|keyring| hint_mac(&keyring.current, node, cluster))
+}
+
+/// Updates the announcements whenever the cluster key changes, for as long as discovery runs.
+pub(super) async fn announce_key(
+    mut keys: watch::Receiver<Arc<Keys>>,
+    discovery: DiscoverySlot,
+    node: Id,
+    cluster: Name,
+) {
+    while keys.changed().await.is_ok() {
+        let current = keys.borrow_and_update().clone();
+        let keyring = current.keyring.as_ref();
+        let mac = keyring.map(|keyring| hint_mac(&keyring.current, &node, &cluster));
+        match &*read_lock(&discovery) {
+            Some(discovery) => discovery.set_hint(mac),
+            None => return,
+        }
+    }
+}
+
+/// Notifies the supervisor's watchdog that the event loop is running, if the watchdog is enabled.
+pub(super) async fn feed_watchdog() {
+    let Some(period) = sd_notify::watchdog_enabled() else {
+        return;
+    };
+    loop {
+        let _ = sd_notify::notify(&[sd_notify::NotifyState::Watchdog]);
+        tokio::time::sleep(period / 3).await;
+    }
+}
+
+/// Sends posted replies over UDP.
+pub(super) async fn send_posts(mut posts: mpsc::Receiver<service::exchange::Post>, udp: Arc<Udp>) {
+    while let Some(post) = posts.recv().await {
+        if let Some(bytes) = http::post_datagram(&post) {
+            udp.send(&bytes, post.to);
+        }
+    }
+}
+
+/// Sends the response to a datagram, and its posted reply.
+pub(super) fn send_outgoing(
+    udp: &Udp,
+    outgoing: http::Outgoing,
+    from: SocketAddr,
+    to: Option<IpAddr>,
+) {
+    if let Some(answer) = outgoing.answer {
+        udp.send_from(&answer, from, to);
+    }
+    if let Some(post) = outgoing.post
+        && let Some(bytes) = http::post_datagram(&post)
+    {
+        udp.send(&bytes, post.to);
+    }
+}

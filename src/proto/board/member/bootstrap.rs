@@ -1,0 +1,216 @@
+//! Bootstrap: tracks discovery hints, and decides whether a board without a ring probes others,
+//! waits for a lower id, or founds a ring.
+
+use super::*;
+
+/// Prefix of a ring id that loses every merge, because the lower id survives.
+const YIELDING_ID_PREFIX: [u8; 8] = [0xff; 8];
+const FOUND_DELAY: Duration = Duration::from_millis(300);
+/// Time to wait for a discovered board with a lower id that neither founds a ring nor replies.
+const LOWER_ID_TIMEOUT: Duration = Duration::from_secs(3);
+/// Additional time to wait for pending links to boards that may be in a ring.
+const OPENING_TIMEOUT: Duration = Duration::from_millis(700);
+/// A hint that is not renewed within this time expires.
+const HINT_TTL: Duration = Duration::from_secs(10);
+/// Maximum number of pending links to boards known only from hints. This bounds the cost of forged
+/// hints.
+const CONNECTS_MAX: usize = 32;
+
+impl Member {
+    pub(in crate::board) fn note_hint(&mut self, now: Now, id: Id, endpoint: SocketAddr) {
+        let discovered = &mut self.membership.discovered;
+        if discovered.len() >= limit::HINTS_MAX && !discovered.contains_key(&id) {
+            let oldest = discovered
+                .iter()
+                .min_by_key(|(_, discovered)| discovered.last_seen)
+                .map(|(id, _)| *id);
+            oldest.and_then(|id| discovered.remove(&id));
+        }
+        // Boards announce their IPv4 address to each other. IPv6 is used only if there is none.
+        let fresh = |discovered: &&DiscoveredBoard| now.time.since(discovered.last_seen) < HINT_TTL;
+        let known = discovered
+            .get(&id)
+            .filter(fresh)
+            .map(|discovered| discovered.endpoint);
+        let endpoint = match known {
+            Some(known) if known.is_ipv4() && endpoint.is_ipv6() => known,
+            _ => endpoint,
+        };
+        let first = discovered
+            .get(&id)
+            .map_or(now.time, |discovered| discovered.first_seen);
+        let diskless = discovered
+            .get(&id)
+            .is_some_and(|discovered| discovered.diskless);
+        discovered.insert(
+            id,
+            DiscoveredBoard {
+                endpoint,
+                last_seen: now.time,
+                first_seen: first,
+                diskless,
+            },
+        );
+    }
+
+    pub(in crate::board) fn follow_hint(&mut self, cx: &mut Context, id: Id) {
+        match cx.phase {
+            Phase::Alone => cx.rearm(cx.now.time, Timer::Bootstrap),
+            Phase::Joined if !cx.is_online(&id) => {
+                let belongs = cx.roster.as_ref().is_some_and(|roster| roster.has(&id));
+                let is_successor = cx.pointers().successor_of(&id) == cx.me;
+                let wait = match belongs || is_successor {
+                    true => Duration::ZERO,
+                    // The board may be a distant member. Its own neighbours will know.
+                    false if cx.is_partial() => return,
+                    false => cx.jitter_ms(800, 2_000),
+                };
+                if !cx.is_armed(Timer::Connect(id)) {
+                    cx.arm(cx.now.time + wait, Timer::Connect(id));
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// Opens a link to a discovered board that is not an online member yet.
+    pub(in crate::board) fn connect_hinted(&mut self, cx: &mut Context, id: Id) {
+        let endpoint = self.membership.hinted(&id);
+        if let (Phase::Joined, false, Some(endpoint)) = (&cx.phase, cx.is_online(&id), endpoint) {
+            if cx.is_linked(&id) && !cx.has_reached(&id) {
+                cx.notify(Notice::CallBack(id));
+            } else if cx.is_linked(&id) {
+                cx.compare_rosters(&id);
+            } else {
+                cx.open_link_unless_busy(endpoint, Some(id), CONNECTS_MAX);
+            }
+        }
+    }
+
+    /// Handles a failed connection to a discovered board.
+    pub(in crate::board) fn hint_failed(&mut self, cx: &mut Context, id: Option<&Id>) {
+        if let Some(id) = id.filter(|_| cx.phase == Phase::Alone) {
+            self.membership.discovered.remove(id);
+        }
+        if cx.phase == Phase::Alone {
+            cx.rearm(cx.now.time, Timer::Bootstrap);
+        }
+    }
+
+    /// Runs one bootstrap step: probes discovered boards, waits, or founds a ring after
+    /// `FOUND_DELAY` without a lower id. `opening` is the number of pending links.
+    pub(in crate::board) fn bootstrap(&mut self, cx: &mut Context, opening: usize) {
+        self.advance_join_call(cx);
+        if cx.phase == Phase::Joined && cx.is_rejoining() {
+            self.apply_own_standing(cx);
+        }
+        if cx.phase != Phase::Alone || self.membership.founding {
+            return;
+        }
+        if self.membership.quarantine.is_active() {
+            self.advance_quarantine(cx);
+            return;
+        }
+        if cx.is_discarding {
+            cx.rearm(cx.now.time + BOOTSTRAP_PERIOD, Timer::Bootstrap);
+            return;
+        }
+        cx.rearm(cx.now.time + BOOTSTRAP_PERIOD, Timer::Bootstrap);
+        let wanted = cx.roster.is_some();
+        self.membership
+            .discovered
+            .retain(|_, discovered| wanted || cx.now.time.since(discovered.last_seen) < HINT_TTL);
+        if self
+            .membership
+            .joining
+            .is_some_and(|(_, at)| cx.now.time.since(at) < JOIN_REQUEST_TIMEOUT)
+        {
+            return;
+        }
+        self.membership.joining = None;
+        if self.retry_join(cx) {
+            return;
+        }
+        if let Some(address) = self.membership.join_address {
+            if !cx.is_linked_at(&address) {
+                cx.open_link(address, None);
+            }
+            return;
+        }
+        let lowest_first: Vec<(Id, DiscoveredBoard)> = self
+            .membership
+            .discovered
+            .iter()
+            .map(|(id, discovered)| (*id, discovered.clone()))
+            .collect();
+        let mut is_opening = opening > 0;
+        for (id, discovered) in &lowest_first {
+            if !cx.is_linked(id) {
+                cx.open_link_unless_busy(discovered.endpoint, Some(*id), PROBES_MAX);
+                is_opening = true;
+            } else if !cx.has_reached(id) {
+                // The peer's own link stays up, so nothing else would trigger another call-back.
+                cx.notify(Notice::CallBackAgain(*id));
+            }
+        }
+        let is_recent = |discovered: &DiscoveredBoard| {
+            cx.now.time.since(discovered.first_seen) < LOWER_ID_TIMEOUT
+        };
+        let lower = lowest_first
+            .iter()
+            .any(|(id, h)| !h.diskless && *id < cx.me && (is_recent(h) || cx.is_linked(id)));
+        let waited = cx.now.time.since(self.membership.since);
+        let delay = if wanted {
+            LOWER_ID_TIMEOUT
+        } else {
+            FOUND_DELAY
+        };
+        if !lower
+            && !cx.is_diskless()
+            && waited >= delay
+            && (!is_opening || waited >= delay + OPENING_TIMEOUT)
+        {
+            self.found_cluster(cx);
+        }
+    }
+
+    pub(in crate::board) fn found_cluster(&mut self, cx: &mut Context) {
+        let cluster = Cluster {
+            id: ClusterId(cx.rng.random()),
+            name: cx.settings.cluster_name.clone(),
+            copies: limit::COPIES_MAX as u8,
+            points: cx.settings.ring_mode.points(),
+            mode: cx.settings.ring_mode,
+        };
+        cx.roster = Some(Roster::found(cluster, cx.my_contact()).around(cx.me));
+        cx.view = None;
+        self.membership.founding = true;
+        self.persist_roster(cx);
+    }
+
+    /// Raises the id of this board's ring of one above all others, after another ring has admitted
+    /// it. In a merge the lower id survives. That must be the admitting ring, with its owner, its
+    /// key and its removals.
+    pub(in crate::board) fn yield_cluster(&mut self, cx: &mut Context) {
+        let is_alone = cx.phase == Phase::Joined && cx.member_ids() == [cx.me];
+        let Some(roster) = cx.roster.as_ref().filter(|_| is_alone) else {
+            return;
+        };
+        let mut state = roster.state();
+        state.cluster.id.0[..YIELDING_ID_PREFIX.len()].copy_from_slice(&YIELDING_ID_PREFIX);
+        cx.roster = Some(Roster::from_state(state).around(cx.me));
+        cx.view = None;
+        cx.pointers = None;
+        self.persist_roster(cx);
+    }
+
+    /// Reverts a founding whose roster could not be stored. Returns whether one was in progress.
+    pub(in crate::board) fn abort_founding(&mut self, cx: &mut Context) -> bool {
+        let failed = std::mem::take(&mut self.membership.founding);
+        if failed {
+            cx.roster = None;
+            cx.view = None;
+        }
+        failed
+    }
+}

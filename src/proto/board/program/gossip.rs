@@ -1,0 +1,211 @@
+//! Replicates the program to every board.
+//!
+//! A change is sent to all online members. Two boards compare digests when they connect, and
+//! periodically afterwards. If the digests differ, each sends what the other lacks. A board that
+//! received changes in this way then compares with other boards in turn.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use super::{PROBE_TIMEOUT, ProgramReplica};
+use crate::board::context::{Context, Phase, Timer};
+use crate::program::pages;
+use roundel_base::id::Id;
+use roundel_base::rng::RngExt;
+use roundel_wire::peer::Message;
+use roundel_wire::peer::program::{Body, Entry, Program as Wire};
+
+/// Timeout of a comparison. A board compares with one peer at a time, because a newcomer connects
+/// to all members at once and should fetch the program from only one.
+const COMPARE_TIMEOUT: Duration = Duration::from_secs(2);
+/// Number of boards to compare with after receiving changes. Each of them does the same, and gossip
+/// rounds reach any board that is missed.
+const FANOUT: usize = 8;
+
+/// Inputs.
+impl ProgramReplica {
+    /// Handles a program message from a member.
+    pub(in crate::board) fn handle(&mut self, cx: &mut Context, from: Id, body: Body) {
+        self.supporting.insert(from);
+        self.has_changed |= self.older.remove(&from);
+        self.handle_body(cx, from, body);
+        self.work(cx);
+    }
+
+    /// Handles a board's error reply, which shows that it does not support programs.
+    pub(in crate::board) fn refused_by(&mut self, cx: &mut Context, from: Id) {
+        self.supporting.remove(&from);
+        self.has_changed |= cx.is_member(&from) && self.older.insert(from);
+        self.work(cx);
+    }
+
+    /// Handles a board that is unreachable or down. It may return with a different release.
+    pub(in crate::board) fn on_peer_failed(&mut self, cx: &mut Context, id: &Id) {
+        self.supporting.remove(id);
+        self.comparing.take_if(|(with, _)| with == id);
+        if !self.pending.is_empty() {
+            self.work(cx);
+        }
+    }
+
+    /// Compares programs with a board that has just connected or joined.
+    pub(in crate::board) fn compare_with(&mut self, cx: &mut Context, id: &Id) {
+        if !self.definitions.is_empty() && cx.is_member(id) && cx.is_linked(id) {
+            self.send_body(cx, id, Body::Compare(self.definitions.digest()));
+        }
+    }
+
+    /// Compares programs in a gossip round, to repair missed changes.
+    pub(in crate::board) fn gossip_with(&mut self, cx: &mut Context, id: &Id) {
+        if !self.older.contains(id) {
+            self.compare_with(cx, id);
+        }
+    }
+
+    /// Handles a change of the roster's members.
+    pub(in crate::board) fn members_changed(&mut self, cx: &mut Context) {
+        let older = self.older.len();
+        self.older.retain(|id| cx.is_member(id));
+        self.supporting.retain(|id| cx.is_member(id));
+        self.has_changed |= self.older.len() != older;
+        if self.definitions.is_empty() || cx.phase != Phase::Joined {
+            return;
+        }
+        let members: BTreeSet<Id> = cx.member_ids().into_iter().collect();
+        let before = std::mem::replace(&mut self.members, members.clone());
+        // This board has no link to itself, so it is skipped.
+        for new in members.difference(&before) {
+            self.compare_with(cx, new);
+        }
+    }
+}
+
+/// Helpers for the inputs.
+impl ProgramReplica {
+    fn handle_body(&mut self, cx: &mut Context, from: Id, body: Body) {
+        match body {
+            Body::Compare(theirs) => {
+                let since = self.comparing.filter(|(with, _)| *with != from);
+                let is_busy = since.is_some_and(|(_, at)| cx.now.time.since(at) < COMPARE_TIMEOUT);
+                let answer = match theirs == self.definitions.digest() || is_busy {
+                    true => Body::Heard,
+                    false => {
+                        self.comparing = Some((from, cx.now.time));
+                        Body::Held(self.definitions.versions())
+                    }
+                };
+                self.send_body(cx, &from, answer);
+            }
+            Body::Heard | Body::Duty(_) => {}
+            Body::Held(theirs) => {
+                let (changed, lacks) = self.definitions.compare(theirs);
+                self.send_entries(cx, &from, changed, false);
+                if !lacks.is_empty() {
+                    self.send_body(cx, &from, Body::Want(lacks));
+                }
+            }
+            Body::Want(places) => {
+                let entries = self.definitions.entries(places);
+                self.send_entries(cx, &from, entries, false);
+                self.comparing.take_if(|(with, _)| *with == from);
+            }
+            Body::Entries {
+                entries,
+                told_all,
+                more,
+            } => {
+                let changed = self.definitions.merge(entries);
+                if !changed.is_empty() {
+                    (self.is_dirty, self.should_gossip) = (true, !told_all);
+                    self.note_change(cx);
+                }
+                if !more {
+                    self.comparing.take_if(|(with, _)| *with == from);
+                    self.propagate(cx, &from);
+                }
+            }
+        }
+    }
+
+    /// Sends a local change to all online members.
+    pub(super) fn broadcast_change(&mut self, cx: &mut Context, changed: &[Entry]) {
+        self.note_change(cx);
+        for member in cx.online_peers() {
+            if !self.older.contains(&member) {
+                self.send_entries(cx, &member, changed.to_vec(), true);
+            }
+        }
+    }
+
+    fn note_change(&mut self, cx: &Context) {
+        self.has_changed = true;
+        if self.members.is_empty() {
+            self.members = cx.member_ids().into_iter().collect();
+        }
+    }
+
+    /// Compares with random other boards, which may lack the changes that were just received.
+    fn propagate(&mut self, cx: &mut Context, source: &Id) {
+        if !std::mem::take(&mut self.should_gossip) {
+            return;
+        }
+        let mut others = cx.online_peers();
+        others.retain(|id| id != source);
+        for _ in 0..FANOUT.min(others.len()) {
+            let pick = cx.rng.random_range(0..others.len());
+            let other = others.swap_remove(pick);
+            self.gossip_with(cx, &other);
+        }
+    }
+
+    fn send_entries(&self, cx: &mut Context, to: &Id, entries: Vec<Entry>, told_all: bool) {
+        let pages = pages(entries);
+        let last = pages.len();
+        for (place, entries) in pages.into_iter().enumerate() {
+            let body = Body::Entries {
+                entries,
+                told_all,
+                more: place + 1 < last,
+            };
+            self.send_body(cx, to, body);
+        }
+    }
+
+    fn send_body(&self, cx: &mut Context, to: &Id, body: Body) {
+        if let Some(ring) = cx.ring() {
+            let message = Message::Program(Wire { ring, body });
+            // A board that was just admitted must receive the roster first.
+            let after = cx.roster_storing;
+            cx.send_after(to, &message, after);
+        }
+    }
+
+    /// Probes the online boards that have not reported whether they support programs.
+    pub(super) fn probe_support(&mut self, cx: &mut Context) {
+        let unknown = cx.online_peers();
+        let unknown = unknown
+            .into_iter()
+            .filter(|id| !self.supporting.contains(id));
+        let unknown: Vec<Id> = unknown.collect();
+        if unknown.is_empty() {
+            return;
+        }
+        for id in &unknown {
+            self.older.remove(id);
+            self.send_body(cx, id, Body::Compare(self.definitions.digest()));
+        }
+        self.probe_deadline = Some(cx.now.time + PROBE_TIMEOUT);
+        cx.arm(cx.now.time + PROBE_TIMEOUT, Timer::Program);
+    }
+
+    /// Returns whether an online board has yet to report whether it supports programs.
+    pub(super) fn is_waiting(&mut self, cx: &Context) -> bool {
+        let is_late = self.probe_deadline.is_none_or(|until| until <= cx.now.time);
+        let has_replied = |id: &Id| self.supporting.contains(id) || self.older.contains(id);
+        let waits = !is_late && !cx.online_peers().iter().all(has_replied);
+        if !waits {
+            self.probe_deadline = None;
+        }
+        waits
+    }
+}

@@ -1,0 +1,304 @@
+//! Timers and triggers on this board. Connects the scheduler (`proto/schedule`), which decides
+//! which board runs each rule, to the ring.
+//!
+//! The scheduler receives the program, the set of online boards, and other boards' messages about
+//! runs. Firings that are due here go to the service, which reports their results. `sweep` calls
+//! triggers for keys that already exist.
+
+mod sweep;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use self::sweep::Sweep;
+use super::context::{Context, Notice, Phase, StorePurpose, Timer};
+use crate::ring::Pointers;
+use crate::schedule::{Output, Ring, Scheduler};
+use crate::session::VERSION_ENCRYPTED;
+use roundel_base::call::{Call, CallError, CallId, HealthProblem, Reply};
+use roundel_base::id::Id;
+use roundel_base::item::Key;
+use roundel_base::program::Program;
+use roundel_base::program::firing::{Firing, Misfire};
+use roundel_base::store::{Batch, Change, META_DUTY};
+use roundel_base::time::{Now, Time};
+use roundel_base::version::Version;
+use roundel_wire::peer::program::{Body, Program as Envelope};
+use roundel_wire::peer::schedule::{KeyChange, ScheduleMessage as Wire};
+use roundel_wire::peer::{Message, RosterDigest};
+
+/// The membership state last passed to the scheduler, stored to detect changes.
+#[derive(Debug)]
+struct MembershipSnapshot {
+    phase: Phase,
+    knowledge: RosterDigest,
+    pointers: Arc<Pointers>,
+}
+
+/// Feeds the scheduler with the board's state and carries out its outputs.
+#[derive(Debug)]
+pub(super) struct Scheduling {
+    machine: Scheduler,
+    program: Arc<Program>,
+    membership: Option<MembershipSnapshot>,
+    sweep: Sweep,
+    armed: Option<Time>,
+}
+
+/// Gives the scheduler access to the placement.
+struct ReplicaLookup<'a>(&'a mut Context);
+
+impl Ring for ReplicaLookup<'_> {
+    fn copies(&mut self, key: &Key) -> Vec<Id> {
+        let view = self.0.view();
+        view.map_or_else(Vec::new, |view| view.target(&key.point()))
+    }
+}
+
+/// Number of consecutive failures after which a rule is reported to the owner.
+const FAILURES_REPORTED: u32 = 3;
+
+impl Scheduling {
+    /// Returns the problems of rules that fail repeatedly or whose queue has overflowed.
+    pub(super) fn problems(&self, now: Now) -> impl Iterator<Item = HealthProblem> {
+        let views = self.machine.views(now).into_iter();
+        let failing = views.filter(|view| view.failures >= FAILURES_REPORTED);
+        let failing = failing.map(|view| HealthProblem::ScriptFails {
+            name: view.name,
+            failures: view.failures,
+            wait: Duration::from_millis(view.waits_ms.unwrap_or_default()),
+        });
+        let overflowed = self.machine.overflowed(now);
+        failing.chain(overflowed.map(|name| HealthProblem::TriggerOverflowed(name.to_owned())))
+    }
+
+    pub(super) fn new(me: Id, now: Time) -> Self {
+        Scheduling {
+            machine: Scheduler::new(me, now),
+            program: Arc::default(),
+            membership: None,
+            sweep: Sweep::default(),
+            armed: None,
+        }
+    }
+
+    /// Restores the scheduler's persisted state.
+    pub(super) fn restore(&mut self, stored: &[u8]) {
+        self.machine.restore(stored);
+    }
+
+    /// Passes a changed program to the scheduler and the sweep.
+    pub(super) fn program_changed(&mut self, cx: &mut Context, program: &Arc<Program>) {
+        let before = std::mem::replace(&mut self.program, program.clone());
+        if before.older != program.older {
+            self.membership = None;
+        }
+        self.update_boards(cx);
+        self.machine
+            .handle_program(cx.now, program, &mut ReplicaLookup(cx));
+        self.sweep.program_changed(cx, program);
+    }
+
+    /// Drops the delays of the ring that this board is leaving for another one.
+    pub(super) fn drop_delays(&mut self, cx: &mut Context) {
+        self.machine.drop_delays(cx.now, &mut ReplicaLookup(cx));
+    }
+
+    /// Handles a call from a client or the service.
+    pub(super) fn call(&mut self, cx: &mut Context, id: CallId, call: Call) {
+        match call {
+            Call::Touched {
+                key,
+                version,
+                removed,
+                hops,
+            } => {
+                let touch = KeyChange {
+                    key,
+                    version,
+                    removed,
+                    hops,
+                };
+                return self
+                    .machine
+                    .handle_touched(cx.now, id, touch, &mut ReplicaLookup(cx));
+            }
+            Call::Wrote {
+                key,
+                version,
+                value,
+                hops,
+            } => {
+                let touch = KeyChange {
+                    key,
+                    version,
+                    removed: false,
+                    hops,
+                };
+                return self.machine.handle_wrote(
+                    cx.now,
+                    id,
+                    (touch, value),
+                    &mut ReplicaLookup(cx),
+                );
+            }
+            Call::Parallel { name } => {
+                self.machine
+                    .handle_parallel(cx.now, &name, &mut ReplicaLookup(cx))
+            }
+            Call::SetDelay { name, delay } => {
+                self.update_boards(cx);
+                let change = (name, delay.map(|delay| *delay));
+                if let Err(error) =
+                    self.machine
+                        .handle_delay(cx.now, id, change, &mut ReplicaLookup(cx))
+                {
+                    let error = CallError::unavailable(error.to_string());
+                    cx.out.answer(id, Err(error));
+                }
+                return;
+            }
+            Call::Delays => {
+                let views = self.machine.delay_views(cx.now);
+                return cx.out.answer(id, Ok(Reply::Delays(views)));
+            }
+            Call::Raised { event, board, hops } => {
+                self.machine
+                    .handle_raised(cx.now, &event, board, hops, &mut ReplicaLookup(cx));
+            }
+            Call::Ran { number, ended } => {
+                self.machine
+                    .handle_ran(cx.now, number, ended, &mut ReplicaLookup(cx));
+            }
+            _ => {
+                let views = self.machine.views(cx.now);
+                return cx.out.answer(id, Ok(Reply::Duties(views)));
+            }
+        }
+        cx.out.answer(id, Ok(Reply::Done));
+    }
+
+    /// Reports strong keys that this board has removed because their leases expired.
+    pub(super) fn on_keys_expired(&mut self, cx: &mut Context, keys: Vec<Key>, version: Version) {
+        for key in keys {
+            self.machine
+                .handle_expired(cx.now, key, version, &mut ReplicaLookup(cx));
+        }
+    }
+
+    /// Handles another board's message about runs.
+    pub(super) fn handle(&mut self, cx: &mut Context, from: Id, message: Wire) {
+        // An idle scheduler gets no membership updates, and this message may bring its first delay.
+        if self.machine.is_idle() {
+            self.update_boards(cx);
+        }
+        self.machine
+            .handle_message(cx.now, from, message, &mut ReplicaLookup(cx));
+    }
+
+    pub(super) fn timeout(&mut self, cx: &mut Context) {
+        self.armed = None;
+        self.machine.handle_timeout(cx.now, &mut ReplicaLookup(cx));
+    }
+
+    /// Returns the next firing to run on this board.
+    pub(super) fn poll_due(&mut self) -> Option<Firing> {
+        self.machine.poll_due()
+    }
+
+    pub(super) fn poll_misfire(&mut self) -> Option<Misfire> {
+        self.machine.poll_misfire()
+    }
+
+    pub(super) fn check_invariants(&self) {
+        self.machine.check_invariants();
+    }
+}
+
+/// Work that follows every input.
+impl Scheduling {
+    /// Carries out the scheduler's outputs and arms its timer.
+    pub(super) fn work(&mut self, cx: &mut Context) {
+        if !self.machine.is_idle() {
+            self.update_boards(cx);
+            self.sweep.work(cx, &self.machine);
+        }
+        while let Some(output) = self.machine.poll() {
+            match output {
+                Output::Send(to, message) => send(cx, &to, message),
+                Output::Answer(call) => cx.out.answer(call, Ok(Reply::Done)),
+                Output::Expire(name, version) => cx.notify(Notice::TimerFinished { name, version }),
+                Output::Keep(value) => {
+                    let change = Change::Meta {
+                        name: META_DUTY,
+                        value: Some(value),
+                    };
+                    let batch = Batch {
+                        changes: vec![change],
+                        high_water: Some(cx.clock.high_water()),
+                        patient: true,
+                    };
+                    cx.store(batch, StorePurpose::Schedule);
+                }
+            }
+        }
+        let due = self.machine.poll_timeout();
+        if due != self.armed {
+            if let Some(before) = std::mem::replace(&mut self.armed, due) {
+                cx.timers.remove(&(before, Timer::Schedule));
+            }
+            cx.timers.extend(due.map(|due| (due, Timer::Schedule)));
+        }
+    }
+
+    /// Passes the set of online boards to the scheduler if it has changed.
+    fn update_boards(&mut self, cx: &mut Context) {
+        let pointers = cx.pointers();
+        let is_same = |membership: &MembershipSnapshot| {
+            let is_same = Arc::ptr_eq(&membership.pointers, &pointers);
+            is_same && membership.knowledge == cx.knowledge() && membership.phase == cx.phase
+        };
+        if self.membership.as_ref().is_some_and(is_same) {
+            return;
+        }
+        self.membership = Some(MembershipSnapshot {
+            phase: cx.phase.clone(),
+            knowledge: cx.knowledge(),
+            pointers,
+        });
+        let mut boards = BTreeMap::new();
+        if cx.phase == Phase::Joined && !cx.is_partial() {
+            let others = cx.online_peers();
+            let others = others
+                .into_iter()
+                .filter(|id| !self.program.older.contains(id));
+            boards.extend(others.map(|id| (id, boot_of(cx, &id))));
+            boards.insert(cx.me, cx.settings.boot);
+        }
+        let has_majority = boards.len() * 2 > cx.member_ids().len();
+        let outdated = boards.keys().filter(|id| is_outdated(cx, id));
+        self.machine.handle_outdated(outdated.copied().collect());
+        self.machine
+            .handle_boards(cx.now, boards, has_majority, &mut ReplicaLookup(cx));
+        self.sweep.boards_changed(&self.program);
+    }
+}
+
+fn boot_of(cx: &Context, id: &Id) -> u64 {
+    let contact = cx.roster_contact(id);
+    contact.map_or(0, |contact| contact.boot)
+}
+
+fn is_outdated(cx: &Context, id: &Id) -> bool {
+    let contact = cx.roster_contact(id);
+    *id != cx.me && !contact.is_some_and(|it| it.lists_protocol(VERSION_ENCRYPTED))
+}
+
+fn send(cx: &mut Context, to: &Id, message: Wire) {
+    if let Some(ring) = cx.ring() {
+        let body = Body::Duty(Box::new(message));
+        let message = Message::Program(Envelope { ring, body });
+        cx.send(to, &message);
+    }
+}

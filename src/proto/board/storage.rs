@@ -1,0 +1,135 @@
+//! Dispatches the results of loads and stores to the parts that requested them.
+
+use super::Board;
+use super::context::{LoadPurpose, StorePurpose};
+use roundel_base::store::{LoadId, Loaded, Outcome, StoreError, StoreId};
+use roundel_base::time::Now;
+
+impl Board {
+    /// Handles the result of a [`Load`].
+    pub fn handle_loaded(&mut self, now: Now, id: LoadId, result: Result<Loaded, StoreError>) {
+        self.cx.now = now;
+        let Some(purpose) = self.cx.loads.remove(&id) else {
+            return;
+        };
+        match purpose {
+            LoadPurpose::LocalRead(operation) => {
+                self.bucket.on_local_read(&mut self.cx, operation, result)
+            }
+            LoadPurpose::PeerRead { from, operation } => {
+                self.bucket
+                    .answer_read(&mut self.cx, from, operation, result);
+            }
+            LoadPurpose::List(call) => self.bucket.on_list_loaded(&mut self.cx, call, result),
+            LoadPurpose::PeerList { from, call } => {
+                self.bucket.answer_list(&mut self.cx, from, call, result)
+            }
+            LoadPurpose::PeerDiffering {
+                from,
+                call,
+                peer_page: held,
+            } => self
+                .bucket
+                .on_heads_loaded(&mut self.cx, from, call, held, result),
+            LoadPurpose::PeerValue {
+                task,
+                position,
+                key,
+            } => self
+                .bucket
+                .on_value_loaded(&mut self.cx, task, position, key, result),
+            LoadPurpose::ScanLocal(scan) => self.bucket.on_local_page(&mut self.cx, scan, result),
+            LoadPurpose::HandoffPage => self.repair.on_handoff_page(&mut self.cx, result),
+            LoadPurpose::HandoffItem(operation) => {
+                self.repair.on_handoff_item(&mut self.cx, operation, result)
+            }
+            LoadPurpose::Discard => self.repair.discard_page(&mut self.cx, result),
+            LoadPurpose::Compare { task, position } => {
+                self.bucket
+                    .on_version_loaded(&mut self.cx, task, position, result)
+            }
+            LoadPurpose::SyncBegin(operation) => {
+                self.repair.on_tree_loaded(&mut self.cx, operation, result)
+            }
+            LoadPurpose::SyncAnswer {
+                from,
+                operation,
+                body,
+            } => self
+                .repair
+                .answer_sync(&mut self.cx, from, operation, &body, result),
+            LoadPurpose::TombstoneCount => self.repair.on_tombstone_count(&mut self.cx, result),
+            LoadPurpose::TombstonePage => self.repair.on_tombstone_page(&mut self.cx, result),
+            LoadPurpose::Restamp(key) => self.bucket.on_restamp_loaded(&mut self.cx, key, result),
+            LoadPurpose::Sweep => self.scheduler.on_sweep_page(&mut self.cx, result),
+            LoadPurpose::StrongRows => self.strong.handle_rows(&mut self.cx, result),
+        }
+        self.settle();
+    }
+
+    /// Handles the result of a [`Batch`].
+    pub fn handle_stored(
+        &mut self,
+        now: Now,
+        id: StoreId,
+        result: Result<Vec<Outcome>, StoreError>,
+    ) {
+        self.cx.now = now;
+        let Some(purpose) = self.cx.stores.remove(&id) else {
+            return;
+        };
+        if result.is_err() {
+            self.links.drop_waiting_for(id);
+        }
+        // The write is the last change of its batch. A restamped write first drops the old version.
+        let outcome = result.map(|outcomes| outcomes.last().copied().unwrap_or(Outcome::Stored));
+        self.bucket
+            .check_future_stamp(&mut self.cx, &purpose, &outcome);
+        match purpose {
+            StorePurpose::LocalWrite {
+                operation,
+                attempt,
+                accepted,
+            } => {
+                self.repair.on_item_stored(&mut self.cx, accepted);
+                self.bucket
+                    .on_local_write(&mut self.cx, operation, attempt, outcome);
+            }
+            StorePurpose::PeerWrite {
+                from,
+                operation,
+                accepted,
+            } => {
+                self.repair.on_item_stored(&mut self.cx, accepted);
+                self.bucket
+                    .answer_write(&mut self.cx, from, operation, outcome);
+            }
+            StorePurpose::Roster => {
+                self.member
+                    .on_roster_stored(&mut self.cx, id, outcome.map(|_| ()))
+            }
+            StorePurpose::Dropped(count) => {
+                self.repair
+                    .on_items_dropped(&mut self.cx, outcome.is_ok(), count)
+            }
+            StorePurpose::Discarded => self.repair.on_page_discarded(&mut self.cx, outcome.is_ok()),
+            StorePurpose::Collected
+            | StorePurpose::DamageMark
+            | StorePurpose::StrongNote
+            | StorePurpose::Schedule => {}
+            StorePurpose::Strong(ticket) => {
+                self.strong
+                    .handle_log_stored(&mut self.cx, ticket, outcome.is_ok())
+            }
+            StorePurpose::StrongPromise(to) => {
+                self.strong
+                    .handle_grant_stored(&mut self.cx, to, outcome.is_ok())
+            }
+            StorePurpose::StrongFounded => self
+                .strong
+                .handle_group_stored(&mut self.cx, outcome.is_ok()),
+            StorePurpose::Program => self.program.on_stored(&mut self.cx, id, outcome.is_ok()),
+        }
+        self.settle();
+    }
+}

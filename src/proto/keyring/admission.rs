@@ -1,0 +1,193 @@
+//! Admission of boards: which links the hellos permit, which boards request to join, and which a
+//! member has admitted.
+
+use std::time::Duration;
+
+use super::Keys;
+use roundel_base::endpoint::{Name, SocketAddr};
+use roundel_base::id::Id;
+use roundel_base::limit;
+use roundel_base::time::Time;
+use roundel_security::key::{ClusterKey, Kid};
+use roundel_wire::peer::{Hello, PairingState};
+
+/// The reason why a board is admitted to a link.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Admission {
+    /// The peer holds a key of this ring, or missed a rotation and is in the roster.
+    Member,
+    /// Both pairing windows are open.
+    Window,
+    /// This board is requesting to join the peer's ring.
+    Asked,
+    /// A member of this ring admitted the peer.
+    Accepted,
+    /// One side must prove a one-time code. No key is sent in either direction before that.
+    Code,
+}
+
+/// A board's pending request to join.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct JoinRequest {
+    /// The name that the board reports; unverified.
+    pub name: Name,
+    /// The board's address.
+    pub endpoint: SocketAddr,
+    /// The time of its last request.
+    pub at: Time,
+}
+
+impl Keys {
+    /// Returns the pairing state: how this board treats boards that hold none of its keys. `alone`
+    /// means that its ring has no other board.
+    pub fn pairing_state(&self, now: Time, alone: bool) -> PairingState {
+        if self.confirmed {
+            PairingState::Shut
+        } else if alone && self.codes.is_entered() {
+            PairingState::Code
+        } else if self.window_left(now) > Duration::ZERO {
+            PairingState::Window
+        } else if alone && self.accepted.is_empty() && self.revoked.is_empty() {
+            PairingState::Asks
+        } else {
+            PairingState::Closed
+        }
+    }
+
+    /// Decides on what grounds the sender of this hello is admitted; `None` if it is refused. `key`
+    /// is the newest common key and `mine` this board's pairing state. `is_member` means that the
+    /// sender is in the roster.
+    pub fn admission(
+        &self,
+        hello: &Hello,
+        key: Option<&ClusterKey>,
+        mine: PairingState,
+        is_member: bool,
+    ) -> Option<Admission> {
+        let id = hello.contact.id;
+        if self.revoked.contains(&id) {
+            return None;
+        }
+        let replaced = |key: &ClusterKey| Some(key) == self.keyring.previous.as_ref();
+        let is_known = || {
+            let known = self.lineage.known.as_ref();
+            known.is_none_or(|known| known.contains(&id))
+        };
+        if key.is_some_and(|key| !replaced(key)) || (is_member && !self.open && is_known()) {
+            return Some(Admission::Member);
+        }
+        match (mine, hello.door) {
+            (PairingState::Code, PairingState::Code) => None,
+            (PairingState::Code, _) if self.codes.proved() == Some(id) => Some(Admission::Asked),
+            // With a replaced key in common, the link would carry all traffic.
+            (PairingState::Code, _) => key.is_none().then_some(Admission::Code),
+            (PairingState::Window, PairingState::Window) => Some(Admission::Window),
+            (_, PairingState::Window | PairingState::Asks | PairingState::Code)
+                if self.accepted.contains(&id) =>
+            {
+                Some(Admission::Accepted)
+            }
+            (_, PairingState::Code) if self.codes.is_open() && key.is_none() => {
+                Some(Admission::Code)
+            }
+            (
+                PairingState::Window | PairingState::Asks,
+                PairingState::Closed | PairingState::Shut,
+            ) => Some(Admission::Asked),
+            _ => None,
+        }
+    }
+
+    /// Records a join request from a board that was refused at the hello, if its pairing state asks
+    /// to join.
+    pub fn record_join_request(&mut self, now: Time, hello: &Hello, endpoint: SocketAddr) {
+        let id = hello.contact.id;
+        let wants_to_join = matches!(
+            hello.door,
+            PairingState::Asks | PairingState::Window | PairingState::Code
+        );
+        if !wants_to_join || self.open || self.revoked.contains(&id) || self.refused.contains(&id) {
+            return;
+        }
+        if self.join_requests.len() >= limit::JOIN_REQUESTS_MAX
+            && !self.join_requests.contains_key(&id)
+        {
+            let oldest = self
+                .join_requests
+                .iter()
+                .min_by_key(|(_, asking)| asking.at);
+            if let Some(oldest) = oldest.map(|(id, _)| *id) {
+                self.join_requests.remove(&oldest);
+            }
+        }
+        let asking = JoinRequest {
+            name: hello.contact.name.clone(),
+            endpoint,
+            at: now,
+        };
+        self.join_requests.insert(id, asking);
+    }
+
+    /// Ignores a board's join requests from now on, at the owner's request.
+    pub fn refuse(&mut self, id: Id) {
+        self.join_requests.remove(&id);
+        self.accepted.remove(&id);
+        if self.refused.len() >= limit::JOIN_REQUESTS_MAX {
+            self.refused.pop_first();
+        }
+        self.refused.insert(id);
+    }
+
+    /// Returns the pending join requests, ordered by board id.
+    pub fn join_requests(&self) -> impl Iterator<Item = (&Id, &JoinRequest)> {
+        self.join_requests.iter()
+    }
+
+    /// Admits a board at a member's request. Returns the address of its join request, if it sent
+    /// one.
+    pub fn accept(&mut self, id: Id) -> Option<SocketAddr> {
+        self.refused.remove(&id);
+        if self.accepted.len() >= limit::ACCEPTED_MAX {
+            self.accepted.pop_first();
+        }
+        self.accepted.insert(id);
+        self.join_requests.get(&id).map(|asking| asking.endpoint)
+    }
+
+    /// Returns whether a member has admitted the board and it has not joined yet.
+    pub fn is_accepted(&self, id: &Id) -> bool {
+        self.accepted.contains(id)
+    }
+
+    /// Records that a board has joined and proved this key.
+    pub fn record_joined(&mut self, id: &Id, kid: &Kid) {
+        self.accepted.remove(id);
+        self.join_requests.remove(id);
+        if self.client_keyring().find(kid).is_some() {
+            self.is_dirty |= self.lineage.note_known(id);
+        }
+    }
+}
+
+// Released names, kept for programs that use them.
+impl Keys {
+    #[doc(hidden)]
+    pub fn asking(&self) -> impl Iterator<Item = (&Id, &JoinRequest)> {
+        self.join_requests()
+    }
+
+    #[doc(hidden)]
+    pub fn door(&self, now: Time, alone: bool) -> PairingState {
+        self.pairing_state(now, alone)
+    }
+
+    #[doc(hidden)]
+    pub fn note_asking(&mut self, now: Time, hello: &Hello, endpoint: SocketAddr) {
+        self.record_join_request(now, hello, endpoint)
+    }
+
+    #[doc(hidden)]
+    pub fn came_in(&mut self, id: &Id, kid: &Kid) {
+        self.record_joined(id, kid)
+    }
+}

@@ -1,0 +1,479 @@
+//! The fjall database: opens it with settings for a small board, and reads and writes it in the
+//! store's terms.
+//!
+//! Groups, failures and free space are handled by `committer` and `space`. `start` checks the files
+//! before they are opened. The directory contains:
+//!
+//! ```text
+//! format   text: "roundel store 2\n"
+//! used     marker: items were stored here, so a database without any meta has lost them
+//! others   marker: other boards hold replicas; a damaged journal may end before they joined
+//! reserve  space reserved for a start on a full disk (`space`)
+//! damage   describes damage that was found, until that is recorded in the database as a meta
+//! db/      the fjall database
+//! db.new/  a database under construction; removed at the next start if a power cut left it
+//! ```
+//!
+//! `salvage` adds two more entries for a database with an unreadable table, and `rescue` one for a
+//! database that did not open.
+
+use std::fs;
+use std::io::{self, ErrorKind};
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, OnceLock};
+use std::thread;
+use std::time::Duration;
+
+use fjall::compaction::Leveled;
+use fjall::{AbstractTree, Database, Keyspace, KeyspaceCreateOptions, PersistMode};
+
+use super::format::{self, STORE_FORMAT};
+use super::manifest;
+use super::space::RESERVE;
+use roundel_base::cell::Cell;
+use roundel_base::item::Key;
+use roundel_base::tree::Tree;
+
+/// Size of the block cache for all tables. A board has few reads and little memory.
+const CACHE_BYTES: u64 = 256 * 1_024;
+/// Size at which a keyspace's memtable is flushed to a table.
+const MEMTABLE_BYTES: u64 = 1_024 * 1_024;
+/// Memtable size for rows. They include the log of the strong keys, and entries that are deleted
+/// before a flush never reach a table.
+const ROWS_MEMTABLE_BYTES: u64 = 4 * 1_024 * 1_024;
+/// Memtable size for the metas, which are small and rarely written.
+const METAS_MEMTABLE_BYTES: u64 = 256 * 1_024;
+/// Target size of a table. The second level holds several tables and is rewritten every few
+/// memtables. With fjall's default of 64 MiB, a store of 100 MB would be rewritten completely for
+/// every 4 MB written.
+const TABLE_BYTES: u64 = 4 * 1_024 * 1_024;
+/// Maximum size of the journals: the minimum that fjall accepts, and the amount replayed at start.
+const JOURNALS_BYTES_MAX: u64 = 64 * 1_024 * 1_024;
+/// The number of sealed memtables at which a commit waits for the flush worker. fjall itself waits
+/// at four, forever if the worker has died.
+const SEALED_MEMTABLES_MAX: usize = 3;
+/// Polling interval while waiting for sealed memtables to be flushed.
+const SEALED_MEMTABLES_PAUSE: Duration = Duration::from_millis(2);
+/// Cells of the tree written in one batch.
+const TREE_BATCH: usize = 1_024;
+/// Table files held open.
+const FILES_MAX: usize = 32;
+/// The unit of `st_blocks`. POSIX leaves it unspecified; on Linux it is always 512.
+const BLOCK_BYTES: u64 = 512;
+/// The keyspace of the rows, which is created with the first row.
+const ROWS: &str = "rows";
+/// The file that describes how the journal was damaged.
+pub(super) const DAMAGE: &str = "damage";
+/// The marker file that records that items were stored.
+pub(super) const USED: &str = "used";
+/// The marker file that records that other boards hold replicas.
+const OTHERS: &str = "others";
+/// The prefix of the format file.
+pub(super) const FORMAT_PREFIX: &str = "roundel store ";
+/// The reason why the store did not open. Except for `Damaged`, its directory is unchanged.
+#[derive(Debug, thiserror::Error)]
+pub enum OpenError {
+    /// There is no storage: the board runs without a store.
+    #[error("this board has no data partition: it keeps nothing and serves what others keep")]
+    NoMedium,
+    /// Another process has locked the store.
+    #[error(
+        "the data directory {} is in use by another roundel; stop that one, or give this one \
+         another directory with --data",
+        .0.display()
+    )]
+    InUse(PathBuf),
+    /// A newer release wrote the store.
+    #[error(
+        "the store in {} has format {got}, this roundel reads up to {STORE_FORMAT}; install the \
+         newer roundel again, or give this one another directory with --data. Nothing was changed",
+        .path.display()
+    )]
+    NewerFormat {
+        /// The store's directory.
+        path: PathBuf,
+        /// The store's format version.
+        got: u32,
+    },
+    /// The store needs an upgrade, but the image is on trial and may be rolled back.
+    #[error(
+        "the store in {} has format {got}, and an image on trial writes no other into it. Nothing \
+         was changed",
+        .path.display()
+    )]
+    OnTrial {
+        /// The store's directory.
+        path: PathBuf,
+        /// The store's format version.
+        got: u32,
+    },
+    /// Another major version of the database wrote the store.
+    #[error(
+        "the store in {} was written by a roundel with version {got} of its database, this one has \
+         {}; start that roundel again, or give this one another directory with --data. Nothing was \
+         changed",
+        .path.display(),
+        manifest::DATABASE_VERSION
+    )]
+    OtherDatabase {
+        /// The store's directory.
+        path: PathBuf,
+        /// The database version that wrote the store.
+        got: u8,
+    },
+    /// The format file is not ours.
+    #[error(
+        "{} is not a roundel store: its file `format` does not begin with \"{FORMAT_PREFIX}\"; give \
+         another directory with --data. Nothing was changed",
+        .0.display()
+    )]
+    Foreign(PathBuf),
+    /// The storage is read-only.
+    #[error("the medium of {} is read-only: check the card (`dmesg`), replace it if it is worn out",
+        .0.display())]
+    ReadOnlyMedium(PathBuf),
+    /// The storage returned an I/O error.
+    #[error("the store in {} cannot be opened: {source}", .path.display())]
+    Io {
+        /// The store's directory.
+        path: PathBuf,
+        /// The underlying error.
+        source: io::Error,
+    },
+    /// The journal turned out to be damaged while the store was running, so the store has rolled
+    /// back.
+    #[error(
+        "the log of the store in {} was damaged while it ran: check the card (`dmesg`). A board \
+         that starts anew takes its share from its neighbours",
+        .0.display()
+    )]
+    FellBack(PathBuf),
+    /// Part of the database could not be read while the store was running.
+    #[error(
+        "a part of the store in {} cannot be read ({reason}): check the card (`dmesg`). A board \
+         that starts anew writes the rest anew, and takes what is lost from its neighbours",
+        .path.display()
+    )]
+    Unreadable {
+        /// The store's directory.
+        path: PathBuf,
+        /// The error message from fjall.
+        reason: String,
+    },
+    /// The database cannot be recovered.
+    #[error(
+        "the store in {} is damaged ({source}); move the directory away and start again: this \
+         board then takes its share anew from its neighbours",
+        .path.display()
+    )]
+    Damaged {
+        /// The store's directory.
+        path: PathBuf,
+        /// The error from fjall.
+        source: fjall::Error,
+    },
+}
+
+impl OpenError {
+    /// Returns whether the board must restart, which repairs the store. A running board cannot
+    /// retract what it has reported about its data.
+    pub fn needs_restart(&self) -> bool {
+        matches!(self, OpenError::FellBack(_) | OpenError::Unreadable { .. })
+    }
+}
+
+/// An open database, which is closed on drop. All borrows of it must have ended by then.
+pub(super) struct Db {
+    path: PathBuf,
+    database: Database,
+    pub items: Keyspace,
+    pub metas: Keyspace,
+    rows: OnceLock<Keyspace>,
+    /// On opening, the journal was found damaged or part of the data was discarded.
+    pub is_newly_damaged: bool,
+}
+
+impl Db {
+    /// Opens a database, or creates it if there is none.
+    ///
+    /// # Errors
+    /// [`OpenError`]; nothing was changed unless it is `Damaged`.
+    pub fn open_database(path: &Path, database_path: &Path) -> Result<Self, OpenError> {
+        let fail = |error| database_error(path, error);
+        let database = Database::builder(database_path)
+            .cache_size(CACHE_BYTES)
+            .worker_threads(1)
+            .max_cached_files(Some(FILES_MAX))
+            .max_journaling_size(JOURNALS_BYTES_MAX)
+            // Every batch sets its own durability.
+            .manual_journal_persist(true)
+            .open()
+            .map_err(fail)?;
+        let db = Db {
+            items: database
+                .keyspace("items", || options(MEMTABLE_BYTES))
+                .map_err(fail)?,
+            metas: database
+                .keyspace("metas", || options(METAS_MEMTABLE_BYTES))
+                .map_err(fail)?,
+            rows: OnceLock::new(),
+            database,
+            path: path.to_owned(),
+            is_newly_damaged: false,
+        };
+        if db.database.keyspace_exists(ROWS) {
+            db.make_rows().map_err(fail)?;
+        }
+        Ok(db)
+    }
+
+    /// Returns the keyspace of the rows, if it was ever created.
+    pub fn rows(&self) -> Option<&Keyspace> {
+        self.rows.get()
+    }
+
+    /// Returns the keyspace of the rows, creating it if needed.
+    pub fn make_rows(&self) -> fjall::Result<&Keyspace> {
+        if let Some(rows) = self.rows.get() {
+            return Ok(rows);
+        }
+        let rows = self
+            .database
+            .keyspace(ROWS, || options(ROWS_MEMTABLE_BYTES))?;
+        Ok(self.rows.get_or_init(|| rows))
+    }
+
+    fn keyspaces(&self) -> impl Iterator<Item = &Keyspace> {
+        [&self.metas, &self.items].into_iter().chain(self.rows())
+    }
+
+    /// Returns the highest sequence number that has reached a table.
+    pub fn persisted_seqno(&self) -> Option<u64> {
+        let highest = |keyspace: &Keyspace| keyspace.tree.get_highest_persisted_seqno();
+        self.keyspaces().filter_map(highest).max()
+    }
+
+    /// Writes the marker that records that items are stored here.
+    pub fn mark_used(&self) -> io::Result<()> {
+        let file = self.path.join(USED);
+        match file.exists() {
+            true => Ok(()),
+            false => crate::datadir::write_atomically(&file, b""),
+        }
+    }
+
+    /// Creates or removes the marker that records that other boards hold replicas.
+    pub fn mark_others(&self, has_replicas: bool) -> io::Result<()> {
+        let file = self.path.join(OTHERS);
+        match (has_replicas, file.exists()) {
+            (true, false) => crate::datadir::write_atomically(&file, b""),
+            (false, true) => fs::remove_file(&file),
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns whether the `others` marker exists.
+    pub fn has_others(&self) -> bool {
+        self.path.join(OTHERS).exists()
+    }
+
+    /// Returns a batch that is on stable storage once its commit has returned.
+    pub fn batch(&self) -> fjall::OwnedWriteBatch {
+        self.database
+            .batch()
+            .durability(Some(PersistMode::SyncData))
+    }
+
+    /// Fails if an earlier write failed, including a flush by the worker.
+    pub fn check(&self) -> fjall::Result<()> {
+        self.database.persist(PersistMode::Buffer)
+    }
+
+    /// Lets the worker catch up before fjall would wait for it.
+    pub fn wait_for_worker(&self) -> fjall::Result<()> {
+        let lags = |keyspace: &Keyspace| keyspace.sealed_memtable_count() >= SEALED_MEMTABLES_MAX;
+        while self.keyspaces().any(lags) {
+            self.check()?;
+            thread::sleep(SEALED_MEMTABLES_PAUSE);
+        }
+        Ok(())
+    }
+
+    /// Reads everything and returns the first error, if any.
+    pub fn find_unreadable(&self) -> Option<fjall::Error> {
+        let mut all = self.keyspaces().flat_map(Keyspace::iter);
+        all.find_map(|guard| guard.into_inner().err())
+    }
+
+    /// Returns the disk space used by the store's files, counted in blocks. fjall's own figure
+    /// omits the active journal, which is all there is on a new board.
+    pub fn disk_bytes(&self) -> u64 {
+        allocated_bytes(&self.path)
+    }
+
+    /// Reads a meta.
+    pub fn meta(&self, name: &str) -> fjall::Result<Option<fjall::Slice>> {
+        self.metas.get(name)
+    }
+
+    /// Loads the persisted hash tree.
+    pub fn tree(&self) -> fjall::Result<Tree> {
+        let mut tree = Tree::default();
+        for guard in self.metas.prefix(format::CELL_PREFIX) {
+            let (name, bytes) = guard.into_inner()?;
+            if let Some((cell, digest)) = format::decode_cell(&name, &bytes) {
+                tree.set(cell, digest);
+            }
+        }
+        Ok(tree)
+    }
+
+    /// Computes the hash tree from all readable records. Needed for a store that has no tree, or
+    /// whose tree includes unreadable records.
+    pub fn scan_tree(&self) -> Tree {
+        let mut tree = Tree::default();
+        for guard in self.items.iter() {
+            let Ok((key, bytes)) = guard.into_inner() else {
+                break;
+            };
+            let key = std::str::from_utf8(&key)
+                .ok()
+                .and_then(|k| Key::new(k).ok());
+            let head = format::decode_head(&bytes).ok();
+            if let (Some(key), Some(head)) = (key, head) {
+                tree.replace(&key, None, Some(head.version));
+            }
+        }
+        tree
+    }
+
+    /// Replaces the persisted hash tree with this one.
+    pub fn write_tree(&self, tree: &Tree) -> fjall::Result<()> {
+        let present = self.tree()?;
+        let cells = (0..=u16::MAX).map(Cell);
+        let changed: Vec<Cell> = cells
+            .filter(|cell| present.cell(*cell) != tree.cell(*cell))
+            .collect();
+        for cells in changed.chunks(TREE_BATCH) {
+            let mut batch = self.batch();
+            for cell in cells {
+                self.write_cell(&mut batch, *cell, tree.cell(*cell));
+            }
+            batch.commit()?;
+        }
+        Ok(())
+    }
+
+    /// Adds the update of a cell's digest to a batch.
+    pub fn write_cell(&self, batch: &mut fjall::OwnedWriteBatch, cell: Cell, digest: u128) {
+        let name = format::cell_name(cell);
+        match digest {
+            0 => batch.remove(&self.metas, name),
+            _ => batch.insert(&self.metas, name, digest.to_be_bytes()),
+        }
+    }
+
+    /// Counts live items and tombstones by reading every record, up to the first unreadable block.
+    /// Needed for a store whose counts are lost.
+    pub fn count(&self) -> (u64, u64) {
+        let (mut items, mut tombstones) = (0, 0);
+        for guard in self.items.iter() {
+            let Ok(bytes) = guard.value() else {
+                break;
+            };
+            match format::decode_head(&bytes) {
+                Ok(head) if head.tombstone => tombstones += 1,
+                _ => items += 1,
+            }
+        }
+        (items, tombstones)
+    }
+}
+
+fn options(memtable_bytes: u64) -> KeyspaceCreateOptions {
+    let tables = Leveled::default().with_table_target_size(TABLE_BYTES);
+    let options = KeyspaceCreateOptions::default().max_memtable_size(memtable_bytes);
+    options.compaction_strategy(Arc::new(tables))
+}
+
+/// Returns the allocated bytes of everything below a directory. Files that vanish during the scan
+/// count as zero: the worker removes tables and journals concurrently.
+fn allocated_bytes(directory: &Path) -> u64 {
+    let mut bytes = 0;
+    let mut pending = vec![directory.to_owned()];
+    while let Some(directory) = pending.pop() {
+        let entries = fs::read_dir(directory).into_iter().flatten();
+        for entry in entries.filter_map(Result::ok) {
+            let Ok(metadata) = entry.metadata() else {
+                continue;
+            };
+            if entry.file_name() == RESERVE {
+                continue;
+            }
+            bytes += metadata.blocks() * BLOCK_BYTES;
+            if metadata.is_dir() {
+                pending.push(entry.path());
+            }
+        }
+    }
+    bytes
+}
+
+/// Durably records that the store is damaged, and why.
+pub(super) fn record_damage(path: &Path, reason: &str) -> io::Result<()> {
+    crate::datadir::write_atomically(&path.join(DAMAGE), reason.as_bytes())
+}
+
+pub(super) fn io_error(path: &Path, error: io::Error) -> OpenError {
+    match error.kind() {
+        ErrorKind::ReadOnlyFilesystem => OpenError::ReadOnlyMedium(path.to_owned()),
+        _ => OpenError::Io {
+            path: path.to_owned(),
+            source: error,
+        },
+    }
+}
+
+pub(super) fn database_error(path: &Path, error: fjall::Error) -> OpenError {
+    match error {
+        fjall::Error::Locked => OpenError::InUse(path.to_owned()),
+        fjall::Error::Io(error) | fjall::Error::Storage(fjall::LsmError::Io(error))
+            if !is_content_error(&error) =>
+        {
+            io_error(path, error)
+        }
+        source => OpenError::Damaged {
+            path: path.to_owned(),
+            source,
+        },
+    }
+}
+
+/// Returns whether the error concerns a file's contents and not the device: the file is missing or
+/// too short (a seek before its start is `InvalidInput`).
+fn is_content_error(error: &io::Error) -> bool {
+    use ErrorKind::{InvalidData, InvalidInput, NotFound, UnexpectedEof};
+    [InvalidData, InvalidInput, NotFound, UnexpectedEof].contains(&error.kind())
+}
+
+/// Returns whether the error means that the disk is full.
+pub(super) fn is_full(error: &fjall::Error) -> bool {
+    match error {
+        fjall::Error::Io(error) | fjall::Error::Storage(fjall::LsmError::Io(error)) => {
+            matches!(
+                error.kind(),
+                ErrorKind::StorageFull | ErrorKind::QuotaExceeded
+            )
+        }
+        _ => false,
+    }
+}
+
+// Released names, kept for programs that use them.
+impl OpenError {
+    #[doc(hidden)]
+    pub fn asks_for_new_start(&self) -> bool {
+        self.needs_restart()
+    }
+}

@@ -1,0 +1,68 @@
+//! The authenticated sender of a request, or the reason why the request is refused.
+//!
+//! The checks in `caller` and `guard` produce these values; `route` passes them to the handlers.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use roundel_base::access::Caller;
+
+use super::exchange::{Request, Seal, Transport};
+
+/// A sender that passed the authentication checks.
+#[derive(Clone, Debug)]
+pub(super) struct Principal {
+    pub(super) caller: Caller,
+    /// Signs the response for a caller that holds the cluster key.
+    pub(super) seal: Option<Arc<Seal>>,
+    /// Whether the client waits for the response. Otherwise the response is posted to it.
+    pub(super) waits: bool,
+    /// The client's address.
+    pub(super) from: IpAddr,
+}
+
+/// The refusal of a request.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Refusal {
+    /// The HTTP status; 401 is JSON-RPC's -32002.
+    pub(super) status: u16,
+    /// The cause and the remedy, for the user.
+    pub(super) reason: String,
+}
+
+/// Refuses a request with that status and reason.
+pub(super) fn refuse<T>(status: u16, reason: impl Into<String>) -> Result<T, Refusal> {
+    Err(Refusal {
+        status,
+        reason: reason.into(),
+    })
+}
+
+/// Returns whether a request comes from a process on this board: from loopback, or from the very
+/// address that it was sent to.
+pub(super) fn is_local(request: &Request) -> bool {
+    let local = request.local.ip().to_canonical();
+    match request.transport {
+        Transport::Tcp | Transport::Zmq => {
+            let from = request.from.ip().to_canonical();
+            from.is_loopback() || from == local
+        }
+        Transport::Udp => is_own_datagram(request.from.ip(), local),
+    }
+}
+
+/// Returns whether nobody on the LAN can read a request: it came over TLS or from this board.
+pub(super) fn is_confidential(request: &Request) -> bool {
+    request.secure || is_local(request)
+}
+
+/// Returns whether a datagram comes from this board.
+///
+/// The sender of a datagram chooses its source address. Linux drops datagrams from other machines
+/// whose source is 127.0.0.0/8, `::1` or an IPv4 address of this machine. Any other IPv6 source
+/// proves nothing, and neither does an IPv4-mapped address.
+///
+/// Source: `fib_validate_source` and `ip6_rcv_core` of Linux; RFC 4291 §2.5.3.
+fn is_own_datagram(from: IpAddr, local: IpAddr) -> bool {
+    from.is_loopback() || (from.is_ipv4() && from == local)
+}

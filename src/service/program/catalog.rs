@@ -1,0 +1,302 @@
+//! The catalog: the program's definitions in parsed form.
+//!
+//! A definition is replicated and stored as the JSON that [`super::define`] writes. It is parsed
+//! when the program changes, not for each call.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::sync::{Arc, OnceLock};
+
+use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
+
+use roundel_base::access::Scope;
+use roundel_base::program::{Kind, Namespace, On, Program, Split};
+use roundel_proto::schedule::zone;
+use roundel_script::Realm;
+
+/// The name of the definition that holds the ring's time zone.
+pub(super) const ZONE: &str = "zone";
+
+/// A method in JavaScript.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct Script {
+    pub(super) name: Arc<str>,
+    pub(super) code: Arc<str>,
+    /// The time limit of a run, in milliseconds.
+    pub(super) timeout: u64,
+    /// Whether several runs may execute at once.
+    #[serde(default, skip_serializing_if = "is_false")]
+    pub(super) parallel: bool,
+    /// The scope that a caller needs.
+    pub(super) scope: Scope,
+    /// The scope of a run regardless of its caller; `None` to use the caller's.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) grant: Option<Scope>,
+    #[serde(default, skip_serializing_if = "is_false")]
+    pub(super) paused: bool,
+    /// Identifies the compiled code by the definition's name and version.
+    #[serde(skip)]
+    pub(super) realm: Option<Realm>,
+}
+
+/// A timer or a trigger.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(super) struct Rule {
+    pub(super) name: Arc<str>,
+    /// The timer's duration in milliseconds.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) duration: Option<u64>,
+    /// The time of day at which the timer fires.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) at: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) zone: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) weekdays: Option<Vec<String>>,
+    #[serde(rename = "loop", default, skip_serializing_if = "is_false")]
+    pub(super) again: bool,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) prefix: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) event: Option<String>,
+    #[serde(default, skip_serializing_if = "is_false")]
+    pub(super) sweep: bool,
+    /// The trigger runs for every change of a key, not only the newest.
+    #[serde(default, skip_serializing_if = "is_false")]
+    pub(super) each: bool,
+    /// The trigger also runs when the lease of a key expires.
+    #[serde(default, skip_serializing_if = "is_false")]
+    pub(super) expired: bool,
+    /// The method to call; `None` to run only the rule's routes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) method: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) params: Option<Box<RawValue>>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) dest: Option<String>,
+    #[serde(default, skip_serializing_if = "is_false")]
+    pub(super) retry: bool,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) split: Option<String>,
+    #[serde(default, skip_serializing_if = "is_false")]
+    pub(super) paused: bool,
+}
+
+impl Rule {
+    /// Returns the boards on which the rule runs, or `None` if its `dest` is invalid.
+    pub(super) fn on(&self) -> Option<On> {
+        match self.dest.as_deref() {
+            None | Some("?") => Some(On::One),
+            Some("*" | "all") => Some(On::Each),
+            Some(id) => id.parse().ok().map(On::Board),
+        }
+    }
+
+    pub(super) fn split(&self) -> Option<Split> {
+        match self.split.as_deref() {
+            None | Some("both") => Some(Split::Both),
+            Some("majority") => Some(Split::Majority),
+            Some("lock") => Some(Split::Lock),
+            Some(_) => None,
+        }
+    }
+}
+
+/// A route: a call that follows a method, a rule or an event.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct Route {
+    pub(super) name: Arc<str>,
+    pub(super) src: String,
+    /// `[cluster.][node.]method`.
+    pub(super) dest: String,
+    /// `pipe` or `event`. An event route's failure is only logged, and its result is discarded.
+    #[serde(rename = "type", default, skip_serializing_if = "Option::is_none")]
+    pub(super) kind: Option<String>,
+    /// The condition, a JavaScript expression.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) cond: Option<String>,
+    /// A JavaScript expression for each parameter, by name.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) params: Option<BTreeMap<String, String>>,
+    /// The order in which the routes of a source run. Unlike a version, it survives a pause.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub(super) rank: u64,
+    #[serde(default, skip_serializing_if = "is_false")]
+    pub(super) paused: bool,
+}
+
+impl Route {
+    pub(super) fn is_event(&self) -> bool {
+        self.kind.as_deref() == Some("event")
+    }
+}
+
+/// An alternative name for a method, with default parameters.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct Alias {
+    pub(super) name: Arc<str>,
+    pub(super) method: String,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) defaults: Option<Box<RawValue>>,
+    #[serde(default, skip_serializing_if = "is_false")]
+    pub(super) paused: bool,
+}
+
+/// A device that scripts may access.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Device {
+    /// The device's name.
+    pub name: Arc<str>,
+    /// The device's base URL.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub url: Option<String>,
+    /// The USN of a UPnP device, whose address is found by discovery.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub usn: Option<String>,
+    /// The only host that may answer for `usn`. Older releases ignore it, and it is never shown.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub address: Option<IpAddr>,
+    /// Headers sent with each request. They may contain secrets.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub headers: BTreeMap<String, String>,
+    #[serde(default, skip_serializing_if = "is_false")]
+    pub(super) paused: bool,
+    /// The account for Digest or Basic authentication. It comes with `password`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub user: Option<String>,
+    /// The password of `user`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub password: Option<String>,
+    /// The only certificate to accept, in the format of
+    /// [`fingerprint`](super::device::fingerprint).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub certificate: Option<String>,
+}
+
+/// The time zone of the ring.
+#[derive(Serialize, Deserialize)]
+pub(super) struct RingZone {
+    pub(super) zone: String,
+}
+
+/// Returns the ring's time zone as the owner wrote it.
+pub(super) fn ring_zone(program: &Program) -> Option<String> {
+    let (definition, _) = program.get(Namespace::Setting, ZONE)?;
+    Some(read::<RingZone>(&definition.text)?.zone)
+}
+
+/// All definitions that are not paused.
+#[derive(Debug, Default)]
+pub(super) struct Catalog {
+    pub(super) scripts: BTreeMap<Arc<str>, Arc<Script>>,
+    pub(super) rules: BTreeMap<Arc<str>, Arc<Rule>>,
+    pub(super) aliases: BTreeMap<Arc<str>, Arc<Alias>>,
+    /// The routes of each source, in the order in which they were set.
+    pub(super) routes: BTreeMap<String, Vec<Arc<Route>>>,
+    pub(super) devices: BTreeMap<Arc<str>, Arc<Device>>,
+    /// The key prefixes that triggers watch.
+    pub(super) prefixes: Vec<String>,
+    /// The prefixes of triggers that run for every change.
+    each_prefixes: Vec<String>,
+    /// The events that triggers or routes subscribe to.
+    pub(super) events: Vec<String>,
+    /// Names of the definitions that older boards cannot read; computed on first use.
+    pub(super) needing_protocol_5: OnceLock<Vec<String>>,
+    /// The POSIX rule of the ring's time zone.
+    pub(super) zone: Option<Arc<str>>,
+    /// Definitions that refer to an undefined name, with that name; computed on first use.
+    pub(super) unresolved: OnceLock<Vec<(String, String)>>,
+}
+
+impl Catalog {
+    /// Parses a program. A definition that cannot be parsed is from a later release, and is
+    /// skipped.
+    pub(super) fn read(program: &Program) -> Self {
+        let mut catalog = Catalog::default();
+        for (_, definition, version) in program.definitions() {
+            let text = definition.text.as_str();
+            match definition.kind {
+                Kind::Method => {
+                    if let Some(mut script) = read::<Script>(text).filter(|it| !it.paused) {
+                        script.realm = Some(Realm(format!("{} {version}", script.name)));
+                        catalog
+                            .scripts
+                            .insert(script.name.clone(), Arc::new(script));
+                    }
+                }
+                Kind::Timer | Kind::Trigger => {
+                    if let Some(rule) = read::<Rule>(text).filter(|it| !it.paused) {
+                        catalog.prefixes.extend(rule.prefix.clone());
+                        let each = rule.prefix.clone().filter(|_| rule.each);
+                        catalog.each_prefixes.extend(each);
+                        catalog.events.extend(rule.event.clone());
+                        catalog.rules.insert(rule.name.clone(), Arc::new(rule));
+                    }
+                }
+                Kind::Route => {
+                    if let Some(route) = read::<Route>(text).filter(|it| !it.paused) {
+                        catalog.events.push(route.src.clone());
+                        let routes = catalog.routes.entry(route.src.clone()).or_default();
+                        let index = routes.partition_point(|it| it.rank <= route.rank);
+                        routes.insert(index, Arc::new(route));
+                    }
+                }
+                Kind::Alias => {
+                    if let Some(alias) = read::<Alias>(text).filter(|it| !it.paused) {
+                        catalog.aliases.insert(alias.name.clone(), Arc::new(alias));
+                    }
+                }
+                Kind::Zone => catalog.zone = ring_zone(program).map(|it| zone::rule(&it).into()),
+                Kind::Device => {
+                    if let Some(device) = read::<Device>(text).filter(|it| !it.paused) {
+                        catalog
+                            .devices
+                            .insert(device.name.clone(), Arc::new(device));
+                    }
+                }
+            }
+        }
+        catalog
+    }
+
+    /// Returns whether a trigger watches this key.
+    pub(super) fn is_watched(&self, key: &str) -> bool {
+        let mut prefixes = self.prefixes.iter();
+        prefixes.any(|prefix| key.starts_with(prefix.as_str()))
+    }
+
+    /// Returns whether a trigger needs every value of this key.
+    pub(super) fn needs_every_value(&self, key: &str) -> bool {
+        let mut prefixes = self.each_prefixes.iter();
+        prefixes.any(|prefix| key.starts_with(prefix.as_str()))
+    }
+}
+
+pub(super) fn read<'a, T: Deserialize<'a>>(text: &'a str) -> Option<T> {
+    serde_json::from_str(text).ok()
+}
+
+fn is_zero(value: &u64) -> bool {
+    *value == 0
+}
+
+fn is_false(value: &bool) -> bool {
+    !value
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn script_is_written_as_it_was_read() {
+        let head = r#"{"name":"a","code":"\"b\"","timeout":1,"scope":"#;
+        for tail in [r#""read"}"#, r#""write","grant":"admin"}"#] {
+            let text = format!("{head}{tail}");
+            let script: Script = read(&text).unwrap();
+            assert_eq!(serde_json::to_string(&script).unwrap(), text);
+        }
+        assert!(read::<Script>(&format!(r#"{head}"root"}}"#)).is_none());
+    }
+}

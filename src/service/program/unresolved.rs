@@ -1,0 +1,101 @@
+//! Finds definitions that refer to an undefined name: a misspelt method, or one that was removed.
+//!
+//! Such definitions are accepted, since a program may be defined in any order. Without this check,
+//! a route would never run and never fail, and a daily timer would be reported only after three
+//! days.
+
+use roundel_base::call::HealthProblem;
+use roundel_base::endpoint::Name;
+use roundel_base::program::{Kind, Namespace, Program};
+use roundel_proto::program::new_feature;
+
+use super::catalog::{Alias, Route, Rule, read};
+use super::define::{Draft, RouteTarget};
+use crate::journal::EVENTS;
+use crate::{Backend, Service};
+
+impl<B: Backend> Service<B> {
+    /// Returns a problem that lists the active definitions with undefined names, if there are any.
+    pub(crate) fn names_unknown(&self) -> Option<HealthProblem> {
+        let catalog = self.catalog()?;
+        let unresolved = catalog.unresolved.get_or_init(|| {
+            let program = self.env().program.borrow().clone();
+            let unresolved = program.definitions().filter_map(|(slot, it, _)| {
+                Some((
+                    slot.name.clone(),
+                    self.first_unresolved(&program, it.kind, &it.text)?,
+                ))
+            });
+            unresolved.collect()
+        });
+        (!unresolved.is_empty()).then(|| HealthProblem::NamesUnknown(unresolved.clone()))
+    }
+
+    /// Returns a problem that lists the definitions which the `outdated` boards, lacking protocol
+    /// 5, cannot read.
+    pub(crate) fn definitions_unreadable(&self, outdated: &[Name]) -> Option<HealthProblem> {
+        let catalog = self.catalog().filter(|_| !outdated.is_empty())?;
+        let definitions = catalog.needing_protocol_5.get_or_init(|| {
+            let program = self.env().program.borrow().clone();
+            let new = program
+                .definitions()
+                .filter(|(_, it, _)| new_feature(it).is_some());
+            new.map(|(slot, ..)| slot.name.clone()).collect()
+        });
+        (!definitions.is_empty()).then(|| HealthProblem::DefinitionsUnreadable {
+            boards: outdated.iter().map(Name::to_string).collect(),
+            definitions: definitions.clone(),
+        })
+    }
+
+    /// Returns the warning for a new definition that names an unknown method or has a suspicious
+    /// zone.
+    pub(super) fn warning(&self, draft: &Draft) -> Option<String> {
+        let program = self.env().program.borrow().clone();
+        let zone_warning = super::schedule::warning(draft.kind, &draft.text, &program);
+        let Some(name) = self.first_unresolved(&program, draft.kind, &draft.text) else {
+            return zone_warning;
+        };
+        let hint = self.nearest(&name);
+        let hint = hint.map_or(String::new(), |known| format!("; did you mean '{known}'?"));
+        let zone_warning = zone_warning.map_or(String::new(), |warning| format!("{warning}; and "));
+        Some(format!(
+            "{zone_warning}this does nothing until '{name}' is defined{hint}"
+        ))
+    }
+
+    /// Returns the first undefined name in a definition. A paused definition has none.
+    fn first_unresolved(&self, program: &Program, kind: Kind, text: &str) -> Option<String> {
+        let is = |name: &str, kinds: &[Kind]| {
+            let found = program.get(Namespace::Named, name);
+            found.is_some_and(|(it, _)| kinds.contains(&it.kind))
+        };
+        let uncallable = |name: String, kinds: &[Kind]| {
+            (self.table().find(&name).is_none() && !is(&name, kinds)).then_some(name)
+        };
+        let name = match kind {
+            Kind::Timer | Kind::Trigger => {
+                let rule = read::<Rule>(text).filter(|it| !it.paused)?;
+                uncallable(rule.method?, &[Kind::Method, Kind::Alias])
+            }
+            Kind::Alias => {
+                let alias = read::<Alias>(text).filter(|it| !it.paused)?;
+                uncallable(alias.method, &[Kind::Method])
+            }
+            Kind::Route => {
+                let Route { src, dest, .. } = read::<Route>(text).filter(|it| !it.paused)?;
+                // Routes follow a method by its canonical name, whichever name it was called by.
+                let source_exists = self.table().find(&src).is_some_and(|it| it.name == src)
+                    || is(&src, &[Kind::Method, Kind::Timer, Kind::Trigger])
+                    || EVENTS.contains(&src.as_str());
+                let target = RouteTarget::parse(&dest, &self.env().cluster_name).ok()?;
+                match source_exists {
+                    true => uncallable(target.method, &[Kind::Method, Kind::Alias]),
+                    false => Some(src),
+                }
+            }
+            Kind::Method | Kind::Device | Kind::Zone => None,
+        };
+        name.map(|name| name.chars().take(64).collect())
+    }
+}

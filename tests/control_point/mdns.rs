@@ -1,0 +1,65 @@
+//! Phones have no UPnP and find boards and their page by mDNS names. A third-party mDNS client
+//! looks those up here.
+
+use roundel_test_support::lab::Lab;
+use roundel_test_support::lab::node::Node;
+use roundel_test_support::wait;
+
+use crate::ROUNDEL;
+use crate::client::{TIMEOUT, installed, script};
+
+#[test]
+fn mdns_resolves_each_board_and_the_ring_name() {
+    let lab = Lab::new(ROUNDEL, "cp-name", 3);
+    for name in ["n1", "n2"] {
+        let path = lab.directory().join(format!("{name}.toml"));
+        std::fs::write(path, "mdns = true\n").expect("the lab's directory is there");
+    }
+    let nodes = [0, 1].map(|at| Node::start(&lab, at));
+    let ids = nodes.each_ref().map(|node| node.id.clone());
+    let check = || nodes[0].sees_ring(&ids).and(nodes[1].sees_ring(&ids));
+    wait::until("a ring of two", TIMEOUT, check);
+    let phone = lab.board(2);
+    let from = phone.address().to_string();
+    let lookup = |name: &str| {
+        let script = script("name.py");
+        phone.output(&installed("venv/bin/python"), &[&script, &from, name])
+    };
+    // The board with the lower id answers for the ring.
+    let responder = usize::from(ids[1] < ids[0]);
+    wait::until("the ring's name is told", TIMEOUT, || {
+        let output = lookup("n1");
+        let line = output
+            .lines()
+            .find_map(|it| it.strip_prefix("host roundel.local. "));
+        match line.map(str::to_owned) {
+            Some(at) if at.starts_with(&lab.board(responder).address().to_string()) => Ok(()),
+            _ => Err(output),
+        }
+    });
+    for (number, node) in nodes.iter().enumerate() {
+        let name = format!("n{}", number + 1);
+        let (output, address) = (lookup(&name), lab.board(number).address());
+        println!("{output}");
+        assert!(
+            output.contains(&format!("host {name}.local. {address}")),
+            "{output}"
+        );
+        let page = format!("http://{}/presentation at {name}.local.", node.endpoint());
+        assert!(output.contains(&page), "{page} in {output}");
+    }
+    // A browser uses port 80 when the URL has no port.
+    let at = lab.board(responder).address();
+    let resolve = format!("roundel.local:80:{at},roundel.local:38400:{at}");
+    let (first, second) = resolve.split_once(',').expect("two");
+    let page = [
+        "-sSL",
+        "--resolve",
+        first,
+        "--resolve",
+        second,
+        "http://roundel.local/",
+    ];
+    let output = phone.output("curl", &page);
+    assert!(output.contains("<title>"), "{output}");
+}

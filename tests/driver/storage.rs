@@ -1,0 +1,144 @@
+//! A board's persistent state, in memory: items, metas, keyring and boot count.
+//!
+//! A batch is applied atomically. The driver decides when, and thereby when it becomes durable.
+
+use std::collections::BTreeMap;
+use std::ops::Bound;
+
+use bytes::Bytes;
+use roundel_base::item::{Head, Item, Key, Record, Value};
+use roundel_base::owner::Credential;
+use roundel_base::store::{Batch, Change, ItemFilter, Load, Loaded, Outcome};
+use roundel_base::version::Stamp;
+use roundel_proto::keyring::StoredKeyring;
+
+use super::listing::{heads, page, rows, tree};
+
+/// The contents of one SD card.
+#[derive(Clone, Default)]
+pub struct MemoryStore {
+    pub items: BTreeMap<Key, Record>,
+    pub metas: BTreeMap<&'static str, Bytes>,
+    pub rows: BTreeMap<Bytes, Bytes>,
+    pub high_water: Option<Stamp>,
+    /// Number of starts so far.
+    pub boot: u64,
+    pub keyring: Option<StoredKeyring>,
+    /// The credential of the board's owner.
+    pub owner: Option<Credential>,
+}
+
+impl MemoryStore {
+    pub fn load(&self, load: Load) -> Loaded {
+        match load {
+            Load::Item(key) => Loaded::Item(self.items.get(&key).cloned()),
+            Load::Head(key) => Loaded::Head(self.items.get(&key).map(|it| Head::of(it, 0))),
+            Load::Page {
+                after,
+                prefix,
+                which: filter,
+                items_max,
+                bytes_max,
+            } => {
+                let items = self
+                    .matching(after, &prefix, &filter)
+                    .map(|(key, record)| Item {
+                        key: key.clone(),
+                        record: record.clone(),
+                    });
+                page(items, items_max, bytes_max)
+            }
+            Load::Heads {
+                after,
+                prefix,
+                which: filter,
+                items_max,
+                whole_max,
+            } => {
+                let matching = self.matching(after, &prefix, &filter);
+                let all = matching.map(|(key, record)| (key.clone(), Head::of(record, whole_max)));
+                heads(all, items_max)
+            }
+            Load::Tree => {
+                let records = self.items.iter();
+                tree(records.map(|(key, record)| (key, record.version, record.value.is_none())))
+            }
+            Load::Rows { after, bytes_max } => rows(&self.rows, after, bytes_max),
+        }
+    }
+
+    fn matching<'a>(
+        &'a self,
+        after: Option<Key>,
+        prefix: &'a str,
+        filter: &'a ItemFilter,
+    ) -> impl Iterator<Item = (&'a Key, &'a Record)> {
+        let from = after.map_or(Bound::Unbounded, Bound::Excluded);
+        let rest = self.items.range((from, Bound::Unbounded));
+        rest.filter(move |(key, record)| {
+            key.as_str().starts_with(prefix) && filter.wants(key, record.value.is_none())
+        })
+    }
+
+    pub fn commit(&mut self, batch: Batch) -> Vec<Outcome> {
+        self.high_water = self.high_water.max(batch.high_water);
+        let changes = batch.changes.into_iter();
+        changes.map(|change| self.apply(change)).collect()
+    }
+
+    fn apply(&mut self, change: Change) -> Outcome {
+        match change {
+            Change::Merge(Item { key, record }) => match self.items.get(&key) {
+                Some(stored) if stored.version > record.version => {
+                    return Outcome::Newer(stored.version);
+                }
+                _ => drop(self.items.insert(key, record)),
+            },
+            Change::Drop { key, version } => {
+                let stored = self.items.get(&key);
+                if stored.is_some_and(|stored| stored.version == version) {
+                    self.items.remove(&key);
+                }
+            }
+            Change::Meta { name, value } => match value {
+                Some(value) => drop(self.metas.insert(name, value)),
+                None => drop(self.metas.remove(name)),
+            },
+            Change::Row { name, value } => match value {
+                Some(value) => drop(self.rows.insert(name, value)),
+                None => drop(self.rows.remove(&name)),
+            },
+            Change::ClearRows => self.rows.clear(),
+        }
+        Outcome::Stored
+    }
+
+    /// The metas in the form in which an opened store reports them.
+    pub fn stored_metas(&self) -> Vec<(String, Bytes)> {
+        let metas = self.metas.iter();
+        metas
+            .map(|(name, value)| ((*name).to_owned(), value.clone()))
+            .collect()
+    }
+
+    /// Total size of the values in the result of a load.
+    pub fn value_bytes(loaded: &Loaded) -> usize {
+        let bytes = |value: &Option<Value>| value.as_ref().map_or(0, |it| it.bytes().len());
+        match loaded {
+            Loaded::Item(record) => record.as_ref().map_or(0, |it| bytes(&it.value)),
+            Loaded::Page { items, .. } => items.iter().map(|it| bytes(&it.record.value)).sum(),
+            Loaded::Heads { heads, .. } => heads.iter().map(|(_, it)| bytes(&it.value)).sum(),
+            Loaded::Head(_) | Loaded::Tree { .. } | Loaded::Rows { .. } => 0,
+        }
+    }
+
+    /// Total size of the values that a batch writes.
+    pub fn bytes_written(batch: &Batch) -> usize {
+        let bytes = batch.changes.iter().map(|change| match change {
+            Change::Merge(item) => item.bytes(),
+            Change::Row { value, .. } => value.as_ref().map_or(0, Bytes::len),
+            Change::Drop { .. } | Change::Meta { .. } | Change::ClearRows => 0,
+        });
+        bytes.sum()
+    }
+}

@@ -1,0 +1,511 @@
+//! The access control matrix. Every kind of caller tries every method and path over every route to
+//! a real board, and the results are compared with the tables below. Anything that they do not
+//! grant must be refused.
+//!
+//! Each method is called with a parameter that does not exist. An authorised caller gets a
+//! parameter error, so nothing is executed. Any other caller gets only the authorisation error.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::{Read, Write};
+use std::net::{IpAddr, SocketAddr, TcpStream, UdpSocket};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use roundel::base::access::Scope;
+use roundel::security::hex;
+use roundel::security::key::ClusterKey;
+use roundel::security::rnd1::Carriage;
+use roundel::security::rnd1::client::{ClientSession, Sent};
+use roundel::security::token::Token;
+use roundel::service::method::Table;
+use roundel_test_support::lab::netns::Agent;
+use roundel_test_support::lab::{Lab, ring};
+use roundel_test_support::wait;
+use serde_json::{Value, json};
+
+use crate::ROUNDEL;
+use crate::keys::give_key;
+
+/// The scope granted to each caller (rows) on each route (columns). `strict` is a board configured
+/// with `loopback = "read"`, as behind a proxy. `-` means that the whole request is refused.
+const GRANTS: &str = "
+caller          board  strict  lan    lan-tls  board-udp  strict-udp  lan-udp
+nobody          admin  read    read   read     admin      read        read
+token-read      read   read    -      read     read       read        -
+token-write     write  write   -      write    write      write       -
+token-admin     admin  admin   -      admin    admin      admin       -
+key             admin  admin   admin  admin    admin      admin       admin
+other-key       -      -       -      -        -          -           -
+owner           admin  admin   read   admin    admin      admin       read
+foreign-host    -      -       -      -        -          -           -
+foreign-origin  -      -       -      -        -          -           -
+";
+/// The same for a private ring. `public` allows no method, and every document except `/metrics`.
+const GRANTS_PRIVATE: &str = "
+caller          board  strict  lan    lan-tls  board-udp  strict-udp  lan-udp
+nobody          admin  read    public public   admin      read        public
+token-read      read   read    -      read     read       read        -
+token-write     write  write   -      write    write      write       -
+token-admin     admin  admin   -      admin    admin      admin       -
+key             admin  admin   public admin    admin      admin       public
+other-key       -      -       -      -        -          -           -
+owner           admin  admin   public admin    admin      admin       public
+foreign-host    -      -       -      -        -          -           -
+foreign-origin  -      -       -      -        -          -           -
+";
+
+/// The scope that each method requires.
+const NEEDS: [(Scope, &str); 3] = [
+    (
+        Scope::Read,
+        "get list_items scan_items get_key_state get_ring_fingers find_ring_successor \
+         find_ring_predecessor echo get_node_events get_node_config get_node_state \
+         get_node_stats get_cluster_state get_network_state get_peers get_messages \
+         watch_items get_strong_state get_registry",
+    ),
+    (
+        Scope::Write,
+        "put remove whisper shout log_message transact take_lock renew_lease end_lease \
+         post_job get_script_log set_delay remove_delay get_delays set_registry remove_registry",
+    ),
+    (
+        Scope::Admin,
+        "accept_node refuse_node ask_to_join make_join_code enter_join_code confirm_cluster \
+         rotate_key revoke_node set_private \
+         join_ring leave_ring stabilize_ring init_ring_fingers fix_ring_fingers ring_notify \
+         remove_node begin_update write_update finish_update pass_message \
+         set_method remove_method set_timer remove_timer set_trigger remove_trigger set_route \
+         remove_route set_alias remove_alias set_device remove_device set_program get_program \
+         export_program",
+    ),
+];
+/// Methods that run only over a connection that cannot be eavesdropped on.
+const SECRET: [&str; 3] = ["make_join_code", "enter_join_code", "export_program"];
+/// Documents that any caller with a valid Host header may read.
+const DOCUMENTS: [&str; 6] = [
+    "/description.xml",
+    "/healthz",
+    "/metrics",
+    "/rnd1",
+    "/presentation",
+    "/presentation/session",
+];
+const OWNER_CODE: &str = "/presentation/owner-code";
+const PASSWORD: &str = "a long password";
+const UNAUTHORIZED: i64 = -32002;
+/// Counter that gives each session a unique id.
+static SESSIONS: AtomicU64 = AtomicU64::new(0);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Transport {
+    Tcp,
+    Tls,
+    Udp,
+}
+
+/// A route to a board: its column in the tables, its transport and its address.
+struct Route {
+    column: &'static str,
+    transport: Transport,
+    to: SocketAddr,
+}
+
+/// A request without its body.
+#[derive(Clone)]
+struct Head {
+    method: &'static str,
+    target: String,
+    host: String,
+    fields: Vec<(&'static str, String)>,
+}
+
+impl Head {
+    fn text(&self, length: usize) -> String {
+        let Head {
+            method,
+            target,
+            host,
+            fields,
+        } = self;
+        let fields = fields
+            .iter()
+            .map(|(name, value)| format!("{name}: {value}\r\n"));
+        format!(
+            "{method} {target} HTTP/1.1\r\nHost: {host}\r\nContent-Type: application/json\r\n\
+             Connection: close\r\nContent-Length: {length}\r\n{}\r\n",
+            fields.collect::<String>()
+        )
+    }
+}
+
+/// Sends a request from a namespace and returns the whole response, header and body.
+fn send(from: &Agent, route: &Route, head: &Head, body: &str) -> String {
+    let (transport, to, head, body) = (route.transport, route.to, head.clone(), body.to_owned());
+    from.run(move || match transport {
+        Transport::Tcp => {
+            let mut stream = TcpStream::connect(to).expect("the board listens");
+            let time = Some(Duration::from_secs(20));
+            stream.set_read_timeout(time).expect("a time is set");
+            let text = head.text(body.len()) + &body;
+            stream
+                .write_all(text.as_bytes())
+                .expect("it takes a request");
+            let mut answer = Vec::new();
+            stream.read_to_end(&mut answer).expect("it answers");
+            String::from_utf8_lossy(&answer).into_owned()
+        }
+        Transport::Tls => {
+            let mut curl = std::process::Command::new("curl");
+            curl.args([
+                "-sik",
+                "--max-time",
+                "20",
+                "-X",
+                head.method,
+                "--data-binary",
+                &body,
+            ]);
+            curl.args(["-H", "Content-Type: application/json"]);
+            curl.args(["-H", &format!("Host: {}", head.host)]);
+            for (name, value) in &head.fields {
+                curl.args(["-H", &format!("{name}: {value}")]);
+            }
+            let output = curl.arg(format!("https://{to}{}", head.target)).output();
+            let output = output.expect("curl runs; ./tests/run installs it");
+            String::from_utf8_lossy(&output.stdout).into_owned()
+        }
+        Transport::Udp => {
+            let any: SocketAddr = match to {
+                SocketAddr::V4(_) => "0.0.0.0:0".parse().expect("an address"),
+                SocketAddr::V6(_) => "[::]:0".parse().expect("an address"),
+            };
+            let socket = UdpSocket::bind(any).expect("a socket");
+            let time = Some(Duration::from_millis(400));
+            socket.set_read_timeout(time).expect("a time is set");
+            // Pad the request: a board sends an unauthenticated client no more bytes than it
+            // received.
+            let mut head = head;
+            head.fields.push(("X-Room", "x".repeat(700)));
+            let text = head.text(body.len()) + &body;
+            let mut answer = vec![0; 65_536];
+            for _ in 0..20 {
+                socket.send_to(text.as_bytes(), to).expect("it is sent");
+                if let Ok(length) = socket.recv(&mut answer) {
+                    return String::from_utf8_lossy(&answer[..length]).into_owned();
+                }
+                // Responses are rate limited, so retry.
+            }
+            panic!("{to} answers no datagram to {}", head.target)
+        }
+    })
+}
+
+fn status_and_body(answer: &str) -> (u16, &str) {
+    let (head, body) = answer.split_once("\r\n\r\n").unwrap_or((answer, ""));
+    let status = head.split(' ').nth(1).and_then(|it| it.parse().ok());
+    (
+        status.unwrap_or_else(|| panic!("no answer: {answer:?}")),
+        body,
+    )
+}
+
+/// One kind of caller on one route.
+struct Caller<'a> {
+    name: &'a str,
+    from: &'a Agent,
+    route: &'a Route,
+    cookie: &'a str,
+    session: Option<ClientSession>,
+}
+
+fn key(name: &str) -> ClusterKey {
+    ClusterKey::new(0, [if name == "key" { 1 } else { 2 }; 32])
+}
+
+impl Caller<'_> {
+    fn head(&self, method: &'static str, target: &str) -> Head {
+        let host = match self.name {
+            "foreign-host" => format!("evil.local:{}", self.route.to.port()),
+            // A datagram does not reveal which of the board's addresses it was sent to.
+            _ if self.route.transport == Transport::Udp => {
+                format!("localhost:{}", self.route.to.port())
+            }
+            _ => self.route.to.to_string(),
+        };
+        let mut fields = Vec::new();
+        let token = |scope| Token::new(&key("key"), [7; 8], scope, None).to_text();
+        match self.name.strip_prefix("token-").and_then(Scope::from_word) {
+            Some(scope) => fields.push(("Authorization", format!("Bearer {}", token(scope)))),
+            None if self.name == "owner" => fields.push(("Cookie", self.cookie.to_owned())),
+            None if self.name == "foreign-origin" => {
+                fields.push(("Origin", "http://elsewhere.example".to_owned()));
+            }
+            None => {}
+        }
+        Head {
+            method,
+            target: target.to_owned(),
+            host,
+            fields,
+        }
+    }
+
+    /// Begins a signed session, with this ring's cluster key or a different one.
+    fn begin_session(&mut self) {
+        let head = self.head("GET", "/rnd1");
+        let answer = send(self.from, self.route, &head, "");
+        let challenge: Value =
+            serde_json::from_str(status_and_body(&answer).1).expect("a challenge");
+        let text = |name: &str| match challenge[name].as_str() {
+            Some(text) => text.to_owned(),
+            None => panic!("{} by {}: {answer}", self.name, self.route.column),
+        };
+        let session = ClientSession::new(
+            &key(self.name),
+            hex::decode(&text("to")).expect("an id"),
+            challenge["boot"].as_u64().expect("a number"),
+            hex::decode(&text("nonce")).expect("a challenge"),
+            SESSIONS
+                .fetch_add(1, Ordering::Relaxed)
+                .to_be_bytes()
+                .repeat(2)
+                .try_into()
+                .expect("16"),
+        );
+        self.session = Some(session);
+    }
+
+    fn request(&mut self, method: &'static str, target: &str, body: &str) -> (u16, String) {
+        let mut head = self.head(method, target);
+        if let Some(session) = &mut self.session {
+            let sent = Sent {
+                carriage: match self.route.transport {
+                    Transport::Udp => Carriage::Httpu,
+                    Transport::Tcp | Transport::Tls => Carriage::Http,
+                },
+                method,
+                target,
+                host: &head.host.clone(),
+                content_type: "application/json",
+            };
+            let authorization = session.sign(&sent, body.as_bytes()).to_string();
+            head.fields.push(("Authorization", authorization));
+        }
+        let answer = send(self.from, self.route, &head, body);
+        let (status, body) = status_and_body(&answer);
+        (status, body.to_owned())
+    }
+
+    /// Returns those of `methods` that the caller may call.
+    fn allowed<'m>(&mut self, methods: &[&'m str]) -> BTreeSet<&'m str> {
+        let request = |(id, method): (usize, &&str)| {
+            let params = json!({"no-such": 1});
+            json!({"jsonrpc": "2.0", "id": id, "method": method, "params": params})
+        };
+        let requests: Vec<Value> = methods.iter().enumerate().map(request).collect();
+        // A datagram has room for only one response.
+        let documents: Vec<Value> = match self.route.transport {
+            Transport::Udp => requests,
+            Transport::Tcp | Transport::Tls => requests
+                .chunks(roundel::base::limit::BATCH_MAX)
+                .map(Value::from)
+                .collect(),
+        };
+        let mut allowed = BTreeSet::new();
+        for document in documents {
+            let (_, body) = self.request("POST", "/rpc", &document.to_string());
+            let answers = match serde_json::from_str(&body) {
+                Ok(Value::Array(answers)) => answers,
+                Ok(answer) => vec![answer],
+                Err(error) => panic!("{}: {error}: {body:?}", self.name),
+            };
+            for answer in answers {
+                // If the whole request is refused, no response carries an id.
+                let code = answer["error"]["code"].as_i64();
+                if let Some(id) = answer["id"].as_u64()
+                    && code != Some(UNAUTHORIZED)
+                {
+                    allowed.insert(methods[id as usize]);
+                }
+            }
+        }
+        allowed
+    }
+}
+
+/// Parses a table such as [`GRANTS`] into each caller's scope per column.
+fn grants(table: &'static str) -> Vec<(&'static str, BTreeMap<&'static str, &'static str>)> {
+    let mut lines = table.trim().lines().map(str::split_whitespace);
+    let columns: Vec<&str> = lines.next().expect("a head").skip(1).collect();
+    let line = |mut words: std::str::SplitWhitespace<'static>| {
+        let caller = words.next().expect("a caller");
+        let cells = columns.iter().copied().zip(words);
+        (caller, cells.collect())
+    };
+    lines.map(line).collect()
+}
+
+/// Posts the owner's form input to the page, from the board itself.
+fn post(from: &Agent, to: SocketAddr, target: &str, secrets: &Value) -> String {
+    let route = Route {
+        column: "",
+        transport: Transport::Tcp,
+        to,
+    };
+    let head = Head {
+        method: "POST",
+        target: target.to_owned(),
+        host: to.to_string(),
+        fields: vec![],
+    };
+    send(from, &route, &head, &secrets.to_string())
+}
+
+/// Returns the session cookie that a response sets.
+fn cookie(answer: String) -> Result<String, String> {
+    let cookie = answer.lines().find_map(|line| {
+        let (name, value) = line.split_once(": ")?;
+        let is_cookie = name.eq_ignore_ascii_case("set-cookie");
+        is_cookie.then(|| value.split(';').next().unwrap_or_default().to_owned())
+    });
+    cookie.ok_or(answer)
+}
+
+/// Claims the ring at its first board. Returns the owner's session cookie for each of the two
+/// boards.
+fn claim_ring(lab: &Lab, at: SocketAddr) -> [String; 2] {
+    let agents = [0, 1].map(|board| lab.board(board).agent());
+    let code = post(agents[0], at, OWNER_CODE, &json!({}));
+    let code: Value = serde_json::from_str(status_and_body(&code).1).expect("a code");
+    let claim = json!({"code": code["code"], "password": PASSWORD});
+    let first = cookie(post(agents[0], at, "/presentation/claim", &claim));
+    let second = wait::until("the other knows", Duration::from_secs(10), || {
+        let password = json!({"password": PASSWORD});
+        cookie(post(agents[1], at, "/presentation/login", &password))
+    });
+    [first.expect("it is claimed"), second]
+}
+
+/// Returns every route, each with the index of the host that it starts from.
+fn routes(lab: &Lab, port: u16) -> Vec<(usize, Route)> {
+    use Transport::{Tcp, Tls, Udp};
+    let own = |board: usize| -> [IpAddr; 2] {
+        let v6 = format!("fd77::{}", board + 1).parse().expect("an address");
+        [lab.board(board).address().into(), v6]
+    };
+    let [first, second] = [own(0), own(1)];
+    let here: [IpAddr; 2] = ["127.0.0.1", "::1"].map(|it| it.parse().expect("an address"));
+    let routes: [(usize, &'static str, Transport, &[IpAddr]); 11] = [
+        (0, "board", Tcp, &here),
+        (0, "board", Tcp, &first),
+        (1, "strict", Tcp, &here),
+        (1, "strict", Tcp, &second),
+        (2, "lan", Tcp, &first),
+        (2, "lan-tls", Tls, &first),
+        (0, "board-udp", Udp, &here),
+        (0, "board-udp", Udp, &first[..1]),
+        // A source address that is the board's own IPv6 address proves nothing.
+        (0, "lan-udp", Udp, &first[1..]),
+        (1, "strict-udp", Udp, &here),
+        (2, "lan-udp", Udp, &first),
+    ];
+    let each = routes
+        .into_iter()
+        .flat_map(|(from, column, transport, to)| {
+            let to = to.iter().map(move |ip| SocketAddr::new(*ip, port));
+            to.map(move |to| {
+                (
+                    from,
+                    Route {
+                        column,
+                        transport,
+                        to,
+                    },
+                )
+            })
+        });
+    each.collect()
+}
+
+/// Tries every method and document. Returns the number of checks and the differences from the
+/// table.
+fn compare(
+    caller: &mut Caller<'_>,
+    cell: &str,
+    needs: &BTreeMap<&str, Scope>,
+) -> (usize, Vec<String>) {
+    let (route, granted) = (caller.route, Scope::from_word(cell));
+    let is_secret = |name: &&str| SECRET.contains(name);
+    let (secret, plain): (Vec<&str>, Vec<&str>) = needs.keys().partition(|name| is_secret(name));
+    let mut allowed = caller.allowed(&plain);
+    allowed.extend(caller.allowed(&secret));
+    let is_private = route.transport == Transport::Tls || !route.column.starts_with("lan");
+    let expected = needs.iter().filter(|(name, needed)| {
+        (is_private || !is_secret(name)) && granted.is_some_and(|granted| **needed <= granted)
+    });
+    let expected: BTreeSet<&str> = expected.map(|(name, _)| *name).collect();
+    let mut wrong = Vec::new();
+    if allowed != expected {
+        let (more, less) = (&allowed - &expected, &expected - &allowed);
+        wrong.push(format!("may {more:?}, may not {less:?}"));
+    }
+    for target in DOCUMENTS {
+        let (status, _) = caller.request("GET", target, "");
+        // A document too large for a datagram gets 413, but only after authorisation.
+        if matches!(status, 200 | 413)
+            != (granted.is_some() || cell == "public" && target != "/metrics")
+        {
+            wrong.push(format!("{status} for {target}"));
+        }
+    }
+    let (status, _) = caller.request("POST", OWNER_CODE, "{}");
+    let is_here = route.transport == Transport::Tcp && route.column != "lan";
+    if (status == 200) != (is_here && granted == Some(Scope::Admin)) {
+        wrong.push(format!("{status} for {OWNER_CODE}"));
+    }
+    (needs.len() + DOCUMENTS.len() + 1, wrong)
+}
+
+#[test]
+fn access_matches_table_for_every_caller_and_route() {
+    let needs = NEEDS.iter().flat_map(|(scope, names)| {
+        let names = names.split_whitespace();
+        names.map(|name| (name, *scope))
+    });
+    let needs: BTreeMap<&str, Scope> = needs.collect();
+    let table = Table::standard();
+    let known: BTreeSet<&str> = table.methods().iter().map(|method| method.name).collect();
+    let named: BTreeSet<&str> = needs.keys().copied().collect();
+    assert_eq!(known, named, "the table names every method");
+    let lab = Lab::new(ROUNDEL, "table", 3);
+    (0..2).for_each(|board| give_key(&lab, board, 1));
+    std::fs::write(lab.directory().join("n2.toml"), "loopback = \"read\"\n").expect("room");
+    let nodes = ring::form(&lab, 0..2);
+    let port = nodes[0].endpoint().port();
+    let cookies = claim_ring(&lab, SocketAddr::from(([127, 0, 0, 1], port)));
+    let routes = routes(&lab, port);
+    let (mut cells, mut wrong) = (0, Vec::new());
+    let rows = [(false, GRANTS), (true, GRANTS_PRIVATE)].into_iter();
+    for (on, (name, grants)) in rows.flat_map(|(on, it)| std::iter::repeat(on).zip(grants(it))) {
+        let set = nodes[0].call("set_private", json!({"on": on}));
+        assert_eq!(set.expect("the ring is keyed")["waiting"], json!([]));
+        for (from, route) in &routes {
+            let mut caller = Caller {
+                name,
+                from: lab.board(*from).agent(),
+                route,
+                cookie: &cookies[usize::from(*from == 1)],
+                session: None,
+            };
+            if name.ends_with("key") {
+                caller.begin_session();
+            }
+            let (checked, differs) = compare(&mut caller, grants[route.column], &needs);
+            cells += checked;
+            let place = format!("private {on}: {name} by {} at {}", route.column, route.to);
+            wrong.extend(differs.into_iter().map(|it| format!("{place}: {it}")));
+        }
+    }
+    println!("{cells} cells");
+    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+}

@@ -1,0 +1,85 @@
+//! Boards that advertise a wrong address, or cannot be reached at all.
+
+use roundel_base::call::HealthProblem;
+
+use crate::driver::World;
+use crate::{SECOND, problems};
+
+#[test]
+fn boards_are_reached_at_their_real_address_whatever_they_advertise() {
+    for (count, elsewhere) in [(2, 1), (2, 2), (3, 3)] {
+        let mut world = World::new(count);
+        for (node, advertised) in world
+            .nodes
+            .iter_mut()
+            .zip(["127.0.0.1:38400", "[fe80::7]:38400"])
+        {
+            node.advertised = Some(advertised.parse().unwrap());
+        }
+        for node in world.nodes.iter_mut().skip(elsewhere) {
+            node.advertised = None;
+        }
+        world.start_all();
+        let all: Vec<usize> = (0..count).collect();
+        world.converge(&all, SECOND * 6);
+        drop(world.put(0, "k", "v").unwrap());
+        world.run_for(SECOND * 40);
+        for at in all.iter().copied() {
+            let overview = world.overview(at);
+            assert!(
+                overview.members.iter().all(|member| member.alive),
+                "{count}, at {at}"
+            );
+            assert_eq!(world.get(at, "k").unwrap(), "\"v\"");
+        }
+        // The same holds after a restart, although routes are not persisted.
+        world.kill(0);
+        world.start(0);
+        world.announce(0);
+        world.converge(&all, SECOND * 20);
+    }
+}
+
+/// If it were admitted, every write would wait for its replicas and fail.
+#[test]
+fn unreachable_board_is_not_admitted_and_reports_why() {
+    for first in [0, 1] {
+        let mut world = World::new(2);
+        world.nodes[1].firewalled = true;
+        world.start(first);
+        world.run_for(SECOND * 3);
+        drop(world.put(first, "before", "v").unwrap());
+        world.start(1 - first);
+        for _ in 0..4 {
+            world.run_for(SECOND * 10);
+            world.announce(1);
+        }
+        for at in [0, 1] {
+            drop(world.put(at, &format!("own{at}"), "v").unwrap());
+            let overview = world.overview(at);
+            assert_eq!(overview.members.len(), 1, "{first}, at {at}");
+        }
+        let (inside, outside) = (problems(&mut world, 0), problems(&mut world, 1));
+        let there = world.nodes[1].endpoint;
+        let is_unreached = |it: &HealthProblem| matches!(it, HealthProblem::Unreached { endpoint, .. } if *endpoint == there);
+        assert!(inside.iter().any(is_unreached), "{first}: {inside:?}");
+        // Of two rings, the one with the higher id requests the merge.
+        let [one, other] = [0, 1].map(|at| world.overview(at).cluster.unwrap().id);
+        let has_requested = other > one;
+        let why = "cannot reach this board at 10.0.0.2:38400";
+        let is_refused =
+            |it: &HealthProblem| matches!(it, HealthProblem::NotAdmitted(it) if it.contains(why));
+        assert_eq!(outside.iter().any(is_refused), has_requested, "{outside:?}");
+        world.nodes[1].firewalled = false;
+        world.announce(1);
+        world.converge(&[0, 1], SECOND * 10);
+        assert_eq!(world.get(0, "own1").unwrap(), "\"v\"");
+        assert_eq!(world.get(1, "own0").unwrap(), "\"v\"");
+        world.run_for(SECOND * 61);
+        let left = [problems(&mut world, 0), problems(&mut world, 1)].concat();
+        assert!(
+            !left.iter().any(|it| is_unreached(it) || is_refused(it)),
+            "{left:?}"
+        );
+    }
+}
