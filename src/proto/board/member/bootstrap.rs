@@ -5,6 +5,7 @@ use super::*;
 
 /// Prefix of a ring id that loses every merge, because the lower id survives.
 const YIELDING_ID_PREFIX: [u8; 8] = [0xff; 8];
+/// A board founds a ring after this long without a hint of a lower id.
 const FOUND_DELAY: Duration = Duration::from_millis(300);
 /// Time to wait for a discovered board with a lower id that neither founds a ring nor replies.
 const LOWER_ID_TIMEOUT: Duration = Duration::from_secs(3);
