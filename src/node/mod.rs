@@ -77,7 +77,7 @@ pub use process::run;
 
 use failure::system;
 use members::{MdnsElection, Members};
-use part::Parts as Beside;
+use part::Parts as OptionalParts;
 use process::Process;
 use signal::Signals;
 use start::Start;
@@ -305,7 +305,7 @@ impl Node {
             handle: &handle,
             directory: start.directory.path(),
         };
-        let optional = Beside::start(dependencies, channels)?;
+        let optional = OptionalParts::start(dependencies, channels)?;
         let (notices_in, notices) = mpsc::channel(NOTICES_WAITING);
         let mdns = config.mdns.then(|| {
             mdns::start(mdns::Settings {

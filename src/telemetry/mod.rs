@@ -63,7 +63,7 @@ impl Counter {
         head(page, "counter", name, self.help);
         for ([a, b], count) in shown {
             writeln!(page, "{name}{{{first}=\"{a}\",{second}=\"{b}\"}} {count}")
-                .expect("a String takes all that is written");
+                .expect("writing to a String cannot fail");
         }
     }
 }
@@ -71,7 +71,7 @@ impl Counter {
 /// Appends the HELP and TYPE lines of a metric.
 pub fn head(page: &mut String, kind: &str, name: &str, help: &str) {
     writeln!(page, "# HELP {name} {help}\n# TYPE {name} {kind}")
-        .expect("a String takes all that is written");
+        .expect("writing to a String cannot fail");
 }
 
 /// Renders this module's counters in the Prometheus text format.
@@ -84,12 +84,12 @@ pub fn render() -> String {
     let name = "roundel_http_connections_refused_total";
     let help = "Connections turned away: too many of one source, or in all.";
     head(&mut page, "counter", name, help);
-    writeln!(page, "{name} {refused}").expect("a String takes all that is written");
+    writeln!(page, "{name} {refused}").expect("writing to a String cannot fail");
     let skipped = ZRE_SKIPPED.load(Ordering::Relaxed);
     let name = "roundel_zre_messages_skipped_total";
     let help = "Unknown or malformed messages of ZRE peers.";
     head(&mut page, "counter", name, help);
-    writeln!(page, "{name} {skipped}").expect("a String takes all that is written");
+    writeln!(page, "{name} {skipped}").expect("writing to a String cannot fail");
     page
 }
 

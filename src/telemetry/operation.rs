@@ -117,7 +117,7 @@ impl Operations {
         super::head(&mut page, "counter", "roundel_operations_total", help);
         let mut line = |text: std::fmt::Arguments<'_>| {
             page.write_fmt(text)
-                .expect("a String takes all that is written");
+                .expect("writing to a String cannot fail");
         };
         for operation in Operation::ALL {
             for (outcome, counts) in [("ok", &self.done), ("error", &self.failed)] {

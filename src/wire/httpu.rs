@@ -226,11 +226,11 @@ fn emit(line: &str, headers: &Headers, body: &[u8]) -> Vec<u8> {
     let mut head = format!("{line}\r\n");
     for (name, value) in &headers.0 {
         if !name.eq_ignore_ascii_case("content-length") {
-            write!(head, "{name}: {value}\r\n").expect("a String takes all that is written");
+            write!(head, "{name}: {value}\r\n").expect("writing to a String cannot fail");
         }
     }
     write!(head, "Content-Length: {}\r\n\r\n", body.len())
-        .expect("a String takes all that is written");
+        .expect("writing to a String cannot fail");
     let mut bytes = head.into_bytes();
     bytes.extend_from_slice(body);
     bytes

@@ -100,13 +100,13 @@ impl Call {
         let mut out = envelope_start();
         let (service, action) = (&self.service, &self.action);
         write!(out, "<u:{action}Response xmlns:u=\"{service}\">")
-            .expect("a String takes all that is written");
+            .expect("writing to a String cannot fail");
         for (name, value) in arguments {
-            write!(out, "\n<{name}>").expect("a String takes all that is written");
+            write!(out, "\n<{name}>").expect("writing to a String cannot fail");
             push_text(&mut out, value).map_err(|character| Unwritable { name, character })?;
-            write!(out, "</{name}>").expect("a String takes all that is written");
+            write!(out, "</{name}>").expect("writing to a String cannot fail");
         }
-        write!(out, "\n</u:{action}Response>").expect("a String takes all that is written");
+        write!(out, "\n</u:{action}Response>").expect("writing to a String cannot fail");
         out.push_str(ENVELOPE_END);
         Ok(out)
     }
@@ -121,7 +121,7 @@ pub fn fault(code: u16, description: &str) -> String {
         "<s:Fault><faultcode>s:Client</faultcode><faultstring>UPnPError</faultstring><detail>\
          <UPnPError xmlns=\"{CONTROL}\"><errorCode>{code}</errorCode><errorDescription>"
     )
-    .expect("a String takes all that is written");
+    .expect("writing to a String cannot fail");
     for c in description.chars() {
         // Drop the character rather than fail the fault.
         let _ = push_text(&mut out, c.encode_utf8(&mut [0; 4]));

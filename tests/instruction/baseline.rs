@@ -55,7 +55,7 @@ impl Baseline {
              compiler = \"{compiler}\"\nvalgrind = \"{valgrind}\"\n\n[instructions]\n"
         );
         for (name, count) in &self.instructions {
-            writeln!(text, "{name} = {count}").expect("a String takes all that is written");
+            writeln!(text, "{name} = {count}").expect("writing to a String cannot fail");
         }
         text
     }

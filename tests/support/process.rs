@@ -117,23 +117,23 @@ impl Process {
 
     /// Sends a signal.
     pub fn signal(&self, signal: Signal) {
-        kill(self.pid(), signal).expect("it is our child");
+        kill(self.pid(), signal).expect("the process is our child");
     }
 
     /// Kills the process, as a power cut would, and waits for its end.
     pub fn kill(&mut self) {
-        self.child.kill().expect("it is our child");
+        self.child.kill().expect("the process is our child");
         self.wait();
     }
 
     /// Waits without a deadline for a process that is known to be ending.
     pub fn wait(&mut self) -> ExitStatus {
-        self.child.wait().expect("it is our child")
+        self.child.wait().expect("the process is our child")
     }
 
     /// The exit status, or `None` while the process runs.
     pub fn exit_status(&mut self) -> Option<ExitStatus> {
-        self.child.try_wait().expect("it is our child")
+        self.child.try_wait().expect("the process is our child")
     }
 
     /// Whether the process is still running.

@@ -386,19 +386,22 @@ impl Group {
     /// When an invariant is broken.
     pub fn check_invariants(&self) {
         let (start, end) = (self.log.start().end, self.log.end());
-        assert!(start.place <= self.commit_index, "what is gone was decided");
+        assert!(
+            start.place <= self.commit_index,
+            "only committed entries are compacted"
+        );
         assert!(
             self.commit_index <= end.place,
-            "what is decided is in the log"
+            "committed entries are in the log"
         );
         assert!(
             end.ballot <= self.promised,
-            "entries are of promised ballots"
+            "no entry has a ballot above the promised one"
         );
         let is_own = self.promised.board == self.me;
         assert!(
             is_own || matches!(self.role, Role::Follower),
-            "one leads by its own ballot"
+            "a leader's ballot is its own"
         );
     }
 
@@ -426,7 +429,10 @@ impl Group {
     }
 
     fn truncate(&mut self, index: u64) {
-        assert!(index >= self.commit_index, "what is decided stays");
+        assert!(
+            index >= self.commit_index,
+            "committed entries are never truncated"
+        );
         self.log.cut(index);
         self.writes.write(Write::Cut(self.log.end()));
     }

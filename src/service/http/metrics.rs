@@ -278,5 +278,5 @@ fn write_metric(page: &mut String, kind: &str, name: &str, help: &str, value: u6
 }
 
 fn write_line(page: &mut String, text: std::fmt::Arguments<'_>) {
-    writeln!(page, "{text}").expect("a String takes all that is written");
+    writeln!(page, "{text}").expect("writing to a String cannot fail");
 }

@@ -232,7 +232,7 @@ impl Table {
                 "| `{}`{get} | {} | {params} | `{}` | {} |",
                 method.name, method.scope, method.result, method.doc
             )
-            .expect("a String takes all that is written");
+            .expect("writing to a String cannot fail");
         }
         page.replace("\"|\"", "\"\\|\"")
     }

@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use serde_json::value::RawValue;
-use serde_json::{Value as Tree, json};
+use serde_json::{Value as Json, json};
 
 use roundel_base::call::{Call, Consistency, Reply};
 use roundel_base::id::Id;
@@ -33,7 +33,7 @@ use crate::{Backend, Failure, Service};
 const LEAVING_TIME: Duration = Duration::from_millis(500);
 
 /// Converts a value for a script's event. Bytes become a base64 string.
-fn value_to_json(value: &Value) -> Option<Tree> {
+fn value_to_json(value: &Value) -> Option<Json> {
     use base64::Engine;
     match value {
         Value::Json(json) => serde_json::from_slice(json).ok(),
@@ -246,7 +246,7 @@ impl<B: Backend> Service<B> {
             && budgets.has_reserve(now, &format!("{name} devices"))
     }
 
-    async fn call_rule_method(&self, rule: &Rule, event: &Tree, context: &CallContext) -> Outcome {
+    async fn call_rule_method(&self, rule: &Rule, event: &Json, context: &CallContext) -> Outcome {
         let Some(method) = &rule.method else {
             let event = RawValue::from_string(event.to_string());
             return Ok(event.unwrap_or_else(|_| RawValue::NULL.to_owned()));
@@ -277,7 +277,7 @@ impl<B: Backend> Service<B> {
     }
 
     /// Builds the event object that tells a script why it runs.
-    async fn build_event(&self, rule: &Rule, firing: &Firing) -> Tree {
+    async fn build_event(&self, rule: &Rule, firing: &Firing) -> Json {
         let name = public_name(rule);
         let mut event = json!({"cause": RunCause::from(&firing.cause), "name": name});
         if let Some((key, version)) = firing.cause.key() {
@@ -310,7 +310,7 @@ impl<B: Backend> Service<B> {
     }
 
     /// Reads a key's value, at least as new as the version `since` that caused the firing.
-    async fn read_at_least(&self, key: &Key, since: Version) -> Option<(Tree, Version)> {
+    async fn read_at_least(&self, key: &Key, since: Version) -> Option<(Json, Version)> {
         for consistency in [Consistency::One, Consistency::Quorum] {
             let key = key.clone();
             let found = self.board.call(Call::Get { key, consistency }).await;
@@ -364,7 +364,7 @@ impl<B: Backend> Service<B> {
         event: &str,
         board: Option<Id>,
         hops: u8,
-        payload: Tree,
+        payload: Json,
         source: Option<Source>,
     ) {
         let raised = Call::Raised {

@@ -195,7 +195,7 @@ fn write_row(page: &mut String, overview: &Overview, member: &MemberView) {
     .expect(WRITES);
 }
 
-const WRITES: &str = "a String takes all that is written";
+const WRITES: &str = "writing to a String cannot fail";
 
 /// Escapes the characters that are special in HTML.
 fn escaped(text: &str) -> Cow<'_, str> {

@@ -256,7 +256,7 @@ fn write_message(text: &mut String, name: &str, data: Outcome) {
     if let Ok(data) = data {
         // This JSON has no line breaks, so it fits one data line.
         write!(text, "event: {name}\ndata: {}\n\n", data.get())
-            .expect("a String takes all that is written");
+            .expect("writing to a String cannot fail");
     }
 }
 

@@ -34,7 +34,7 @@ pub(super) fn push(out: &mut String, stamps: &Stamps) {
     out.push_str(r#","vts":{"#);
     for (index, (id, number)) in stamps.iter().enumerate() {
         let comma = if index > 0 { "," } else { "" };
-        write!(out, r#"{comma}"{id}":{number}"#).expect("a String takes all that is written");
+        write!(out, r#"{comma}"{id}":{number}"#).expect("writing to a String cannot fail");
     }
     out.push('}');
 }

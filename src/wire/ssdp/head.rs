@@ -253,7 +253,7 @@ impl Writer {
     /// Adds a field that [`Field`] does not list.
     pub fn line(&mut self, name: &str, value: impl Display) {
         use std::fmt::Write;
-        write!(self.0, "{name}: {value}\r\n").expect("a String takes all");
+        write!(self.0, "{name}: {value}\r\n").expect("writing to a String cannot fail");
     }
 
     /// Appends the empty line and returns the bytes.

@@ -44,10 +44,10 @@ pub fn run_with_input(program: &str, arguments: &[&str], input: &str) {
     child
         .stdin
         .take()
-        .expect("it is piped")
+        .expect("standard input is a pipe")
         .write_all(input.as_bytes())
-        .expect("it reads");
-    let output = child.wait_with_output().expect("it ends");
+        .expect("the child reads its input");
+    let output = child.wait_with_output().expect("the child exits");
     let errors = String::from_utf8_lossy(&output.stderr);
     assert!(
         output.status.success(),
@@ -139,7 +139,7 @@ impl Agent {
         let job = Box::new(move || {
             let _ = done.send(job());
         });
-        let jobs = self.jobs.as_ref().expect("it is there until it is dropped");
+        let jobs = self.jobs.as_ref().expect("the sender lives until the drop");
         jobs.send(job).expect("the agent's thread lives");
         result
     }

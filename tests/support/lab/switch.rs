@@ -76,7 +76,8 @@ pub fn open_port(name: &str) -> OwnedFd {
     )
     .expect("root may read frames");
     bind(port.as_raw_fd(), &address).expect("the interface is there");
-    setsockopt(&port, sockopt::RcvBufForce, &(4 << 20)).expect("root may");
+    setsockopt(&port, sockopt::RcvBufForce, &(4 << 20))
+        .expect("root may configure its own namespace");
     let interval = TimeVal::milliseconds(POLL_INTERVAL_MS);
     setsockopt(&port, sockopt::ReceiveTimeout, &interval).expect("it is not zero");
     port
@@ -115,10 +116,7 @@ impl Switch {
 
     /// Returns the counters so far.
     pub fn counts(&self) -> FrameCounts {
-        *self
-            .counts
-            .lock()
-            .expect("the forwarder does not panic with it")
+        *self.counts.lock().expect("the lock is not poisoned")
     }
 }
 
@@ -254,6 +252,6 @@ impl Forwarder {
     }
 
     fn count(&self, change: impl FnOnce(&mut FrameCounts)) {
-        change(&mut self.counts.lock().expect("nobody panics with it"));
+        change(&mut self.counts.lock().expect("the lock is not poisoned"));
     }
 }

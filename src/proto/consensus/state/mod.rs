@@ -539,12 +539,15 @@ impl State {
         let bytes: usize = self.items.iter().map(|(key, item)| item.bytes(key)).sum();
         assert_eq!(self.bytes, bytes, "each byte is counted once");
         for (key, item) in &self.items {
-            assert!(!self.is_ordinary(key), "{key} is both");
+            assert!(
+                !self.is_ordinary(key),
+                "{key} is both a strong and an ordinary key"
+            );
             let lease = item.lease.map(|lease| self.leases.get(&lease));
             let knows_it = |lease: Option<&Lease>| lease.is_some_and(|it| it.keys.contains(key));
             assert!(
                 lease.is_none_or(knows_it),
-                "{key} goes with a lease that is over"
+                "{key} is bound to a lease that has ended"
             );
         }
         let tied = self
@@ -553,7 +556,7 @@ impl State {
             .filter(|item| item.lease.is_some())
             .count();
         let listed: usize = self.leases.values().map(|lease| lease.keys.len()).sum();
-        assert_eq!(tied, listed, "a lease names keys that are gone");
+        assert_eq!(tied, listed, "a lease lists keys that were removed");
     }
 }
 

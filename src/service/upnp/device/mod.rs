@@ -293,7 +293,7 @@ pub fn markdown(methods: &Table) -> String {
                 action.method,
                 action.doc.or(method).unwrap_or_default(),
             )
-            .expect("a String takes all that is written");
+            .expect("writing to a String cannot fail");
         }
     }
     page

@@ -278,7 +278,7 @@ pub(super) fn push_string(out: &mut String, text: &str) {
 
 /// Appends a comma, a name and a number.
 pub(super) fn push_number(out: &mut String, name: &str, number: u64) {
-    write!(out, r#","{name}":{number}"#).expect("a String takes all that is written");
+    write!(out, r#","{name}":{number}"#).expect("writing to a String cannot fail");
 }
 
 /// The raw members of a request, before validation.
