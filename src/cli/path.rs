@@ -62,17 +62,35 @@ pub(super) fn expand_home(path: &mut PathBuf) -> Result<(), Failure> {
 /// Reads the bytes of a configuration file.
 ///
 /// # Errors
-/// Any I/O error from opening or reading the file.
+/// As for [`read_at_most`], or the file cannot be opened.
 pub(super) fn read_config(path: &Path) -> io::Result<Vec<u8>> {
+    read_at_most(File::open(path)?, CONFIG_BYTES_MAX)
+}
+
+/// Reads all of `input`.
+///
+/// # Errors
+/// Any I/O error, and `FileTooLarge` if it has more than `bytes_max` bytes.
+pub(super) fn read_at_most(input: impl Read, bytes_max: u64) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
-    let file = File::open(path)?;
-    file.take(CONFIG_BYTES_MAX).read_to_end(&mut bytes)?;
+    input.take(bytes_max + 1).read_to_end(&mut bytes)?;
+    if bytes.len() as u64 > bytes_max {
+        let reason = format!("it is larger than {bytes_max} bytes");
+        return Err(io::Error::new(io::ErrorKind::FileTooLarge, reason));
+    }
     Ok(bytes)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn input_past_the_limit_is_refused_and_not_truncated() {
+        assert_eq!(read_at_most(&b"1234"[..], 4).unwrap(), b"1234");
+        let error = read_at_most(&b"12345"[..], 4).unwrap_err();
+        assert_eq!(error.to_string(), "it is larger than 4 bytes");
+    }
 
     #[test]
     fn data_dir_is_system_then_xdg_then_home() {

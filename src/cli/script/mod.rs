@@ -19,6 +19,7 @@ use super::client::rpc::{Client, Route};
 use super::client::target;
 use super::failure::{Failure, Kind};
 use super::output::out::{Out, escaped, note, table};
+use crate::path::read_at_most;
 pub(crate) use program::{MASK, METADATA};
 use program::{Program, Row};
 use roundel_base::{limit, text};
@@ -245,18 +246,11 @@ async fn post_job(
 
 /// Reads code from a file, or from standard input.
 fn read(path: &std::path::Path) -> Result<String, Failure> {
-    use std::io::Read;
     let name = path.display();
-    let mut bytes = Vec::new();
     let bytes_max = limit::MESSAGE_BYTES_MAX as u64;
-    match path.as_os_str() == "-" {
-        true => std::io::stdin()
-            .lock()
-            .take(bytes_max)
-            .read_to_end(&mut bytes),
-        false => {
-            std::fs::File::open(path).and_then(|file| file.take(bytes_max).read_to_end(&mut bytes))
-        }
+    let bytes = match path.as_os_str() == "-" {
+        true => read_at_most(std::io::stdin().lock(), bytes_max),
+        false => std::fs::File::open(path).and_then(|file| read_at_most(file, bytes_max)),
     }
     .map_err(|error| unreadable(path, &error))?;
     let text = text::read(&bytes).map_err(|error| {
