@@ -38,7 +38,7 @@ pub(super) async fn pull(
     let mut count = 0;
     for row in program.rows().filter(|row| row.kind.is_method()) {
         let code = row.json["code"].as_str().unwrap_or_default();
-        let path = directory.join(format!("{}.js", row.name));
+        let path = script_path(directory, &row.name)?;
         std::fs::write(&path, code).map_err(|error| unwritable(&path, &error))?;
         count += 1;
     }
@@ -159,9 +159,28 @@ fn read_program(directory: &Path) -> Result<Map<String, Value>, Failure> {
     Ok(program)
 }
 
+/// Returns the file of a method. The name comes from the board, and must not lead out of
+/// `directory`.
+fn script_path(directory: &Path, name: &str) -> Result<PathBuf, Failure> {
+    if name.contains('/') {
+        let what = format!("the board sent the invalid method name {name:?}");
+        let next = "check that --node names a board of your ring";
+        return Err(Failure::new(Kind::Failed, what, next));
+    }
+    Ok(directory.join(format!("{name}.js")))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn method_name_cannot_lead_out_of_the_directory() {
+        let path = |name| script_path(Path::new("scripts"), name).ok();
+        assert_eq!(path("sum"), Some("scripts/sum.js".into()));
+        assert_eq!(path("../sum"), None);
+        assert_eq!(path("/etc/sum"), None);
+    }
 
     #[test]
     fn a_directory_is_read_as_one_program() {
