@@ -106,7 +106,9 @@ impl Relay {
         };
         self.recent.retain(|(at, _)| now.since(*at) < RESEND_WINDOW);
         self.recent.push_back((now, message.clone()));
-        self.recent.truncate(SEEN_MAX);
+        if self.recent.len() > SEEN_MAX {
+            self.recent.pop_front();
+        }
         match self.ring.len() {
             TREE_SIZE => {
                 for step in [1, 2] {
@@ -289,5 +291,20 @@ mod tests {
             panic!("it is alone");
         };
         assert_eq!(message.number, (3 << 32) + 1);
+    }
+
+    #[test]
+    fn newest_messages_of_a_burst_are_resent() {
+        let [me, other, crashed] = [0, 1, 2].map(|it| Id::of(&[it]));
+        let mut relay = Relay::new(me, 1);
+        relay.handle_ring(Time::ZERO, [other, crashed]);
+        for number in 0..=SEEN_MAX {
+            relay.handle_text(Time::ZERO, number.to_string());
+        }
+        relay.outputs.clear();
+        relay.handle_ring(Time::ZERO, [other]);
+        assert_eq!(relay.outputs.len(), SEEN_MAX);
+        let last = relay.outputs.pop_back();
+        assert!(matches!(last, Some(Output::Send(_, it)) if it.text == SEEN_MAX.to_string()));
     }
 }
