@@ -12,7 +12,7 @@ fn boards_are_reached_at_their_real_address_whatever_they_advertise() {
         for (node, advertised) in world
             .nodes
             .iter_mut()
-            .zip(["127.0.0.1:38400", "[fe80::7]:38400"])
+            .zip(["127.0.0.1:38400", "[fe80::7]:38400"].iter().cycle())
         {
             node.advertised = Some(advertised.parse().unwrap());
         }

@@ -455,7 +455,9 @@ fn concurrent_writers_of_one_key_leave_one_newest_value() {
         })
         .collect();
     world.run_for(SECOND);
-    assert_eq!(calls.len(), 3);
+    for call in calls {
+        world.reply(call).expect("the put is answered").unwrap();
+    }
     let seen: Vec<String> = (0..3).map(|index| world.get(index, "k").unwrap()).collect();
     assert!(seen.iter().all(|value| *value == seen[0]), "{seen:?}");
 }

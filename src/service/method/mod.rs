@@ -4,7 +4,7 @@
 //! method is two pure functions around one [`Call`], or one function if the service can answer by
 //! itself. Nothing in this module blocks.
 //!
-//! Source: the thirteen messages of the Chord seed and Round's native methods.
+//! Source: the thirteen messages of Chord over ZeroMQ and Round's native methods.
 
 mod argument;
 mod bucket;
@@ -247,7 +247,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_seed_name_is_an_alias_and_a_leading_underscore_is_accepted() {
+    fn every_chord_name_is_an_alias_and_a_leading_underscore_is_accepted() {
         let table = Table::standard();
         for name in [
             "join-ring",
