@@ -262,7 +262,11 @@ fn read(path: &std::path::Path) -> Result<String, Failure> {
 
 fn unreadable(path: &std::path::Path, error: &std::io::Error) -> Failure {
     let what = format!("{} cannot be read: {error}", path.display());
-    Failure::new(Kind::Failed, what, "check its name, and who may read it")
+    Failure::new(
+        Kind::Failed,
+        what,
+        "check its name, its size, and who may read it",
+    )
 }
 
 /// Prints the warnings in the result of a method that defines something.
